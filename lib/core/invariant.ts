@@ -16,9 +16,9 @@ export type InvariantCode =
 
 export class InvariantError extends Error {
   override readonly name = 'InvariantError';
-  readonly code: InvariantCode;
+  readonly code: InvariantCode | 'INTERNAL';
 
-  constructor(code: InvariantCode, detail: string) {
+  constructor(code: InvariantCode | 'INTERNAL', detail: string) {
     super(`${code}: ${detail}`);
     this.code = code;
   }
@@ -26,14 +26,15 @@ export class InvariantError extends Error {
 
 /**
  * Throws an `InvariantError` unless `condition` holds. Each `%` in `detail` stands for one of the numbers after it. The
- * text is built only on failure, because building it for each call would be wasteful.
+ * text is built only on failure, because building it for each call would be wasteful. Invariants outside the core use the
+ * code `INTERNAL`, and `detail` identifies them.
  *
  * @example
  * invariant(index <= log.lastIndex, 'COMMIT_BEYOND_LOG', '%, log ends at %', index, log.lastIndex);
  */
 export function invariant(
   condition: boolean,
-  code: InvariantCode,
+  code: InvariantCode | 'INTERNAL',
   detail: string,
   first?: number,
   second?: number,

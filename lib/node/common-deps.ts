@@ -7,6 +7,7 @@ import type { Transport } from '../transport/transport.ts';
 import type { Logger } from '../util/logger.ts';
 import type { Runtime } from '../util/runtime.ts';
 import type { ClusterClock } from './clock/cluster-clock.ts';
+import type { Holds } from './holds/holds.ts';
 import type { Replies } from './loop/replies.ts';
 import type { TurnLoop } from './loop/turn-loop.ts';
 import type { ResolvedOptions } from './options/options.ts';
@@ -36,6 +37,8 @@ export interface CommonDeps {
   readonly clock: ClusterClock;
   readonly loop: TurnLoop;
   readonly replies: Replies;
+  /** Decides what the node may do. Components and services register their restrictions here. */
+  readonly holds: Holds;
   /** Causes a turn. */
   readonly wake: () => void;
   /** Stops the node, because its disk or its machine failed. */

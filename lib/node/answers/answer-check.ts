@@ -1,5 +1,6 @@
+import { PeerKind } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { EffectsQuestion } from '../../../protocol/peer/peer-effects.ts';
+import { decodeEffectsQuestion, type EffectsQuestion } from '../../../protocol/peer/peer-effects.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import type { SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
 import type { TermTail } from '../../../protocol/peer/term-tails.ts';
@@ -9,7 +10,9 @@ import { EFFECTS_LEVEL, PROMPT_SUMS_LEVEL } from '../../machine/engine-levels.ts
 import { engineFeature } from '../../machine/features.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
+import { answersHold } from './answers-hold.ts';
 import { ConfirmedEntries } from './confirmed-entries.ts';
 import { detailOf, type Dispute, isContradiction, isOpen, isPaused } from './dispute.ts';
 import { DisputeFacts } from './dispute-facts.ts';
@@ -28,7 +31,9 @@ export interface AnswerCheckDeps extends Pick<
   CommonDeps,
   | 'id'
   | 'core'
+  | 'holds'
   | 'log'
+  | 'machine'
   | 'state'
   | 'registry'
   | 'reports'
@@ -55,7 +60,7 @@ export interface AnswerCheckDeps extends Pick<
     begin(failure: Error, index: Index, beforeAsking: (leader: NodeId) => unknown): void;
     end(): void;
   };
-  readonly answerRecorder?: AnswerRecorder | null;
+  readonly answerRecorder: AnswerRecorder | null;
 }
 
 /**
@@ -65,6 +70,10 @@ export interface AnswerCheckDeps extends Pick<
  * takes no snapshot and reports no sums until it has another's, also after a restart.
  */
 export class AnswerCheck {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.effectsQuestion],
+    handle: (from, _kind, ...frame) => this.handleQuestion(from, decodeEffectsQuestion(...frame)),
+  };
   readonly #deps: AnswerCheckDeps;
   readonly #sums = new OwnSums();
   /** The last index at which another node had the same sum. */
@@ -101,6 +110,7 @@ export class AnswerCheck {
     this.#isCatchingUp = Boolean(deps.state.effects);
     const divergence = deps.answerRecorder?.divergence;
     if (divergence) this.#fetchState(divergence, '');
+    deps.holds.register(answersHold(this, deps));
   }
 
   /** Index at which the last sum was taken; 0 if there is none, or it is wrong. */

@@ -1,5 +1,6 @@
-import { Lane } from '../../../protocol/constants.ts';
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import {
+  decodeEffectsAnswer,
   type EffectsAnswer,
   type EffectsQuestion,
   encodeEffectsAnswer,
@@ -11,6 +12,7 @@ import type { Divergence } from '../../log/directory/answer-files.ts';
 import { EFFECTS_LEVEL } from '../../machine/engine-levels.ts';
 import { type EntryEffects, firstDifference } from '../../machine/effects.ts';
 import { engineFeature } from '../../machine/features.ts';
+import type { PeerFrames } from '../hooks.ts';
 import type { AnsweredBy } from './divergence.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
@@ -54,6 +56,10 @@ export type EffectsExchangeDeps = Pick<
 
 /** Finds the command and the key in which two nodes differ, from what both remember of their last entries. */
 export class EffectsExchange {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.effectsAnswer],
+    handle: (from, _kind, ...frame) => this.handleAnswer(from, decodeEffectsAnswer(...frame)),
+  };
   readonly #deps: EffectsExchangeDeps;
   /** The oldest question first: a peer answers them in turn. */
   readonly #asked = new Map<NodeId, Done[]>();

@@ -11,7 +11,7 @@ const MAX_TAILS = 16;
 
 export interface UncheckedTailsDeps extends Pick<CommonDeps, 'id' | 'core' | 'state'> {
   readonly effectsExchange: { readonly agreed: ReadonlyMap<NodeId, Index> };
-  readonly answerRecorder?: Pick<AnswerRecorder, 'readTails' | 'storeTails'> | null;
+  readonly answerRecorder: Pick<AnswerRecorder, 'readTails' | 'storeTails'> | null;
 }
 
 /**

@@ -6,12 +6,18 @@ import {
   frameFlags,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, Lane, Limits, Status } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Lane, Limits, PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { type DecodedMap, decodeFields, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
-import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-transfer.ts';
+import {
+  decodeForward,
+  encodeAdmin,
+  encodeAdminReply,
+  FORWARD_HEADER_BYTES,
+} from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
+import type { PeerFrames } from '../hooks.ts';
 import { recipientOf, type Sink } from '../loop/replies.ts';
 import { readBarrier } from '../requests/catch-up.ts';
 import { RequestIds } from '../requests/forwarder.ts';
@@ -35,6 +41,15 @@ type Respond = (response: Uint8Array) => void;
  * leader handles changes; other nodes pass them on.
  */
 export class Admin {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.admin, PeerKind.adminReply],
+    handle: (from, kind, bytes, start, end) => {
+      const token = decodeForward(bytes, start, end);
+      const body = start + FORWARD_HEADER_BYTES;
+      if (kind === PeerKind.admin) this.#handleRelayed(from, token, bytes, body, end);
+      else this.relay.replied(from, token, bytes, body, end);
+    },
+  };
   readonly ops: ReadonlyMap<string, AdminOp>;
   readonly relay: AdminRelay;
   readonly #deps: AdminDeps;
@@ -115,7 +130,7 @@ export class Admin {
   }
 
   /** Handles a request that the node `peer` has passed on. It is not passed on again. */
-  handleRelayed(peer: NodeId, token: number, bytes: Uint8Array, start: number, end: number): void {
+  #handleRelayed(peer: NodeId, token: number, bytes: Uint8Array, start: number, end: number): void {
     const { transport } = this.#deps;
     void this.#answer(copyOf(bytes, start, end)).then((response) => {
       transport.send(peer, Lane.data, peerFrame(encodeAdminReply, token, response));

@@ -2,24 +2,25 @@ import { encodeResponse, frameKind, frameRequestId } from '../../../protocol/cli
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { ApplyBatching } from '../loop/apply-batching.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
-import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
+import type { Admission } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
 import type { ReadLevels } from '../requests/read-levels.ts';
 import type { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
-import type { PageRepair } from '../repair/page-repair.ts';
+
+const CLOSING: RequestRefusal = { status: Status.shuttingDown, message: STOPPING };
 
 export interface ClientRequestsDeps extends Pick<
   CommonDeps,
-  'core' | 'state' | 'loop' | 'replies' | 'quiescence'
+  'core' | 'holds' | 'state' | 'loop' | 'replies' | 'quiescence'
 > {
-  readonly pageRepair: Pick<PageRepair, 'isOutOfService' | 'reason'>;
   readonly admission: Admission;
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
@@ -55,7 +56,7 @@ export class ClientRequests {
   }
 
   query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { core, loop, replies, reads } = this.#deps;
+    const { loop, replies } = this.#deps;
     const requestId = frameRequestId(bytes, start);
     const kind = frameKind(bytes, start);
     switch (kind) {
@@ -80,32 +81,26 @@ export class ClientRequests {
       default:
         if (kind !== Kind.query && this.#deps.services.handleClientFrame(kind, bytes, start, end, sink))
           return;
-        this.#deps.giveWay.end();
-        this.#deps.applyBatching.interrupt();
-        if (this.#closing) {
-          replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, STOPPING);
-        } else if (core.quarantined) {
-          replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
-        } else if (this.#deps.pageRepair.isOutOfService) {
-          replies.refuseRun(
-            bytes,
-            start,
-            end,
-            sink,
-            Status.shuttingDown,
-            this.#deps.pageRepair.reason,
-            'BUSY',
-          );
-        } else if (!core.installing && this.#deps.waiting.park(bytes, start, end, sink, loop)) {
-          // The query is answered when there is something new.
-        } else if (this.#deps.levels.tryServe(bytes, start, end, sink)) {
-          replies.touch(sink);
-        } else {
-          reads.add(bytes, start, end, sink, loop);
-        }
+        this.#read(bytes, start, end, sink);
     }
     loop.wake();
     if (this.#closing) replies.flush();
+  }
+
+  #read(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    const { applyBatching, core, giveWay, holds, levels, loop, reads, replies, waiting } = this.#deps;
+    giveWay.end();
+    applyBatching.interrupt();
+    const refusal = this.#closing ? CLOSING : holds.readRefusal;
+    if (refusal !== null) {
+      replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message, refusal.code);
+    } else if (!core.installing && waiting.park(bytes, start, end, sink, loop)) {
+      // The query is answered when there is something new.
+    } else if (levels.tryServe(bytes, start, end, sink)) {
+      replies.touch(sink);
+    } else {
+      reads.add(bytes, start, end, sink, loop);
+    }
   }
 
   /**

@@ -49,9 +49,9 @@ export class ImageShipper {
   /** Writes a base of the present state, and with it a copy of the journal. */
   async shipBase(signal: AbortSignal, events: BaseEvents): Promise<Base> {
     const leader = this.#leader;
-    const { answers, clusterId, core, services, state } = leader.node;
+    const { clusterId, core, holds, services, state } = leader.node;
     if (this.#whyEarly() !== null) await this.#awaitEntries(signal);
-    if (answers.holdsSnapshots)
+    if (holds.stopsSending('backup'))
       throw new CordwoodError('BUSY', "this node's state may differ from the cluster's");
     if (services.isBackupPartial()) throw new CordwoodError('BUSY', 'this node is still fetching the CRDTs');
     const repository = leader.repository.with({ signal });

@@ -1,12 +1,13 @@
-import { Lane } from '../../../protocol/constants.ts';
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import { type ClockReading, encodeClock } from '../../../protocol/peer/peer-report.ts';
+import { type ClockReading, decodeClock, encodeClock } from '../../../protocol/peer/peer-report.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { type Finding, info, warning } from '../../util/finding.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { PeerFrames } from '../hooks.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 
 /** Clocks that differ by less count as equal. */
@@ -21,6 +22,7 @@ export interface WallClocksDeps {
   readonly core: Pick<RaftCore, 'config' | 'leader'>;
   readonly clock: ClusterClock;
   readonly runtime: Runtime;
+  readonly wake: () => void;
   readonly transport: Pick<Transport, 'send'>;
   readonly registry: { supports(id: NodeId, feature: string): boolean };
   /** Peers whose control lane is up. */
@@ -41,6 +43,13 @@ export interface ClockOffsets {
  * with the cluster's clock, which also breaks a tie. So a wrong clock does not move the time while a right one is down.
  */
 export class WallClocks {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.clock],
+    handle: (from, _kind, ...frame) => {
+      this.handleReading(from, decodeClock(...frame));
+      this.#deps.wake();
+    },
+  };
   readonly #deps: WallClocksDeps;
   /** How far each peer's wall clock is ahead of this node's elapsed time, and when that was measured. */
   readonly #peers = new Map<NodeId, { readonly aheadMs: number; readonly atMs: number }>();
@@ -56,6 +65,10 @@ export class WallClocks {
   constructor(deps: WallClocksDeps) {
     this.#deps = deps;
     this.#agree();
+  }
+
+  peerUp(peer: NodeId): void {
+    this.ask(peer);
   }
 
   /** Returns the time that most nodes agree on, in milliseconds since 1970. */

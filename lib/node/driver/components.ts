@@ -1,37 +1,40 @@
-/** What any component of a node may have. As with services, having a hook is enough to be called. */
-export interface Component {
-  /**
-   * When it needs a turn even if nothing happens, on the node's own clock; `Infinity` if it does not. Asked after every
-   * turn, so it must be cheap.
-   */
-  nextTurnMs?(nowMs: number): number;
-  /** Cancels its timers and ends its work, after the last turn. The log and the connections to peers are still open. */
-  close?(): void | Promise<void>;
-}
+import { invariant } from '../../core/invariant.ts';
+import { having, HookGroup, type NodeHooks } from '../hooks.ts';
 
-type Having<Hook extends keyof Component> = Required<Pick<Component, Hook>>;
+/** For the hooks whose order matters: the names of the components to call. Other hooks are called wherever they exist. */
+export type HookOrder = Readonly<Partial<Record<keyof NodeHooks, readonly string[]>>>;
 
-/** Calls the hooks of a node's components. A list kept by hand would turn a forgotten line into a hang. */
-export class Components {
-  readonly #timed: readonly Having<'nextTurnMs'>[];
-  readonly #closing: readonly Having<'close'>[];
+/** Calls the hooks of a node's components. */
+export class Components extends HookGroup {
+  readonly #byName: ReadonlyMap<string, NodeHooks>;
 
-  constructor(all: readonly unknown[]) {
-    const having = <Hook extends keyof Component>(hook: Hook): Having<Hook>[] =>
-      all.filter((one): one is Having<Hook> => typeof (one as Component | null)?.[hook] === 'function');
-    this.#timed = having('nextTurnMs');
-    this.#closing = having('close');
+  /** Fields that do not contain an object are ignored. */
+  constructor(fields: readonly (readonly [name: string, value: unknown])[], order: HookOrder) {
+    const byName = new Map(
+      fields.filter(
+        (field): field is [string, NodeHooks] => typeof field[1] === 'object' && field[1] !== null,
+      ),
+    );
+    super((hook) => order[hook]?.map((name) => ownerOf(byName, name, hook)) ?? [...byName.values()]);
+    this.#byName = byName;
   }
 
-  nextTurnMs(nowMs: number): number {
-    let dueMs = Infinity;
-    for (const component of this.#timed) dueMs = Math.min(dueMs, component.nextTurnMs(nowMs));
-    return dueMs;
+  /** Returns a group that calls `turn` of the named components, in this order. */
+  stage(names: readonly string[]): Pick<HookGroup, 'turn'> {
+    const members = names.map((name) => ownerOf(this.#byName, name, 'turn'));
+    return new HookGroup(() => members);
   }
 
-  /** Closes all at once, so that none goes on working while another takes long. Waits for all, even if one fails. */
+  /** Closes all components concurrently, so that none keeps working while another is slow. Waits for all, even if one fails. */
   async close(): Promise<void> {
-    const outcomes = await Promise.allSettled(this.#closing.map(async (component) => component.close()));
+    const closing = having([...this.#byName.values()], 'close');
+    const outcomes = await Promise.allSettled(closing.map(async (component) => component.close()));
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   }
+}
+
+function ownerOf(byName: ReadonlyMap<string, NodeHooks>, name: string, hook: keyof NodeHooks): NodeHooks {
+  const component = byName.get(name) ?? {};
+  invariant(hook in component, 'INTERNAL', `there is no component "${name}" with the hook ${hook}`);
+  return component;
 }

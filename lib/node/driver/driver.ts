@@ -1,7 +1,7 @@
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { NodeId } from '../../core/types.ts';
+import type { Index, NodeId } from '../../core/types.ts';
 import type { DiskSpace } from '../../log/disk/disk.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { LogDamage, LogStore, StoredSnapshot, UnsyncedNames } from '../../log/log-store.ts';
@@ -24,6 +24,10 @@ import type { CommonDeps } from '../common-deps.ts';
 import { AnswerCheck } from '../answers/answer-check.ts';
 import { FileWatch } from '../health/file-watch.ts';
 import { Health } from '../health/health.ts';
+import { HoldWatch } from '../holds/hold-watch.ts';
+import { Holds } from '../holds/holds.ts';
+import { stateHolds } from '../holds/state-holds.ts';
+import { Fitness } from '../members/fitness.ts';
 import { MemoryGuard } from '../shortage/memory-guard.ts';
 import { QuarantineGuard } from '../health/quarantine-guard.ts';
 import { ReportSender } from '../health/report-sender.ts';
@@ -68,7 +72,6 @@ import { PageRepair } from '../repair/page-repair.ts';
 import { reasonOfDamage } from '../repair/heal/read-faults.ts';
 import { AnsweredCommands } from '../repair/loss/answered-commands.ts';
 import { DroppedLists } from '../repair/loss/dropped-lists.ts';
-import { Holds } from './holds.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
@@ -97,7 +100,9 @@ import { NodeVacuum } from '../vacuum/node-vacuum.ts';
 import { Components } from './components.ts';
 import { LastEntries } from './last-entries.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
+import { HOLD_ORDER, HOOK_ORDER } from './order.ts';
 import { RoleWatcher } from './role-watcher.ts';
+import { SpaceWatcher } from './space-watcher.ts';
 
 /**
  * What a node is given, by the program and by its start. A class of its own, because the fields of `Driver` are built
@@ -152,17 +157,18 @@ class Foundation {
 }
 
 /**
- * All parts of a node, which together carry out what the core decides. `Turn` and `PeerEvents` drive them.
+ * The components of a node, which together execute what the core decides. `Turn` and `PeerEvents` drive them.
  *
- * A part is given this object, but knows it only by an interface of its own that names what it uses. Parts are built
- * from top to bottom: a constructor may use only those above it, and calls no callback. A part with a
- * deadline or with something to release has the hooks of `Component`, and is in no further list.
+ * A component receives this object, but knows it only through an interface that names what it uses. Components are
+ * constructed from top to bottom: a constructor may use only those above it, and must not call a callback. A component
+ * restricts the node by registering a `NodeHold`, and is called through `NodeHooks`. `order.ts` has the order of both.
  */
 export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly failed = (error: Error): void => this.onFailure(error);
   readonly wake = (): void => this.loop.wake();
   readonly loop: TurnLoop = new TurnLoop(this);
   readonly replies: Replies = new Replies(this.id);
+  readonly holds: Holds = new Holds(HOLD_ORDER);
 
   // The other nodes, and what guards this one.
   readonly connected: ReadonlySet<NodeId> = this.registry.connected;
@@ -183,6 +189,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly lastEntries: LastEntries = new LastEntries(this);
   readonly catchUp: CatchUp = new CatchUp(this);
   readonly reportSender: ReportSender = new ReportSender(this);
+  readonly spaceWatcher: SpaceWatcher = new SpaceWatcher(this);
 
   // Entries, from the batch to the machine.
   readonly records: RecordBuffer = new RecordBuffer(this.core.lastIndex + 1, this.clock);
@@ -209,7 +216,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly lostJobs: LostJobs = new LostJobs(this);
   readonly lostTimers: LostTimers = new LostTimers(this);
   readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
-  readonly holds: Holds = new Holds(this);
+  readonly holdWatch: HoldWatch = new HoldWatch(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
   readonly entryQuestions: EntryQuestions = new EntryQuestions(this);
   readonly logRepair: LogRepair = new LogRepair(this);
@@ -239,6 +246,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly leadership: Leadership = new Leadership(this);
   readonly membership: Membership = new Membership(this);
   readonly roleWatcher: RoleWatcher = new RoleWatcher(this);
+  readonly fitness: Fitness = new Fitness(this);
 
   readonly services: Services = new Services(this, this.definitions);
 
@@ -253,7 +261,10 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly nodeVacuum: NodeVacuum = new NodeVacuum(this);
   readonly vacuum: ClusterVacuum = new ClusterVacuum(this);
 
-  readonly components: Components = new Components(Object.values(this).filter((one) => !this.given.has(one)));
+  readonly components: Components = new Components(
+    Object.entries(this).filter(([, value]) => !this.given.has(value)),
+    HOOK_ORDER,
+  );
 
   /** Why the node stopped by itself; null if it has not. */
   failure: NodeFailure | null = null;
@@ -265,6 +276,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   constructor(options: ResolvedOptions, opened: OpenedNode, services: readonly ServiceDefinition[]) {
     super(options, opened, services);
+    for (const hold of stateHolds(this.core, this.state.pager)) this.holds.register(hold);
+    this.holds.assertComplete();
     this.state.pager.onWork = this.wake;
     this.state.pager.onDamage = (file, offset) =>
       this.snapshots.renew({
@@ -295,6 +308,14 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     }
   }
 
+  onApplied(index: Index): void {
+    this.answers.applied(index);
+  }
+
+  onAppendSent(peer: NodeId, last: Index): void {
+    this.answered.share(peer, last);
+  }
+
   onDamage(damage: LogDamage): void {
     const page = pageFileNumber(damage.file);
     if (page === null || !this.state.pager.markDamaged(page, damage.offset)) this.snapshots.renew(damage);
@@ -303,15 +324,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   /** Called when the log has checked how much space the disk has. */
   onSpace(space: DiskSpace): void {
     this.reclaimer.measured();
-    if (this.space.record(space)) this.onLowChanged();
-  }
-
-  /** Called when the disk has become nearly full, or has space again. */
-  onLowChanged(): void {
-    this.reportSender.send();
-    const state = this.space.low ? 'is nearly full' : 'has space again';
-    this.telemetry.events.add('node', `the disk of node ${this.id} ${state}`);
-    this.loop.wake();
+    this.spaceWatcher.measured(space);
   }
 
   onUnsynced(where: UnsyncedNames): void {
@@ -387,8 +400,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   }
 
   async #takeLastSnapshot(): Promise<void> {
-    // A state that may be wrong must not replace the entries from which the next start could compute the right one.
-    if (this.failure === null && !this.answers.isInDoubt && !this.fileWatch.isDirectoryLost)
+    if (this.failure === null && !this.holds.stopsLastSnapshot)
       await this.snapshots.takeLast(this.fileWatch.needsSnapshot);
   }
 

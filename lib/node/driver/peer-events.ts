@@ -1,22 +1,13 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
-import { Lane, PeerKind, SnapshotStatus, Status } from '../../../protocol/constants.ts';
+import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
-import {
-  decodeEffectsAnswer,
-  decodeEffectsQuestion,
-  decodeSnapshotWanted,
-} from '../../../protocol/peer/peer-effects.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { decodeClock, decodeReport } from '../../../protocol/peer/peer-report.ts';
-import { decodeRoundNotice } from '../../../protocol/peer/peer-round.ts';
-import { decodeWatch } from '../../../protocol/peer/peer-summary.ts';
+import { decodeReport } from '../../../protocol/peer/peer-report.ts';
 import {
   decodeForward,
-  decodeSnapshotAck,
   decodeSnapshotBegin,
-  decodeSnapshotChunk,
   FORWARD_HEADER_BYTES,
   moreReplies,
 } from '../../../protocol/peer/peer-transfer.ts';
@@ -60,20 +51,13 @@ export class PeerEvents implements TransportEvents {
   }
 
   onUp(peer: NodeId, lane: Lane): void {
-    const { id, core, deadConnections, leaderWatch, loop, telemetry, registry } = this.#driver;
-    const { reportSender, services, transfers } = this.#driver;
+    const { id, components, core, deadConnections, leaderWatch, loop, registry, transfers } = this.#driver;
     loop.wake();
     if (lane === Lane.control) {
       deadConnections.connected(peer, loop.now);
-      this.#driver.leadership.connected(peer, loop.now);
       registry.connected.add(peer);
       if (connectChannel.hasSubscribers) connectChannel.publish({ node: id, peer });
-      telemetry.reached(peer, true);
-      services.peerUp(peer);
-      // Earlier reports did not reach the peer, and unless something changes, they would not be repeated for a long
-      // time.
-      reportSender.send();
-      this.#driver.wallClocks.ask(peer);
+      components.peerUp(peer);
       // After a restart of the whole cluster, the first nodes may already have stopped asking for votes when the others
       // start.
       core.campaignSoon();
@@ -89,13 +73,12 @@ export class PeerEvents implements TransportEvents {
   }
 
   onDown(peer: NodeId, lane: Lane): void {
-    const { id, admin, core, forwarder, loop, services, telemetry, peerSender, registry } = this.#driver;
+    const { id, admin, components, core, forwarder, loop, peerSender, registry } = this.#driver;
     loop.wake();
     if (lane === Lane.control) {
       if (registry.connected.delete(peer)) {
         this.#driver.liveness.disconnected(peer);
-        telemetry.reached(peer, false);
-        services.peerDown(peer);
+        components.peerDown(peer);
         if (disconnectChannel.hasSubscribers) disconnectChannel.publish({ node: id, peer });
       }
       core.askingLost(peer);
@@ -153,7 +136,8 @@ export class PeerEvents implements TransportEvents {
       this.#receive(from, message, bytes, start + APPEND_HEADER_BYTES);
       return;
     }
-    const { admin, answers, forwarder, loop, telemetry, receiver, reports, transfers } = this.#driver;
+    const { answers, components, forwarder, loop, telemetry, receiver, reports } = this.#driver;
+    // These frames concern several components. Any other frame has one owner, which claims it in `peerFrames`.
     switch (kind) {
       case PeerKind.forward:
         this.#handleForward(from, bytes, start, end);
@@ -165,16 +149,6 @@ export class PeerEvents implements TransportEvents {
         loop.wake();
         break;
       }
-      case PeerKind.admin: {
-        const token = decodeForward(bytes, start, end);
-        admin.handleRelayed(from, token, bytes, start + FORWARD_HEADER_BYTES, end);
-        break;
-      }
-      case PeerKind.adminReply: {
-        const token = decodeForward(bytes, start, end);
-        admin.relay.replied(from, token, bytes, start + FORWARD_HEADER_BYTES, end);
-        break;
-      }
       case PeerKind.report: {
         telemetry.heard(from);
         const report = decodeReport(bytes, start, end);
@@ -182,48 +156,14 @@ export class PeerEvents implements TransportEvents {
         answers.compare(from, report);
         break;
       }
-      case PeerKind.effectsQuestion:
-        answers.handleQuestion(from, decodeEffectsQuestion(bytes, start, end));
-        break;
-      case PeerKind.effectsAnswer:
-        this.#driver.effectsExchange.handleAnswer(from, decodeEffectsAnswer(bytes, start, end));
-        break;
-      case PeerKind.snapshotWanted:
-        if (!answers.holdsSnapshots)
-          this.#driver.repair.handleWanted(from, decodeSnapshotWanted(bytes, start, end));
-        break;
-      case PeerKind.snapshotRound:
-        this.#driver.rounds.handle(from, decodeRoundNotice(bytes, start, end));
-        break;
-      case PeerKind.clock:
-        this.#driver.wallClocks.handleReading(from, decodeClock(bytes, start, end));
-        loop.wake();
-        break;
-      case PeerKind.watch:
-        telemetry.summaries.handleWatch(from, decodeWatch(bytes, start, end));
-        break;
-      case PeerKind.summary:
-        telemetry.summaries.handleSummary(from, bytes, start, end);
-        break;
       case PeerKind.snapshotBegin: {
         const manifest = decodeSnapshotBegin(bytes, start, end);
         this.#driver.catchUp.hearOf(manifest.meta.index);
         receiver.begin(from, manifest);
         break;
       }
-      case PeerKind.snapshotChunk:
-        receiver.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
-        break;
-      case PeerKind.snapshotAck: {
-        const ack = decodeSnapshotAck(bytes, start, end);
-        if (ack.status === SnapshotStatus.elsewhere) this.#driver.transferNotices.handle(from, ack);
-        else transfers.acked(from, ack);
-        break;
-      }
       default:
-        if (this.#driver.entryQuestions.handleFrame(from, kind, bytes, start, end)) break;
-        if (this.#driver.pageRepair.handleFrame(from, kind, bytes, start, end)) break;
-        if (this.#driver.services.handlePeerFrame(from, kind, bytes, start, end)) break;
+        if (components.handlePeerFrame(from, kind, bytes, start, end)) break;
         throw new CordwoodError('PROTOCOL_ERROR', `peer: frame of unknown kind 0x${kind.toString(16)}`);
     }
   }

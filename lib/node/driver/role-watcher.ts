@@ -49,6 +49,10 @@ export class RoleWatcher {
     this.#config = deps.core.config;
   }
 
+  turn(): void {
+    this.followRole();
+  }
+
   followRole(): void {
     const { admin, admission, catchUp, core, forwarder, leaderWatch, telemetry } = this.#deps;
     if (core.role === this.#role && core.term === this.#term && core.leader === this.#leader) return;

@@ -1,11 +1,12 @@
 import type { Effects, Persist } from '../../core/effects.ts';
 import type { AckChannel } from '../../log/log-store.ts';
+import type { HookGroup } from '../hooks.ts';
 import { reapSessions } from '../shortage/session-reaper.ts';
 import { SendEpochs } from '../loop/record-buffer.ts';
 import { type TurnSteps, TurnTimer } from '../loop/turn-loop.ts';
 import type { Unserved } from '../requests/pending-reads.ts';
-import { votersWithState } from '../members/successors.ts';
 import type { Driver } from './driver.ts';
+import { GUARD_TURNS, STORAGE_TURNS } from './order.ts';
 
 /** Pause between two checks of clients that did not take their answers. */
 const STALLED_READS_MS = 5;
@@ -13,20 +14,22 @@ const STALLED_READS_MS = 5;
 const MAX_UNAPPLIED_BYTES = 32 << 20;
 
 /**
- * One turn of a node, in this order: the clock advances; waiting requests are proposed and waiting reads are asked; the
- * core's effects are drained once, with one write for each peer and one batch for the log thread; committed entries are
- * applied and reads are served; every sink that got answers is flushed; the other components have their turn. What was
- * ready in the sockets has been given to the core before, because input comes before timers.
+ * One turn of a node. It drains the core's effects once, which makes one write for each peer and one batch for the log
+ * thread. The core has already received everything that was ready in the sockets, because input comes before timers.
  */
 export class Turn implements TurnSteps {
   readonly #driver: Driver;
   readonly #timer: TurnTimer;
   readonly #sends: SendEpochs;
+  readonly #storage: Pick<HookGroup, 'turn'>;
+  readonly #guards: Pick<HookGroup, 'turn'>;
   #sweepDueMs = 0;
 
   constructor(driver: Driver) {
     this.#driver = driver;
     this.#sends = new SendEpochs(driver.transport);
+    this.#storage = driver.components.stage(STORAGE_TURNS);
+    this.#guards = driver.components.stage(GUARD_TURNS);
     this.#timer = new TurnTimer(
       driver.options.runtime,
       (now) => {
@@ -38,60 +41,16 @@ export class Turn implements TurnSteps {
   }
 
   run(): void {
-    const driver = this.#driver;
-    const { core, pipeline, reads, records, replies, roleWatcher, transport } = driver;
-    const { now } = driver.loop;
+    const { now } = this.#driver.loop;
     this.#advanceClock(now);
-    this.#askAndPropose(now);
-
-    const effects = core.drain();
-    roleWatcher.followConfig();
-    records.layCreated(effects.created);
-    const { persist } = effects;
-    // The leader's log begins before the followers have the entry. Their disks work at the same time (dissertation
-    // 10.2.1), but a disk that several nodes share syncs for one after the other.
-    if (persist?.ack === null) this.#persist(persist, null);
+    this.#propose(now);
+    const effects = this.#driver.core.drain();
+    this.#persist(effects);
     this.#send(effects, now);
-    // The log may send the ack by itself, because all other messages of this turn to the leader have already left.
-    if (persist?.ack) this.#persist(persist, transport.ackChannel?.(persist.ack.to) ?? null);
-    for (const { token, index } of effects.reads) reads.confirmed(token, index);
-    for (const token of effects.failedReads) reads.failed(token);
-    // A state that was given up must not replace that of the chosen node, which may be behind.
-    for (const peer of effects.snapshots)
-      if (driver.answers.chosenNode === undefined) driver.transfers.send(peer);
-
-    pipeline.committed(core.commitIndex, now);
-    const unserved = this.#apply(now);
-    // Callers do not wait for the upkeep below, which takes as long as a small entry once it has left the CPU's caches.
-    replies.flush();
-    transport.flush();
-    this.#page();
-    roleWatcher.followRole();
-    driver.levelWatch.follow();
-    driver.logRepair.turn(now);
-    driver.doubtCheck.turn(now);
-    driver.quarantine.turn(now);
-    driver.fileWatch.turn();
-    driver.wallTimer.turn(now);
-    driver.memory.turn(now);
-    if (driver.reportSender.isUrgent) driver.reportSender.send();
-    if (now >= this.#sweepDueMs) this.#sweep(now);
-    this.#releaseMemory();
-    driver.telemetry.turn(now);
-    driver.services.turn(now);
-    replies.flush();
-    transport.flush();
-    driver.admission.turn();
-    driver.snapshots.maybeTake();
-    driver.rounds.turn(now);
-    driver.loop.callWatchers();
-    // Entries committed in this turn have made room in the pipeline after its batches were sealed.
-    if (core.role === 'leader' && pipeline.isReady(now)) driver.loop.wake();
-    if (unserved === 'more') driver.loop.wake();
-    const readsDueMs = unserved === 'stalled' ? now + STALLED_READS_MS : Infinity;
-    // No turn is needed for the sweep alone: heartbeats cause turns, and without heartbeats, the election timeout does.
-    driver.log.announce(core.awaitsDisk || driver.admission.awaited);
-    this.#timer.arm(Math.min(effects.nextDeadlineMs, readsDueMs, driver.components.nextTurnMs(now)));
+    this.#apply(now);
+    const unserved = this.#reply();
+    this.#maintain(now);
+    this.#scheduleNext(effects, unserved, now);
   }
 
   /** Called when there are no more turns. */
@@ -108,7 +67,8 @@ export class Turn implements TurnSteps {
     handOver.turn(now);
   }
 
-  #askAndPropose(now: number): void {
+  /** Proposes the waiting writes, and requests a read index for the waiting reads. */
+  #propose(now: number): void {
     const { activation, admission, core, earlyCalls, machineTimer, pipeline, reads } = this.#driver;
     admission.deferred.review(now);
     if (core.role === 'leader') {
@@ -122,13 +82,35 @@ export class Turn implements TurnSteps {
     if (token !== 0) core.readIndex(token);
   }
 
-  #persist(persist: Persist, channel: AckChannel | null): void {
+  /**
+   * Starts the leader's write before the followers have the entry. Their disks work in parallel (dissertation 10.2.1), but
+   * a disk that several nodes share syncs for one after the other. A write that carries an ack is left to `#send`.
+   */
+  #persist({ created, persist }: Effects): void {
+    const { records, roleWatcher } = this.#driver;
+    roleWatcher.followConfig();
+    records.layCreated(created);
+    if (persist?.ack === null) this.#write(persist, null);
+  }
+
+  #write(persist: Persist, channel: AckChannel | null): void {
     const { health, log, records } = this.#driver;
     health.persisting(persist.ticket);
     records.write(persist, log, channel);
   }
 
-  #send({ messages }: Effects, now: number): void {
+  #send(effects: Effects, now: number): void {
+    const { holds, reads, transfers, transport } = this.#driver;
+    const { persist } = effects;
+    this.#sendMessages(effects, now);
+    // The log thread may send the ack itself, because all other messages of this turn to the leader have already left.
+    if (persist?.ack) this.#write(persist, transport.ackChannel?.(persist.ack.to) ?? null);
+    for (const { token, index } of effects.reads) reads.confirmed(token, index);
+    for (const token of effects.failedReads) reads.failed(token);
+    for (const peer of effects.snapshots) if (!holds.stopsSending('catch-up')) transfers.send(peer);
+  }
+
+  #sendMessages({ messages }: Effects, now: number): void {
     const { core, peerSender, deadConnections, transport } = this.#driver;
     for (const { to, message } of messages) {
       if (peerSender.send(to, message)) deadConnections.sent(to, message, now);
@@ -142,41 +124,71 @@ export class Turn implements TurnSteps {
     transport.flush();
   }
 
-  #page(): void {
-    const { applier, core, health, loop, pageRepair, state } = this.#driver;
+  #apply(now: number): void {
+    const { applier, applyBatching, core, giveWay, holds, pipeline } = this.#driver;
+    pipeline.committed(core.commitIndex, now);
+    const { applied } = applier;
+    const limit = applied < core.commitIndex ? holds.applyLimit : 0;
+    if (limit > 0 && !giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
+      applier.advance(Math.min(core.commitIndex, limit));
+  }
+
+  /** Replies precede maintenance, which takes as long as a small entry once its code has left the CPU's caches. */
+  #reply(): Unserved {
+    // Ask only now: the entries just applied may have put a hold in force.
+    const unserved = this.#driver.holds.stopsReads ? 'nothing' : this.#serveReads();
+    this.#flush();
+    return unserved;
+  }
+
+  #serveReads(): Unserved {
+    const { admission, applier, loop, reads, state, waiters, waiting } = this.#driver;
+    waiting.turn(loop.now);
+    waiters.turn(loop.now);
+    admission.deferred.review(loop.now);
+    return reads.serve(state, applier.applied);
+  }
+
+  #flush(): void {
+    this.#driver.replies.flush();
+    this.#driver.transport.flush();
+  }
+
+  #maintain(now: number): void {
+    const { admission, components, loop, rounds, snapshots } = this.#driver;
+    this.#maintainStorage();
+    this.#guards.turn(now);
+    if (now >= this.#sweepDueMs) this.#sweep(now);
+    this.#releaseMemory();
+    components.turn(now);
+    this.#flush();
+    // These may take long, because they resume the reading of sockets or start a snapshot. So they follow the flush.
+    admission.turn();
+    snapshots.maybeTake();
+    rounds.turn(now);
+    loop.callWatchers();
+  }
+
+  #maintainStorage(): void {
+    const { health, loop, state } = this.#driver;
     const { pager } = state;
     const wasBehind = pager.isBehind;
     const hasMore = pager.work();
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
-    const { now } = loop;
-    pageRepair.turn(now);
-    this.#driver.amendments.turn();
-    this.#driver.lostJobs.turn(now);
-    this.#driver.lostTimers.turn(now);
-    if (this.#driver.space.review()) this.#driver.onLowChanged();
-    this.#driver.reclaimer.turn(now);
+    this.#storage.turn(loop.now);
     health.paging(isBehind, pager.slowReadMs);
-    health.applying(applier.applied, core.commitIndex, now);
-    const isUnfit = this.#driver.answers.isWrong || this.#driver.fileWatch.isOverdue;
-    health.successors = isUnfit ? votersWithState(this.#driver) : pageRepair.successors;
-    health.isRepairing = pageRepair.isOutOfService || isUnfit || health.successors.length > 0;
   }
 
-  /** Applies what is committed, and answers the reads that waited for it. */
-  #apply(now: number): Unserved {
-    const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
-    const { applyBatching, holds } = this.#driver;
-    const { applied } = applier;
-    const limit = applied < core.commitIndex ? holds.limit : 0;
-    if (limit > 0 && !giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
-      applier.advance(Math.min(core.commitIndex, limit));
-    // The entries just applied may have shown a difference.
-    if (holds.stopsReads) return 'nothing';
-    waiting.turn(loop.now);
-    waiters.turn(loop.now);
-    this.#driver.admission.deferred.review(loop.now);
-    return reads.serve(state, applier.applied);
+  #scheduleNext({ nextDeadlineMs }: Effects, unserved: Unserved, now: number): void {
+    const { admission, components, core, log, loop, pipeline } = this.#driver;
+    // Entries committed in this turn have made room in the pipeline after its batches were sealed.
+    if (core.role === 'leader' && pipeline.isReady(now)) loop.wake();
+    if (unserved === 'more') loop.wake();
+    const readsDueMs = unserved === 'stalled' ? now + STALLED_READS_MS : Infinity;
+    log.announce(core.awaitsDisk || admission.awaited);
+    // No turn is needed for the sweep alone: heartbeats cause turns, and without heartbeats, the election timeout does.
+    this.#timer.arm(Math.min(nextDeadlineMs, readsDueMs, components.nextTurnMs(now)));
   }
 
   /** Handles cases that no event reports: answers that were lost on the way, and transfers without progress. */
@@ -197,15 +209,15 @@ export class Turn implements TurnSteps {
     deadConnections.check(now);
     records.trim();
     this.#driver.state.pager.retry();
-    this.#driver.holds.sweep();
+    this.#driver.holdWatch.sweep();
     reapSessions(this.#driver);
   }
 
   #releaseMemory(): void {
-    const { applier, core, options, pageRepair, records } = this.#driver;
+    const { applier, core, holds, options, records } = this.#driver;
     // Nothing slows the leader down for a follower that is being repaired or waits for pages. It reads its log later.
     const lags =
-      pageRepair.isOutOfService || (core.role !== 'leader' && records.pinnedBytes > MAX_UNAPPLIED_BYTES);
+      holds.isOutOfService || (core.role !== 'leader' && records.pinnedBytes > MAX_UNAPPLIED_BYTES);
     records.evict(Math.min(lags ? core.commitIndex : applier.applied, core.durableIndex));
     records.recycle(this.#sends, core.config.members, options.id);
   }

@@ -1,3 +1,4 @@
+import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isNeeded, type LogDamage, type StoredSnapshot } from '../../log/log-store.ts';
 import { pageFileNumber } from '../../log/pages/page-directory.ts';
@@ -19,7 +20,7 @@ export type CheckDirectory = () => Promise<{ readonly rewritten: string[]; reado
 
 export interface FileWatchDeps extends Pick<
   CommonDeps,
-  'core' | 'electionTimeoutMs' | 'failed' | 'log' | 'logger' | 'loop' | 'runtime' | 'wake'
+  'core' | 'electionTimeoutMs' | 'failed' | 'holds' | 'log' | 'logger' | 'loop' | 'runtime' | 'wake'
 > {
   readonly environment: { readonly checkDirectory?: CheckDirectory };
   readonly services: { checkFiles(): Promise<void>; settleFiles(): Promise<boolean> };
@@ -46,6 +47,15 @@ export class FileWatch {
 
   constructor(deps: FileWatchDeps) {
     this.#deps = deps;
+    deps.holds.register({
+      name: 'missing files',
+      proposalRefusal: () => {
+        const message = this.refusal;
+        return message !== null ? { status: Status.busy, message } : null;
+      },
+      stopsLeading: () => this.isOverdue,
+      stopsLastSnapshot: () => this.isDirectoryLost,
+    });
   }
 
   get isActive(): boolean {

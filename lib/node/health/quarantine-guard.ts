@@ -1,4 +1,5 @@
 import { basename } from 'node:path';
+import { Status } from '../../../protocol/constants.ts';
 import { parseSnapshotName } from '../../log/snapshots/snapshot-format.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
@@ -6,10 +7,17 @@ import type { Config, NodeId } from '../../core/types.ts';
 import type { LogDamage, LogEnding, Recovery } from '../../log/log-store.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
 
 /** After this many election timeouts without a leader, the log explains to the operator what that may mean. */
 const LONELY_TIMEOUTS = 10;
+
+/** This status makes clients try another node. */
+const IN_QUARANTINE: RequestRefusal = {
+  status: Status.noLeader,
+  message: 'this node is in quarantine and does not serve',
+};
 
 const UNUSABLE_SNAPSHOT =
   'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again. ' +
@@ -97,7 +105,10 @@ export function newestConfig(recovery: Recovery, fallback: Config): Config {
   return snapshot?.config ?? fallback;
 }
 
-export interface QuarantineDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake' | 'failed'> {
+export interface QuarantineDeps extends Pick<
+  CommonDeps,
+  'core' | 'holds' | 'log' | 'options' | 'wake' | 'failed'
+> {
   readonly environment: { readonly memory: Pick<PeerMemory, 'damage'> };
 }
 
@@ -133,6 +144,7 @@ export class QuarantineGuard {
     this.#deps = deps;
     this.#reason = reason;
     this.#sinceMs = options.runtime.now();
+    this.#registerHolds();
     if (reason === null) return;
     core.enterQuarantine(
       this.#nonce(),
@@ -144,6 +156,23 @@ export class QuarantineGuard {
       { code: 'QUARANTINED', reason },
       `the node is in quarantine until it has fetched ${ending === null ? 'its data from the leader' : 'the missing entries from other nodes'}`,
     );
+  }
+
+  #registerHolds(): void {
+    const { core, holds, log } = this.#deps;
+    holds.register({
+      name: 'quarantine',
+      readRefusal: () => (core.quarantined ? IN_QUARANTINE : null),
+      writeRefusal: () => (core.quarantined ? IN_QUARANTINE : null),
+    });
+    holds.register({
+      name: 'outdated log',
+      why: () =>
+        'the log is older than the other files, until the right one is back or a leader has replaced it',
+      // A snapshot of an outdated state would free page files that are needed once an operator has restored the right log.
+      stopsSnapshots: () =>
+        core.quarantined && log.recovery.isOutdated === true && log.snapshots.commits === 0,
+    });
   }
 
   /** Why the node is in quarantine; null if it is not. */

@@ -52,6 +52,15 @@ export class ReportSender {
     this.#deps = deps;
   }
 
+  turn(): void {
+    if (this.isUrgent) this.send();
+  }
+
+  /** Earlier reports did not reach the peer, and an unchanged report would not be repeated for a long time. */
+  peerUp(): void {
+    this.send();
+  }
+
   /**
    * Whether the others must hear something at once: this node went into quarantine or left it, and a change of members
    * would count on its vote, or be refused for lack of it; or the server has read its file of identities, which the

@@ -11,7 +11,8 @@ import type { EntryCache } from './entry-cache.ts';
 export interface PeerSenderDeps {
   readonly log: LogStore;
   readonly transport: Transport;
-  readonly answered: { share(peer: NodeId, last: Index): void };
+  /** Called when entries up to `last` have been sent to `peer`. */
+  onAppendSent(peer: NodeId, last: Index): void;
   readonly cache: EntryCache;
   readonly applier: Pick<Applier, 'applied'>;
   readonly failed: (error: Error) => void;
@@ -62,9 +63,9 @@ export class AppendOutbox {
     const header = this.#header;
     header.clear();
     encodeAppendHeader(message, bytes, message.last - message.prevIndex, header);
-    const { answered, transport } = this.#deps;
+    const { transport } = this.#deps;
     if (transport.send(this.#peer, Lane.data, [header.buffer.subarray(0, header.position), ...records]))
-      answered.share(this.#peer, message.last);
+      this.#deps.onAppendSent(this.#peer, message.last);
   }
 
   #pump(): void {

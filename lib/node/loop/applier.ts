@@ -42,10 +42,10 @@ export interface ApplierDeps {
   readonly proposals: Proposals;
   /** Learns how long batches take. */
   readonly batchSize: BatchSize;
-  /** Is told of each entry that has been applied. */
-  readonly answers: { applied(index: Index): void };
+  /** Called for each entry that has been applied. */
+  onApplied(index: Index): void;
   /** Null if the machine needs none. */
-  readonly answerRecorder?: AnswerRecorder | null;
+  readonly answerRecorder: AnswerRecorder | null;
   /** Bytes of log that were applied while the node started. */
   readonly replayedBytes?: number;
   readonly wake: () => void;
@@ -103,7 +103,7 @@ export class Applier {
     try {
       this.#advance(commit);
     } catch (error) {
-      // `StateRepair` takes over in this turn.
+      // The repair of the page starts in this turn.
       if (pager.lost === null) throw error;
     } finally {
       this.reads += pager.reads - reads;
@@ -173,7 +173,7 @@ export class Applier {
   }
 
   #applyRecord(index: Index, bytes: Uint8Array, at: number): number {
-    const { answerRecorder, answers, batchSize, proposals, replies, runtime, state } = this.#deps;
+    const { answerRecorder, batchSize, proposals, replies, runtime, state } = this.#deps;
     const bodyBytes = recordBodyBytes(bytes, at);
     const runs = recordKind(bytes, at) === EntryKind.batch ? proposals.removeRuns(index) : NO_RUNS;
     try {
@@ -187,7 +187,7 @@ export class Applier {
       for (const { sink } of runs) if (sink !== null) replies.touch(sink);
     }
     this.#applied = index;
-    answers.applied(index);
+    this.#deps.onApplied(index);
     this.#appliedBytes += RECORD_HEADER_BYTES + bodyBytes;
     const nowMs = runtime.now();
     batchSize.applied(bodyBytes, nowMs - this.#appliedMs);

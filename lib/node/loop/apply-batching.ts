@@ -12,7 +12,8 @@ export interface ApplyBatchingDeps {
   readonly core: Pick<RaftCore, 'role' | 'leader' | 'commitIndex' | 'lastIndex' | 'configIndex' | 'sizeAt'>;
   readonly loop: { readonly watched: boolean };
   readonly waiting: { readonly count: number };
-  readonly answers: { readonly isOfUser: boolean };
+  /** `effects` is null unless the machine runs a user's code. */
+  readonly state: { readonly effects: object | null };
 }
 
 /**
@@ -50,9 +51,9 @@ export class ApplyBatching {
 
   /** A program may look at its own machine directly, and its answers must be compared without delay. */
   get #isUnobserved(): boolean {
-    const { answers, core, loop, waiting } = this.#deps;
+    const { core, loop, state, waiting } = this.#deps;
     if (core.role !== 'follower' || core.leader === 0) return false;
-    return !loop.watched && waiting.count === 0 && !answers.isOfUser;
+    return !loop.watched && waiting.count === 0 && state.effects === null;
   }
 
   #hasRoom(applied: Index): boolean {

@@ -21,7 +21,7 @@ export interface PipelineDeps {
   readonly runtime: Runtime;
   readonly records: RecordBuffer;
   readonly batchSize: BatchSize;
-  readonly reclaimer?: { readonly isHolding: boolean };
+  readonly reclaimer: { readonly isHolding: boolean };
 }
 
 /** Passes on a run of frames that no longer has a place in this pipeline. */
@@ -105,7 +105,7 @@ export class Pipeline {
   /** When a waiting batch is proposed if nothing happens before. */
   nextTurnMs(now: number): number {
     if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
-    if (this.#deps.reclaimer?.isHolding === true) return Infinity;
+    if (this.#deps.reclaimer.isHolding) return Infinity;
     if (this.#areAllDeferred(now)) return this.#deferredUntilMs;
     if (now < this.holdUntilMs) return this.holdUntilMs;
     // Where commits are slow, a write that has just missed a batch would otherwise wait for two of them.
@@ -158,7 +158,7 @@ export class Pipeline {
     // ends.
     if (this.#deps.core.transferring || inFlight >= MAX_PIPELINE) return false;
     // The log would take the space that is being reclaimed.
-    if (this.#deps.reclaimer?.isHolding === true) return false;
+    if (this.#deps.reclaimer.isHolding) return false;
     if (this.isExiting) return true;
     if ((now < this.holdUntilMs || this.#areAllDeferred(now)) && !this.batcher.hasFull) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);

@@ -21,7 +21,6 @@ import { type Finding, info } from '../../util/finding.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { AnswerCheck } from '../answers/answer-check.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 
@@ -49,11 +48,8 @@ export interface ActivationRefusal {
 
 type ActivationDeps = Pick<
   CommonDeps,
-  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options' | 'reports'
-> & {
-  readonly answers: Pick<AnswerCheck, 'awaitsComparison' | 'holdsSnapshots'>;
-  readonly answerRecorder?: { readonly isChecking: boolean } | null;
-};
+  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options' | 'holds'
+>;
 
 /**
  * Activates features on the leader, by an entry that adds them to the configuration. From then on, every node refuses
@@ -117,14 +113,14 @@ export class Activation {
         ({ id }) => id !== own && (this.#lacks(id, feature) || (!connected.has(id) && this.#wasMet(id))),
       );
     const due = this.#versions.filter((feature) => !isHeldBack(feature));
-    if (due.length === 0 || this.#holdsVersion || this.#deps.answerRecorder?.isChecking === true) {
+    if (due.length === 0 || this.#holdsVersion || this.#deps.holds.stopsNewVersion) {
       this.#due = null;
       return null;
     }
     if (this.#due?.term !== core.term) this.#due = { term: core.term, sinceMs: loop.now };
     // Commands do not wait for a member that takes long to catch up. They run as the version before.
     const isLate = loop.now - this.#due.sinceMs >= options.electionTimeoutMs;
-    if (core.config.members.some(({ id }) => id !== own && this.#awaitsComparison(id, isLate)))
+    if (core.config.members.some(({ id }) => id !== own && this.#deps.holds.newVersionAwaits(id, isLate)))
       return isLate
         ? null
         : { status: Status.busy, message: 'a new version of the machine is about to begin' };
@@ -135,24 +131,13 @@ export class Activation {
     return refusal?.status === Status.busy ? refusal : null;
   }
 
-  /**
-   * When a version begins, the old entries are dropped and the old code is shut out. A former leader that has only just
-   * returned would get a snapshot in place of what it has told its clients, and nobody would see the difference.
-   */
-  #awaitsComparison(id: NodeId, isLate: boolean): boolean {
-    const { answers, core, reports } = this.#deps;
-    // A member that has started from a snapshot has no sum before the next entry, which an idle cluster never makes.
-    const hasNoSum = reports.of(id)?.checkIndex === 0 && core.progressOf(id)?.match === core.lastIndex;
-    return answers.awaitsComparison(id) && !(isLate && hasNoSum && !answers.holdsSnapshots);
-  }
-
   /** Whether `feature` waits for an operator, or until this code is known to repeat what the code before it has done. */
   #isHeld(feature: string): boolean {
     return this.#isUnchecked(feature) || (this.#isOfNewVersion(feature) && this.#holdsVersion);
   }
 
   #isUnchecked(feature: string): boolean {
-    return this.#isOfNewVersion(feature) && this.#deps.answerRecorder?.isChecking === true;
+    return this.#isOfNewVersion(feature) && this.#deps.holds.stopsNewVersion;
   }
 
   /** That includes the timers that may have come with it. */

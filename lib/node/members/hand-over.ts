@@ -33,11 +33,10 @@ type Reason = keyof typeof PAUSES;
 
 export interface HandOverDeps extends Pick<
   CommonDeps,
-  'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
+  'core' | 'holds' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
 > {
   readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'successors'>;
   readonly space: Pick<SpaceGuard, 'low'>;
-  readonly pageRepair?: { readonly notices: { indexOf(id: NodeId): Index } };
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
 }
@@ -133,8 +132,8 @@ export class HandOver {
     const { options, reports } = this.#deps;
     if (!this.#isDue('space', now)) return;
     const target = this.#best(
-      // One that has lost its page files has the most space, and would hand the leadership straight back.
-      (id) => this.#hasSpace(id) && (this.#deps.pageRepair?.notices.indexOf(id) ?? 0) === 0,
+      // Skip peers under repair: missing page files make their disks look empty, and they would hand leadership back.
+      (id) => this.#hasSpace(id) && !this.#deps.holds.isPeerBlocked(id),
       (id) => reports.of(id)!.freeBytes,
     );
     if (this.#transfer('space', target, now))

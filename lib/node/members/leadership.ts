@@ -29,8 +29,8 @@ export class Leadership {
   }
 
   /** Called when there is a new connection to `peer`, which may have just started. */
-  connected(peer: NodeId, nowMs: number): void {
-    this.#connectedMs.set(peer, nowMs);
+  peerUp(peer: NodeId): void {
+    this.#connectedMs.set(peer, this.#deps.loop.now);
   }
 
   /** Starts a transfer to `target` without waiting for it. Returns the target, or 0 if no transfer is possible. */

@@ -34,7 +34,7 @@ export class LevelWatch {
   }
 
   /** Called in each turn before answers leave, so that a client whose command has raised a level hears of that first. */
-  follow(): void {
+  turn(): void {
     const { applier, core, state } = this.#deps;
     if (state.features === this.#features) return;
     const { applied } = applier;

@@ -12,6 +12,7 @@ import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
 import { type Finding, problem } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
 import { Successors } from '../members/successors.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 import { BlockedEntry, type BlockedEntryDeps } from './blocked-entry.ts';
@@ -52,14 +53,12 @@ type OfParts = BlockedEntryDeps &
   RewindDeps;
 
 export type PageRepairDeps = OfParts &
-  Pick<CommonDeps, 'failed'> & {
+  Pick<CommonDeps, 'failed' | 'holds'> & {
     readonly repair: Pick<
       StateRepair,
       'beginForPage' | 'beginOptional' | 'end' | 'isForPage' | 'isOptional' | 'source'
     >;
     readonly receiver: { readonly isReceiving: boolean };
-    readonly lastCopy: { findings(): Finding[] };
-    readonly droppedLists: { findings(): Finding[] };
     readonly space: { readonly low: boolean };
     readonly reads: Queries;
     readonly waiting: Queries;
@@ -70,6 +69,10 @@ export type PageRepairDeps = OfParts &
  * `nextStep` returns. The head of next-step.ts tells the whole course. A node that restarts begins again.
  */
 export class PageRepair {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.repairQuestion, PeerKind.repairAnswer, PeerKind.repairNotice],
+    handle: this.#handleFrame.bind(this),
+  };
   state: RepairState = 'healthy';
   /** Whether the state is half changed, or older than what this node has shown to clients. */
   isOutOfService = false;
@@ -109,6 +112,22 @@ export class PageRepair {
     this.#volume = new AbsentVolume(deps, this.fetch);
     this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
     this.#successors = new Successors(deps, this.notices);
+    deps.holds.register({
+      name: 'page repair',
+      why: () =>
+        this.state === 'healthy'
+          ? 'a peer may need an earlier state, until its repair has ended'
+          : `the repair of pages is in the state "${this.state}", until the pages are back or known to be lost`,
+      applyLimit: () => this.limit,
+      stopsReads: () => this.isOutOfService,
+      stopsSnapshots: () => this.holdsSnapshots,
+      // This status makes clients try another node.
+      readRefusal: () =>
+        this.isOutOfService ? { status: Status.shuttingDown, message: this.reason, code: 'BUSY' } : null,
+      isOutOfService: () => this.isOutOfService,
+      betterLeaders: () => this.successors,
+      isPeerBlocked: (peer) => this.notices.indexOf(peer) !== 0,
+    });
   }
 
   /** The last entry that may be applied. */
@@ -184,34 +203,30 @@ export class PageRepair {
   }
 
   findings(): Finding[] {
-    const { droppedLists, lastCopy, state } = this.#deps;
+    const { state } = this.#deps;
     return [
       ...(this.isOutOfService
         ? [problem('node', 'QUARANTINED', this.reason, { data: { repair: this.state } })]
         : []),
       ...damageFindings(state, this.fetch),
       ...this.#faults.findings(),
-      ...lastCopy.findings(),
-      ...droppedLists.findings(),
     ];
   }
 
-  /** Returns false if the frame is not about repairs. */
-  handleFrame(peer: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+  #handleFrame(peer: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
     if (kind === PeerKind.repairQuestion) this.supply.handle(peer, decodeRepairQuestion(bytes, start, end));
     else if (kind === PeerKind.repairAnswer) this.fetch.handle(peer, decodeRepairAnswer(bytes, start, end));
-    else if (kind === PeerKind.repairNotice) {
+    else {
       const notice = decodeRepairNotice(bytes, start, end);
       if (notice.index === this.blocked.index && notice.index !== this.notices.indexOf(peer))
         this.fetch.askAgain(peer);
       this.notices.handle(peer, notice);
       if (notice.index === 0) this.supply.release(peer);
       else this.#bulk.peerIsBlocked();
-    } else return false;
+    }
     if (kind === PeerKind.repairQuestion) this.#bulk.stopWaiting();
     this.#isActive = true;
     this.#deps.wake();
-    return true;
   }
 
   /** Called when a snapshot has replaced the state, which had reached the entry `before`. */

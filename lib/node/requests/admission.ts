@@ -1,20 +1,17 @@
 import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
 import { encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
-import type { ErrorCode } from '../../../protocol/errors.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
-import { PREFETCH } from '../../machine/abilities.ts';
-import { descend } from '../../machine/router.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { commandStart } from '../loop/command-start.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
-import type { LostCommands } from '../repair/loss/lost-commands.ts';
 import { judge } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
 import { DeferredWrites } from './deferred-writes.ts';
@@ -23,14 +20,7 @@ import { HeldRivals } from './held-rivals.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { Waiters } from './waiters.ts';
 
-/** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
-export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
 const NO_LEADER = 'no leader is known';
-const DIVERGED: WriteObjection = {
-  status: Status.unsupported,
-  message:
-    'the replicas of this machine disagree, so its commands are refused: cordwood explain names the next step',
-};
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
 const HOLD_FOR = 2;
@@ -43,7 +33,7 @@ const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
 
 export interface AdmissionDeps extends Pick<
   CommonDeps,
-  'core' | 'loop' | 'replies' | 'quiescence' | 'machine' | 'state' | 'options' | 'connected'
+  'core' | 'holds' | 'loop' | 'replies' | 'quiescence' | 'machine' | 'state' | 'options' | 'connected'
 > {
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
@@ -51,9 +41,6 @@ export interface AdmissionDeps extends Pick<
   readonly shortage: Pick<NodeShortage, 'current'>;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
-  readonly fileWatch?: { readonly refusal: string | null };
-  readonly answers?: { readonly refusesCommands: boolean };
-  readonly lostCommands?: LostCommands;
   readonly waiters: Pick<Waiters, 'waitsOf'>;
 }
 
@@ -137,14 +124,15 @@ export class Admission {
   }
 
   #route(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { core, loop, forwarder, quiescence, replies } = this.#deps;
+    const { core, holds, loop, forwarder, quiescence, replies } = this.#deps;
     // Earlier writes that are still held go first.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
+    const refusal = holds.writeRefusal;
     if (loop.stopped) {
       replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, STOPPING);
       // No turn follows that would flush the refusal.
       replies.flush();
-    } else if (core.quarantined) replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
+    } else if (refusal !== null) this.#refuse(bytes, start, end, sink, refusal);
     else if (core.role === 'leader') this.#lead(bytes, start, end, sink);
     else if (core.leader !== 0) {
       quiescence.end();
@@ -184,25 +172,24 @@ export class Admission {
   }
 
   #lead(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { activation, giveWay, loop, machine, pipeline, replies, shortage } = this.#deps;
+    const { activation, giveWay, holds, loop, machine, pipeline, shortage, state } = this.#deps;
     giveWay.end();
-    const unsaved = this.#deps.fileWatch?.refusal ?? null;
-    if (unsaved !== null) {
-      replies.refuseRun(bytes, start, end, sink, Status.busy, unsaved);
+    const { proposalRefusal } = holds;
+    if (proposalRefusal !== null) {
+      this.#refuse(bytes, start, end, sink, proposalRefusal);
       return;
     }
     const full = shortage.current;
     const { isGated } = activation;
-    const { lostCommands } = this.#deps;
-    const isDiverged = this.#deps.answers?.refusesCommands === true;
-    if (full === null && !isDiverged && !isGated && lostCommands?.isEmpty !== false) {
+    const { commandCheck } = holds;
+    if (full === null && commandCheck === null && !isGated) {
       this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
     }
     // The frames between two refused ones enter the batch together.
     let from = start;
-    const objectionTo = (at: number, next: number): WriteObjection | null => {
+    const objectionTo = (at: number, next: number): RequestRefusal | null => {
       const command = commandStart(bytes, at, next);
       if (full !== null) {
         const inFlightBytes = pipeline.bytes + at - from;
@@ -211,16 +198,10 @@ export class Admission {
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;
-      if (
-        isDiverged &&
-        !this.#deps.state.isRepeat(bytes, at) &&
-        descend(machine, PREFETCH, bytes, command, next).machine.isStable !== true
-      )
-        return DIVERGED;
-      // The answer to a pop that has run must get through, although the next value is lost.
-      const mayBeLost = lostCommands?.isEmpty === false && !this.#deps.state.isRepeat(bytes, at);
+      // The retry of an executed pop must get its answer, even if the next value is lost.
+      const isChecked = commandCheck !== null && !state.isRepeat(bytes, at);
       return (
-        (mayBeLost ? lostCommands.objectionTo(bytes, command, next) : null) ??
+        (isChecked ? commandCheck(bytes, command, next) : null) ??
         (isGated ? activation.activateFor(bytes, command, next) : null)
       );
     };
@@ -232,9 +213,13 @@ export class Admission {
       from = next;
       sink.answerTogether?.(bytes, start, end);
       if (this.#answerRepeat(bytes, at, next, sink)) continue;
-      replies.refuseRun(bytes, at, next, sink, objection.status, objection.message, objection.code);
+      this.#refuse(bytes, at, next, sink, objection);
     }
     if (end > from) pipeline.batcher.add(bytes, from, end, sink);
+  }
+
+  #refuse(bytes: Uint8Array, start: number, end: number, sink: Sink, refusal: RequestRefusal): void {
+    this.#deps.replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message, refusal.code);
   }
 
   /**
@@ -260,14 +245,6 @@ export class Admission {
 function isGiveBack(bytes: Uint8Array, at: number): boolean {
   const prefix = keyOf(bytes, at)?.subarray(0, GIVE_BACK.length);
   return prefix !== undefined && GIVE_BACK.equals(prefix);
-}
-
-/** Why a write may not enter the log now. It is certainly not applied. */
-interface WriteObjection {
-  readonly status: Status;
-  readonly message: string;
-  /** Default: that of the status. */
-  readonly code?: ErrorCode;
 }
 
 /** Returns the idempotency key of the write frame at `at`; null if it has none. */

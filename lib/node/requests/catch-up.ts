@@ -6,6 +6,7 @@ import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Index } from '../../core/types.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { Holds } from '../holds/holds.ts';
 import type { Sink } from '../loop/replies.ts';
 import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 
@@ -13,8 +14,7 @@ import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 const MAX_LAG = 32;
 
 interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'state' | 'electionTimeoutMs'> {
-  readonly holds: { readonly stopsReads: boolean; readonly limit: Index };
-  readonly pageRepair: { readonly isOutOfService: boolean };
+  readonly holds: Pick<Holds, 'applyLimit' | 'isOutOfService' | 'stopsReads'>;
 }
 
 /**
@@ -48,10 +48,10 @@ export class CatchUp {
    * end within half an election timeout. It does not always ask, because probes would keep an idle cluster awake.
    */
   check(): Promise<boolean> {
-    const { core, electionTimeoutMs, holds, loop, pageRepair } = this.#deps;
-    if (loop.stopped || pageRepair.isOutOfService) return Promise.resolve(false);
+    const { core, electionTimeoutMs, holds, loop } = this.#deps;
+    if (loop.stopped || holds.isOutOfService) return Promise.resolve(false);
     // A node that applies nothing answers no read, however few entries it lacks.
-    const isHeld = holds.stopsReads || holds.limit < core.commitIndex;
+    const isHeld = holds.stopsReads || holds.applyLimit < core.commitIndex;
     // A leader quiesces only while all members have every entry.
     if (!isHeld && this.#lag <= MAX_LAG && (this.#isConfirmed || core.quiescent))
       return Promise.resolve(true);

@@ -6,9 +6,9 @@ import type { LagFile } from '../../log/directory/lag-file.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
-import type { Finding } from '../../util/finding.ts';
 import type { JoiningNodes } from '../auto-id/joining-nodes.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { Frame, FrameHandler, NodeHooks } from '../hooks.ts';
 import type { MemoryGuard } from '../shortage/memory-guard.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
@@ -68,8 +68,6 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly applier: { readonly applied: Index };
   readonly waiters: Pick<Waiters, 'waiting'>;
   readonly memory: MemoryGuard;
-  /** A state that is wrong, or may be, must not be saved anywhere. */
-  readonly answers: { readonly holdsSnapshots: boolean };
   /** Null unless the machine is a user's. */
   readonly answerRecorder: AnswerRecorder | null;
   /** Absent if the node's environment has no place for a journal. */
@@ -89,23 +87,14 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
  * Something that runs on a node beside its state machine, such as the autopilot of replicas. Every member is optional,
  * and the node calls only those that a service has when it is created.
  */
-export interface NodeService {
+export interface NodeService extends NodeHooks {
   /** Reads what the service has on disk. No frame arrives before it resolves, and a rejection fails the node's start. */
   start?(): Promise<void>;
-  /** Called in every turn, after committed entries were applied, so it must be cheap. */
-  turn?(nowMs: number): void;
-  /** When the service needs a turn even if nothing happens; `Infinity` if it does not. Asked after every turn. */
-  nextTurnMs?(): number;
 
-  /** Frames from other nodes, by `PeerKind`. A handler throws `PROTOCOL_ERROR` to close the connection. */
-  readonly peerFrames?: FrameHandler<[from: NodeId, kind: number, ...frame: Frame]>;
   /** Requests of clients, by `Kind`. They need no leader and cause no turn: the service answers and flushes itself. */
   readonly clientFrames?: FrameHandler<[...frame: Frame, sink: Sink]>;
   /** Admin requests, by their `op`. */
   readonly adminOps?: Readonly<Record<string, AdminOp>>;
-  /** Called when the control lane to a peer has come up. */
-  peerUp?(peer: NodeId): void;
-  peerDown?(peer: NodeId): void;
 
   /** On the leader, before a change that is not forced: throws if removing these members would lose data. */
   checkRemoval?(leaving: readonly NodeId[]): void;
@@ -118,8 +107,6 @@ export interface NodeService {
   checkFiles?(): Promise<void>;
   /** Called at a stop. Waits for files that are being replaced, and resolves to whether `checkFiles` has yet to see them. */
   settleFiles?(): Promise<boolean>;
-  /** With `onlyCheap`, nobody has asked, so the service must not read data for them. */
-  findings?(onlyCheap: boolean): Iterable<Finding>;
   /** For status pages and metrics; null if the service holds no data on this node and can accept none. */
   status?(): ServiceStatus | null;
   /** Bytes of data in memory that are in no snapshot of the machine. */
@@ -141,16 +128,6 @@ export interface NodeService {
   leave?(): Promise<void>;
   /** Called just before the node's turns end, also after a failure. Must be idempotent. */
   stop?(): void;
-  /** Releases files after the last turn. The connections to peers are still open. */
-  close?(): Promise<void>;
-}
-
-/** One whole frame, `bytes[start, end)`. It is valid only during the call. */
-type Frame = [bytes: Uint8Array, start: number, end: number];
-
-export interface FrameHandler<Args extends unknown[]> {
-  readonly kinds: readonly number[];
-  readonly handle: (...args: Args) => void;
 }
 
 /** An operation of `admin` frames. Unless it is local, other nodes pass it on to the leader. */

@@ -2,7 +2,7 @@ import type { Index, NodeId } from '../../core/types.ts';
 import { holdersOf } from '../../machine/router.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { everyStep } from '../../util/every-step.ts';
-import type { Finding } from '../../util/finding.ts';
+import { byKind, having, type Having, HookGroup, uniqueMap } from '../hooks.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
 import { noWork } from './no-work.ts';
@@ -10,7 +10,6 @@ import {
   SERVICE,
   type AdminOp,
   type BackupStatus,
-  type FrameHandler,
   type NodeService,
   type ServiceDefinition,
   type ServiceDeps,
@@ -18,19 +17,13 @@ import {
 } from './node-service.ts';
 import { unownedJournal } from './unowned-journal.ts';
 
-type Having<Hook extends keyof NodeService> = Required<Pick<NodeService, Hook>>;
-
 /** The services of one node. Each method calls the hook of the same name on all that have it, in their order. */
-export class Services {
+export class Services extends HookGroup {
   readonly adminOps: ReadonlyMap<string, AdminOp>;
   readonly #byName: ReadonlyMap<string, NodeService>;
   readonly #all: readonly NodeService[];
   readonly #journalOwner: NodeService;
-  // These are asked in every turn, so the services without the hook are left out beforehand.
-  readonly #turning: readonly Having<'turn'>[];
-  readonly #timed: readonly Having<'nextTurnMs'>[];
-  readonly #peerFrames: ReadonlyMap<number, Having<'peerFrames'>['peerFrames']['handle']>;
-  readonly #clientFrames: ReadonlyMap<number, Having<'clientFrames'>['clientFrames']['handle']>;
+  readonly #clientFrames: ReadonlyMap<number, Having<NodeService, 'clientFrames'>['clientFrames']['handle']>;
 
   constructor(node: ServiceDeps, ofNode: readonly ServiceDefinition[]) {
     const ofParts = [...holdersOf(node.machine, SERVICE)].map(({ machine }) => machine[SERVICE]);
@@ -40,14 +33,15 @@ export class Services {
     if (second !== undefined)
       throw new Error(`the services ${owner.name} and ${second.name} claim the journal`);
     const definitions = given.includes(owner) ? given : [...given, owner];
-    this.#byName = uniqueMap(definitions.map((one) => [one.name, one.create(node)]));
-    this.#all = [...this.#byName.values()];
+    const byName = uniqueMap(definitions.map((one) => [one.name, one.create(node)]));
+    const all = [...byName.values()];
+    super(() => all);
+    this.#byName = byName;
+    this.#all = all;
     this.#journalOwner = this.#byName.get(owner.name)!;
-    this.#turning = this.#having('turn');
-    this.#timed = this.#having('nextTurnMs');
-    this.#peerFrames = byKind(this.#having('peerFrames').map(({ peerFrames }) => peerFrames));
     this.#clientFrames = byKind(this.#having('clientFrames').map(({ clientFrames }) => clientFrames));
     this.adminOps = uniqueMap(this.#all.flatMap(({ adminOps = {} }) => Object.entries(adminOps)));
+    node.holds.register({ name: 'services', keepsLogAfter: () => this.#keepsLogAfter() });
   }
 
   named(name: string): NodeService | undefined {
@@ -58,36 +52,11 @@ export class Services {
     for (const service of this.#having('start')) await service.start();
   }
 
-  turn(nowMs: number): void {
-    for (const service of this.#turning) service.turn(nowMs);
-  }
-
-  nextTurnMs(): number {
-    let dueMs = Infinity;
-    for (const service of this.#timed) dueMs = Math.min(dueMs, service.nextTurnMs());
-    return dueMs;
-  }
-
-  /** Returns false if no service handles frames of this kind. */
-  handlePeerFrame(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const handle = this.#peerFrames.get(kind);
-    handle?.(from, kind, bytes, start, end);
-    return handle !== undefined;
-  }
-
   /** Returns false if no service handles frames of this kind. */
   handleClientFrame(kind: number, bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
     const handle = this.#clientFrames.get(kind);
     handle?.(bytes, start, end, sink);
     return handle !== undefined;
-  }
-
-  peerUp(peer: NodeId): void {
-    for (const service of this.#all) service.peerUp?.(peer);
-  }
-
-  peerDown(peer: NodeId): void {
-    for (const service of this.#all) service.peerDown?.(peer);
   }
 
   checkRemoval(leaving: readonly NodeId[]): void {
@@ -110,10 +79,6 @@ export class Services {
     let isUnchecked = false;
     for (const service of this.#having('settleFiles')) if (await service.settleFiles()) isUnchecked = true;
     return isUnchecked;
-  }
-
-  *findings(onlyCheap = false): Generator<Finding> {
-    for (const service of this.#having('findings')) yield* service.findings(onlyCheap);
   }
 
   /** Returns the status of the service with this name; null if there is none, or it has no status. */
@@ -150,7 +115,7 @@ export class Services {
   }
 
   /** `Infinity` if no service needs any. */
-  keepsLogAfter(): Index {
+  #keepsLogAfter(): Index {
     let index = Infinity;
     for (const service of this.#all) index = Math.min(index, service.keepsLogAfter?.() ?? Infinity);
     return index;
@@ -177,23 +142,7 @@ export class Services {
     return everyStep(this.#having('close').map((service) => () => service.close()));
   }
 
-  #having<Hook extends keyof NodeService>(hook: Hook): Having<Hook>[] {
-    return this.#all.filter((service) => service[hook] !== undefined) as Having<Hook>[];
+  #having<Hook extends keyof NodeService>(hook: Hook): Having<NodeService, Hook>[] {
+    return having(this.#all, hook);
   }
-}
-
-function byKind<Args extends unknown[]>(
-  handlers: readonly FrameHandler<Args>[],
-): Map<number, (...args: Args) => void> {
-  return uniqueMap(handlers.flatMap(({ kinds, handle }) => kinds.map((kind) => [kind, handle] as const)));
-}
-
-/** With a plain `Map`, the second service to claim something would silently take it from the first. */
-function uniqueMap<Key, Value>(entries: readonly (readonly [Key, Value])[]): Map<Key, Value> {
-  const map = new Map<Key, Value>();
-  for (const [key, value] of entries) {
-    if (map.has(key)) throw new Error(`two services claim ${String(key)}`);
-    map.set(key, value);
-  }
-  return map;
 }

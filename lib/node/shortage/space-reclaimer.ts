@@ -32,7 +32,7 @@ const BATCH_SHARE = 1 / 4;
 
 export interface SpaceReclaimerDeps extends Pick<
   CommonDeps,
-  'connected' | 'core' | 'log' | 'options' | 'reports' | 'state' | 'wake'
+  'connected' | 'core' | 'holds' | 'log' | 'options' | 'reports' | 'state' | 'wake'
 > {
   readonly batchSize: { limitBytes: number };
   readonly applier: { readonly applied: Index };
@@ -81,6 +81,11 @@ export class SpaceReclaimer {
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
     this.#overdraft = new Overdraft(deps);
+    deps.holds.register({
+      name: 'disk space',
+      why: () => 'the disk is nearly full, until a snapshot or an operator has made room',
+      applyLimit: () => this.limit,
+    });
   }
 
   /** The last entry that may be applied. A limit from before a rewind would let the whole log run at once. */

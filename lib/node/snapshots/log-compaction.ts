@@ -1,6 +1,7 @@
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { Holds } from '../holds/holds.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { SnapshotSchedule } from './snapshot-schedule.ts';
@@ -18,7 +19,7 @@ export interface CompactionDeps extends Pick<CommonDeps, 'core' | 'log' | 'optio
   readonly space: Pick<SpaceGuard, 'freeBytes' | 'low'>;
   readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
   readonly pageRepair: { readonly awaitsCopy: boolean };
-  readonly services: { keepsLogAfter(): Index };
+  readonly holds: Holds;
 }
 
 /** Decides how many of the entries that the newest snapshot covers are dropped from the log. */
@@ -43,9 +44,9 @@ export class LogCompaction {
 
   /** Called in each turn: drops what was kept for others, once they no longer need it or the disk does. */
   turn(): void {
-    const { log, services, space, transfers } = this.#deps;
+    const { log, holds, space, transfers } = this.#deps;
     const postponed = this.#postponed;
-    if (postponed !== null && (space.low || services.keepsLogAfter() >= postponed.through))
+    if (postponed !== null && (space.low || holds.keepsLogAfter >= postponed.through))
       this.compact(postponed.which);
     if (this.#isHeldBack && transfers.pinned === Infinity) this.compact('all');
     if (this.#keepsForCopy && (space.low || !this.#deps.pageRepair.awaitsCopy)) this.compact('all');
@@ -60,7 +61,7 @@ export class LogCompaction {
    * should get entries, not a whole snapshot. The limit in bytes keeps a dead peer from preventing compaction.
    */
   compact(which: 'all' | 'old'): void {
-    const { applier, core, log, options, services, space, transfers } = this.#deps;
+    const { applier, core, log, options, holds, space, transfers } = this.#deps;
     const snapshot = log.snapshots.latest;
     if (snapshot === null) return;
     const isAll = which === 'all' || this.#postponed?.which === 'all' || this.#keepsForCopy;
@@ -88,7 +89,7 @@ export class LogCompaction {
     this.#keepsForCopy = this.#keepsForAbsent && isAll;
     // A store that is down for long gets a new base instead, so that it cannot fill the disk.
     const withoutBackup = through;
-    const shipped = Math.max(core.prevIndex, services.keepsLogAfter(), through - MAX_KEPT_ENTRIES);
+    const shipped = Math.max(core.prevIndex, holds.keepsLogAfter, through - MAX_KEPT_ENTRIES);
     const backupBytes = space.low
       ? 0
       : Math.min(Math.max(options.snapshotLogBytes, BACKUP_BYTES), roomForLog / 2);
@@ -110,8 +111,8 @@ export class LogCompaction {
    * needs them first; null if nobody does.
    */
   dropThrough(index: Index): string | null {
-    const { connected, core, log, services, transfers } = this.#deps;
-    if (services.keepsLogAfter() < index) return 'the continuous backup';
+    const { connected, core, log, holds, transfers } = this.#deps;
+    if (holds.keepsLogAfter < index) return 'the continuous backup';
     const lags = (id: NodeId): boolean => connected.has(id) && (core.progressOf(id)?.match ?? 0) < index;
     if (
       transfers.pinned < index ||

@@ -1,9 +1,10 @@
 import { copyBytes } from '../../../protocol/byte-writer.ts';
-import { Lane, SnapshotStatus } from '../../../protocol/constants.ts';
+import { Lane, PeerKind, SnapshotStatus } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import {
   CHUNK_HEADER_BYTES,
+  decodeSnapshotChunk,
   encodeSnapshotAck,
   type SnapshotChunk,
   type SnapshotManifest,
@@ -13,6 +14,7 @@ import type { SnapshotWriter, StoredSnapshot } from '../../log/log-store.ts';
 import { decodePageList, pageBytesOf } from '../../log/pages/named-pages.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
@@ -20,22 +22,13 @@ import type { StateRepair } from './state-repair.ts';
 import type { Progress } from './transfer-notices.ts';
 import { readAll } from './snapshot-content.ts';
 
-/** A snapshot with losses that a peer offers. */
-export interface DamagedOffer {
-  readonly from: NodeId;
-  readonly index: Index;
-  readonly bytes: number;
-  /** Whether this node has asked for it, and has the log that leads up to it. */
-  readonly isLogCurrent: boolean;
-  /** The sender's numbers. 0 stands for gaps. */
-  readonly damagedFiles: readonly number[];
-}
-
-export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
-  readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
+export interface ReceivingDeps extends Pick<
+  CommonDeps,
+  'core' | 'holds' | 'log' | 'transport' | 'state' | 'logger'
+> {
+  readonly answers: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
-  readonly repair?: Pick<StateRepair, 'takesFrom' | 'wants'> & { readonly isOptional?: boolean };
-  readonly lastCopy?: { release(offer: DamagedOffer): boolean };
+  readonly repair: Pick<StateRepair, 'isOptional' | 'takesFrom' | 'wants'>;
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
@@ -58,6 +51,10 @@ interface Staging {
  * same snapshot (index, term, digest and page files), the transfer continues where the last one stopped.
  */
 export class SnapshotReceiver {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.snapshotChunk],
+    handle: (from, _kind, ...frame) => this.chunk(from, decodeSnapshotChunk(...frame), ...frame),
+  };
   readonly #deps: ReceivingDeps;
   readonly #install: Install;
   #staging: Staging | null = null;
@@ -98,7 +95,7 @@ export class SnapshotReceiver {
   begin(from: NodeId, manifest: SnapshotManifest): void {
     const isFromLeader = this.#isFromLeader(from, manifest.leaderTerm);
     this.#enqueue(async () => {
-      const isAsked = this.#deps.repair?.takesFrom(from, manifest.meta.index) === true;
+      const isAsked = this.#deps.repair.takesFrom(from, manifest.meta.index);
       if (isFromLeader || isAsked || (this.#staging?.from === from && this.#isStaged(manifest)))
         await this.#begin(from, manifest);
     });
@@ -107,8 +104,7 @@ export class SnapshotReceiver {
   /** `bytes[start, end)` is the whole frame; its content is copied. */
   chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
     // A gap would stall the transfer, so this includes the chunks of a leader that does not know yet that it is none.
-    const isAwaited =
-      this.progress?.from === from || this.#deps.repair?.takesFrom(from, chunk.index) === true;
+    const isAwaited = this.progress?.from === from || this.#deps.repair.takesFrom(from, chunk.index);
     if (!this.#isFromLeader(from, chunk.leaderTerm) && !isAwaited) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
     if (this.#queuedBytes > 16 << 20) return;
@@ -138,7 +134,7 @@ export class SnapshotReceiver {
     const staging = this.#staging;
     // The log of a node in quarantine may lack entries that the node knows to be committed.
     if (staging === null || core.quarantined || staging.manifest.meta.index > core.commitIndex) return;
-    if (this.#deps.repair?.wants(staging.manifest.meta.index) === true) return;
+    if (this.#deps.repair.wants(staging.manifest.meta.index)) return;
     this.#enqueue(async () => {
       if (this.#staging === staging) await this.#drop();
     });
@@ -179,7 +175,7 @@ export class SnapshotReceiver {
 
   async #begin(from: NodeId, manifest: SnapshotManifest): Promise<void> {
     const { meta } = manifest;
-    if (this.#deps.answers?.admits(from, manifest) === false) return;
+    if (!this.#deps.answers.admits(from, manifest)) return;
     if (!this.#isStaged(manifest)) await this.#drop();
     const staging = (this.#staging ??= await this.#create(from, manifest));
     staging.from = from;
@@ -220,7 +216,7 @@ export class SnapshotReceiver {
   }
 
   async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
-    const { core, lastCopy, log, repair, space, state } = this.#deps;
+    const { core, holds, log, repair, space, state } = this.#deps;
     const { meta, sizeBytes, pageList = NO_PAGES, damagedSlots } = manifest;
     try {
       const theirs = decodePageList(pageList);
@@ -230,15 +226,15 @@ export class SnapshotReceiver {
       if (!mayLose && space.known && totalBytes + space.markBytes > space.freeBytes)
         core.dropDamagedLog(manifest.leaderTerm);
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
-      const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
-      if (mayLose && isCurrent && repair.isOptional === true)
+      const isCurrent = repair.wants(meta.index) && core.termAt(meta.index) === meta.term;
+      if (mayLose && isCurrent && repair.isOptional)
         throw new CordwoodError('BUSY', 'the snapshot has damage');
       const slots = new Set(damagedSlots);
       const damagedFiles = [{ number: 0, slot: 0 }, ...theirs].flatMap(({ number, slot }) =>
         slots.has(slot) ? number : [],
       );
       const offer = { from, index: meta.index, bytes: totalBytes, isLogCurrent: isCurrent, damagedFiles };
-      if (mayLose && lastCopy?.release(offer) === false)
+      if (mayLose && holds.stopsDamagedInstall(offer))
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });

@@ -1,9 +1,10 @@
-import { Lane } from '../../../protocol/constants.ts';
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import { encodeRoundNotice, type RoundNotice } from '../../../protocol/peer/peer-round.ts';
+import { decodeRoundNotice, encodeRoundNotice, type RoundNotice } from '../../../protocol/peer/peer-round.ts';
 import { canWrite } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 
 // All times here are counted in election timeouts.
@@ -19,7 +20,7 @@ type Step = 'applying' | 'writing' | 'ready' | 'out';
 
 export interface SnapshotRoundsDeps extends Pick<
   CommonDeps,
-  'connected' | 'core' | 'log' | 'loop' | 'options' | 'registry' | 'state' | 'transport' | 'wake'
+  'connected' | 'core' | 'holds' | 'log' | 'loop' | 'options' | 'registry' | 'state' | 'transport' | 'wake'
 > {
   readonly applier: { readonly applied: Index };
   readonly space: { readonly low: boolean };
@@ -36,6 +37,10 @@ export interface SnapshotRoundsDeps extends Pick<
  * others have written theirs. Every wait has a limit: then a node goes on alone, and a later round makes up for it.
  */
 export class SnapshotRounds {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.snapshotRound],
+    handle: (from, _kind, ...frame) => this.handle(from, decodeRoundNotice(...frame)),
+  };
   readonly #deps: SnapshotRoundsDeps;
   readonly #heard = new Map<NodeId, RoundNotice & { readonly atMs: number }>();
   #index: Index = 0;
@@ -57,6 +62,11 @@ export class SnapshotRounds {
 
   constructor(deps: SnapshotRoundsDeps) {
     this.#deps = deps;
+    deps.holds.register({
+      name: 'snapshot round',
+      why: () => 'the members save the same entry, until this node has begun its snapshot',
+      applyLimit: () => this.limit,
+    });
   }
 
   /** The last entry that may be applied. */

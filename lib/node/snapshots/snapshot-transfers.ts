@@ -1,6 +1,7 @@
-import { Lane, SnapshotStatus } from '../../../protocol/constants.ts';
+import { Lane, PeerKind, SnapshotStatus } from '../../../protocol/constants.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import {
+  decodeSnapshotAck,
   encodeSnapshotBegin,
   type SnapshotAck,
   snapshotChunkFrame,
@@ -11,6 +12,7 @@ import type { SnapshotReader } from '../../log/log-store.ts';
 import { encodePageList } from '../../log/pages/named-pages.ts';
 import { streamBytesOf } from '../../log/snapshots/snapshot-file.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
 import type { TransferNotices } from './transfer-notices.ts';
 
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */
@@ -28,15 +30,15 @@ const PAGE_WINDOW_BYTES = 12 * PAGE_CHUNK_BYTES;
 
 export type SendingDeps = Pick<
   CommonDeps,
-  'core' | 'log' | 'transport' | 'runtime' | 'electionTimeoutMs' | 'wake'
+  'core' | 'holds' | 'log' | 'transport' | 'runtime' | 'electionTimeoutMs' | 'wake'
 > & {
-  readonly pageRepair?: {
+  readonly pageRepair: {
     readonly hasGaps: boolean;
     readonly fetch: { asksFirst(peer: NodeId): boolean };
     filesToSendDamaged(peer: NodeId, hasState: boolean): number[];
   };
-  readonly transferNotices?: Pick<TransferNotices, 'isServed' | 'pinned'>;
-  readonly answers?: { readonly mayDiffer: boolean; tailsThrough?(index: Index): TermTail[] };
+  readonly transferNotices: Pick<TransferNotices, 'handle' | 'isServed' | 'pinned'>;
+  readonly answers: { tailsThrough(index: Index): TermTail[] };
 };
 
 /** The newest snapshot on its way to one follower. */
@@ -67,6 +69,14 @@ class Transfer {
  * A transfer is given up for lack of progress, never for taking long, and is not started again at once.
  */
 export class SnapshotTransfers {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.snapshotAck],
+    handle: (from, _kind, ...frame) => {
+      const ack = decodeSnapshotAck(...frame);
+      if (ack.status === SnapshotStatus.elsewhere) this.#deps.transferNotices.handle(from, ack);
+      else this.acked(from, ack);
+    },
+  };
   readonly #deps: SendingDeps;
   readonly #transfers = new Map<NodeId, Transfer>();
   /** When the last transfer to each follower failed. */
@@ -89,7 +99,7 @@ export class SnapshotTransfers {
 
   /** A follower needs the entries after this index as soon as it has its snapshot. Infinity if no follower does. */
   get pinned(): Index {
-    const elsewhere = this.#deps.transferNotices?.pinned ?? Infinity;
+    const elsewhere = this.#deps.transferNotices.pinned;
     return Math.min(elsewhere, ...Array.from(this.#transfers.values(), ({ pinned }) => pinned));
   }
 
@@ -139,7 +149,7 @@ export class SnapshotTransfers {
     transfer.next = null;
     transfer.sent = [];
     const { meta, sizeBytes, digest, pages } = transfer.reader.snapshot;
-    const tails = this.#deps.answers?.tailsThrough?.(meta.index) ?? [];
+    const tails = this.#deps.answers.tailsThrough(meta.index);
     const manifest = {
       leaderTerm: this.#term,
       meta,
@@ -159,7 +169,7 @@ export class SnapshotTransfers {
     this.#waiting.clear();
     this.#served.clear();
     for (const [peer, { pinned, reader }] of [...this.#transfers])
-      if (pinned === Infinity || reader?.snapshot.pages === undefined || this.#isWrong)
+      if (pinned === Infinity || reader?.snapshot.pages === undefined || this.#mustNotComplete)
         this.#end(peer, false);
     this.#failedMs.clear();
   }
@@ -176,7 +186,7 @@ export class SnapshotTransfers {
    */
   sweep(timeoutMs: number): void {
     const { runtime, transport } = this.#deps;
-    if (this.#term === 0 && this.#isWrong) this.stop();
+    if (this.#term === 0 && this.#mustNotComplete) this.stop();
     for (const [peer, { reader, isReading, progressMs }] of [...this.#transfers]) {
       // This node's own disk may be busy for a long time with a new snapshot of some GB. That is not the follower's fault.
       if (reader === null || isReading || runtime.now() - progressMs <= timeoutMs) continue;
@@ -187,14 +197,14 @@ export class SnapshotTransfers {
     this.#startDue();
   }
 
-  get #isWrong(): boolean {
-    return this.#deps.answers?.mayDiffer === true;
+  get #mustNotComplete(): boolean {
+    return this.#deps.holds.stopsSending('completion');
   }
 
   #startDue(): void {
     const { core, electionTimeoutMs, runtime, transferNotices, wake } = this.#deps;
     for (const [peer, hasState] of this.#waiting) {
-      if (transferNotices?.isServed(peer) === true) {
+      if (transferNotices.isServed(peer)) {
         this.#served.add(peer);
         continue;
       }
@@ -207,7 +217,7 @@ export class SnapshotTransfers {
       }
       if (this.#transfers.size >= MAX_TRANSFERS) return;
       if (runtime.now() - (this.#failedMs.get(peer) ?? -Infinity) < electionTimeoutMs) continue;
-      if (!hasState && this.#deps.pageRepair?.fetch.asksFirst(peer) === true) continue;
+      if (!hasState && this.#deps.pageRepair.fetch.asksFirst(peer)) continue;
       this.#waiting.delete(peer);
       void this.#start(peer, hasState);
     }
@@ -218,12 +228,12 @@ export class SnapshotTransfers {
     const transfer = new Transfer();
     this.#transfers.set(peer, transfer);
     const { latest } = snapshots;
-    const damaged = this.#deps.pageRepair?.filesToSendDamaged(peer, hasState) ?? [];
+    const damaged = this.#deps.pageRepair.filesToSendDamaged(peer, hasState);
     transfer.damagedSlots = (latest?.pages ?? []).flatMap(({ number, slot }) =>
       damaged.includes(number) ? slot : [],
     );
     // The peer may be able to read a value again that a repair has left out here.
-    if (this.#deps.pageRepair?.hasGaps === true) transfer.damagedSlots.push(0);
+    if (this.#deps.pageRepair.hasGaps) transfer.damagedSlots.push(0);
     transfer.reader = latest && (await snapshots.open(latest, transfer.damagedSlots).catch(() => null));
     transfer.progressMs = this.#deps.runtime.now();
     if (this.#transfers.get(peer) !== transfer) release(transfer);

@@ -56,7 +56,6 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly applier: Applier;
   readonly space: SpaceGuard;
   readonly rounds: SnapshotRounds;
-  readonly holds: { readonly stopsSnapshots: boolean };
   readonly answers: { readonly isInDoubt: boolean };
   readonly pageRepair: {
     readonly awaitsCopy: boolean;

@@ -1,11 +1,12 @@
-import { Lane } from '../../../protocol/constants.ts';
-import { encodeSnapshotWanted } from '../../../protocol/peer/peer-effects.ts';
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
+import { decodeSnapshotWanted, encodeSnapshotWanted } from '../../../protocol/peer/peer-effects.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
 
 export interface StateRepairDeps extends Pick<
   CommonDeps,
-  'core' | 'log' | 'state' | 'options' | 'transport' | 'failed'
+  'core' | 'holds' | 'log' | 'state' | 'options' | 'transport' | 'failed'
 > {
   readonly snapshots: {
     ask(reason: 'repair of a peer'): void;
@@ -22,6 +23,12 @@ const HAND_OVER_TIMEOUTS = 10;
  * from what clients were told. Its log is right, so it keeps storing entries and voting.
  */
 export class StateRepair {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.snapshotWanted],
+    handle: (from, _kind, ...frame) => {
+      if (!this.#deps.holds.stopsSending('repair')) this.handleWanted(from, decodeSnapshotWanted(...frame));
+    },
+  };
   /** The state is wrong or incomplete until a snapshot of at least this index is installed; 0 if it is not. */
   wantedIndex: Index = 0;
   /** Whether the reason is a bad page. Then all else in the state is right. */

@@ -47,9 +47,10 @@ export interface DescribedNode extends CommonDeps {
   readonly receiver: Pick<SnapshotReceiver, 'refusedBytes'>;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
   readonly logRepair: Pick<LogRepair, 'counts'>;
-  readonly holds: { findings(): Finding[] };
+  readonly lastCopy: Reporter;
+  readonly droppedLists: Reporter;
   readonly pageRepair: Pick<PageRepair, 'counts' | 'findings'>;
-  readonly services: Pick<Services, 'backupStatus' | 'findings' | 'metrics'>;
+  readonly services: Pick<Services, 'backupStatus' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;
   readonly joiningNodes: Pick<JoiningNodes, 'waiting'>;
@@ -62,5 +63,5 @@ export interface DescribedNode extends CommonDeps {
   readonly quarantine: QuarantineGuard;
   readonly wallClocks: WallClocks;
   readonly answers: Reporter;
-  readonly catchUp: Reporter;
+  readonly components: { findings(onlyCheap: boolean): Iterable<Finding> };
 }

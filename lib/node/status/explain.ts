@@ -64,10 +64,7 @@ function aboutAll(node: DescribedNode, onlyCheap: boolean): Finding[] {
     ...node.answers.findings(),
     // Replicas add joining nodes by themselves.
     ...(node.options.slot === null ? aboutJoiningNodes(node.core.config, node.joiningNodes.waiting) : []),
-    ...node.wallClocks.findings(),
-    ...node.services.findings(onlyCheap),
-    ...node.catchUp.findings(),
-    ...node.holds.findings(),
+    ...node.components.findings(onlyCheap),
   ];
 }
 
@@ -76,6 +73,8 @@ function aboutNode({
   loop,
   quarantine,
   pageRepair,
+  lastCopy,
+  droppedLists,
   registry: { eviction },
 }: DescribedNode): Finding[] {
   if (failure !== null) {
@@ -84,11 +83,12 @@ function aboutNode({
   }
   if (loop.stopped) return [problem('node', 'STOPPED', 'the node has been closed')];
   if (eviction !== null) return [problem('node', eviction.code, eviction.message)];
+  const damage = [...pageRepair.findings(), ...lastCopy.findings(), ...droppedLists.findings()];
   return quarantine.reason === null
-    ? pageRepair.findings()
+    ? damage
     : [
         problem('node', 'QUARANTINED', quarantine.reason),
-        ...pageRepair.findings().filter(({ code }) => code === 'LAST_COPY'),
+        ...damage.filter(({ code }) => code === 'LAST_COPY'),
       ];
 }
 

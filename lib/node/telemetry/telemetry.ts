@@ -1,6 +1,8 @@
-import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
+import { PeerKind } from '../../../protocol/constants.ts';
+import { decodeWatch, type NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
+import type { PeerFrames } from '../hooks.ts';
 import type { DescribedNode } from '../status/described-node.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { MembersView } from '../status/status.ts';
@@ -15,6 +17,13 @@ type ViewedNode = DescribedNode & { readonly view: NodeView };
  * and the figures of the last minutes.
  */
 export class Telemetry {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.watch, PeerKind.summary],
+    handle: (from, kind, ...frame) => {
+      if (kind === PeerKind.watch) this.summaries.handleWatch(from, decodeWatch(...frame));
+      else this.summaries.handleSummary(from, ...frame);
+    },
+  };
   readonly events: EventLog;
   readonly recorder: Recorder;
   readonly summaries: Summaries;
@@ -72,8 +81,15 @@ export class Telemetry {
     this.#heardMs.set(peer, this.#parts.runtime.now());
   }
 
-  /** Called when the control lane to `peer` has been connected or lost. */
-  reached(peer: NodeId, isReached: boolean): void {
+  peerUp(peer: NodeId): void {
+    this.#recordConnection(peer, true);
+  }
+
+  peerDown(peer: NodeId): void {
+    this.#recordConnection(peer, false);
+  }
+
+  #recordConnection(peer: NodeId, isReached: boolean): void {
     const { id } = this.#parts;
     this.heard(peer);
     this.events.add('connection', `node ${id} has ${isReached ? 'reached' : 'lost'} node ${peer}`, peer);

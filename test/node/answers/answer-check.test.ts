@@ -1,5 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
+import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { AnswerCheck, type AnswerCheckDeps } from '../../../lib/node/answers/answer-check.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
@@ -8,6 +9,7 @@ import { silent } from '../../../lib/util/logger.ts';
 t.test('answers that differ are a finding until they agree again', async (t) => {
   const config = bootstrapOf([1, 2, 3].map((id) => ({ id, peerAddress: `node${id}:1` })));
   const check = new AnswerCheck({
+    holds: new Holds(),
     core: { config, role: 'leader' },
     state: { timeMs: 1000, answersHash: 7, machine: {}, effects: null },
     effectsExchange: {
@@ -33,6 +35,7 @@ t.test('of two voters, the follower stops only if it differs from its leader', a
   const stops = (leader: number, differing: number): boolean => {
     let hasStopped = false;
     const check = new AnswerCheck({
+      holds: new Holds(),
       core: { config, role: 'follower', leader, termAt: () => 1 },
       state: { timeMs: 1000, answersHash: 7, machine: {}, effects: null },
       effectsExchange: {

@@ -2,11 +2,13 @@
 import t from '../../support/tap.ts';
 import { Components } from '../../../lib/node/driver/components.ts';
 
+const componentsOf = (all: unknown[]): Components => new Components(Object.entries(all), {});
+
 t.test('the next turn is the earliest that any component asks for', (t) => {
   const all = [null, 7, {}, { nextTurnMs: (now: number) => now + 30 }, { nextTurnMs: () => 120 }];
-  t.equal(new Components(all).nextTurnMs(50), 80);
-  t.equal(new Components(all).nextTurnMs(100), 120);
-  t.equal(new Components([{}]).nextTurnMs(100), Infinity);
+  t.equal(componentsOf(all).nextTurnMs(50), 80);
+  t.equal(componentsOf(all).nextTurnMs(100), 120);
+  t.equal(componentsOf([{}]).nextTurnMs(100), Infinity);
   t.end();
 });
 
@@ -14,7 +16,7 @@ t.test('all are closed at once, and awaited even if one fails', async (t) => {
   const events: string[] = [];
   let finish = (): void => undefined;
   const slow = new Promise<void>((resolve) => (finish = resolve));
-  const closed = new Components([
+  const closed = componentsOf([
     { close: () => slow.then(() => void events.push('slow')) },
     {
       close() {

@@ -11,7 +11,7 @@ import { Proposals } from '../../../lib/node/loop/pipeline.ts';
 import type { Replies } from '../../../lib/node/loop/replies.ts';
 
 const MIB = 1 << 20;
-const answers = { applied: (): void => undefined };
+const unobserved = { answerRecorder: null, onApplied: (): void => undefined };
 const pager = { isBehind: false, failure: null };
 const runtime = { now: () => 0 };
 const batchSize = new BatchSize(MIB);
@@ -46,7 +46,7 @@ function fromDisk() {
   const applier = new Applier({
     ...parts,
     wake: () => undefined,
-    answers,
+    ...unobserved,
     failed: (error) => failures.push(error),
   });
   /** The disk answers the oldest read. */
@@ -137,7 +137,7 @@ t.test('two blocks of memory are enough to apply any number of entries from disk
   const applier = new Applier({
     ...parts,
     wake: () => (isMore = true),
-    answers,
+    ...unobserved,
     failed: (error) => t.fail(error.message),
   });
   while (applier.applied < 100) {
@@ -176,7 +176,7 @@ t.test('a turn ends when applying has taken long, however small the entries are'
     replies: {} as unknown as Replies,
     runtime: { now: () => nowMs },
     batchSize,
-    answers,
+    ...unobserved,
     wake: () => turns++,
     failed: (error) => t.fail(error.message),
   });

@@ -23,6 +23,7 @@ function pipelineAt(busyShare: number) {
     records,
     replies: new Replies(1),
     runtime,
+    reclaimer: { isHolding: false },
     batchSize: new BatchSize(MAX_BATCH_BYTES),
   });
   const sink = { out: new ByteWriter(64), flush: () => undefined };

@@ -46,7 +46,7 @@ class LoneNode {
       liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
       quiescence: { knowsIfLive: () => true },
       space: this.space,
-      pageRepair: { notices: { indexOf: (id: NodeId) => this.heldUp.get(id)?.index ?? 0 } },
+      holds: { isPeerBlocked: (id: NodeId) => (this.heldUp.get(id)?.index ?? 0) !== 0 },
       summaries: {
         look: () => undefined,
         of: (id: NodeId) =>

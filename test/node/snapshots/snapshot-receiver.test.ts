@@ -10,7 +10,7 @@ import {
   decodeSnapshotAck,
   type SnapshotAck,
 } from '../../../protocol/peer/peer-transfer.ts';
-import { LEADER, META, settle } from '../support/snapshot-rig.ts';
+import { LEADER, META, settle, withoutFaults } from '../support/snapshot-rig.ts';
 
 const CONTENT = Uint8Array.from({ length: 1000 }, (_, i) => i % 251);
 
@@ -46,7 +46,13 @@ function receiving() {
   const disk = new MemoryDisk();
   const core = { term: 3, snapshotTraffic: () => undefined };
   const receiver = new SnapshotReceiver(
-    { core, log: openLog(disk), space: { known: false }, transport } as unknown as ReceivingDeps,
+    {
+      ...withoutFaults(),
+      core,
+      log: openLog(disk),
+      space: { known: false },
+      transport,
+    } as unknown as ReceivingDeps,
     received,
   );
   const begin = async (digest: string): Promise<SnapshotAck> => {

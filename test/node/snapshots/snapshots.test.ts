@@ -3,6 +3,7 @@ import t from '../../support/tap.ts';
 
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
+import { Holds } from '../../../lib/node/holds/holds.ts';
 import { LogCompaction } from '../../../lib/node/snapshots/log-compaction.ts';
 import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
 import { Snapshots, type SnapshotsDeps } from '../../../lib/node/snapshots/snapshots.ts';
@@ -79,8 +80,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     },
     pageRepair: { holdsSnapshots: false, saved: () => undefined },
     answers: {},
-    holds: { stopsSnapshots: false },
-    services: { keepsLogAfter: () => Infinity },
+    holds: new Holds(),
     connected: new Set(),
     transfers: { pinned: Infinity },
     wake: () => undefined,

@@ -2,6 +2,7 @@ import type { SnapshotMeta } from '../../../lib/core/types.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { LogStore } from '../../../lib/log/log-store.ts';
+import { Holds } from '../../../lib/node/holds/holds.ts';
 import { type ReceivingDeps, SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
 import { type SendingDeps, SnapshotTransfers } from '../../../lib/node/snapshots/snapshot-transfers.ts';
 import { OVERWRITTEN } from '../../../lib/testing/cluster/sim-network.ts';
@@ -115,6 +116,7 @@ export class SnapshotRig {
       const log = openLog(disk);
       const core = { term: 3, commitIndex: 0, snapshotTraffic: () => undefined };
       const parts = {
+        ...withoutFaults(),
         core,
         log,
         space: { known: false },
@@ -134,6 +136,7 @@ export class SnapshotRig {
       this.offsets.set(id, []);
     }
     this.transfers = new SnapshotTransfers({
+      ...withoutFaults(),
       core: { role: 'leader', term: 3, snapshotFinished: (peer: number) => this.ended.push(peer) },
       log: this.leaderLog,
       transport: this.#transport(LEADER),
@@ -217,4 +220,18 @@ export class SnapshotRig {
     // A socket reads into the same memory again.
     frame.fill(OVERWRITTEN);
   }
+}
+
+/** Returns the components that a sender or receiver consults, for a node that has no damage and has not diverged. */
+export function withoutFaults(): Pick<
+  ReceivingDeps & SendingDeps,
+  'answers' | 'holds' | 'pageRepair' | 'repair' | 'transferNotices'
+> {
+  return {
+    holds: new Holds(),
+    answers: { admits: () => true, tailsThrough: () => [] },
+    repair: { isOptional: false, takesFrom: () => false, wants: () => false },
+    pageRepair: { hasGaps: false, fetch: { asksFirst: () => false }, filesToSendDamaged: () => [] },
+    transferNotices: { pinned: Infinity, isServed: () => false, handle: () => undefined },
+  };
 }

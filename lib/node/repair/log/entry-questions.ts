@@ -12,6 +12,7 @@ import {
 import type { EntryId, NodeId } from '../../../core/types.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../common-deps.ts';
+import type { PeerFrames } from '../../hooks.ts';
 import type { PeerMemory } from '../../peers/peer-registry.ts';
 
 export interface EntryQuestionsDeps extends Pick<
@@ -31,6 +32,10 @@ const MAX_QUESTIONS = 4;
 
 /** Asks other nodes for their copies of entries, and answers them. Neither needs a leader. */
 export class EntryQuestions {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.entriesQuestion, PeerKind.entriesAnswer],
+    handle: this.#handleFrame.bind(this),
+  };
   /** Called with the `stuckAt` of a question. */
   onStuckPeer: (end: EntryId) => void = () => undefined;
   readonly #deps: EntryQuestionsDeps;
@@ -76,15 +81,13 @@ export class EntryQuestions {
     });
   }
 
-  /** Returns whether the frame is one of these. */
-  handleFrame(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+  #handleFrame(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
     if (kind === PeerKind.entriesQuestion) void this.#answer(from, decodeEntriesQuestion(bytes, start, end));
-    else if (kind === PeerKind.entriesAnswer) {
+    else {
       const answer = decodeEntriesAnswer(bytes, start, end);
       const asked = this.#asked.get(answer.token);
       if (asked?.peer === from) asked.settle(answer);
-    } else return false;
-    return true;
+    }
   }
 
   close(): void {

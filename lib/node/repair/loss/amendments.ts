@@ -8,7 +8,7 @@ import type { LogSlice } from '../../../log/log-store.ts';
 import { SKIPS_IDS } from '../../../machine/sessions/refusals.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 
-export type AmendmentsDeps = Pick<CommonDeps, 'core' | 'state' | 'wake'>;
+export type AmendmentsDeps = Pick<CommonDeps, 'core' | 'holds' | 'state' | 'wake'>;
 
 function commandsOf({ index, outcome, skipsIds }: Amendment): LoggedCommand[] {
   return [...(skipsIds ? [{ index, offset: SKIPS_IDS }] : []), ...(outcome ? decodeCommands(outcome) : [])];
@@ -52,6 +52,11 @@ export class Amendments {
 
   constructor(deps: AmendmentsDeps) {
     this.#deps = deps;
+    deps.holds.register({
+      name: 'amendment',
+      why: () => 'a later entry may refuse a command, until a leader has committed it',
+      applyLimit: () => this.limit,
+    });
   }
 
   /** The last entry that may be applied. The state knows what is refused up to it. */

@@ -9,8 +9,8 @@ import { pageBytesOf } from '../../../log/pages/named-pages.ts';
 import type { LogTail } from '../../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../../util/finding.ts';
 import type { CommonDeps } from '../../common-deps.ts';
+import type { DamagedOffer } from '../../holds/node-hold.ts';
 import { ABSENCES, AbsentFiles, cannotOpen, GIVE_UP_ALL, isCutShort } from '../../snapshots/absent-files.ts';
-import type { DamagedOffer } from '../../snapshots/snapshot-receiver.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
@@ -26,7 +26,7 @@ const HALF_CHANGED =
 
 export interface LastCopyDeps extends Pick<
   CommonDeps,
-  'core' | 'failed' | 'log' | 'loop' | 'options' | 'state'
+  'core' | 'failed' | 'holds' | 'log' | 'loop' | 'options' | 'state'
 > {
   readonly environment: { readonly savedStates?: SavedStates };
   readonly backups: { ofOwnState(tail: LogTail | null): AsyncIterable<Uint8Array> & { close(): void } };
@@ -67,6 +67,7 @@ export class LastCopy {
     this.#deps = deps;
     this.#absent = new AbsentFiles(deps);
     attempt(() => this.#takeWaiver());
+    deps.holds.register({ name: 'last copy', stopsDamagedInstall: (offer) => !this.release(offer) });
   }
 
   /** Returns whether that snapshot may replace the state. If not, it begins to save that. */

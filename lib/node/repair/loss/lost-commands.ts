@@ -4,6 +4,7 @@ import type { LoggedCommand } from '../../../../protocol/peer/peer-repair.ts';
 import { recordBodyBytes, recordKind, recordsIn } from '../../../../protocol/record.ts';
 import { EntryKind, type Index } from '../../../core/types.ts';
 import { REFUSALS_LEVEL } from '../../../machine/engine-levels.ts';
+import type { CommandCheck } from '../../holds/node-hold.ts';
 import type { EntryCache } from '../../loop/entry-cache.ts';
 import { commandStart } from '../../loop/command-start.ts';
 import { askLoss, type Askable } from '../../../machine/router.ts';
@@ -20,7 +21,7 @@ const MAX_COMPARED = 20_000;
 const MAX_READS = 2000;
 const MAX_LOADED_BYTES = 4 << 20;
 
-type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> & {
+type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'holds' | 'log' | 'options' | 'state'> & {
   readonly cache: Pick<EntryCache, 'first' | 'get'>;
   readonly pageRepair: {
     readonly fetch: PageFetch;
@@ -90,6 +91,8 @@ export class LostCommands {
       this.#pauses.add(blocker.unforeseen, blocker.page);
       blocker.unforeseen = null;
     });
+    const check: CommandCheck = (bytes, start, end) => this.objectionTo(bytes, start, end);
+    deps.holds.register({ name: 'lost data', commandCheck: () => (this.isEmpty ? null : check) });
   }
 
   get isEmpty(): boolean {

@@ -24,7 +24,7 @@ export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
 > & {
-  readonly answerRecorder?: { dropFrom(index: Index): void } | null;
+  readonly answerRecorder: { dropFrom(index: Index): void } | null;
   readonly lostCommands: Pick<LostCommands, 'repeatsOf'>;
 };
 

@@ -1,0 +1,57 @@
+/** The order in which a node consults its holds and calls its hooks. Components are named by their fields in `Driver`. */
+import type { HookOrder } from './components.ts';
+
+/** The holds that every node must have, by precedence. If several refuse a request, the client gets the error of the first. */
+export const HOLD_ORDER: readonly string[] = [
+  // While these two are in force, the state is unusable, and later holds must not access it.
+  'installation',
+  'half a command',
+  'quarantine',
+  'page repair',
+  'outdated log',
+  'missing files',
+  'answers',
+  'lost data',
+  'last copy',
+  'amendment',
+  'page writes',
+  'disk space',
+  'snapshot round',
+  'services',
+];
+
+/** The `turn` hooks that run first, directly after the pager has done its work. */
+export const STORAGE_TURNS: readonly string[] = [
+  'pageRepair',
+  'amendments',
+  'lostJobs',
+  'lostTimers',
+  // The reclaimer uses the free space that the watcher has just reviewed.
+  'spaceWatcher',
+  'reclaimer',
+  // This reads the holds that the components above have updated.
+  'fitness',
+];
+
+/** The `turn` hooks that run next, before the node expires requests and releases memory. */
+export const GUARD_TURNS: readonly string[] = [
+  'roleWatcher',
+  'levelWatch',
+  'logRepair',
+  'doubtCheck',
+  'quarantine',
+  'fileWatch',
+  'wallTimer',
+  'memory',
+  // This tells the peers what the components above have found.
+  'reportSender',
+];
+
+export const HOOK_ORDER: HookOrder = {
+  // These run last. Add a new component here, unless one of those above depends on its result.
+  turn: ['telemetry', 'services'],
+  peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks'],
+  peerDown: ['telemetry', 'services'],
+  // `explain` appends these to the findings that it ranks itself.
+  findings: ['wallClocks', 'services', 'catchUp', 'holdWatch'],
+};

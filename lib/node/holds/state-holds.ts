@@ -1,0 +1,31 @@
+import type { Pager } from '../../bytes/paging/pager.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
+import type { NodeHold } from './node-hold.ts';
+
+/** Returns the holds of the core and the pager. Those belong to lower layers, so they cannot register their own. */
+export function stateHolds(
+  core: Pick<RaftCore, 'installing'>,
+  pager: Pick<Pager, 'failure' | 'isBehind' | 'lost'>,
+): NodeHold[] {
+  return [
+    {
+      name: 'installation',
+      why: () => 'a snapshot is replacing the state, until it has been read',
+      applyLimit: () => (core.installing ? 0 : Infinity),
+      stopsReads: () => core.installing,
+      stopsSnapshots: () => core.installing,
+    },
+    {
+      name: 'half a command',
+      why: () => 'a command has met a bad page, until a snapshot has replaced the state',
+      applyLimit: () => (pager.lost !== null ? 0 : Infinity),
+      stopsReads: () => pager.lost !== null,
+      stopsSnapshots: () => pager.failure !== null,
+    },
+    {
+      name: 'page writes',
+      why: () => 'changed pages fill the cache, until the disk has taken them',
+      applyLimit: () => (pager.isBehind ? 0 : Infinity),
+    },
+  ];
+}

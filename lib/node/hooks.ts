@@ -1,0 +1,108 @@
+import type { NodeId } from '../core/types.ts';
+import type { Finding } from '../util/finding.ts';
+
+/** The hooks that the components and the services of a node share. A hook must exist when its owner is constructed. */
+export interface NodeHooks {
+  /** Called in every turn, after committed entries were applied, so it must be cheap. */
+  turn?(nowMs: number): void;
+  /** Returns when a turn is needed even if nothing happens, or `Infinity`. Called after every turn, so it must be cheap. */
+  nextTurnMs?(nowMs: number): number;
+  /** Frames from other nodes, by `PeerKind`. A handler throws `PROTOCOL_ERROR` to close the connection. */
+  readonly peerFrames?: PeerFrames;
+  /** Called when the control lane to a peer has been connected. */
+  peerUp?(peer: NodeId): void;
+  /** Called when the control lane to a peer has been lost. */
+  peerDown?(peer: NodeId): void;
+  /** Returns findings for `explain`. With `onlyCheap`, the call is a periodic check, and must not read stored data. */
+  findings?(onlyCheap: boolean): Iterable<Finding>;
+  /** Cancels timers and releases files after the last turn. The log and the connections to peers are still open. */
+  close?(): void | Promise<void>;
+}
+
+/** One whole frame, `bytes[start, end)`. It is valid only during the call. */
+export type Frame = [bytes: Uint8Array, start: number, end: number];
+
+export interface FrameHandler<Args extends unknown[]> {
+  readonly kinds: readonly number[];
+  readonly handle: (...args: Args) => void;
+}
+
+export type PeerFrames = FrameHandler<[from: NodeId, kind: number, ...frame: Frame]>;
+
+export type Having<Owner, Hook extends keyof Owner> = Required<Pick<Owner, Hook>>;
+
+export function having<Owner, Hook extends keyof Owner>(
+  all: readonly Owner[],
+  hook: Hook,
+): Having<Owner, Hook>[] {
+  return all.filter((one) => one[hook] !== undefined) as Having<Owner, Hook>[];
+}
+
+/** Calls each hook on the members that have it. A group has the same hooks, so it can be a member of another group. */
+export class HookGroup implements NodeHooks {
+  readonly peerFrames: PeerFrames;
+  readonly #frameHandlers: ReadonlyMap<number, PeerFrames['handle']>;
+  readonly #turn: readonly Having<NodeHooks, 'turn'>[];
+  readonly #nextTurnMs: readonly Having<NodeHooks, 'nextTurnMs'>[];
+  readonly #peerUp: readonly Having<NodeHooks, 'peerUp'>[];
+  readonly #peerDown: readonly Having<NodeHooks, 'peerDown'>[];
+  readonly #findings: readonly Having<NodeHooks, 'findings'>[];
+
+  /** `membersFor` returns the members to consider for a hook, in the order in which they are called. */
+  constructor(membersFor: (hook: keyof NodeHooks) => readonly NodeHooks[]) {
+    const ownersOf = <Hook extends keyof NodeHooks>(hook: Hook): Having<NodeHooks, Hook>[] =>
+      having(membersFor(hook), hook);
+    this.#turn = ownersOf('turn');
+    this.#nextTurnMs = ownersOf('nextTurnMs');
+    this.#peerUp = ownersOf('peerUp');
+    this.#peerDown = ownersOf('peerDown');
+    this.#findings = ownersOf('findings');
+    this.#frameHandlers = byKind(ownersOf('peerFrames').map(({ peerFrames }) => peerFrames));
+    this.peerFrames = { kinds: [...this.#frameHandlers.keys()], handle: this.handlePeerFrame.bind(this) };
+  }
+
+  turn(nowMs: number): void {
+    for (const member of this.#turn) member.turn(nowMs);
+  }
+
+  nextTurnMs(nowMs: number): number {
+    let dueMs = Infinity;
+    for (const member of this.#nextTurnMs) dueMs = Math.min(dueMs, member.nextTurnMs(nowMs));
+    return dueMs;
+  }
+
+  /** Returns false if no member handles frames of this kind. */
+  handlePeerFrame(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const handle = this.#frameHandlers.get(kind);
+    handle?.(from, kind, bytes, start, end);
+    return handle !== undefined;
+  }
+
+  peerUp(peer: NodeId): void {
+    for (const member of this.#peerUp) member.peerUp(peer);
+  }
+
+  peerDown(peer: NodeId): void {
+    for (const member of this.#peerDown) member.peerDown(peer);
+  }
+
+  *findings(onlyCheap = false): Generator<Finding> {
+    for (const member of this.#findings) yield* member.findings(onlyCheap);
+  }
+}
+
+export function byKind<Args extends unknown[]>(
+  handlers: readonly FrameHandler<Args>[],
+): Map<number, (...args: Args) => void> {
+  return uniqueMap(handlers.flatMap(({ kinds, handle }) => kinds.map((kind) => [kind, handle] as const)));
+}
+
+/** With a plain `Map`, the second claim to a key would silently replace the first. */
+export function uniqueMap<Key, Value>(entries: readonly (readonly [Key, Value])[]): Map<Key, Value> {
+  const map = new Map<Key, Value>();
+  for (const [key, value] of entries) {
+    if (map.has(key)) throw new Error(`two components or services claim ${String(key)}`);
+    map.set(key, value);
+  }
+  return map;
+}
