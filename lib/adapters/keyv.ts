@@ -5,17 +5,45 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Client, ReplicatedMap } from '../client/index.ts';
-import { checkOptions } from '../util/check-options.ts';
+import { CacheWriter, MAX_BYTES } from '../data/web/cache-writer.ts';
+import { checkOptions, type Rules } from '../util/check-options.ts';
+import { OwnWrites, STALENESS } from './own-writes.ts';
 import { CLIENT, lifetime, originalKey, putOrForget, type Stored, storedKey, storedName } from './shared.ts';
 
+/** Options of `KeyvCordwood`. */
+export interface KeyvCordwoodOptions {
+  /**
+   * Lets reads miss what others have written in the last so many milliseconds, so that the connected node can answer
+   * without a quorum. Reads always see this store's own writes. Default 0: reads are linearizable.
+   */
+  readonly maxStalenessMs?: number | undefined;
+  /**
+   * The size budget of the Keyv namespace, for keys and values. A write that exceeds it evicts the entries that were
+   * written longest ago. By default, nothing is evicted.
+   */
+  readonly maxBytes?: number | undefined;
+}
+
+const RULES: Rules<KeyvCordwoodOptions> = { maxStalenessMs: STALENESS, maxBytes: MAX_BYTES };
 const CALLS_AT_ONCE = 1000;
+/** Keyv 6 puts this between the namespace and the key, unless the store handles namespaces itself. */
+const SEPARATOR = '::';
+
+/** The handles for one Keyv namespace. */
+interface Target {
+  readonly namespace: string | undefined;
+  readonly map: ReplicatedMap<Stored<unknown>>;
+  readonly writer: CacheWriter;
+}
 
 /**
- * Keeps the entries of a namespace in the map `keyv:NAMESPACE`. Without a majority, calls fail after the client's timeout.
- * Keyv then emits `error`, and reports a miss or false.
+ * Keeps the entries of a namespace in the map `keyv:NAMESPACE`. Under Keyv 6, namespaces without `maxBytes` share the map
+ * `keyv:keyv`. Create one store for each Keyv instance.
+ *
+ * Without a majority, calls fail after the client's timeout. Keyv then emits `error`, and reports a miss or false.
  *
  * @example
- * const keyv = new Keyv({ store: new KeyvCordwood(client) });
+ * const keyv = new Keyv({ store: new KeyvCordwood(client, { maxBytes: 100_000_000 }) });
  */
 export class KeyvCordwood extends EventEmitter {
   /** Keyv sets it. */
@@ -23,53 +51,134 @@ export class KeyvCordwood extends EventEmitter {
   /** Keyv offers `iterator` only for the dialects that it knows. */
   opts: { dialect: string; url: string } = { dialect: 'redis', url: '' };
   readonly #client: Client;
+  readonly #maxBytes: number | undefined;
+  readonly #own: OwnWrites;
+  #lastTarget: Target | null = null;
+  #isUnderKeyv6 = false;
 
-  constructor(client: Client) {
+  constructor(client: Client, options: KeyvCordwoodOptions = {}) {
     super();
     checkOptions({ client }, { client: CLIENT });
+    checkOptions(options, RULES);
     this.#client = client;
+    this.#maxBytes = options.maxBytes;
+    this.#own = new OwnWrites(options.maxStalenessMs);
   }
 
-  get #map(): ReplicatedMap<Stored<unknown>> {
-    return this.#client.map(storedName('keyv', this.namespace ?? 'keyv'), { grace: false });
+  /**
+   * @internal Keyv 6 reads this before it inspects a store's methods; earlier versions never do. It passes its namespace
+   * only to a store with `has`, `hasMany` and `setMany`, and otherwise prefixes the keys. A budget needs the namespace, so
+   * that it cannot evict from another one. Other stores keep the prefixes, under which their existing entries are stored.
+   */
+  get capabilities(): undefined {
+    this.#isUnderKeyv6 = true;
+    if (this.#maxBytes !== undefined) Object.assign(this, methodsForNamespaces(this));
+    return undefined;
+  }
+
+  get #target(): Target {
+    const { namespace } = this;
+    if (this.#lastTarget !== null && this.#lastTarget.namespace === namespace) return this.#lastTarget;
+    // Under Keyv 6, `keyv:keyv` holds all namespaces without a budget. No namespace is stored as `keyv:`.
+    const avoidsSharedMap = this.#isUnderKeyv6 && this.#maxBytes !== undefined;
+    let name = storedName('keyv', namespace ?? 'keyv');
+    if (avoidsSharedMap && name === 'keyv:keyv')
+      name = namespace === undefined ? 'keyv:' : `${name}${SEPARATOR}`;
+    return (this.#lastTarget = {
+      namespace,
+      map: this.#client.map(name, { grace: false }),
+      writer: new CacheWriter(this.#client.partCalls, name, this.#maxBytes),
+    });
+  }
+
+  /** Whether the map also holds other namespaces, whose keys contain the separator. */
+  get #sharesMap(): boolean {
+    return this.#isUnderKeyv6 && this.#maxBytes === undefined;
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
     try {
-      return (await this.#map.get(storedKey(key)))?.[0] as Value | undefined;
+      const { map, writer } = this.#target;
+      const stored = storedKey(key);
+      const found = await this.#own.read(key, (options) =>
+        writer.isOutdated(stored)
+          ? writer.invalidate(stored).then(() => undefined)
+          : map.get(stored, options),
+      );
+      return found?.[0] as Value | undefined;
     } catch (error) {
-      // Keyv reports the errors of all other calls by itself.
-      this.emit('error', error);
+      // Keyv 5 reports the errors of all calls except this one.
+      if (!this.#isUnderKeyv6) this.emit('error', error);
       throw error;
     }
   }
 
-  /** Without `ttlMs`, or with 0, the entry stays. */
+  /** Without `ttlMs`, or with 0, the entry does not expire. If there is no space for the value, the old one is deleted. */
   async set(key: string, value: unknown, ttlMs?: number): Promise<void> {
+    const { map, writer } = this.#target;
     // As in Redis, half of a surrogate pair becomes U+FFFD. Keyv's own JSON has none.
     const stored = typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value;
-    await putOrForget(this.#map, key, stored, { ttlMs: ttlMs ? lifetime(ttlMs) : undefined });
+    const options = { ttlMs: ttlMs ? lifetime(ttlMs) : undefined };
+    await this.#own.write(key, () => writer.complete(storedKey(key), putOrForget(map, key, stored, options)));
   }
 
   delete(key: string): Promise<boolean> {
-    return this.#map.delete(storedKey(key));
+    const { map } = this.#target;
+    return this.#own.write(key, () => map.delete(storedKey(key)));
   }
 
   /** Resolves to whether any of the keys was there. */
   async deleteMany(keys: readonly string[]): Promise<boolean> {
-    let wasThere = false;
-    for (let at = 0; at < keys.length; at += CALLS_AT_ONCE) {
-      const some = keys.slice(at, at + CALLS_AT_ONCE);
-      if ((await Promise.all(some.map((key) => this.delete(key)))).includes(true)) wasThere = true;
-    }
-    return wasThere;
+    const { map } = this.#target;
+    const results = await (keys.length <= CALLS_AT_ONCE
+      ? Promise.all(keys.map((key) => this.delete(key)))
+      : this.#own.writeAll(() => inBatches(keys, (key) => map.delete(storedKey(key)))));
+    // Keyv 6 expects one result for each key, while the declared type must satisfy Keyv 5.
+    return this.#isUnderKeyv6 ? (results as unknown as boolean) : results.includes(true);
   }
 
+  /** Deletes the entries of this namespace. */
   async clear(): Promise<void> {
-    await this.#map.clear();
+    const { map } = this.#target;
+    await this.#own.writeAll<unknown>(() => (this.#sharesMap ? clearUnprefixed(map) : map.clear()));
   }
 
-  async *iterator<Value>(): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
-    for await (const entry of this.#map.list()) yield [originalKey(entry), entry.value[0] as Awaited<Value>];
+  async *iterator<Value>(namespace?: string): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
+    const { map, writer } = this.#target;
+    const skipsPrefixed = this.#sharesMap && !namespace;
+    await this.#own.settled();
+    for await (const entry of map.list()) {
+      const key = originalKey(entry);
+      if (writer.isOutdated(entry.key) || (skipsPrefixed && key.includes(SEPARATOR))) continue;
+      yield [key, entry.value[0] as Awaited<Value>];
+    }
   }
+}
+
+async function clearUnprefixed(map: Target['map']): Promise<void> {
+  for await (const { entries } of map.pages()) {
+    const own = entries.filter((entry) => !originalKey(entry).includes(SEPARATOR));
+    await Promise.all(own.map(({ key }) => map.delete(key)));
+  }
+}
+
+function methodsForNamespaces(store: KeyvCordwood): object {
+  const has = async (key: string): Promise<boolean> => (await store.get(key)) !== undefined;
+  return {
+    has,
+    hasMany: (keys: readonly string[]) => inBatches(keys, has),
+    setMany: (entries: readonly { key: string; value: unknown; ttl?: number }[]) =>
+      inBatches(entries, ({ key, value, ttl }) => store.set(key, value, ttl)),
+  };
+}
+
+/** Bounds the number of concurrent calls, because the client refuses more than fit into its buffers. */
+async function inBatches<Item, Result>(
+  items: readonly Item[],
+  call: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (let at = 0; at < items.length; at += CALLS_AT_ONCE)
+    results.push(...(await Promise.all(items.slice(at, at + CALLS_AT_ONCE).map(call))));
+  return results;
 }

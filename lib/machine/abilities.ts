@@ -55,6 +55,7 @@ export interface WaitingAbilities {
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const LOSS: unique symbol = Symbol.for('cordwood.loss');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
+export const IS_DISPOSABLE: unique symbol = Symbol.for('cordwood.isDisposable');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
 
@@ -88,6 +89,9 @@ export interface StorageAbilities {
    * if it shrinks it.
    */
   [GROWTH]?(bytes: Uint8Array, start: number, end: number): number;
+
+  /** @internal Whether a command stores only cached data, and so is refused first. The bytes may be anything. */
+  [IS_DISPOSABLE]?(bytes: Uint8Array, start: number, end: number): boolean;
 
   /** @internal Only for wrappers: whether their `makesRoom` knows nothing about this command. */
   [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;

@@ -28,6 +28,7 @@ export const MapOp = {
   transact: 22,
   clear: 23,
   clearAtOnce: 24,
+  trim: 25,
   get: 30,
   list: 31,
   count: 32,
@@ -45,6 +46,14 @@ export const MAP_OPS = [20, 39] as const;
 
 /** The maps of topics begin with this. A message is a put and a deletion in one transaction, so their watches show both. */
 export const TOPIC_PREFIX = 'topic:';
+
+/**
+ * The maps of `client.cache` and of the Keyv adapter begin with these. Their writes are refused first when space is short,
+ * and only they can be trimmed. The list affects replicated results, so a change needs a new level.
+ */
+export const CACHE_PREFIXES: readonly string[] = ['cache:', 'keyv:'];
+/** Maximum number of keys that one `trim` indexes, and that it evicts. */
+export const MAX_TRIMMED_KEYS = 256;
 
 export const MAX_MAP_NAME_BYTES = 255;
 export const MAX_MAP_KEY_BYTES = 512;
@@ -67,6 +76,7 @@ export const MapLevel = {
   keepTtl: 4,
   /** In large maps, a step of `clear` also ends after a number of bytes. */
   briefClear: 4,
+  trim: 5,
 } as const;
 
 const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });
@@ -131,6 +141,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     numbers: MapOp,
     refusals: {
       conditionInChange: 'in a transaction, give ifRevision and ifLock as conditions of their own',
+      notACache: 'only a map whose name begins with cache: or keyv: can be trimmed',
       tooManyKeysCleared:
         'a transaction clears at most {0} keys: use clear outside it, which works in pieces',
       tooManyKeysRead: 'the ranges that a transaction reads have at most {0} keys',
@@ -166,6 +177,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     delete: write([name, key, ifRevision, ifLock], {
       summary: 'delete a key',
+      includes: ['trim'],
       inTransactions: true,
       makesRoom: true,
       answers: revision,
@@ -229,6 +241,20 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       makesRoom: true,
       answers: integer('deleted'),
     }),
+    trim: write(
+      [
+        name,
+        integer('maxBytes', { min: 1 }),
+        integer('limit', { min: 1, max: MAX_TRIMMED_KEYS }),
+        optional(key),
+      ],
+      {
+        summary: 'evict the oldest entries of a cache that exceeds a size',
+        since: MapLevel.trim,
+        makesRoom: true,
+        answers: [integer('evicted'), flag('more')],
+      },
+    ),
     listBack: read([name, prefix, after, last, limit], {
       summary: 'list a range from its last key down',
       answers: [revision, flag('more'), list('entries', entry)],

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../maps/operations.ts';
 import {
+  badOption,
   checkOptions,
   filledText,
   givenOf,
@@ -15,6 +16,7 @@ import type { CommandOptions, QueryOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
 import { isRetryable } from '../../client/retry.ts';
 import { warnOnce } from '../../util/warn-once.ts';
+import { CacheWriter, isFull, MAX_BYTES } from './cache-writer.ts';
 
 /** Options of `client.cache`. */
 export interface CacheOptions {
@@ -25,11 +27,17 @@ export interface CacheOptions {
    * answers without asking the others. Default 0: they see every change.
    */
   readonly maxStalenessMs?: number | undefined;
+  /**
+   * The size budget of the cache, for keys and values. A write that exceeds it evicts the entries that were written
+   * longest ago. By default, nothing is evicted.
+   */
+  readonly maxBytes?: number | undefined;
 }
 
 const RULES: Rules<CacheOptions> = {
   ttlMs: required(wholeNumber(1, MAX_TTL_MS)),
   maxStalenessMs: wholeNumber(0, 0xffff),
+  maxBytes: MAX_BYTES,
 };
 /** How long `fetch` waits for the cluster. Without an answer it can still do its work, only slower. */
 const BRIEFLY = { timeoutMs: 1000 };
@@ -49,6 +57,8 @@ export class Cache<Value = unknown> {
   readonly #map: ReplicatedMap<Value>;
   /** Has a mark for each key that some replica is loading. `delete` removes it, and then the result is not stored. */
   readonly #marks: ReplicatedMap<null>;
+  readonly #writer: CacheWriter;
+  readonly #hasBudget: boolean;
   readonly #ttlMs: number;
   readonly #readLevel: QueryOptions | undefined;
   readonly #runtime: PartCalls['runtime'];
@@ -58,9 +68,16 @@ export class Cache<Value = unknown> {
   constructor(calls: PartCalls, name: string, options: CacheOptions) {
     checkOptions({ name }, { name: required(filledText) });
     checkOptions(options, RULES);
+    if (options.maxBytes !== undefined && name.endsWith('/loading'))
+      throw badOption(
+        'maxBytes',
+        'needs a name that does not end in "/loading": that map belongs to another cache',
+      );
     this.name = name;
     this.#map = new ReplicatedMap(calls, `cache:${name}`, { grace: false });
     this.#marks = new ReplicatedMap(calls, `cache:${name}/loading`);
+    this.#writer = new CacheWriter(calls, this.#map.name, options.maxBytes);
+    this.#hasBudget = options.maxBytes !== undefined;
     this.#ttlMs = options.ttlMs;
     const { maxStalenessMs = 0 } = options;
     this.#readLevel = maxStalenessMs === 0 ? undefined : { level: 'bounded', maxStalenessMs };
@@ -70,13 +87,23 @@ export class Cache<Value = unknown> {
   /** Resolves to the value of a key, or to undefined if there is none. */
   get(key: string, options?: QueryOptions): Promise<Value | undefined> {
     const isAsGiven = this.#readLevel === undefined || options?.level !== undefined;
-    return this.#map.get(
+    return this.#read(
       storedKeyOf(key),
       isAsGiven ? options : { ...this.#readLevel, ...givenOf(options ?? {}) },
     );
   }
 
-  /** Stores a value, for the cache's time or for `ttlMs`. */
+  #read(key: string, options: QueryOptions | undefined): Promise<Value | undefined> {
+    return this.#writer.isOutdated(key)
+      ? this.#writer.invalidate(key, options).then(() => undefined)
+      : this.#map.get(key, options);
+  }
+
+  /**
+   * Stores a value, for the cache's time or for `ttlMs`.
+   *
+   * @throws CordwoodError `DISK_FULL` or `MEMORY_FULL` if there is no space for caches. The old value is then deleted
+   */
   async set(
     key: string,
     value: Value,
@@ -84,7 +111,17 @@ export class Cache<Value = unknown> {
   ): Promise<void> {
     const stored = storedKeyOf(key);
     this.#loading.delete(stored);
-    await this.#map.put(stored, value, { ...options, ttlMs: options?.ttlMs ?? this.#ttlMs });
+    // A load that is in progress elsewhere stores its older value if the key is absent, as it is after an eviction or a
+    // refused write. Removing its mark prevents that.
+    const unmark = (): Promise<unknown> => this.#unmark(stored, options);
+    const unmarked = this.#hasBudget ? unmark() : undefined;
+    const write = this.#map
+      .put(stored, value, { ...options, ttlMs: options?.ttlMs ?? this.#ttlMs })
+      .catch(async (error: unknown) => {
+        await (unmarked ?? (isFull(error) ? unmark() : undefined));
+        throw error;
+      });
+    await this.#writer.complete(stored, write, options);
   }
 
   /** Removes a value. Resolves to false if there was none. */
@@ -92,10 +129,14 @@ export class Cache<Value = unknown> {
     const stored = storedKeyOf(key);
     this.#loading.delete(stored);
     // Sent first, so that no load is stored between the two. Except for a refusal, what fails it fails the second one too.
-    this.#marks
-      .delete(stored, { signal: options?.signal, timeoutMs: options?.timeoutMs })
-      .catch((error: unknown) => this.#warnOfMarks(error));
+    void this.#unmark(stored, options);
     return this.#map.delete(stored, options);
+  }
+
+  #unmark(key: string, options: CommandOptions | undefined): Promise<unknown> {
+    return this.#marks
+      .delete(key, { signal: options?.signal, timeoutMs: options?.timeoutMs })
+      .catch((error: unknown) => this.#warnOfMarks(error));
   }
 
   /**
@@ -110,7 +151,7 @@ export class Cache<Value = unknown> {
 
   async #fetch(key: string, load: () => Value | Promise<Value>): Promise<Value> {
     let isReachable = true as boolean;
-    const found = await this.#map.get(key, { ...BRIEFLY, ...this.#readLevel }).catch((error: unknown) => {
+    const found = await this.#read(key, { ...BRIEFLY, ...this.#readLevel }).catch((error: unknown) => {
       unlessRetryable(error);
       isReachable = false;
       return this.#getLocal(key);
@@ -132,8 +173,9 @@ export class Cache<Value = unknown> {
     } finally {
       if (this.#loading.get(key) === loading) this.#loading.delete(key);
       const [mark] = (await marked) ?? [];
+      // Awaited, because the caller may close the client as soon as `fetch` has returned.
       if (!isStored && mark !== undefined)
-        this.#marks.delete(key, { ...BRIEFLY, ifRevision: mark.revision }).catch(ignore);
+        await this.#marks.delete(key, { ...BRIEFLY, ifRevision: mark.revision }).catch(ignore);
     }
   }
 
@@ -156,7 +198,11 @@ export class Cache<Value = unknown> {
         });
       return revision === undefined ? null : [{ map: marks.name, key, revision }];
     } catch (error) {
-      if (isFull(error)) this.#warnOfStore(error);
+      if (isFull(error)) {
+        this.#warnOfStore(error);
+        // A budget that was added or lowered must take effect even though nothing can be stored.
+        await this.#writer.trim(key, BRIEFLY);
+      }
       if (isRetryable(error)) return null;
       this.#warnOfMarks(error);
       return [];
@@ -184,7 +230,8 @@ export class Cache<Value = unknown> {
       ...marks.map(({ map }) => ({ map, key, delete: true as const })),
     ];
     try {
-      await this.#map.transact({ conditions, changes }, BRIEFLY);
+      const write = this.#map.transact({ conditions, changes }, BRIEFLY);
+      await this.#writer.complete(key, write, BRIEFLY);
       return true;
     } catch (error) {
       if (isFull(error) || (!isRetryable(error) && !hasCode(error, 'CONFLICT') && !hasCode(error, 'CLOSED')))
@@ -192,11 +239,6 @@ export class Cache<Value = unknown> {
       return false;
     }
   }
-}
-
-/** Unlike an election, this does not pass by itself. */
-function isFull(error: unknown): boolean {
-  return hasCode(error, 'MEMORY_FULL') || hasCode(error, 'DISK_FULL');
 }
 
 /** Keys are often URLs or queries, and one that a map cannot hold must not fail the request. */

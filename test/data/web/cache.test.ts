@@ -68,6 +68,35 @@ t.test("a deletion by another replica keeps a slow load's value out", async (t) 
   await until('no mark to stay', async () => (await client.map('cache:deleted/loading').count()) === 0);
 });
 
+t.test('fetch leaves no command behind, so the client can be closed after it', async (t) => {
+  await client.cache('closing', { ttlMs: 600_000 }).fetch('a', () => undefined);
+  t.equal(client.outstanding, 0);
+});
+
+t.test('maxBytes evicts the oldest writes, including those from before the option was given', async (t) => {
+  const unlimited = client.cache('budget', { ttlMs: 600_000 });
+  await Promise.all(Array.from({ length: 1000 }, (_, i) => unlimited.set(`old ${i}`, i)));
+  const cache = client.cache('budget', { ttlMs: 600_000, maxBytes: 3400 });
+  const page = 'x'.repeat(1000);
+  for (const key of 'abca') await cache.set(key, page);
+  await cache.fetch('d', () => page);
+  await cache.set('too large', page.repeat(4));
+  const keys: string[] = [];
+  for await (const { key } of client.map('cache:budget').list()) keys.push(key);
+  t.strictSame(keys, ['a', 'c', 'd']);
+  t.throws(() => client.cache('a', { ttlMs: 1, maxBytes: 0 }), { code: 'BAD_OPTION' });
+  t.throws(() => client.cache('a/loading', { ttlMs: 1, maxBytes: 1 }), { code: 'BAD_OPTION' });
+});
+
+t.test('a slow load does not replace a newer value that has been evicted', async (t) => {
+  const [cache, other] = [1, 2].map(() => client.cache('evicted', { ttlMs: 600_000, maxBytes: 200 }));
+  await cache!.fetch('a', async () => {
+    for (const key of 'ab') await other!.set(key, 'new');
+    return 'old';
+  });
+  t.equal(await cache!.get('a'), undefined);
+});
+
 t.test('a value that cannot be stored is returned all the same', async (t) => {
   const cache = client.cache('odd', { ttlMs: 600_000 });
   const warned = once(process, 'warning');

@@ -2,7 +2,13 @@ import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { quotedText } from '../../../bytes/paging/pool-content.ts';
 
 /** The maps of `MapEntries`, in their order. */
-const TABLES = [null, 'a part of the times at which keys of maps expire', 'a part of the list of maps'];
+const TABLES = [
+  null,
+  'a part of the times at which keys of maps expire',
+  'a part of the list of maps',
+  'a part of the sizes of caches',
+  'a part of the eviction order of caches',
+];
 
 export function nameOfKeys({ owner, key, before }: LostRange, isValue: boolean): string {
   if (isValue) return `the value of ${nameOfKey(key)}`;

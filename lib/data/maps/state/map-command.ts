@@ -10,7 +10,8 @@ import {
 import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
 import { MAX_LOCK_NAME_BYTES } from '../../locks/operations.ts';
 import { MapOp, Maps, MAX_TRANSACTION_STEPS, TRANSACTION_STEPS } from '../operations.ts';
-import { EntryKey, rangeOf, TIME_BYTES, ZERO_IN_NAME } from './map-entries.ts';
+import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
+import { rangeOf } from './map-entries.ts';
 import { rangeUpToLast } from './map-reads.ts';
 
 const NO_CONDITION = 'A condition is [map, key, revision].';
@@ -109,6 +110,17 @@ export class MapCommand {
     return this.ifLock.isGiven || opOf(bytes, start, end) !== MapOp.put || !this.keepTtl.isGiven;
   }
 
+  /** See `IS_DISPOSABLE`. A transaction is disposable only if all its changes concern caches. */
+  isCacheWrite(bytes: Uint8Array, start: number, end: number): boolean {
+    const op = this.reader.command(bytes, start, end);
+    if (op === MapOp.put) return this.completeKey(this.keyInMap) && this.key.isInCache;
+    return (
+      op === MapOp.transact &&
+      this.putBytes(bytes) > 0 &&
+      this.eachStep(bytes, this.steps, () => this.key.isInCache)
+    );
+  }
+
   /** Returns the size of the key and the value that were read. */
   entryBytes(): number {
     return this.key.end + this.value.end - this.value.start;
@@ -126,6 +138,8 @@ export class MapCommand {
     const op = opOf(bytes, start, end);
     const isCondition = op === MapOp.expect || op === MapOp.expectRange;
     if (this.reader[isCondition ? 'query' : 'command'](bytes, start, end) < 0) return { spans };
+    // Like expiry, eviction does not wait for transactions.
+    if (op === MapOp.trim) return { spans };
     if (op === MapOp.transact) {
       if (this.putBytes(bytes) >= 0) this.eachStep(bytes, this.steps, addKey);
     } else if (op === MapOp.put || op === MapOp.delete || op === MapOp.expect) {

@@ -1,5 +1,4 @@
 import { type ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/byte-writer.ts';
-import { MAX_MAP_KEY_BYTES, MAX_MAP_NAME_BYTES } from '../operations.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { isLongValue } from '../../../bytes/keyed/page.ts';
@@ -8,49 +7,14 @@ import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../../b
 import { type CommandReader, type Slot } from '../../../bytes/command-reader.ts';
 import { DueTimes } from '../../../machine/shared/due-times.ts';
 import { isInRanges, type LostRange } from '../../../bytes/keyed/discard.ts';
+import { CacheIndex } from './cache-index.ts';
+import { EntryKey, TIME_BYTES } from './entry-key.ts';
 
 /** The head of an entry: | revision u64 | time of expiry u64, 0: never |. */
 export const HEAD_BYTES = 16;
 /** The head of a map: | number of keys u64 |. */
 const COUNT_BYTES = 8;
 const NOTHING = new Uint8Array(0);
-
-/** Space before a key for the time at which its entry expires. */
-export const TIME_BYTES = 8;
-export const ZERO_IN_NAME = 'The name of a map must not have a zero character.';
-
-/**
- * The key of an entry in the store, which contains the entries of all maps: the name of the map, a zero byte, and the
- * key in the map. So the entries of a map are adjacent, and the maps are sorted by name. One instance is reused for all
- * commands.
- */
-export class EntryKey {
-  /** The buffer that contains the key, from `TIME_BYTES` to `end`. */
-  readonly bytes: Buffer = Buffer.alloc(TIME_BYTES + MAX_MAP_NAME_BYTES + 1 + MAX_MAP_KEY_BYTES);
-  readonly view: DataView = viewOf(this.bytes);
-  end = 0;
-  /** Offset at which the name of the map ends. */
-  nameEnd = 0;
-
-  /**
-   * Completes a key whose name was copied to `TIME_BYTES`, and whose key follows one byte after it. If that key is
-   * empty, this one sorts before all keys of the map. Returns false if the name is not valid.
-   */
-  complete(nameEnd: number, end: number): boolean {
-    const { bytes } = this;
-    for (let i = TIME_BYTES; i < nameEnd; i++) if (bytes[i] === 0) return false;
-    bytes[nameEnd] = 0;
-    this.nameEnd = nameEnd;
-    this.end = end;
-    return true;
-  }
-
-  /** Completes a whole key that was copied from the store. */
-  endAt(end: number): void {
-    this.end = end;
-    this.nameEnd = this.bytes.indexOf(0, TIME_BYTES);
-  }
-}
 
 /** The entries of all maps, with their revisions and times of expiry. */
 export class MapEntries {
@@ -62,6 +26,7 @@ export class MapEntries {
   readonly times: DueTimes = new DueTimes(this.store.map(), 'u64', [this.entries]);
   /** By name: the maps that have entries. */
   readonly names: KeyedMap = this.store.map(COUNT_BYTES);
+  readonly caches: CacheIndex = new CacheIndex(this.store, this.entries);
 
   /** Returns the revision of an entry, and selects it in `entries.entry`; 0 if there is none. */
   revisionOf({ bytes, end }: EntryKey): number {
@@ -97,10 +62,13 @@ export class MapEntries {
   ): boolean {
     const { entries } = this;
     this.#forgetTime(key);
+    const isIndexed = this.caches.covers(key);
+    if (isIndexed) this.caches.remove(key);
     const isNew = entries.set(key.bytes, TIME_BYTES, key.end, source, start, end);
     const { page, headAt } = entries.entry;
     setU64(page, headAt, revision);
     setU64(page, headAt + 8, endMs);
+    if (isIndexed) this.caches.add(key, entries.entry);
     if (isNew) this.#count(key, 1);
     if (endMs > 0) this.times.add(key, endMs);
     return isNew;
@@ -109,22 +77,26 @@ export class MapEntries {
   /** Deletes the entry of a key, which must exist. */
   delete(key: EntryKey): void {
     this.#forgetTime(key);
+    if (this.caches.covers(key)) this.caches.remove(key);
     this.entries.delete(key.bytes, TIME_BYTES, key.end);
     this.#count(key, -1);
   }
 
-  /** See `LossHandling.discard`. Times and counts follow from the entries, so none of them is lost. */
+  /** See `LossHandling.discard`. Times, counts and the cache index are derived from the entries, so none of them is lost. */
   discard(ranges: readonly LostRange[]): void {
-    const { entries, names, store, times } = this;
+    const { caches, entries, names, store, times } = this;
     const ownerOf = (map: KeyedMap): number => store.maps.indexOf(map);
     const lacksTimes = ranges.some(({ owner }) => owner !== ownerOf(entries) && owner !== ownerOf(names));
-    store.discard([...ranges, { owner: ownerOf(names), key: NOTHING, before: null }]);
+    const derived = caches.isEmpty ? [names] : [names, caches.totals, caches.order];
+    store.discard([
+      ...ranges,
+      ...derived.map((map) => ({ owner: ownerOf(map), key: NOTHING, before: null })),
+    ]);
     times.review((timer) => isInRanges(ranges, ownerOf(entries), timer.subarray(TIME_BYTES)));
     const key = new EntryKey();
     for (const cursor = entries.cursor(); cursor.next();) {
       const endMs = getU64(cursor.entry.page, cursor.entry.headAt + 8);
-      key.bytes.set(cursor.key.buffer.subarray(0, cursor.key.position), TIME_BYTES);
-      key.endAt(TIME_BYTES + cursor.key.position);
+      key.copyFrom(cursor);
       this.#count(key, 1);
       if (lacksTimes && endMs > 0) times.add(key, endMs);
     }
@@ -138,13 +110,16 @@ export class MapEntries {
   }
 
   /** Updates the number of keys in a map. A map is created with its first key and removed with its last. */
-  #count({ bytes, nameEnd }: EntryKey, change: 1 | -1): void {
+  #count(key: EntryKey, change: 1 | -1): void {
+    const { bytes, nameEnd } = key;
     const { names } = this;
     if (!names.touch(bytes, TIME_BYTES, nameEnd)) names.set(bytes, TIME_BYTES, nameEnd, NOTHING, 0, 0);
     const { page, headAt } = names.entry;
     const count = getU64(page, headAt) + change;
-    if (count === 0) names.delete(bytes, TIME_BYTES, nameEnd);
-    else setU64(page, headAt, count);
+    if (count === 0) {
+      names.delete(bytes, TIME_BYTES, nameEnd);
+      this.caches.drop(key);
+    } else setU64(page, headAt, count);
   }
 }
 

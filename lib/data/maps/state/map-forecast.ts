@@ -2,7 +2,8 @@ import { opOf } from '../../../bytes/msgpack-in-place.ts';
 import type { RunTime } from '../../../machine/shared/due-times.ts';
 import { MapOp } from '../operations.ts';
 import type { MapCommand } from './map-command.ts';
-import { type MapEntries, TIME_BYTES } from './map-entries.ts';
+import { TIME_BYTES } from './entry-key.ts';
+import { type MapEntries } from './map-entries.ts';
 
 /* Which pages a request will need. */
 
@@ -26,7 +27,7 @@ export function prefetchKeys(
     for (const steps of [command.conditions, command.steps]) command.eachStep(bytes, steps, prefetchKey);
 }
 
-/** Reads the times of expiry and the counts that the command `op`, which has been read, would change (`LossHandling.reads`). */
+/** Reads the expiry times, counts and cache index entries that the command `op`, which has been read, would change (`LossHandling.reads`). */
 export function readIndexes(
   maps: MapEntries,
   command: MapCommand,
@@ -37,15 +38,27 @@ export function readIndexes(
   const { ifRevision, keepTtl, key, ttl } = command;
   const holds = (): boolean => maps.revisionOf(key) === ifRevision.number;
   const read = (isPut: boolean): void => {
-    const exists = maps.revisionOf(key) > 0;
+    const revision = maps.revisionOf(key);
+    const exists = revision > 0;
     const endMs = exists ? maps.entryEndMs : 0;
     if (endMs > 0) maps.times.read(key, endMs);
     if (exists !== isPut) maps.keysOf(key);
+    if (maps.caches.covers(key)) {
+      if (exists) maps.caches.read(key, revision);
+      if (isPut) maps.caches.read(key, Number.MAX_SAFE_INTEGER);
+    }
     const keepsEnd = op === MapOp.put && keepTtl.number === 1 && endMs > 0;
     if (isPut && ttl.isGiven && !keepsEnd) maps.times.readNew(key, runTime, ttl.number);
   };
   if (op === MapOp.put || op === MapOp.delete) {
     if (command.completeKey(command.keyInMap) && (!ifRevision.isGiven || holds())) read(op === MapOp.put);
+  } else if (op === MapOp.trim) {
+    if (!command.completeKey(command.keyInMap) || !key.isInCache || maps.keysOf(key) === 0) return;
+    const limit = command.reader.slot('limit').number;
+    if (command.keyInMap.isGiven) read(false);
+    const unvisited = maps.caches.unvisited(key);
+    if (unvisited !== null) unvisited.skip(limit + 1);
+    else maps.caches.eachVictim(key, command.reader.slot('maxBytes').number, limit, () => read(false));
   } else if (
     op === MapOp.transact &&
     command.putBytes(bytes) >= 0 &&

@@ -1,7 +1,8 @@
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import { MapOp } from '../operations.ts';
 import type { MapCommand } from './map-command.ts';
-import { HEAD_BYTES, type MapEntries, rangeOf, TIME_BYTES } from './map-entries.ts';
+import { TIME_BYTES } from './entry-key.ts';
+import { HEAD_BYTES, type MapEntries, rangeOf } from './map-entries.ts';
 
 /** Whether a command may run while space is short, because it adds nothing. */
 export function makesRoom(

@@ -11,6 +11,7 @@ import {
 import {
   opOf,
   writeArrayHeader,
+  writeBool,
   writeNil,
   writeStrBytes,
   writeText,
@@ -24,6 +25,7 @@ import {
   CLASSIFY,
   FOOTPRINT,
   GROWTH,
+  IS_DISPOSABLE,
   OPEN_VIEW,
   PREFETCH,
   type SpaceUse,
@@ -48,16 +50,8 @@ import type {
   MachineContext,
   QueryMeta,
 } from '../../../machine/state-machine.ts';
-import {
-  countKeys,
-  HEAD_BYTES,
-  isRangeUnchanged,
-  keysToClear,
-  MapEntries,
-  rangeOf,
-  TIME_BYTES,
-  ZERO_IN_NAME,
-} from './map-entries.ts';
+import { TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
+import { countKeys, HEAD_BYTES, isRangeUnchanged, keysToClear, MapEntries, rangeOf } from './map-entries.ts';
 import { nameOfKeys } from './lost-entries.ts';
 import { MapCommand, namesLock, readLock } from './map-command.ts';
 import { prefetchKeys, readIndexes } from './map-forecast.ts';
@@ -87,11 +81,12 @@ const NOTHING = new Uint8Array(0);
 /**
  * A snapshot:
  * ```
- * | format u32 | graceEndMs u64 | lastRevision u64 | entries | times | names |
+ * | format u32 | graceEndMs u64 | lastRevision u64 | entries | times | names | cache totals | cache order |
  * ```
- * The last three are in the format of `keyed-snapshot.ts`.
+ * The maps are in the format of `keyed-snapshot.ts`. Format 1 lacks the last two, and is written while they are empty.
  */
-const FORMAT = 1;
+const FORMAT = 2;
+const MAPS_IN_FORMAT_1 = 3;
 const HEADER_BYTES = 20;
 
 /**
@@ -134,9 +129,10 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #puts = 0;
   #deletions = 0;
   #ended = 0;
+  #evicted = 0;
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
-    super(new Level(MapLevel.keepTtl, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
+    super(new Level(MapLevel.trim, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
     if (new.target === MapPart)
       withFactory(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
     this.#changes = new WatchHistory(() => {
@@ -173,6 +169,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return growthOfCommand(this.#entries, this.#command, bytes, start, end);
   }
 
+  /** @internal */
+  [IS_DISPOSABLE](bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#command.isCacheWrite(bytes, start, end);
+  }
+
   /** The revision after which a watcher has missed nothing. Before a restore, it may have seen changes that are gone. */
   get #since(): number {
     return Math.max(this.#changes.since, this.#context?.restoredRevision ?? 0);
@@ -201,6 +202,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
       map_put_total: this.#puts,
       map_delete_total: this.#deletions,
       map_ended_total: this.#ended,
+      map_evicted_total: this.#evicted,
     };
   }
 
@@ -219,6 +221,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
         return this.#clear(bytes, out, meta);
       case MapOp.clearAtOnce:
         return this.#clearAtOnce(out, meta);
+      case MapOp.trim:
+        return this.#trim(out, meta);
       default:
         return reader.refuse(out);
     }
@@ -384,18 +388,19 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   snapshot(): SnapshotView {
-    const header = new ByteWriter(HEADER_BYTES).u32(FORMAT).u64(this.#graceEndMs).u64(this.#changes.last);
-    return snapshotOf(this.#entries.store, header);
+    const format = this.#entries.caches.isEmpty ? 1 : FORMAT;
+    const header = new ByteWriter(HEADER_BYTES).u32(format).u64(this.#graceEndMs).u64(this.#changes.last);
+    return snapshotOf(this.#entries.store, header, format === 1 ? MAPS_IN_FORMAT_1 : undefined);
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const entries = new MapEntries();
     entries.store.pageLike(this.#entries.store);
     let [graceEndMs, lastRevision] = [0, 0];
-    await readSnapshot(chunks, 'maps', FORMAT, async (reader) => {
+    await readSnapshot(chunks, 'maps', FORMAT, async (reader, format) => {
       graceEndMs = await reader.u64();
       lastRevision = await reader.u64();
-      return entries.store.maps;
+      return entries.store.maps.slice(0, format === 1 ? MAPS_IN_FORMAT_1 : undefined);
     });
     this.#entries = entries;
     this.#takesLock = false;
@@ -541,6 +546,28 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const { keys } = keysToClear(this.#entries, rangeOf(this.#command.key, null), most, false);
     this.#deleteAll(keys, meta);
     writeUint(out, keys.length);
+    return Status.ok;
+  }
+
+  /** Takes one step towards a cache's budget, and writes `[evicted, more]`. It never reads a value. */
+  #trim(out: ByteWriter, { revision }: ChangeMeta): number {
+    const { key, keyInMap, reader } = this.#command;
+    const { caches } = this.#entries;
+    if (!this.#command.completeKey(keyInMap)) return reader.refuse(out, ZERO_IN_NAME);
+    if (!key.isInCache) return refuseWith(out, Status.badCommand, 'notACache');
+    const [maxBytes, limit] = [reader.slot('maxBytes').number, reader.slot('limit').number];
+    const evictedBefore = this.#evicted;
+    const evict = (): void => {
+      this.#delete(revision);
+      this.#evicted++;
+    };
+    // An entry that can never fit would otherwise displace all the others first.
+    if (keyInMap.isGiven && caches.costOf(key) > maxBytes) evict();
+    const isIndexed = this.#entries.keysOf(key) === 0 || caches.build(key, limit);
+    if (isIndexed) caches.eachVictim(key, maxBytes, limit, evict);
+    writeArrayHeader(out, 2);
+    writeUint(out, this.#evicted - evictedBefore);
+    writeBool(out, !isIndexed || caches.totalOf(key) > maxBytes);
     return Status.ok;
   }
 

@@ -11,7 +11,8 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import { MapOp } from '../operations.ts';
-import { type EntryKey, rangeOf, TIME_BYTES, writeEnd } from './map-entries.ts';
+import { type EntryKey, TIME_BYTES } from './entry-key.ts';
+import { rangeOf, writeEnd } from './map-entries.ts';
 
 /* The queries that read entries, of the present or of a view. */
 

@@ -9,7 +9,8 @@ import {
 import { copyWords, LastView } from '../../../bytes/short-copy.ts';
 import type { Topics } from '../../../machine/topics.ts';
 import { MapOp, TOPIC_PREFIX } from '../operations.ts';
-import { type EntryKey, TIME_BYTES, writeEnd } from './map-entries.ts';
+import { type EntryKey, TIME_BYTES } from './entry-key.ts';
+import { writeEnd } from './map-entries.ts';
 import { type History, SharedHistory } from './shared-history.ts';
 
 /**

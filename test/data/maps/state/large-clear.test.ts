@@ -1,11 +1,7 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import {
-  EntryKey,
-  keysToClear,
-  MapEntries,
-  TIME_BYTES,
-} from '../../../../lib/data/maps/state/map-entries.ts';
+import { EntryKey, TIME_BYTES } from '../../../../lib/data/maps/state/entry-key.ts';
+import { keysToClear, MapEntries } from '../../../../lib/data/maps/state/map-entries.ts';
 import { Pager } from '../../../../lib/bytes/paging/pager.ts';
 import { PagedDisk, SMALL_FILES } from '../../../bytes/paging/paged-disk.ts';
 

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { EntryKey } from '../../../../lib/data/maps/state/map-entries.ts';
+import { EntryKey } from '../../../../lib/data/maps/state/entry-key.ts';
 import { WatchHistory } from '../../../../lib/data/maps/state/watch-history.ts';
 import { Topics } from '../../../../lib/machine/topics.ts';
 
