@@ -4,7 +4,9 @@
  * @module cordwood/express-rate-limit
  */
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
+import { type LocalCounts, type Merge, SYNC_MS } from '../data/counters/client/local-counts.ts';
 import { checkOptions } from '../util/check-options.ts';
+import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
 import { ANY_TEXT, CLIENT, lifetime, storedName, warner } from './shared.ts';
 
@@ -15,6 +17,11 @@ export interface RateLimitStoreOptions {
   readonly client: Client;
   /** Keeps the counts of several limiters apart. Default `rl:`. */
   readonly prefix?: string | undefined;
+  /**
+   * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
+   * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
+   */
+  readonly syncMs?: number | undefined;
 }
 
 /** The requests of one key in its present window. */
@@ -25,7 +32,7 @@ export interface Hits {
 
 /**
  * Counts requests in the counters `rate:PREFIXKEY`. Without a majority, a request fails after the client's timeout, or
- * passes if the limiter has `passOnStoreError`.
+ * passes if the limiter has `passOnStoreError`. With `syncMs`, each replica continues to limit on its own.
  *
  * @example
  * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore({ client }) }));
@@ -33,10 +40,14 @@ export interface Hits {
 export class RateLimitStore {
   readonly prefix: string;
   readonly #client: Client;
+  /** Undefined without `syncMs`. */
+  readonly #local: LocalCounts | undefined;
+  readonly #writes = new OwnWrites();
   #windowMs = 60_000;
 
   constructor(options: RateLimitStoreOptions) {
-    checkOptions(options, { client: CLIENT, prefix: ANY_TEXT });
+    checkOptions(options, { client: CLIENT, prefix: ANY_TEXT, syncMs: SYNC_MS });
+    this.#local = options.syncMs ? options.client.localCounts(options.syncMs) : undefined;
     this.#client = options.client;
     this.prefix = options.prefix ?? 'rl:';
   }
@@ -46,21 +57,21 @@ export class RateLimitStore {
   }
 
   async get(key: string): Promise<Hits | undefined> {
-    const count = await readWindow(this.#counter(key));
-    return count && hitsOf(count);
+    const counter = this.#counter(key);
+    const count = this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
+    return count === undefined || count.value === 0 ? undefined : hitsOf(count);
   }
 
   async increment(key: string): Promise<Hits> {
-    return hitsOf(await this.#counter(key).addExpiring(1, this.#windowMs));
+    return hitsOf(await this.#add(this.#counter(key), 1));
   }
 
   /** Refunds a request. After the end of its window there is nothing to refund. */
   async decrement(key: string): Promise<void> {
     const counter = this.#counter(key);
+    if (this.#local !== undefined && (this.#local.get(counter.name)?.value ?? 0) <= 0) return;
     try {
-      // A transaction that looks first would lose against the requests of a busy key, which would then reach its limit.
-      const { value } = await counter.addExpiring(-1, this.#windowMs);
-      if (value < 0) await counter.addExpiring(1, this.#windowMs);
+      await this.#add(counter, -1);
     } catch (error) {
       // The limiter calls this when the response has gone. A rejection would be unhandled, and end the process.
       warn(error);
@@ -68,12 +79,32 @@ export class RateLimitStore {
   }
 
   async resetKey(key: string): Promise<void> {
-    await this.#counter(key).delete();
+    const counter = this.#counter(key);
+    this.#local?.delete(counter.name);
+    await this.#writes.write(counter.name, () => counter.delete());
+  }
+
+  #add(counter: Counter, hits: number): Promise<ExpiringCount> {
+    const merge = mergeInto(counter);
+    return (
+      this.#local?.add(counter.name, hits, this.#windowMs, merge) ??
+      this.#writes.write(counter.name, () => merge(hits, this.#windowMs))
+    );
   }
 
   #counter(key: string): Counter {
     return this.#client.counter(storedName('rate', this.prefix + key));
   }
+}
+
+/** Adds hits or refunds, and reverts refunds that leave the counter below 0. */
+function mergeInto(counter: Counter): Merge {
+  return async (hits, ttlMs, options) => {
+    // A transaction that reads first would lose against the requests of a busy key, which would then reach its limit.
+    const count = await counter.addExpiring(hits, ttlMs, options);
+    const excess = Math.min(-hits, -count.value);
+    return excess > 0 ? counter.addExpiring(excess, ttlMs, options) : count;
+  };
 }
 
 function hitsOf({ value, remainingMs }: ExpiringCount): Hits {

@@ -5,8 +5,9 @@
  */
 /* eslint-disable @typescript-eslint/no-misused-promises -- as in connect-redis, a call without a callback returns a promise */
 import session, { type SessionData } from 'express-session';
-import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
+import { type Client, CordwoodError, type MapEntry, type ReplicatedMap } from '../client/index.ts';
 import { checkOptions, flag, type Rules } from '../util/check-options.ts';
+import { OwnWrites, STALENESS } from './own-writes.ts';
 import {
   ANY_TEXT,
   CLIENT,
@@ -27,6 +28,11 @@ export interface SessionStoreOptions {
   readonly ttl?: number | ((data: SessionData) => number) | undefined;
   /** A request that does not change its session does not prolong it either. */
   readonly disableTouch?: boolean | undefined;
+  /**
+   * Lets a read miss what other replicas changed within this many milliseconds, including a logout. The connected node then
+   * answers without asking the others. A session that is not found is looked up again linearizably. Default 0.
+   */
+  readonly maxStalenessMs?: number | undefined;
   /** Turns a session into text and back. Default `JSON`. */
   readonly serializer?:
     | { parse(text: string): SessionData | Promise<SessionData>; stringify(data: SessionData): string }
@@ -41,6 +47,7 @@ const RULES: Rules<SessionStoreOptions> = {
     fits: (ttl) => typeof ttl === 'function' || Number(ttl) > 0,
   },
   disableTouch: flag,
+  maxStalenessMs: STALENESS,
   serializer: {
     form: 'an object with parse and stringify',
     fits: (given) =>
@@ -51,6 +58,8 @@ const RULES: Rules<SessionStoreOptions> = {
 };
 /** A touch is a synced write. It is left out if it would gain less than this share of the lifetime, and less than this time. */
 const SLACK = { share: 0.05, ms: 60_000 };
+/** Bounds the expiry times that are remembered between a request's `get` and its `touch`. */
+const MAX_REMEMBERED = 10_000;
 
 /**
  * Keeps sessions as JSON. Without a majority, a request that has a session fails after the client's timeout.
@@ -62,12 +71,16 @@ export class SessionStore extends session.Store {
   readonly #map: ReplicatedMap<Stored<string>>;
   readonly #options: SessionStoreOptions;
   readonly #serializer: NonNullable<SessionStoreOptions['serializer']>;
+  readonly #writes: OwnWrites;
+  /** By stored key: when the session expires, as of its latest read. A write through this store removes the entry. */
+  readonly #endsMs = new Map<string, number>();
 
   constructor(options: SessionStoreOptions) {
     super();
     checkOptions(options, RULES);
     this.#options = options;
     this.#serializer = options.serializer ?? JSON;
+    this.#writes = new OwnWrites(options.maxStalenessMs);
     this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'), { grace: false });
   }
 
@@ -76,13 +89,33 @@ export class SessionStore extends session.Store {
     done?: (error: unknown, data?: SessionData | null) => void,
   ): Promise<SessionData | null | undefined> {
     return answer(done, async () => {
-      const stored = await this.#map.get(storedKey(id));
-      return stored === undefined ? null : this.#serializer.parse(stored[0]);
+      const entry = await this.#read(id);
+      return entry === undefined ? null : this.#serializer.parse(entry.value[0]);
     });
   }
 
+  #read(id: string): Promise<MapEntry<Stored<string>> | undefined> {
+    const key = storedKey(id);
+    return this.#writes.read(id, async (level) => {
+      let entry = await this.#map.entry(key, level);
+      // Another replica may just have created or prolonged the session.
+      if (entry === undefined && level !== undefined) entry = await this.#map.entry(key);
+      if (this.#endsMs.size >= MAX_REMEMBERED) this.#endsMs.clear();
+      if (entry?.endMs === undefined) this.#endsMs.delete(key);
+      else this.#endsMs.set(key, entry.endMs);
+      return entry;
+    });
+  }
+
+  async #write(id: string, execute: () => Promise<unknown>): Promise<void> {
+    const forget = (): boolean => this.#endsMs.delete(storedKey(id));
+    forget();
+    // A read that was already in flight may record the old expiry time again.
+    await this.#writes.write(id, () => execute().finally(forget));
+  }
+
   set(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
-    return answer(done, () => this.#save(id, data));
+    return answer(done, () => this.#write(id, () => this.#save(id, data)));
   }
 
   /** For @fastify/session: like `set`, but fails with `ENOENT` if the session has ended or was regenerated. */
@@ -92,7 +125,7 @@ export class SessionStore extends session.Store {
     data: SessionData,
     done?: (error?: unknown) => void,
   ): Promise<void> {
-    return answer(done, async () => {
+    const replace = async (): Promise<void> => {
       for (;;) {
         const entry = await this.#map.entry(storedKey(id));
         const stored =
@@ -104,6 +137,11 @@ export class SessionStore extends session.Store {
           throw Object.assign(new Error('the session has ended, or was regenerated'), { code: 'ENOENT' });
         if (await this.#save(id, data, entry.revision).then(() => true, unlessConflict)) return;
       }
+    };
+    return answer(done, () => {
+      // This is both a read, which follows earlier writes, and a write, which later reads follow.
+      const replaced = this.#writes.read(id, replace);
+      return this.#write(id, () => replaced);
     });
   }
 
@@ -120,25 +158,24 @@ export class SessionStore extends session.Store {
   /** Prolongs a session. It neither brings back one that has ended, nor undoes a change by another request. */
   override touch(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
     return answer(done, async () => {
-      const entry = this.#options.disableTouch === true ? undefined : await this.#map.entry(storedKey(id));
-      if (entry === undefined) return;
+      if (this.#options.disableTouch === true) return;
+      const key = storedKey(id);
       const ttlMs = lifetime(this.#leftMs(data));
-      if (Math.abs(Date.now() + ttlMs - (entry.endMs ?? 0)) < Math.min(ttlMs * SLACK.share, SLACK.ms)) return;
-      await this.#map
-        .put(entry.key, entry.value, { ttlMs, ifRevision: entry.revision })
-        .catch(unlessConflict);
+      if (isWithinSlack(this.#endsMs.get(key), ttlMs)) return;
+      const entry = await this.#writes.read(id, () => this.#map.entry(key));
+      if (entry === undefined || isWithinSlack(entry.endMs, ttlMs)) return;
+      await this.#write(id, () =>
+        this.#map.put(key, entry.value, { ttlMs, ifRevision: entry.revision }).catch(unlessConflict));
     });
   }
 
   destroy(id: string, done?: (error?: unknown) => void): Promise<void> {
-    return answer(done, async () => {
-      await this.#map.delete(storedKey(id));
-    });
+    return answer(done, () => this.#write(id, () => this.#map.delete(storedKey(id))));
   }
 
   override clear(done?: (error?: unknown) => void): Promise<void> {
     return answer(done, async () => {
-      await this.#map.clear();
+      await this.#writes.writeAll(() => this.#map.clear());
     });
   }
 
@@ -159,6 +196,7 @@ export class SessionStore extends session.Store {
 
   async #each<T>(pick: (id: string, text: string) => T | Promise<T>): Promise<T[]> {
     const all: T[] = [];
+    await this.#writes.settled();
     for await (const entry of this.#map.list()) all.push(await pick(originalKey(entry), entry.value[0]));
     return all;
   }
@@ -169,6 +207,11 @@ export class SessionStore extends session.Store {
     const expires = (data as { cookie?: { expires?: Date | string | null } }).cookie?.expires;
     return expires ? new Date(expires).getTime() - Date.now() : ttl * 1000;
   }
+}
+
+/** Whether a session that expires at `endMs` already has about `ttlMs` left. */
+function isWithinSlack(endMs: number | undefined, ttlMs: number): boolean {
+  return Math.abs(Date.now() + ttlMs - (endMs ?? 0)) < Math.min(ttlMs * SLACK.share, SLACK.ms);
 }
 
 function unlessConflict(error: unknown): false {

@@ -9,7 +9,9 @@ import flexible, {
   type RateLimiterStoreAbstract,
 } from 'rate-limiter-flexible';
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
+import { type LocalCounts, type Merge, SYNC_MS } from '../data/counters/client/local-counts.ts';
 import { checkOptions } from '../util/check-options.ts';
+import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
 import { CLIENT, lifetime, storedName } from './shared.ts';
 
@@ -22,18 +24,32 @@ const FOREVER_MS = lifetime(Infinity);
 
 /**
  * Counts points in the counters `rate:KEYPREFIX:KEY`. Without a majority, a call rejects with an `Error` after the client's
- * timeout, or goes to the `insuranceLimiter`.
+ * timeout, or goes to the `insuranceLimiter`. With `syncMs`, each replica continues to limit on its own.
  *
  * @example
  * const logins = new RateLimiterCordwood({ storeClient: client, points: 5, duration: 60 });
  */
 export class RateLimiterCordwood extends StoreLimiter {
   readonly #client: Client;
+  /** Undefined without `syncMs`. */
+  readonly #local: LocalCounts | undefined;
+  readonly #writes = new OwnWrites();
+  /** A transaction is not sent immediately, so later commands for its key must wait in order not to overtake it. */
+  readonly #transactions = new OwnWrites();
 
-  constructor(options: Omit<IRateLimiterStoreOptions, 'storeClient'> & { readonly storeClient: Client }) {
+  constructor(options: Omit<IRateLimiterStoreOptions, 'storeClient'> & {
+ readonly storeClient: Client;
+  /**
+   * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
+   * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
+   */
+  readonly syncMs?: number | undefined;
+}) {
     super(options);
-    checkOptions({ storeClient: options.storeClient }, { storeClient: CLIENT });
-    this.#client = options.storeClient;
+    const { storeClient, syncMs } = options;
+    checkOptions({ storeClient, syncMs }, { storeClient: CLIENT, syncMs: SYNC_MS });
+    this.#client = storeClient;
+    this.#local = syncMs ? storeClient.localCounts(syncMs) : undefined;
   }
 
   /** @internal */
@@ -45,28 +61,66 @@ export class RateLimiterCordwood extends StoreLimiter {
   ): Promise<ExpiringCount> {
     const [counter, value] = [this.#counter(key), Number(points)];
     const ttlMs = durationMs > 0 ? lifetime(durationMs) : FOREVER_MS;
-    if (!replaces) return counter.addExpiring(value, ttlMs);
-    await this.#client.transaction((tx) => {
-      tx.counter(counter.name).delete();
-      tx.counter(counter.name).add(value, { ttlMs });
-    });
-    return { value, remainingMs: ttlMs };
+    const { name } = counter;
+    const local = this.#local;
+    // The counter rejects invalid points, which must not enter a local count.
+    if (local === undefined || !Number.isSafeInteger(value))
+      return replaces ? this.#overwrite(name)(value, ttlMs) : this.#write(name, () => counter.addExpiring(value, ttlMs));
+    const merge = this.#mergeInto(counter);
+    return replaces ? local.set(name, value, ttlMs, merge, this.#overwrite(name)) : local.add(name, value, ttlMs, merge);
   }
 
   /** @internal */
   async _get(key: string): Promise<ExpiringCount | null> {
-    return (await readWindow(this.#counter(key))) ?? null;
+    const counter = this.#counter(key);
+    const count = this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
+    return count === undefined || count.value === 0 ? null : count;
   }
 
   /** @internal */
-  _delete(key: string): Promise<boolean> {
-    return this.#counter(key).delete();
+  async _delete(key: string): Promise<boolean> {
+    const counter = this.#counter(key);
+    const wasLocal = this.#local?.delete(counter.name) === true;
+    return (await this.#write(counter.name, () => counter.delete())) || wasLocal;
   }
 
   /** @internal */
   _getRateLimiterRes(_key: string, changed: number, { value, remainingMs }: ExpiringCount): RateLimiterRes {
     const leftMs = remainingMs > FOREVER_MS / 2 ? -1 : remainingMs;
     return new flexible.RateLimiterRes(Math.max(this.points - value, 0), leftMs, value, value === changed);
+  }
+
+  #write<T>(name: string, execute: () => Promise<T>): Promise<T> {
+    return this.#writes.write(name, () => this.#transactions.read(name, execute));
+  }
+
+  #overwrite(name: string): Merge {
+    return (value, ttlMs, options) =>
+      this.#transactions.write(name, () => this.#write(name, async () => {
+        await this.#client.transaction((tx) => {
+          tx.counter(name).delete();
+          tx.counter(name).add(value, { ttlMs });
+        }, options);
+        return { value, remainingMs: ttlMs };
+      }));
+  }
+
+  /**
+   * The library starts `blockDuration` at the call that crosses the limit. If only the sum of several replicas crosses it,
+   * there is no such call, so the replica whose batch crossed it starts the block.
+   */
+  #mergeInto(counter: Counter): Merge {
+    const { name } = counter;
+    const merge: Merge = async (points, ttlMs, options) => {
+      const count = await counter.addExpiring(points, ttlMs, options);
+      const threshold = Math.max(this.points + 1, (this as { blockOnConsumed?: number }).blockOnConsumed ?? 0);
+      const hasCrossed = count.value >= threshold && count.value - points < threshold;
+      // The key may have been deleted while the batch was in flight.
+      if (this.blockDuration > 0 && hasCrossed && this.#local?.get(name) !== undefined)
+        await this.#local.set(name, count.value, lifetime(this.blockDuration * 1000), merge, this.#overwrite(name));
+      return count;
+    };
+    return merge;
   }
 
   /** Without a `keyPrefix`, the key arrives as the program gave it. */

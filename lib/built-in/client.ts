@@ -1,3 +1,4 @@
+import { LocalCounts } from '../data/counters/client/local-counts.ts';
 import { Counters } from '../data/counters/operations.ts';
 import { Locks } from '../data/locks/operations.ts';
 import { Maps } from '../data/maps/operations.ts';
@@ -151,6 +152,11 @@ export class Client extends StackClient {
   /** Returns a handle for a rate limit over all replicas, without sending a request. */
   rateLimiter(name: string, rule: RateLimit): RateLimiter {
     return new RateLimiter(this.#calls, name, rule);
+  }
+
+  /** @internal For the rate-limit adapters; see `LocalCounts.of`. */
+  localCounts(syncMs: number): LocalCounts | undefined {
+    return LocalCounts.of(this.#calls, syncMs);
   }
 
   /** Returns a handle for publishing and subscribing, without sending a request. */

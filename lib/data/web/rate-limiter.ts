@@ -4,7 +4,9 @@ import { MAX_COUNTER_NAME_BYTES } from '../counters/operations.ts';
 import { MAX_TTL_MS } from '../maps/operations.ts';
 import { checkOptions, required, type Rule, type Rules, wholeNumber } from '../../util/check-options.ts';
 import { warnOnce } from '../../util/warn-once.ts';
-import { Counter } from '../counters/client/counter.ts';
+import { cannotObey, faultOfCall } from '../../client/calls/check-call.ts';
+import { Counter, type ExpiringCount } from '../counters/client/counter.ts';
+import { LocalCounts, SYNC_MS } from '../counters/client/local-counts.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import type { CallOptions, CommandOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
@@ -15,6 +17,11 @@ export interface RateLimit {
   readonly limit: number;
   /** Length of a window. It begins with the first call of a key. */
   readonly perMs: number;
+  /**
+   * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
+   * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
+   */
+  readonly syncMs?: number | undefined;
 }
 
 /** The answer of a rate limiter to one call. */
@@ -30,6 +37,7 @@ export interface Allowance {
 const RULES: Rules<RateLimit> = {
   limit: required(wholeNumber(1)),
   perMs: required(wholeNumber(1, MAX_TTL_MS)),
+  syncMs: SYNC_MS,
 };
 /** With a slash in a name, two limiters could mean the same counter. */
 const NAME: Rule = {
@@ -44,6 +52,12 @@ interface FirstWindow {
   readonly perMs: number;
   /** False while only this client's own limiters count, because the cluster has no active maps. */
   readonly isFinal: boolean;
+}
+
+/** The counter of a key if its limiter has the name's first window, and if it has any other. */
+interface CounterNames {
+  readonly first: string;
+  readonly other: string;
 }
 
 /** For each client, by name. Programs often make a handle for each request. */
@@ -63,6 +77,8 @@ export class RateLimiter {
   readonly name: string;
   readonly #calls: PartCalls;
   readonly #rule: RateLimit;
+  /** Undefined without `syncMs`. */
+  readonly #local: LocalCounts | undefined;
 
   /** @internal Use `client.rateLimiter`. */
   constructor(calls: PartCalls, name: string, rule: RateLimit) {
@@ -71,19 +87,35 @@ export class RateLimiter {
     this.name = name;
     this.#calls = calls;
     this.#rule = { ...rule };
+    this.#local = LocalCounts.of(calls, rule.syncMs);
   }
 
   /** Counts one call of `key`. A call that is refused does not prolong the window. */
   async take(key: string, options?: CommandOptions): Promise<Allowance> {
     const { limit, perMs } = this.#rule;
-    const counter = this.#counterOf(key, this.#firstWindowMs ?? (await this.#findFirstWindow(options)));
-    const { value, remainingMs } = await counter.addExpiring(1, perMs, options);
+    const { value, remainingMs } = await (this.#local === undefined
+      ? this.#add(this.#namesOf(key), 1, perMs, options)
+      : this.#addLocally(this.#local, this.#namesOf(key), options));
     return { allowed: value <= limit, remaining: Math.max(0, limit - value), resetMs: remainingMs };
   }
 
   /** Ends the window of `key`, for example after a successful login. */
   async reset(key: string, options?: CommandOptions): Promise<void> {
-    await this.#counterOf(key, this.#firstWindowMs ?? (await this.#findFirstWindow(options))).delete(options);
+    const names = this.#namesOf(key);
+    this.#local?.delete(names.other);
+    await this.#counterOf(names, this.#firstWindowMs ?? (await this.#findFirstWindow(options))).delete(options);
+  }
+
+  async #add(names: CounterNames, hits: number, ttlMs: number, options: CommandOptions | undefined): Promise<ExpiringCount> {
+    const counter = this.#counterOf(names, this.#firstWindowMs ?? (await this.#findFirstWindow(options)));
+    return counter.addExpiring(hits, ttlMs, options);
+  }
+
+  #addLocally(local: LocalCounts, names: CounterNames, options: CommandOptions | undefined): Promise<ExpiringCount> {
+    const fault = faultOfCall(options, options?.timeoutMs ?? 0, { isWrite: true });
+    if (fault !== null) throw fault;
+    if (options?.idempotencyKey !== undefined) throw cannotObey('idempotencyKey', 'use a limiter without syncMs');
+    return local.add(names.other, 1, this.#rule.perMs, (hits, ttlMs, how) => this.#add(names, hits, ttlMs, how));
   }
 
   get #firstWindowMs(): number | undefined {
@@ -142,16 +174,25 @@ export class RateLimiter {
     }
   }
 
-  #counterOf(key: string, firstWindowMs: number): Counter {
+  #namesOf(key: string): CounterNames {
     if (typeof key !== 'string')
       throw badArgument(new TypeError(`a key must be a string, not ${typeof key}`));
-    const { perMs } = this.#rule;
-    const prefix = `limit:${this.name}${perMs === firstWindowMs ? '' : `@${perMs}ms`}/`;
-    const name = prefix + key;
-    if (Buffer.byteLength(name) <= MAX_COUNTER_NAME_BYTES) return new Counter(this.#calls, name);
-    // Keys often come from requests, and a long one must not turn the limit into an error.
-    return new Counter(this.#calls, prefix + createHash('sha256').update(key).digest('hex'));
+    return {
+      first: counterName(`limit:${this.name}/`, key),
+      other: counterName(`limit:${this.name}@${this.#rule.perMs}ms/`, key),
+    };
   }
+
+  #counterOf({ first, other }: CounterNames, firstWindowMs: number): Counter {
+    return new Counter(this.#calls, this.#rule.perMs === firstWindowMs ? first : other);
+  }
+}
+
+function counterName(prefix: string, key: string): string {
+  const name = prefix + key;
+  if (Buffer.byteLength(name) <= MAX_COUNTER_NAME_BYTES) return name;
+  // Keys often come from requests, and a long one must not turn the limit into an error.
+  return prefix + createHash('sha256').update(key).digest('hex');
 }
 
 /** A program may have the permission for the limiter's counters alone. */
