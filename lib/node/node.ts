@@ -215,6 +215,11 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     this.#driver.requests.query(bytes, start, end, sink);
   }
 
+  /** @internal See `Requests.queryNow`. */
+  queryNow(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
+    return this.#driver.requests.queryNow(bytes, start, end, sink);
+  }
+
   /** Advanced: tells the node that the connection behind `sink` has ended. */
   detach(sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>): void {
     this.#driver.requests.detach(sink);

@@ -123,6 +123,16 @@ export class NamespaceView {
     sink.flush();
   }
 
+  /** See `Requests.queryNow`. A query that the scope refuses is left to `query`. */
+  queryNow(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
+    const out = spare ?? new ByteWriter(4096);
+    spare = null;
+    const isAnswered =
+      this.#read(bytes, start, end, out) === null && this.#node.queryNow?.(out.buffer, 0, out.position, sink) === true;
+    release(out);
+    return isAnswered;
+  }
+
   /** Whether the scope allows a query frame that has reached the node earlier, under whatever scope. */
   allowsWaiting(frame: Uint8Array): boolean {
     const { prefix } = this.scope;
@@ -349,6 +359,7 @@ export function nodeWithin(node: Requests, scope: Scope): Requests {
   return {
     submit: (bytes, start, end, sink) => view.submit(bytes, start, end, sink),
     query: (bytes, start, end, sink) => view.query(bytes, start, end, sink),
+    queryNow: (bytes, start, end, sink) => view.queryNow(bytes, start, end, sink),
     detach: (sink) => node.detach(sink),
     onRoom: (callback) => node.onRoom(callback),
     onLeader: (listener) => node.onLeader(listener),

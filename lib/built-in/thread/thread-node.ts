@@ -60,6 +60,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   onRoom: refused,
   // These are internal, and only used in the node's thread.
   onLevels: null,
+  queryNow: null,
   core: null,
   replica: null,
   telemetry: null,

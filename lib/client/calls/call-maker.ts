@@ -3,15 +3,17 @@ import {
   beginFrame,
   beginWrite,
   endFrame,
+  frameFlags,
   isWriteKind,
   setFlags,
 } from '../../../protocol/client/client-codec.ts';
-import { DEFERRABLE, Kind, Limits } from '../../../protocol/constants.ts';
+import { DEFERRABLE, FRAME_HEADER_BYTES, Kind, Limits, ReadLevel } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { soon } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
+import { Effect, effectOf } from './answer-policy.ts';
 import { CallBatch, ManyResults, MAX_BATCH_CALLS, OwnResults } from './call-batch.ts';
-import { unwritable } from './call-errors.ts';
+import { rejectWithCallerStack, unwritable } from './call-errors.ts';
 import type { Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
 import { Call, type Decode, type CallRoute } from './call.ts';
@@ -21,11 +23,15 @@ import { commandWatch } from './command-watch.ts';
 /** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
 const NESTED = 'a call was made while the body of another was being written';
 
+/** See `Channel.queryNow`. */
+type QueryNow = (bytes: Uint8Array, start: number, end: number) => ByteWriter | null;
+
 /** Makes calls: writes their frames to the memory from which they are sent, and refuses those that cannot be made. */
 export class CallMaker {
   maxFrameBytes: number = Limits.maxFrameBytes;
   readonly #settings: ClientSettings;
   readonly #calls: CallRegistry;
+  readonly #queryNow: QueryNow;
   readonly #gathering: Gathering;
   readonly #limits: RunLimits;
   /** Whether a call is being made, whose body is still being written; and where its frame begins. */
@@ -39,7 +45,8 @@ export class CallMaker {
     this.#resolve = resolve as (value: unknown) => void;
   };
 
-  constructor(settings: ClientSettings, calls: CallRegistry) {
+  constructor(settings: ClientSettings, calls: CallRegistry, queryNow: QueryNow = () => null) {
+    this.#queryNow = queryNow;
     this.#settings = settings;
     this.#calls = calls;
     this.#gathering = new Gathering(settings);
@@ -166,6 +173,8 @@ export class CallMaker {
       return Promise.reject(refusal);
     }
     endFrame(chunk.writer, start);
+    const answered = needsNoQuorum(route) ? this.#answerNow(route, decode) : null;
+    if (answered !== null) return answered;
     if (commandWatch.listener !== null && route.kind === Kind.command)
       commandWatch.listener(chunk.writer.buffer, start, start + bytes);
     const promise = new Promise<T>(this.#takeResolve);
@@ -184,6 +193,24 @@ export class CallMaker {
         : new Call(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes);
     calls.add(call, options);
     return promise;
+  }
+
+  /** Lets an embedded node answer the completed frame synchronously. Returns null if the call must be queued. */
+  #answerNow<T>(route: CallRoute, decode: Decode<T>): Promise<T> | null {
+    const { writer } = this.#chunk!;
+    const { nextOrder } = this.#calls;
+    try {
+      const answer = this.#queryNow(writer.buffer, this.#start, writer.position);
+      // Refusals and oversized answers take the normal path, which retries or reports them.
+      if (answer === null || answer.position > this.#settings.maxResponseBytes) return null;
+      const status = frameFlags(answer.buffer, 0);
+      if (effectOf(status) !== Effect.result) return null;
+      // A machine's query may have made a call, whose frame then follows this one and must stay.
+      if (this.#calls.nextOrder === nextOrder) this.#cancel(route);
+      return Promise.resolve(decode(status, answer.buffer, FRAME_HEADER_BYTES, answer.position));
+    } catch (error) {
+      return rejectWithCallerStack(error);
+    }
   }
 
   /**
@@ -229,6 +256,11 @@ export class CallMaker {
     }
     return largest;
   }
+}
+
+/** Pinned reads are excluded, because their views belong to the sink of their connection. */
+function needsNoQuorum({ kind, flags, pinned }: CallRoute): boolean {
+  return kind === Kind.query && (flags === ReadLevel.bounded || flags === ReadLevel.local) && pinned === undefined;
 }
 
 /** The commands of a batch are settled individually. */

@@ -1,3 +1,4 @@
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { ClientTls } from '../security/client-tls.ts';
 
 /** Makes the channel to an address. `tls` is null if the client does not encrypt. */
@@ -18,6 +19,11 @@ export interface Channel {
   write(bytes: Uint8Array): void;
   /** Passes on everything that was queued since the last flush, as one write. */
   flush(): void;
+  /**
+   * @internal Returns the response frame for a query if a node in this thread can answer it synchronously, and otherwise null.
+   * The frame is valid until the next call.
+   */
+  queryNow?(bytes: Uint8Array, start: number, end: number): ByteWriter | null;
   /** Whether the name of the host is still being looked up. */
   readonly lookingUp?: boolean;
   /** Whether the connection is to be encrypted, and does not wait for the node to accept it. */

@@ -47,6 +47,8 @@ export class LocalChannel implements Channel {
   readonly isLocal = true;
   readonly #requests: Requests;
   readonly #sink: Sink;
+  /** Holds only the latest answer of `queryNow`. */
+  #immediate: Sink | undefined;
   readonly #reader: RequestReader;
   #events: ChannelEvents | null = null;
   #stops: readonly ((() => void) | undefined)[] = [];
@@ -109,6 +111,15 @@ export class LocalChannel implements Channel {
     if (!this.#aboveHighWater) return;
     this.#aboveHighWater = false;
     this.#events.onDrain();
+  }
+
+  /** @internal */
+  queryNow(bytes: Uint8Array, start: number, end: number): ByteWriter | null {
+    const sink = (this.#immediate ??= { out: new ByteWriter(), flush: () => undefined });
+    sink.out.clear();
+    const isAnswered = this.#requests.queryNow?.(bytes, start, end, sink) === true;
+    if (sink.out.buffer.length > KEPT_BUFFER_BYTES) this.#immediate = undefined;
+    return isAnswered ? sink.out : null;
   }
 
   get bufferedBytes(): number {

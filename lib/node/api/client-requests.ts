@@ -103,6 +103,20 @@ export class ClientRequests {
     }
   }
 
+  /** See `Requests.queryNow`. */
+  queryNow(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
+    const { core, levels, loop, reads, state } = this.#deps;
+    // Inside a turn, an entry may be only partly applied.
+    if (this.#closing || loop.stopped || loop.isInTurn || core.installing) return false;
+    if (this.#deps.holds.readRefusal !== null) return false;
+    const diskReads = state.pager.reads;
+    if (!levels.tryServeNow(bytes, start, end, sink)) return false;
+    this.#deps.applyBatching.interrupt();
+    // A turn costs more than the read, so one is scheduled only if there is work for it.
+    if (reads.needsTurn || state.appliedIndex < core.commitIndex || state.pager.reads !== diskReads) loop.wake();
+    return true;
+  }
+
   /**
    * Returns the encoded status. It is made once in each turn, because it is expensive and one read of a socket can
    * bring thousands of requests for it.

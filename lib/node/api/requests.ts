@@ -40,6 +40,11 @@ export interface Requests {
     end: number,
     sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>,
   ): void;
+  /**
+   * @internal Writes the answer to a local or bounded query into `sink.out` before it returns, without a flush. If it returns
+   * false, it has written nothing, and the caller must use `query`.
+   */
+  queryNow?(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean;
   /** Called when the sink is gone: its outstanding answers are dropped. What was submitted may still be applied. */
   detach(sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>): void;
   /** Whether too much is in flight: read no more requests until `onRoom` calls. */

@@ -55,6 +55,11 @@ export class TurnLoop {
     return this.#turns;
   }
 
+  /** Whether the caller runs inside a turn, as a listener of the node does. */
+  get isInTurn(): boolean {
+    return this.#isInTurn;
+  }
+
   /** Whether a turn is scheduled already. */
   get due(): boolean {
     return this.#due;

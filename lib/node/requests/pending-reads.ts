@@ -80,6 +80,11 @@ export class PendingReads {
     return this.#aside.bytes;
   }
 
+  /** Whether the next turn will request a read index. */
+  get needsTurn(): boolean {
+    return this.#open !== null;
+  }
+
   add(bytes: Uint8Array, start: number, end: number, sink: Sink, clock: Clock): void {
     this.#open ??= newGroup(this.#tokens.next(), clock.now, this.#waiting, this.#firstBytes);
     this.#append(this.#open, bytes, start, end, sink);

@@ -4,6 +4,7 @@ import { ClockGuard } from '../clock/clock-guard.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { PendingReads } from './pending-reads.ts';
+import { ReadBudget } from './read-budget.ts';
 
 export interface ReadLevelsDeps extends Pick<CommonDeps, 'core' | 'state' | 'options' | 'registry'> {
   readonly reads: Pick<PendingReads, 'freshAsOfMs' | 'cold' | 'refresh'>;
@@ -17,12 +18,14 @@ export interface ReadLevelsDeps extends Pick<CommonDeps, 'core' | 'state' | 'opt
 export class ReadLevels {
   readonly #deps: ReadLevelsDeps;
   readonly #clocks: ClockGuard;
+  readonly #budget: ReadBudget;
   /** When the clocks were last found to disagree. Times up to this one say nothing about what has passed since. */
   #doubtedMs = -Infinity;
 
   constructor(deps: ReadLevelsDeps) {
     const { runtime, electionTimeoutMs } = deps.options;
     this.#deps = deps;
+    this.#budget = new ReadBudget(runtime);
     deps.state.views.term = () => deps.core.term;
     // Two anchors may lie within one lease. Even then, the sum of their tolerances stays within the safety margin
     // between a leader's lease and its voters' promises.
@@ -31,23 +34,16 @@ export class ReadLevels {
 
   /** Answers a query into `sink` if that is possible now. Returns whether it was. */
   tryServe(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
-    const { core, state, options, reads } = this.#deps;
+    const { core, state, reads } = this.#deps;
     if (this.#deps.holds.stopsReads || sink.full === true) return false;
     switch (frameFlags(bytes, start)) {
       case ReadLevel.local:
         reads.cold.answer(state, bytes, start, end, sink);
         return true;
-      case ReadLevel.bounded: {
-        const now = options.runtime.now();
-        this.#checkClocks(now);
-        const { freshAsOfMs } = reads;
-        const allowedMs = queryStalenessMs(bytes, start);
-        if (freshAsOfMs <= this.#doubtedMs || now - freshAsOfMs > allowedMs) return false;
-        // Renewed ahead of time, so that steady readers never wait for the leader.
-        if (now - freshAsOfMs > allowedMs / 2) reads.refresh({ now });
+      case ReadLevel.bounded:
+        if (!this.#isFresh(queryStalenessMs(bytes, start))) return false;
         reads.cold.answer(state, bytes, start, end, sink);
         return true;
-      }
       case ReadLevel.lease: {
         // Until a leader has committed an entry of its own, it may not know all that its predecessor has answered.
         if (core.role !== 'leader' || !core.termCommitted || state.appliedIndex < core.commitIndex)
@@ -70,6 +66,30 @@ export class ReadLevels {
       default:
         return false;
     }
+  }
+
+  /** Like `tryServe` for a local or bounded query, but declines one that would wait for a change or for the disk. */
+  tryServeNow(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
+    const { holds, state, reads } = this.#deps;
+    if (holds.stopsReads) return false;
+    const level = frameFlags(bytes, start);
+    const isServable =
+      level === ReadLevel.bounded
+        ? this.#isFresh(queryStalenessMs(bytes, start))
+        : level === ReadLevel.local && !(state.waitMs(bytes, start, end, 0) > 0);
+    return isServable && this.#budget.take() && reads.cold.tryAnswer(state, bytes, start, end, sink);
+  }
+
+  /** Whether the state contains every write that was acknowledged more than `allowedMs` ago. */
+  #isFresh(allowedMs: number): boolean {
+    const { options, reads } = this.#deps;
+    const now = options.runtime.now();
+    this.#checkClocks(now);
+    const { freshAsOfMs } = reads;
+    if (freshAsOfMs <= this.#doubtedMs || now - freshAsOfMs > allowedMs) return false;
+    // Renewed ahead of time, so that steady readers never wait for the leader.
+    if (now - freshAsOfMs > allowedMs / 2) reads.refresh({ now });
+    return true;
   }
 
   /** Whether no other node can lead at this moment. */
