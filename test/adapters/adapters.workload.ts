@@ -116,6 +116,69 @@ const rateLimits: Workload = {
   },
 };
 
+/** No event delays a hit, a replica never forgets its own hits, and none is counted twice. */
+const localRateLimits: Workload = {
+  name: 'adapters: local rate limits',
+  canEmbed: true,
+  create() {
+    let allHits = 0;
+    const open = async (program: Program, syncMs: number): Promise<RateLimitStore> => {
+      const hits = new RateLimitStore({ client: await program.connect(), syncMs });
+      hits.init({ windowMs: 365 * 86_400_000 });
+      return hits;
+    };
+    return {
+      async main(program) {
+        const hits = await open(program, 100);
+        let ownHits = 0;
+        await program.repeat(async () => {
+          const askedMs = program.nowMs;
+          allHits++;
+          const result = await program.attempt(() => hits.increment('ann'));
+          if (result.outcome !== 'applied') return;
+          const { totalHits } = result.value;
+          assert(program.nowMs - askedMs < 100, 'a hit has waited for the cluster');
+          assert(totalHits >= ++ownHits && totalHits <= allHits, `${totalHits} is not within ${ownHits} to ${allHits}`);
+          program.progress();
+        });
+      },
+      async verify(program) {
+        const merged = (await (await open(program, 0)).get('ann'))?.totalHits ?? 0;
+        assert(merged > 0 && merged <= allHits, `${merged} of ${allHits} hits were merged`);
+      },
+    };
+  },
+};
+
+/** Each program reads its own session with `maxStalenessMs`, without awaiting the write before. */
+const staleSessions: Workload = {
+  name: 'adapters: stale sessions',
+  canEmbed: true,
+  create: () => ({
+    async main(program) {
+      const all = new SessionStore({ client: await program.connect(), maxStalenessMs: 1000 });
+      const id = program.unique();
+      const read = async (): Promise<unknown> => ((await all.get(id)) as { user: string } | null)?.user;
+      await program.repeat(async () => {
+        const user = program.unique();
+        const written = program.attempt(() => all.set(id, { cookie: new session.Cookie(), user } as SessionData));
+        for (const pauseMs of [0, 5, 50]) {
+          const found = await program.attempt(read);
+          if ((await written).outcome !== 'applied' || found.outcome !== 'applied') return;
+          assert.equal(found.value, user);
+          await sleep(pauseMs);
+        }
+        program.progress();
+      });
+    },
+    async verify(program) {
+      const all = new SessionStore({ client: await program.connect(), maxStalenessMs: 1000 });
+      const [, length] = await Promise.all([all.clear(), all.length()]);
+      assert.equal(length, 0);
+    },
+  }),
+};
+
 type SocketEvent = [sender: string, number: number];
 
 /** Returns the adapter of a server that has one socket, once the others know of it. */
@@ -214,4 +277,4 @@ const sockets: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [sessions, cache, rateLimits, sockets];
+export const workloads: readonly Workload[] = [sessions, cache, rateLimits, localRateLimits, staleSessions, sockets];
