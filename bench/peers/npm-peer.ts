@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 
 /** The packages for comparison have their own package.json, which is in the checkout, not in dist/bench/peers. */
@@ -11,3 +12,6 @@ export function npmPeer(file: string): string | null {
 }
 
 export const NOT_INSTALLED = 'not installed (npm ci --prefix bench/peers)';
+
+/** Loads a package for comparison. */
+export const requirePeer: (name: string) => unknown = createRequire(PEERS);
