@@ -58,7 +58,8 @@ export class RateLimitStore {
 
   async get(key: string): Promise<Hits | undefined> {
     const counter = this.#counter(key);
-    const count = this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
+    const count =
+      this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
     return count === undefined || count.value === 0 ? undefined : hitsOf(count);
   }
 

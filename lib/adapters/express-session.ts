@@ -165,7 +165,8 @@ export class SessionStore extends session.Store {
       const entry = await this.#writes.read(id, () => this.#map.entry(key));
       if (entry === undefined || isWithinSlack(entry.endMs, ttlMs)) return;
       await this.#write(id, () =>
-        this.#map.put(key, entry.value, { ttlMs, ifRevision: entry.revision }).catch(unlessConflict));
+        this.#map.put(key, entry.value, { ttlMs, ifRevision: entry.revision }).catch(unlessConflict),
+      );
     });
   }
 

@@ -37,14 +37,16 @@ export class RateLimiterCordwood extends StoreLimiter {
   /** A transaction is not sent immediately, so later commands for its key must wait in order not to overtake it. */
   readonly #transactions = new OwnWrites();
 
-  constructor(options: Omit<IRateLimiterStoreOptions, 'storeClient'> & {
- readonly storeClient: Client;
-  /**
-   * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
-   * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
-   */
-  readonly syncMs?: number | undefined;
-}) {
+  constructor(
+    options: Omit<IRateLimiterStoreOptions, 'storeClient'> & {
+      readonly storeClient: Client;
+      /**
+       * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
+       * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
+       */
+      readonly syncMs?: number | undefined;
+    },
+  ) {
     super(options);
     const { storeClient, syncMs } = options;
     checkOptions({ storeClient, syncMs }, { storeClient: CLIENT, syncMs: SYNC_MS });
@@ -65,15 +67,20 @@ export class RateLimiterCordwood extends StoreLimiter {
     const local = this.#local;
     // The counter rejects invalid points, which must not enter a local count.
     if (local === undefined || !Number.isSafeInteger(value))
-      return replaces ? this.#overwrite(name)(value, ttlMs) : this.#write(name, () => counter.addExpiring(value, ttlMs));
+      return replaces
+        ? this.#overwrite(name)(value, ttlMs)
+        : this.#write(name, () => counter.addExpiring(value, ttlMs));
     const merge = this.#mergeInto(counter);
-    return replaces ? local.set(name, value, ttlMs, merge, this.#overwrite(name)) : local.add(name, value, ttlMs, merge);
+    return replaces
+      ? local.set(name, value, ttlMs, merge, this.#overwrite(name))
+      : local.add(name, value, ttlMs, merge);
   }
 
   /** @internal */
   async _get(key: string): Promise<ExpiringCount | null> {
     const counter = this.#counter(key);
-    const count = this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
+    const count =
+      this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
     return count === undefined || count.value === 0 ? null : count;
   }
 
@@ -96,13 +103,15 @@ export class RateLimiterCordwood extends StoreLimiter {
 
   #overwrite(name: string): Merge {
     return (value, ttlMs, options) =>
-      this.#transactions.write(name, () => this.#write(name, async () => {
-        await this.#client.transaction((tx) => {
-          tx.counter(name).delete();
-          tx.counter(name).add(value, { ttlMs });
-        }, options);
-        return { value, remainingMs: ttlMs };
-      }));
+      this.#transactions.write(name, () =>
+        this.#write(name, async () => {
+          await this.#client.transaction((tx) => {
+            tx.counter(name).delete();
+            tx.counter(name).add(value, { ttlMs });
+          }, options);
+          return { value, remainingMs: ttlMs };
+        }),
+      );
   }
 
   /**
@@ -113,11 +122,20 @@ export class RateLimiterCordwood extends StoreLimiter {
     const { name } = counter;
     const merge: Merge = async (points, ttlMs, options) => {
       const count = await counter.addExpiring(points, ttlMs, options);
-      const threshold = Math.max(this.points + 1, (this as { blockOnConsumed?: number }).blockOnConsumed ?? 0);
+      const threshold = Math.max(
+        this.points + 1,
+        (this as { blockOnConsumed?: number }).blockOnConsumed ?? 0,
+      );
       const hasCrossed = count.value >= threshold && count.value - points < threshold;
       // The key may have been deleted while the batch was in flight.
       if (this.blockDuration > 0 && hasCrossed && this.#local?.get(name) !== undefined)
-        await this.#local.set(name, count.value, lifetime(this.blockDuration * 1000), merge, this.#overwrite(name));
+        await this.#local.set(
+          name,
+          count.value,
+          lifetime(this.blockDuration * 1000),
+          merge,
+          this.#overwrite(name),
+        );
       return count;
     };
     return merge;

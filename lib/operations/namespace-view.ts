@@ -128,7 +128,8 @@ export class NamespaceView {
     const out = spare ?? new ByteWriter(4096);
     spare = null;
     const isAnswered =
-      this.#read(bytes, start, end, out) === null && this.#node.queryNow?.(out.buffer, 0, out.position, sink) === true;
+      this.#read(bytes, start, end, out) === null &&
+      this.#node.queryNow?.(out.buffer, 0, out.position, sink) === true;
     release(out);
     return isAnswered;
   }

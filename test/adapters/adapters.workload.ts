@@ -138,7 +138,10 @@ const localRateLimits: Workload = {
           if (result.outcome !== 'applied') return;
           const { totalHits } = result.value;
           assert(program.nowMs - askedMs < 100, 'a hit has waited for the cluster');
-          assert(totalHits >= ++ownHits && totalHits <= allHits, `${totalHits} is not within ${ownHits} to ${allHits}`);
+          assert(
+            totalHits >= ++ownHits && totalHits <= allHits,
+            `${totalHits} is not within ${ownHits} to ${allHits}`,
+          );
           program.progress();
         });
       },
@@ -161,7 +164,9 @@ const staleSessions: Workload = {
       const read = async (): Promise<unknown> => ((await all.get(id)) as { user: string } | null)?.user;
       await program.repeat(async () => {
         const user = program.unique();
-        const written = program.attempt(() => all.set(id, { cookie: new session.Cookie(), user } as SessionData));
+        const written = program.attempt(() =>
+          all.set(id, { cookie: new session.Cookie(), user } as SessionData),
+        );
         for (const pauseMs of [0, 5, 50]) {
           const found = await program.attempt(read);
           if ((await written).outcome !== 'applied' || found.outcome !== 'applied') return;
@@ -277,4 +282,11 @@ const sockets: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [sessions, cache, rateLimits, localRateLimits, staleSessions, sockets];
+export const workloads: readonly Workload[] = [
+  sessions,
+  cache,
+  rateLimits,
+  localRateLimits,
+  staleSessions,
+  sockets,
+];

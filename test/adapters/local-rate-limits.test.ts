@@ -31,19 +31,22 @@ const LIMITERS: Record<string, (client: Client, syncMs: number) => (key: string)
 };
 
 for (const [prefix, open] of Object.entries(LIMITERS))
-  t.test(`${prefix} shares its counters with exact limiters, and merges when its client closes`, async (t) => {
-    const client = clientAt(1);
-    const [hit, exact] = [open(client, 5), open(clientAt(2), 0)];
-    await exact('a');
-    t.strictSame([await hit('a'), await hit('a'), client.outstanding], [1, 2, 0]);
-    await reaches(`${prefix}a`, 3);
-    await client.drain();
-    t.equal(await hit('a'), 4);
-    await client.close();
-    t.equal(await exact('a'), 5);
-    await t.rejects(hit('a'), { code: 'CLOSED' });
-    await t.rejects(async () => open(observer, -1)('a'), { code: 'BAD_OPTION' });
-  });
+  t.test(
+    `${prefix} shares its counters with exact limiters, and merges when its client closes`,
+    async (t) => {
+      const client = clientAt(1);
+      const [hit, exact] = [open(client, 5), open(clientAt(2), 0)];
+      await exact('a');
+      t.strictSame([await hit('a'), await hit('a'), client.outstanding], [1, 2, 0]);
+      await reaches(`${prefix}a`, 3);
+      await client.drain();
+      t.equal(await hit('a'), 4);
+      await client.close();
+      t.equal(await exact('a'), 5);
+      await t.rejects(hit('a'), { code: 'CLOSED' });
+      await t.rejects(async () => open(observer, -1)('a'), { code: 'BAD_OPTION' });
+    },
+  );
 
 t.test('a reset discards unsent hits, and options are not ignored', async (t) => {
   const limiter = clientAt(1).rateLimiter('reset', { limit: 1, perMs: 600_000, syncMs: 5 });
@@ -67,7 +70,8 @@ t.test('refunds are merged, and never go below 0', async (t) => {
 
 t.test('blockDuration starts even if only the sum of the replicas crosses the limit', async (t) => {
   const rule = { points: 3, duration: 600, blockDuration: 3600 };
-  for (const id of [1, 2]) await new RateLimiterCordwood({ ...rule, storeClient: clientAt(id), syncMs: 5 }).consume('sum', 2);
+  for (const id of [1, 2])
+    await new RateLimiterCordwood({ ...rule, storeClient: clientAt(id), syncMs: 5 }).consume('sum', 2);
   const exact = new RateLimiterCordwood({ ...rule, storeClient: observer });
   await until('the block', async () => ((await exact.get('sum'))?.msBeforeNext ?? 0) > 600_000);
   t.equal((await exact.get('sum'))?.consumedPoints, 4);

@@ -17,21 +17,24 @@ const userIn = async (store: SessionStore, id: string): Promise<string | undefin
   ((await store.get(id)) as { user: string } | null)?.user;
 
 for (const maxStalenessMs of [0, 60_000])
-  t.test(`a session store on a follower sees its writes, with maxStalenessMs ${maxStalenessMs}`, async (t) => {
-    const store = new SessionStore({ client, prefix: String(maxStalenessMs), maxStalenessMs });
-    void store.set('s', sessionOf('ann'));
-    t.equal(await userIn(store, 's'), 'ann');
-    await store.set('s', sessionOf('bob'));
-    t.equal(await userIn(store, 's'), 'bob');
-    void store.destroy('s');
-    t.equal(await userIn(store, 's'), undefined);
-    void store.set('s', sessionOf('cy'));
-    void store.compareAndSet('s', 's', sessionOf('di'));
-    t.equal(await userIn(store, 's'), 'di');
-    void store.clear();
-    void store.set('later', sessionOf('ed'));
-    t.strictSame(await Promise.all([userIn(store, 's'), store.ids()]), [undefined, ['later']]);
-  });
+  t.test(
+    `a session store on a follower sees its writes, with maxStalenessMs ${maxStalenessMs}`,
+    async (t) => {
+      const store = new SessionStore({ client, prefix: String(maxStalenessMs), maxStalenessMs });
+      void store.set('s', sessionOf('ann'));
+      t.equal(await userIn(store, 's'), 'ann');
+      await store.set('s', sessionOf('bob'));
+      t.equal(await userIn(store, 's'), 'bob');
+      void store.destroy('s');
+      t.equal(await userIn(store, 's'), undefined);
+      void store.set('s', sessionOf('cy'));
+      void store.compareAndSet('s', 's', sessionOf('di'));
+      t.equal(await userIn(store, 's'), 'di');
+      void store.clear();
+      void store.set('later', sessionOf('ed'));
+      t.strictSame(await Promise.all([userIn(store, 's'), store.ids()]), [undefined, ['later']]);
+    },
+  );
 
 /** Returns a store that records the level of each of its reads. */
 function observed(maxStalenessMs: number): { store: SessionStore; levels: string[] } {
@@ -41,7 +44,7 @@ function observed(maxStalenessMs: number): { store: SessionStore; levels: string
     levels.push(options?.level ?? 'linearizable');
     return map.entry(key, options);
   };
-  const observer = replacing(client, { map: (() => replacing(map, { entry })) as Client['map'] });
+  const observer = replacing(client, { map: () => replacing(map, { entry }) });
   return { store: new SessionStore({ client: observer, maxStalenessMs }), levels };
 }
 

@@ -49,7 +49,10 @@ t.test('results are copies, and errors are those of any other read', async (t) =
   await map.get('1');
   const local = { level: 'local' } as const;
   const values = await Promise.all([map.get('1', local), map.get('2', local)]);
-  t.strictSame(values.map((value) => Array.from(value!)), [[1], [2, 2]]);
+  t.strictSame(
+    values.map((value) => Array.from(value!)),
+    [[1], [2, 2]],
+  );
   await t.rejects(map.get('80000', local), { code: 'TOO_LARGE' });
   await t.rejects(map.get('1', { ...local, signal: AbortSignal.abort() }), { code: 'ABORTED' });
   await client.close();
@@ -61,5 +64,7 @@ t.test('without a majority, a bounded read fails once its bound has passed', asy
   await map.get('k');
   for (const id of [1, 2, 3]) if (id !== follower.id) await cluster.stop(id);
   await pause(20);
-  await t.rejects(map.get('k', { level: 'bounded', maxStalenessMs: 10, timeoutMs: 100 }), { code: /NO_LEADER|TIMEOUT/ });
+  await t.rejects(map.get('k', { level: 'bounded', maxStalenessMs: 10, timeoutMs: 100 }), {
+    code: /NO_LEADER|TIMEOUT/,
+  });
 });

@@ -260,7 +260,9 @@ export class CallMaker {
 
 /** Pinned reads are excluded, because their views belong to the sink of their connection. */
 function needsNoQuorum({ kind, flags, pinned }: CallRoute): boolean {
-  return kind === Kind.query && (flags === ReadLevel.bounded || flags === ReadLevel.local) && pinned === undefined;
+  return (
+    kind === Kind.query && (flags === ReadLevel.bounded || flags === ReadLevel.local) && pinned === undefined
+  );
 }
 
 /** The commands of a batch are settled individually. */

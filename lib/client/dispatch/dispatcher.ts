@@ -76,7 +76,11 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       this.#sessions,
       new Pace(this),
     );
-    this.maker = new CallMaker(settings, this.calls, (bytes, start, end) => this.link.active?.channel.queryNow?.(bytes, start, end) ?? null);
+    this.maker = new CallMaker(
+      settings,
+      this.calls,
+      (bytes, start, end) => this.link.active?.channel.queryNow?.(bytes, start, end) ?? null,
+    );
     this.#outcomes = new CallOutcomes(this);
   }
 

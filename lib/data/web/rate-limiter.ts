@@ -103,19 +103,33 @@ export class RateLimiter {
   async reset(key: string, options?: CommandOptions): Promise<void> {
     const names = this.#namesOf(key);
     this.#local?.delete(names.other);
-    await this.#counterOf(names, this.#firstWindowMs ?? (await this.#findFirstWindow(options))).delete(options);
+    await this.#counterOf(names, this.#firstWindowMs ?? (await this.#findFirstWindow(options))).delete(
+      options,
+    );
   }
 
-  async #add(names: CounterNames, hits: number, ttlMs: number, options: CommandOptions | undefined): Promise<ExpiringCount> {
+  async #add(
+    names: CounterNames,
+    hits: number,
+    ttlMs: number,
+    options: CommandOptions | undefined,
+  ): Promise<ExpiringCount> {
     const counter = this.#counterOf(names, this.#firstWindowMs ?? (await this.#findFirstWindow(options)));
     return counter.addExpiring(hits, ttlMs, options);
   }
 
-  #addLocally(local: LocalCounts, names: CounterNames, options: CommandOptions | undefined): Promise<ExpiringCount> {
+  #addLocally(
+    local: LocalCounts,
+    names: CounterNames,
+    options: CommandOptions | undefined,
+  ): Promise<ExpiringCount> {
     const fault = faultOfCall(options, options?.timeoutMs ?? 0, { isWrite: true });
     if (fault !== null) throw fault;
-    if (options?.idempotencyKey !== undefined) throw cannotObey('idempotencyKey', 'use a limiter without syncMs');
-    return local.add(names.other, 1, this.#rule.perMs, (hits, ttlMs, how) => this.#add(names, hits, ttlMs, how));
+    if (options?.idempotencyKey !== undefined)
+      throw cannotObey('idempotencyKey', 'use a limiter without syncMs');
+    return local.add(names.other, 1, this.#rule.perMs, (hits, ttlMs, how) =>
+      this.#add(names, hits, ttlMs, how),
+    );
   }
 
   get #firstWindowMs(): number | undefined {

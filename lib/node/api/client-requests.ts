@@ -113,7 +113,8 @@ export class ClientRequests {
     if (!levels.tryServeNow(bytes, start, end, sink)) return false;
     this.#deps.applyBatching.interrupt();
     // A turn costs more than the read, so one is scheduled only if there is work for it.
-    if (reads.needsTurn || state.appliedIndex < core.commitIndex || state.pager.reads !== diskReads) loop.wake();
+    if (reads.needsTurn || state.appliedIndex < core.commitIndex || state.pager.reads !== diskReads)
+      loop.wake();
     return true;
   }
 

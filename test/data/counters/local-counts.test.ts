@@ -49,7 +49,8 @@ class Model {
   async advance(ms: number): Promise<void> {
     for (let i = 0; i < ms; i++) {
       this.nowMs++;
-      for (const [callback, dueMs] of this.#timers) if (dueMs <= this.nowMs && this.#timers.delete(callback)) callback();
+      for (const [callback, dueMs] of this.#timers)
+        if (dueMs <= this.nowMs && this.#timers.delete(callback)) callback();
       await nextTurn();
     }
   }
@@ -60,7 +61,10 @@ t.test('the overshoot is at most (replicas − 1) × min(limit, burst)', async (
   for (let seed = 1; seed <= 24; seed++) {
     const [model, rng] = [new Model(), new Random(seed)];
     const limit = seed % 3 === 0 ? 10 : 100;
-    const replicas = Array.from({ length: 1 + (seed % 4) }, () => ({ counts: model.replica(), fromMs: rng.between(0, 200) }));
+    const replicas = Array.from({ length: 1 + (seed % 4) }, () => ({
+      counts: model.replica(),
+      fromMs: rng.between(0, 200),
+    }));
     let [hits, allowed] = [0, 0];
     for (; model.nowMs < 320; await model.advance(1)) {
       for (const { counts, fromMs } of replicas) {

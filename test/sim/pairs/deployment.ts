@@ -113,6 +113,8 @@ export class Deployment {
     const { simulation } = this;
     const fail = (error: unknown): void => simulation.fail(error as Error);
     const emitWarning = (warning: unknown, options?: { code?: string }): void => {
+      // A local rate limiter reports that it continues without the cluster.
+      if (options?.code === 'CORDWOOD_RATE_LIMIT_SYNC') return;
       // A program in the process of a node that is stopped goes on making calls until the end.
       if (options?.code === 'CORDWOOD_CALLS_DROPPED' && this.#stopped.size > 0) return;
       // That is how a cache says that it works on without storing.

@@ -232,7 +232,7 @@ export class LocalCounts {
   async #sendRemaining(): Promise<void> {
     const cancel = this.#runtime.timer(CLOSE_WAIT_MS, () => this.#abort.abort());
     await this.#batch;
-    for (let succeeded = true; succeeded && this.#due.size > 0; ) succeeded = await this.#sendBatch();
+    for (let succeeded = true; succeeded && this.#due.size > 0;) succeeded = await this.#sendBatch();
     cancel();
   }
 }
