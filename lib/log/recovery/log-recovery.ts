@@ -8,6 +8,7 @@ import {
 } from '../../../protocol/record.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
+import { invariant } from '../../core/invariant.ts';
 import { type Config, EntryKind, type HardState, type Index, type SnapshotMeta } from '../../core/types.ts';
 import { unreadable } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
@@ -107,6 +108,7 @@ class LogReplay {
     if (this.#damage === null && this.#image.lastIndex < this.#image.prevIndex) {
       this.#damaged(segments[0]!.path, 0, `the log ends at ${this.#image.lastIndex}, before it begins`);
     }
+    this.#assertConsistent(obsolete);
     return {
       image: this.#image,
       hardState: this.#hardState,
@@ -121,6 +123,27 @@ class LogReplay {
       covered: null,
       obsolete,
     };
+  }
+
+  /** These invariants hold for any content of the files, damaged or not. Callers delete and overwrite files by the result. */
+  #assertConsistent(obsolete: readonly string[]): void {
+    const { lastIndex, prevIndex, segments } = this.#image;
+    const located = segments.reduce((sum, { count }) => sum + count, 0);
+    const expected = Math.max(0, lastIndex - prevIndex);
+    invariant(located === expected, 'INTERNAL', 'recovery has located % of % entries', located, expected);
+    const configIndex = this.#configs.at(-1)?.index ?? 0;
+    invariant(
+      configIndex <= lastIndex,
+      'INTERNAL',
+      'recovery has kept the truncated configuration %',
+      configIndex,
+    );
+    const inUse = new Set(segments.map(({ path }) => path));
+    invariant(
+      !obsolete.some((path) => inUse.has(path)),
+      'INTERNAL',
+      'recovery would delete a segment in use',
+    );
   }
 
   /** Whether everything so far is whole and this segment continues where it ends. */

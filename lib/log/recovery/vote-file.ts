@@ -1,6 +1,7 @@
 import { posix } from 'node:path';
 import { crc32, crcOf } from '../../../protocol/crc.ts';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
+import { invariant } from '../../core/invariant.ts';
 import type { EntryId, HardState } from '../../core/types.ts';
 import { diskErrorCode, isDiskFull, unreadable } from '../disk/disk-error.ts';
 import { type Disk, readAt, replaceSmallFile, untilRoom, withFile, writeFully } from '../disk/disk.ts';
@@ -424,6 +425,8 @@ export class NodeState {
   store(lastBlock: number | null, closes = false): void {
     const votes = this.#votes;
     if (votes === null) return;
+    const [stored, term] = [votes.state.hardState.term, this.#hardState.term];
+    invariant(term >= stored, 'TERM_REGRESSED', 'the vote file would go back from term % to %', stored, term);
     const reached = lastBlock ?? votes.state.lastBlock;
     const staysClosed = lastBlock === null && this.#quarantine === null && votes.state.isClosed === true;
     const closed = closes || staysClosed ? { isClosed: true } : {};

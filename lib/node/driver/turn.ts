@@ -1,4 +1,5 @@
 import type { Effects, Persist } from '../../core/effects.ts';
+import { invariant } from '../../core/invariant.ts';
 import type { AckChannel } from '../../log/log-store.ts';
 import type { HookGroup } from '../hooks.ts';
 import { reapSessions } from '../shortage/session-reaper.ts';
@@ -129,8 +130,17 @@ export class Turn implements TurnSteps {
     pipeline.committed(core.commitIndex, now);
     const { applied } = applier;
     const limit = applied < core.commitIndex ? holds.applyLimit : 0;
-    if (limit > 0 && !giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
-      applier.advance(Math.min(core.commitIndex, limit));
+    if (limit <= 0 || giveWay.pauses(applied, core.commitIndex, now) || applyBatching.holds(applied, now))
+      return;
+    applier.advance(Math.min(core.commitIndex, limit));
+    const last = applier.applied;
+    invariant(
+      last <= Math.max(applied, limit),
+      'INTERNAL',
+      'entry % was applied past a hold at %',
+      last,
+      limit,
+    );
   }
 
   /** Replies precede maintenance, which takes as long as a small entry once its code has left the CPU's caches. */

@@ -1,6 +1,7 @@
 import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
 import { encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { invariant, InvariantError } from '../../core/invariant.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { isolated } from '../../util/listeners.ts';
@@ -23,7 +24,7 @@ import type { Waiters } from './waiters.ts';
 const NO_LEADER = 'no leader is known';
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
-const HOLD_FOR = 2;
+const LEADER_WAIT_TIMEOUTS = 2;
 
 /** A short repeat can have a long answer, and one run may hold thousands of them. */
 const MAX_REPEATED_BYTES: number = 4 << 20;
@@ -33,7 +34,16 @@ const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
 
 export interface AdmissionDeps extends Pick<
   CommonDeps,
-  'core' | 'holds' | 'loop' | 'replies' | 'quiescence' | 'machine' | 'state' | 'options' | 'connected'
+  | 'core'
+  | 'failed'
+  | 'holds'
+  | 'loop'
+  | 'replies'
+  | 'quiescence'
+  | 'machine'
+  | 'state'
+  | 'options'
+  | 'connected'
 > {
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
@@ -116,7 +126,7 @@ export class Admission {
   #admit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, loop, pipeline } = this.#deps;
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
-    // filled up in the meantime, they fare as if they had come a moment earlier.
+    // filled up in the meantime, they are treated as if they had arrived a moment earlier.
     if (this.#rivals.isActive) this.#rivals.sort(bytes, start, end, sink);
     else if (this.#openAfterTurn === loop.turns && core.role === 'leader')
       pipeline.batcher.add(bytes, start, end, sink);
@@ -150,7 +160,8 @@ export class Admission {
   expire(now: number): void {
     const { options, replies } = this.#deps;
     const refuse: Submit = (...run) => replies.refuseRun(...run, Status.noLeader, NO_LEADER);
-    this.#held.drain(now - HOLD_FOR * options.electionTimeoutMs, refuse);
+    this.#held.drain(now - LEADER_WAIT_TIMEOUTS * options.electionTimeoutMs, refuse);
+    this.#held.assertCounted();
   }
 
   /** Called at the end of a turn: calls the callbacks that wait for room, if there is some. */
@@ -219,7 +230,11 @@ export class Admission {
   }
 
   #refuse(bytes: Uint8Array, start: number, end: number, sink: Sink, refusal: RequestRefusal): void {
-    this.#deps.replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message, refusal.code);
+    const { failed, replies } = this.#deps;
+    const { status, message, code } = refusal;
+    // A throw would reach the code that reads the client's socket, and would not stop the node.
+    if (status === Status.ok) failed(new InvariantError('INTERNAL', `a refusal reports success: ${message}`));
+    else replies.refuseRun(bytes, start, end, sink, status, message, code);
   }
 
   /**
@@ -271,6 +286,18 @@ class HeldWrites {
 
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** With too low a count, new writes would overtake the held ones. With too high a count, the node would stop reading. */
+  assertCounted(): void {
+    const actual = this.#runs.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    invariant(
+      actual === this.#bytes,
+      'INTERNAL',
+      '% bytes of writes are held, but % are counted',
+      actual,
+      this.#bytes,
+    );
   }
 
   add(bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {

@@ -1,6 +1,6 @@
 /**
- * Removes each guard of lib/core in turn, and fails unless a test of the core or its simulator notices, or survivors.ts says why
- * none can. A guard is tried only with the checks in which it has an effect, the cheapest first, until one fails.
+ * Removes each guard of the code in subjects.ts in turn, and fails unless a test or the simulator notices, or survivors.ts
+ * says why none can. A guard is tried only with the checks in which it has an effect, the cheapest first, until one fails.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -10,22 +10,28 @@ import { root } from '../../support/root.ts';
 import { loadChanged, sourceOf } from '../support/changed-sources.ts';
 import { type Guard, guardsOf, instrumented } from './guards.ts';
 import type { Check } from './repeatable-tap.ts';
-import { survivors } from './survivors.ts';
+import { SUBJECTS } from './subjects.ts';
 import type * as Switchboard from './switchboard.ts';
 
-const USAGE = `npm run mutate -- [--only TEXT] [--seeds N] [--resume]
+const USAGE = `npm run mutate -- [--subject NAME] [--only TEXT] [--seeds N] [--resume]
 
+--subject only one of: ${Object.keys(SUBJECTS).join(', ')}
 --only    only the guards whose names contain this text, such as a file or a function
---seeds   how many runs of the simulator may try each guard after the tests; default 20
+--seeds   how many runs of the simulator may try each guard of the core after the tests; default 20
 --resume  skip the guards whose removal an earlier run has noticed
 `;
 const { values } = programOptions(USAGE, {
+  subject: { type: 'string' },
   only: { type: 'string', default: '' },
   seeds: { type: 'string', default: '20' },
   resume: { type: 'boolean', default: false },
 });
 const seeds = Number(values.seeds);
 if (!Number.isInteger(seeds) || seeds < 0) throw new Error(`--seeds: not a whole number: ${values.seeds}`);
+const subjects = Object.entries(SUBJECTS).flatMap(([name, subject]) =>
+  (values.subject ?? name) === name ? subject : [],
+);
+if (subjects.length === 0) throw new Error(`--subject: not one of ${Object.keys(SUBJECTS).join(', ')}`);
 
 /** The runs for a guard are chosen among this many times as many, because most guards have no effect in most runs. */
 const CHOICE = 10;
@@ -34,10 +40,14 @@ const PROGRESS_FILE = join(root, 'node_modules', '.cache', 'cordwood-mutation.js
 const HERE = './test/sim/mutation';
 
 const guards: Guard[] = [];
+/** The simulator runs only the core, so it should evaluate these guards and no others. */
+const coreGuards: Guard[] = [];
 const program = await compile();
 const { switchboard } = program;
 const tests = (await profile(program.collected)).sort((a, b) => a.steps - b.steps);
-const runs = await profile(Array.from({ length: CHOICE * seeds }, (_, i) => simulation(i)));
+const runs = await profile(
+  Array.from({ length: coreGuards.length > 0 ? CHOICE * seeds : 0 }, (_, i) => simulation(i)),
+);
 process.exitCode = (await mutate()) === 0 ? 0 : 1;
 
 interface Profile {
@@ -53,7 +63,7 @@ async function mutate(): Promise<number> {
     string,
     string
   >;
-  const explained = new Set(Object.values(survivors).flat());
+  const explained = new Set(subjects.flatMap(({ survivors }) => Object.values(survivors).flat()));
   const counts = { noticed: 0, explained: 0, open: 0 };
   const report = (line: string): void => {
     counts.open++;
@@ -74,11 +84,12 @@ async function mutate(): Promise<number> {
   }
   for (const name of explained) report(`has a reason, but is gone: ${name}`);
   const simulated = guards.filter((_, number) => runs.some(({ seen }) => seen[number]! > 0));
-  if (runs.length > 0)
-    for (const guard of guards) if (!simulated.includes(guard)) say(`not simulated: ${guard.name}`);
-  say(
-    `${simulated.length} of ${guards.length} guards were evaluated in ${runs.length} runs of the simulator`,
-  );
+  if (runs.length > 0) {
+    for (const guard of coreGuards) if (!simulated.includes(guard)) say(`not simulated: ${guard.name}`);
+    say(
+      `${simulated.length} of ${coreGuards.length} guards of the core were evaluated in ${runs.length} runs of the simulator`,
+    );
+  }
   say(`${counts.noticed} removals were noticed, ${counts.explained} have a reason, ${counts.open} are open`);
   return counts.open;
 }
@@ -123,18 +134,19 @@ function simulation(number: number): Check {
     : { name: `core-repair seed ${seed}`, run: () => program.coreRepairChaos(seed) };
 }
 
-/** Compiles the tests and the simulator with a core whose guards can be switched off, and fills `guards`. */
+/** Compiles the tests and the simulator with sources whose guards can be switched off, and fills `guards`. */
 function compile(): Promise<typeof Chaos & typeof Switchboard & { collected: Check[] }> {
   const changed = new Map<string, string>();
   const header = `import { guard } from ${JSON.stringify(join(root, HERE, 'switchboard.ts'))};`;
-  for (const file of filesIn('lib/core', '.ts')) {
-    const source = sourceOf(`lib/core/${file}`);
-    const found = guardsOf(file.replace(/\.ts$/, ''), source);
-    changed.set(`lib/core/${file}`, header + instrumented(source, found, guards.length));
+  for (const file of subjects.flatMap(({ sources }) => filesIn(sources, '.ts'))) {
+    const source = sourceOf(file);
+    const found = guardsOf(file.replace(/^lib\/(core\/)?|\.ts$/g, ''), source);
+    changed.set(file, header + instrumented(source, found, guards.length));
     guards.push(...found);
+    if (file.startsWith('lib/core/')) coreGuards.push(...found);
   }
   const code = [
-    ...filesIn('test/core', '.test.ts').map((file) => `import './test/core/${file}';`),
+    ...subjects.flatMap(({ tests }) => filesIn(tests, '.test.ts')).map((file) => `import './${file}';`),
     `export * from './lib/testing/cores/core-chaos.ts';`,
     `export * from '${HERE}/switchboard.ts';`,
     `export * from '${HERE}/repeatable-tap.ts';`,
@@ -145,11 +157,16 @@ function compile(): Promise<typeof Chaos & typeof Switchboard & { collected: Che
   return loadChanged(code, outfile, (file, source) => changed.get(file) ?? source, { alias });
 }
 
-function filesIn(folder: string, ending: string): string[] {
-  return readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith(ending))
-    .map((file) => file.replaceAll('\\', '/'))
-    .sort();
+/** Replaces each folder among `paths` with its files that have this ending. */
+function filesIn(paths: readonly string[], ending: string): string[] {
+  return paths.flatMap((path) =>
+    path.endsWith(ending)
+      ? path
+      : readdirSync(join(root, path), { recursive: true, encoding: 'utf8' })
+          .filter((file) => file.endsWith(ending))
+          .map((file) => `${path}/${file.replaceAll('\\', '/')}`)
+          .sort(),
+  );
 }
 
 function say(line: string): void {

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 
-/** Something that throws if the core is wrong. */
+/** Something that throws if the mutated code is wrong. */
 export interface Check {
   readonly name: string;
   run(): unknown;
@@ -17,6 +17,7 @@ function matches(found: unknown, pattern: unknown): boolean {
   if (typeof pattern === 'function') return Object(found) instanceof pattern;
   if (typeof pattern !== 'object' || pattern === null) return found === pattern;
   if (typeof found !== 'object' || found === null) return false;
+  if (Array.isArray(pattern) && Reflect.get(found, 'length') !== pattern.length) return false;
   return Object.entries(pattern).every(([key, part]) => matches(Reflect.get(found, key), part));
 }
 

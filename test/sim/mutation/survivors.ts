@@ -1,8 +1,7 @@
-/**
- * The guards of lib/core whose removal no test notices, by the reason. A guard that protects a result does not belong here:
- * give it a case in test/core/rules.
- */
-export const survivors: Readonly<Record<string, readonly string[]>> = {
+/** Guards whose removal no test notices, by the reason. A guard that protects a result needs a test instead. */
+export type Survivors = Readonly<Record<string, readonly string[]>>;
+
+export const coreSurvivors: Survivors = {
   'Only a leader has progress, and the guard beside this one asks for that.': [
     "elections/transfer startTransfer: s.role !== 'leader'",
     "quarantine handleLostLog: s.role !== 'leader'",
@@ -121,5 +120,29 @@ export const survivors: Readonly<Record<string, readonly string[]>> = {
     ],
   'Whatever sets the flag also changes the term or the vote.': [
     'state hardStateDurable: !this.hardStateDirty',
+  ],
+};
+
+export const admissionSurvivors: Survivors = {
+  'It only avoids iterating over an empty collection.': [
+    'node/requests/admission #route: this.#held.bytes > 0',
+    'node/requests/admission turn: this.#roomWaiters.size > 0',
+  ],
+  '`canElect` is false for a configuration without voters.': [
+    'node/requests/admission #canElect: core.config.voters.length > 0',
+  ],
+};
+
+export const recoverySurvivors: Survivors = {
+  '`#damaged` keeps the first damage that was reported.': [
+    'log/recovery/log-recovery run: this.#damage === null',
+  ],
+  'It only narrows the type: `recoverLog` returns null without segments, and one has just been found.': [
+    'log/recovery/log-recovery recoverTail: rest !== null',
+  ],
+  'It only narrows the type: a string has no `owner`, so the comparison beside it rejects the segment too.': [
+    "log/recovery/log-recovery lastSegmentAfter: typeof header === 'string'",
+    "log/recovery/log-recovery readSegmentChain: typeof header !== 'string'",
+    "log/recovery/log-recovery readSegmentChain: typeof header !== 'string' (2)",
   ],
 };

@@ -1,0 +1,222 @@
+// @shares-process
+import t from '../../support/tap.ts';
+import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
+import {
+  encodeCommand,
+  encodeKeepAlive,
+  encodeKeyedCommand,
+  frameFlags,
+  frameRequestId,
+} from '../../../protocol/client/client-codec.ts';
+import { GIVE_BACK_KEY_PREFIX, Status } from '../../../protocol/constants.ts';
+import { Holds } from '../../../lib/node/holds/holds.ts';
+import type { RequestRefusal } from '../../../lib/node/holds/node-hold.ts';
+import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
+import { Admission, type AdmissionDeps } from '../../../lib/node/requests/admission.ts';
+
+const BUSY: RequestRefusal = { status: Status.busy, message: 'on hold' };
+const REFUSED: RequestRefusal = { status: Status.refused, message: 'not this command' };
+/** The bodies of commands. The checks in these tests refuse `BAD`. */
+const [GOOD, BAD] = [0, 1];
+const refuseBad = (bytes: Uint8Array, start: number): RequestRefusal | null =>
+  bytes[start] === GOOD ? null : REFUSED;
+
+/** A command with this body, a bad command with this idempotency key, or a keep-alive. */
+type Write = number | string | null;
+
+function framesIn(bytes: Uint8Array, start: number, end: number): number[] {
+  const offsets: number[] = [];
+  for (let at = start; at < end; at += 4 + readU32(bytes, at)) offsets.push(at);
+  return offsets;
+}
+
+/** An `Admission` on the leader of three nodes. It numbers requests from 1, and records where they go. */
+class Rig {
+  readonly core = { role: 'leader', leader: 1, config: { voters: [1, 2, 3], outgoing: [] } };
+  readonly loop = { turns: 0, now: 0, stopped: false, wake: () => undefined };
+  readonly options = { id: 1, electionTimeoutMs: 100, maxUncommittedBytes: 1000 };
+  readonly connected = new Set([2]);
+  readonly holds = new Holds();
+  readonly replies = new Replies(1);
+  readonly machine = {};
+  readonly reads = { bytes: 0 };
+  readonly quiescence = { end: () => undefined };
+  readonly giveWay = { end: () => undefined };
+  readonly shortage = { current: null as object | null };
+  readonly activation = { isGated: false, activateFor: refuseBad };
+  readonly state = {
+    holds: { isEmpty: true },
+    isRepeat: (): boolean => false,
+    digestOf: () => 0,
+    answerOfKey: (): object | undefined => undefined,
+  };
+  readonly pipeline = { bytes: 0, batcher: { add: this.#record.bind(this, 'batch') } };
+  readonly forwarder = {
+    bytes: 0,
+    forward: (to: number, bytes: Uint8Array, start: number, end: number) =>
+      this.#record(`node ${to}`, bytes, start, end),
+  };
+  readonly failed = (error: Error): void => void this.#events.push(error.name);
+  readonly sink: Sink = { out: new ByteWriter(), flush: () => undefined };
+  readonly admission = new Admission(this as unknown as AdmissionDeps);
+  readonly #events: string[] = [];
+  #requestId = 0;
+
+  follow(leader: number): this {
+    Object.assign(this.core, { role: 'follower', leader });
+    return this;
+  }
+
+  /** Submits one run, and returns `outcomes()`. */
+  submit(...writes: Write[]): string[] {
+    const run = new ByteWriter();
+    for (const write of writes) {
+      const id = ++this.#requestId;
+      if (write === null) encodeKeepAlive(run, id, 1);
+      else if (typeof write === 'string') encodeKeyedCommand(run, id, Buffer.from(write), Uint8Array.of(BAD));
+      else encodeCommand(run, id, 1, id, 0, Uint8Array.of(write));
+    }
+    const from = this.sink.out.position;
+    this.admission.submit(run.buffer, 0, run.position, this.sink);
+    return this.outcomes(from);
+  }
+
+  /** Returns the runs that were passed on since the last call, followed by the answers. */
+  outcomes(from = 0): string[] {
+    const { buffer, position } = this.sink.out;
+    for (const at of framesIn(buffer, from, position)) {
+      const [status] = Object.entries(Status).find(([, value]) => value === frameFlags(buffer, at))!;
+      this.#events.push(`${status}: ${frameRequestId(buffer, at)}`);
+    }
+    this.sink.out.clear();
+    return this.#events.splice(0);
+  }
+
+  #record(target: string, bytes: Uint8Array, start: number, end: number): void {
+    this.#events.push(
+      `${target}: ${framesIn(bytes, start, end)
+        .map((at) => frameRequestId(bytes, at))
+        .join()}`,
+    );
+  }
+}
+
+t.test('a leader batches writes, a follower forwards them, and a stopped node refuses them', async (t) => {
+  const rig = new Rig();
+  t.strictSame(rig.submit(GOOD, BAD), ['batch: 1,2']);
+  t.strictSame(rig.follow(2).submit(GOOD), ['node 2: 3'], 'even within the same turn');
+  rig.loop.stopped = true;
+  t.strictSame(rig.submit(GOOD), ['shuttingDown: 4']);
+});
+
+t.test('a hold refuses writes in every role, or only on the leader', async (t) => {
+  for (const [question, onFollower] of [
+    ['writeRefusal', 'busy: 2'],
+    ['proposalRefusal', 'node 2: 2'],
+  ] as const) {
+    const rig = new Rig();
+    rig.holds.register({ name: 'test', [question]: () => BUSY });
+    t.strictSame(rig.submit(GOOD), ['busy: 1']);
+    t.strictSame(rig.follow(2).submit(GOOD), [onFollower]);
+  }
+});
+
+t.test('a leader that has admitted a write asks the holds again only after the next turn', async (t) => {
+  const rig = new Rig();
+  rig.submit(GOOD);
+  rig.holds.register({ name: 'test', proposalRefusal: () => BUSY });
+  t.strictSame(rig.submit(GOOD), ['batch: 2']);
+  rig.loop.turns++;
+  t.strictSame(rig.submit(GOOD), ['busy: 3']);
+});
+
+t.test('a refusal that would acknowledge the write stops the node instead', async (t) => {
+  const rig = new Rig();
+  rig.holds.register({ name: 'test', writeRefusal: () => ({ status: Status.ok, message: 'wrong' }) });
+  t.strictSame(rig.submit(GOOD), ['InvariantError']);
+});
+
+t.test('a command check spares other commands, session frames and retries', async (t) => {
+  const rig = new Rig();
+  rig.holds.register({ name: 'test', commandCheck: () => refuseBad });
+  t.strictSame(rig.submit(BAD, GOOD, null, BAD), ['batch: 2,3', 'refused: 1', 'refused: 4']);
+  rig.state.isRepeat = () => true;
+  t.strictSame(rig.submit(BAD), ['batch: 5']);
+});
+
+t.test('a command whose feature cannot be activated is refused', async (t) => {
+  const rig = new Rig();
+  rig.activation.isGated = true;
+  t.strictSame(rig.submit(BAD, GOOD), ['batch: 2', 'refused: 1']);
+});
+
+t.test('a shortage refuses new data, but not a value that is given back', async (t) => {
+  const rig = new Rig();
+  const reserve = { takeOnTrust: () => true };
+  rig.shortage.current = { of: 'disk', margin: 'wide', reserve, admitsUnclassified: () => false };
+  t.strictSame(rig.submit(GOOD, 'key', `${GIVE_BACK_KEY_PREFIX}1`), [
+    'batch: 3',
+    'diskFull: 1',
+    'diskFull: 2',
+  ]);
+});
+
+t.test('a keyed command that has already run gets its first answer instead of a refusal', async (t) => {
+  const rig = new Rig();
+  rig.holds.register({ name: 'test', commandCheck: () => refuseBad });
+  rig.state.answerOfKey = () => ({ status: Status.ok, body: Uint8Array.of(1) });
+  t.strictSame(rig.submit('key', BAD), ['ok: 1', 'refused: 2']);
+  rig.sink.out.bytes(new Uint8Array(5 << 20));
+  t.strictSame(rig.submit('key'), ['busy: 3'], 'unless too many answers are unsent');
+});
+
+t.test('writes wait for an election, and keep their order', async (t) => {
+  const rig = new Rig().follow(0);
+  t.strictSame(rig.submit(GOOD), []);
+  t.strictSame(rig.follow(2).submit(GOOD), ['node 2: 1', 'node 2: 2']);
+  rig.follow(0).submit(GOOD);
+  dismiss(rig.sink);
+  t.strictSame(rig.follow(2).submit(GOOD), ['node 2: 4'], 'a write whose client has left is dropped');
+});
+
+t.test('each write waits for two election timeouts from its own arrival', async (t) => {
+  const rig = new Rig().follow(0);
+  rig.submit(GOOD);
+  rig.loop.now = 50;
+  rig.submit(GOOD);
+  rig.admission.expire(201);
+  t.strictSame(rig.outcomes(), ['noLeader: 1']);
+  rig.admission.expire(251);
+  t.strictSame(rig.outcomes(), ['noLeader: 2']);
+  t.equal(rig.admission.uncommittedBytes, 0);
+});
+
+t.test('a write does not wait if it was forwarded, or no leader can be elected', async (t) => {
+  const causes: ((rig: Rig) => unknown)[] = [
+    (rig) => Object.assign(rig.sink, { forwarded: true }),
+    (rig) => rig.connected.clear(),
+    (rig) => (rig.core.config.voters = []),
+  ];
+  for (const cause of causes) {
+    const rig = new Rig().follow(0);
+    cause(rig);
+    t.strictSame(rig.submit(GOOD), ['noLeader: 1']);
+  }
+});
+
+t.test('readers are resumed once there is room, unless they have cancelled', async (t) => {
+  const { admission, pipeline } = new Rig();
+  const calls: string[] = [];
+  admission.onRoom(() => calls.push('immediate'));
+  pipeline.bytes = 1001;
+  admission.onRoom(() => {
+    calls.push('first');
+    cancel();
+  });
+  const cancel = admission.onRoom(() => calls.push('cancelled'));
+  admission.turn();
+  t.strictSame(calls, ['immediate']);
+  pipeline.bytes = 1000;
+  admission.turn();
+  t.strictSame(calls, ['immediate', 'first']);
+});

@@ -1,0 +1,28 @@
+import { admissionSurvivors, coreSurvivors, recoverySurvivors, type Survivors } from './survivors.ts';
+
+/** Code that `npm run mutate` covers. Paths are files or folders, relative to the package. */
+export interface Subject {
+  readonly sources: readonly string[];
+  /** These run many times in one process, and can use only the assertions of repeatable-tap.ts. */
+  readonly tests: readonly string[];
+  readonly survivors: Survivors;
+}
+
+export const SUBJECTS: Readonly<Record<string, Subject>> = {
+  core: { sources: ['lib/core'], tests: ['test/core'], survivors: coreSurvivors },
+  holds: {
+    sources: ['lib/node/holds', 'lib/node/answers/answers-hold.ts', 'lib/node/members/fitness.ts'],
+    tests: ['test/node/holds/holds.test.ts', 'test/node/answers/answers-hold.test.ts'],
+    survivors: {},
+  },
+  admission: {
+    sources: ['lib/node/requests/admission.ts'],
+    tests: ['test/node/requests/admission.test.ts'],
+    survivors: admissionSurvivors,
+  },
+  recovery: {
+    sources: ['lib/log/recovery'],
+    tests: ['test/log/recovery/rules', 'test/log/recovery/vote-file.test.ts'],
+    survivors: recoverySurvivors,
+  },
+};
