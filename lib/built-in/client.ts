@@ -248,7 +248,7 @@ export class Client extends StackClient {
    * whatever has an effect, or may give another result next time, belongs in a step.
    *
    * @example
-   * const order = client.workflow('order', { strict: true }, async (run, input: Order) => {
+   * const order = client.workflow('order', { strict: 'declared' }, async (run, input: Order) => {
    *   await run.step('charge', ({ key }) => pay(input, key));
    *   await run.waitFor('packed');
    * });

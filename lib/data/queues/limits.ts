@@ -33,3 +33,6 @@ export const MAX_ATTEMPTS_BYTES: number = 16 * 1024;
 export function leastPauseMs(times: number): number {
   return Math.min(100 * 2 ** times, 30_000);
 }
+
+/** A job or workflow step becomes a finding after this many interrupted runs. Replicated state depends on it, so it must never change. */
+export const RETURNING_INTERRUPTIONS = 4;

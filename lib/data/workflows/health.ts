@@ -14,7 +14,7 @@ import { type Finding, warning } from '../../util/finding.ts';
 import { counted } from '../../util/text.ts';
 import { Maps } from '../maps/operations.ts';
 import { MapPart } from '../maps/state/map-part.ts';
-import { FAILURES_KEY, HELD, storeName } from './layout.ts';
+import { FAILURES_KEY, HELD, parsePostponedKey, POSTPONED, storeName } from './layout.ts';
 
 /** As for queues: a program that makes a workflow for each customer must not overwhelm the monitoring system. */
 const MAX_PER_NAMESPACE = 200;
@@ -25,6 +25,8 @@ interface Health {
   readonly workflow: string;
   readonly held: number;
   readonly failures: number;
+  /** The key of one step that transient errors keep postponing. */
+  readonly postponed: string | undefined;
 }
 
 export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: StateMachine | undefined): void {
@@ -43,7 +45,7 @@ export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: State
   to.counter('cordwood_workflow_failed_attempts_total', 'Attempts of steps that failed.', each('failures'));
 }
 
-/** Names the workflows with held runs in `explain` and on the dashboard. */
+/** Names the workflows with held runs or repeatedly postponed steps in `explain` and on the dashboard. */
 export const workflowFindings: ServiceDefinition = {
   name: 'workflows',
   create: ({ core, state }) => ({
@@ -52,19 +54,24 @@ export const workflowFindings: ServiceDefinition = {
       onlyCheap || core.leader === 0
         ? []
         : [...healthOf(state.machine)]
-            .filter(({ held }) => held > 0)
+            .filter(({ held, postponed }) => held > 0 || postponed !== undefined)
             .slice(0, MAX_FINDINGS)
-            .map(findingOf),
+            .flatMap((health) => [...findingsOf(health)]),
   }),
 };
 
-function findingOf({ namespace, workflow, held }: Health): Finding {
+function* findingsOf({ namespace, workflow, held, postponed }: Health): Generator<Finding> {
   const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
   const data = { type: 'queues', queue: storeName(workflow), ...(namespace !== undefined && { namespace }) };
-  return warning(
+  const subject = `the workflow ${JSON.stringify(workflow)}${where}`;
+  if (held > 0) yield warning('work', 'RUNS_HELD', `${subject} has ${counted(held, 'held run')}`, { data });
+  if (postponed === undefined) return;
+  const { id, step } = parsePostponedKey(postponed);
+  const example = `the step ${JSON.stringify(step)} of the run ${JSON.stringify(id)}`;
+  yield warning(
     'work',
-    'RUNS_HELD',
-    `the workflow ${JSON.stringify(workflow)}${where} has ${counted(held, 'held run')}`,
+    'QUEUE_JOBS_RETURNING',
+    `${subject} keeps starting steps that cannot finish, such as ${example}`,
     { data },
   );
 }
@@ -80,8 +87,12 @@ function* healthOf(machine: StateMachine): Generator<Health> {
       const held = ask(part, Maps.count, { name, prefix: HELD }) as { count: number } | undefined;
       const total = ask(part, Maps.get, { name, key: FAILURES_KEY }) as { value: unknown } | undefined;
       const failures = typeof total?.value === 'number' ? total.value : 0;
+      const page = ask(part, Maps.list, { name, prefix: POSTPONED, limit: 1 }) as
+        | { entries: { key: string }[] }
+        | undefined;
+      const postponed = page?.entries[0]?.key;
       if (held !== undefined)
-        yield { namespace, workflow: name.slice(prefix.length), held: held.count, failures };
+        yield { namespace, workflow: name.slice(prefix.length), held: held.count, failures, postponed };
     }
   }
 }

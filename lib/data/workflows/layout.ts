@@ -58,6 +58,8 @@ export class RunKeys {
   /** A `Head`. */
   readonly head: string;
   readonly input: string;
+  /** A `Frontier`. It has no mark, because a run is complete without it. */
+  readonly frontier: string;
   /** Followed by a place: a `StepRecord`. Only the worker that has the run's job writes these. */
   readonly steps: string;
   /** Followed by anything unique: a `Message`. They are received in the order of `byArrival`. */
@@ -76,6 +78,7 @@ export class RunKeys {
     const range = (this.range = `run/${id}${END}`);
     this.head = `${range}head`;
     this.input = `${range}input`;
+    this.frontier = `${range}reached`;
     this.steps = `${range}step/`;
     this.inbox = `${range}inbox/`;
     this.seen = `seen/${id}${END}`;
@@ -106,6 +109,27 @@ export function heldKey(id: string): string {
 
 export function heldId(key: string): string {
   return key.slice(HELD.length, -END.length);
+}
+
+/** The index of the steps that transient errors keep postponing. Each entry expires unless its step is postponed again. */
+export const POSTPONED = 'postponed/';
+
+export function postponedKey(id: string, place: string): string {
+  return POSTPONED + id + END + place;
+}
+
+export function parsePostponedKey(key: string): { id: string; step: string } {
+  const [id, place = ''] = key.slice(POSTPONED.length).split(END);
+  return { id: id!, step: parsePlace(place).name };
+}
+
+/**
+ * How far strict code had come when the run was last parked. Invariant: every step that the code began in this round before it
+ * received a result with a higher `order` has a record. Whoever deletes a record must therefore delete the frontier too.
+ */
+export interface Frontier {
+  readonly round: number;
+  readonly order: number;
 }
 
 /** The number of attempts of steps that have failed, for the metrics. */
@@ -221,7 +245,7 @@ export interface Head extends Routing {
   /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
   readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
   readonly held?: Held | undefined;
-  /** The last attempt that has led to a hold, the hash of its code, and how many there have been at that step. */
+  /** The last attempt that has led to a hold, the `identity` of its code, and how many there have been at that step. */
   readonly tried?:
     | {
         readonly step?: string | undefined;
@@ -291,6 +315,8 @@ export interface StepRecord {
   readonly lapses?: number | undefined;
   /** The attempts that did not count. Each makes the next pause longer. */
   readonly postponed?: number | undefined;
+  /** With `maxRuns`: how often its function was started. It is stored before each start, so it is never too low. */
+  readonly runs?: number | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
   /** Its last attempt has thrown what JavaScript throws at a bug. */

@@ -7,10 +7,11 @@ export type AnyEvents = Record<string, unknown>;
 /** Options of `client.workflow`. */
 export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEvents> {
   /**
-   * Holds a run whose code disagrees with its journal, or has a bug, until code comes that fits. Only a `StepError` or an
-   * `UnrecoverableError` then fails a run. Recommended. Default false.
+   * With `'declared'`, which is recommended, a run is held if its code has a bug or differs from its journal in a way that
+   * `version`, `formerly` or `added` does not declare. Only a `StepError` or an `UnrecoverableError` then fails a run. `true`
+   * is an older mode, in which existing runs also execute steps that appear to have been added. Default false.
    */
-  readonly strict?: boolean | undefined;
+  readonly strict?: boolean | 'declared' | undefined;
   /** Lets a cancelled run finish its running steps, and then call the functions that it has given to `run.onCancel`. Default false. */
   readonly undoOnCancel?: boolean | undefined;
   /** Checks the input of each run: when this handle starts it, or else when its worker first takes it. */
@@ -111,7 +112,7 @@ export interface StepContext {
 export interface StepChange {
   /** The name that it had before. It keeps the results and the idempotency key of that name. */
   readonly formerly?: string | undefined;
-  /** It replaces no other step. Strict code needs this where the step could also be a renamed or moved one, or another branch. */
+  /** Declares that old runs do this too, even if they are already past this point. It must not replace another step. */
   readonly added?: boolean | undefined;
 }
 
@@ -125,6 +126,11 @@ export interface RunMapOptions {
 export interface StepOptions<Result = unknown> extends StepChange {
   /** How often it is tried. Default 5. */
   readonly maxTries?: number | undefined;
+  /**
+   * How often its function is started at most, including starts that a crash or an outage interrupted. With 1, the step runs
+   * at most once. A step that uses up its starts without a result fails. Each start costs one more write. Default: no limit.
+   */
+  readonly maxRuns?: number | undefined;
   /** The pause after the first failure. It doubles with each further one. Default 1 s. */
   readonly backoffMs?: number | undefined;
   /** The longest pause. Default: an hour, or `backoffMs` if that is longer. */
@@ -222,7 +228,7 @@ export interface RunSteps<Events = AnyEvents> {
   race<Branches extends Record<string, () => unknown>>(
     name: string,
     branches: Branches,
-    options?: Pick<StepChange, 'formerly'>,
+    options?: StepChange,
   ): Promise<RaceWinner<Branches>>;
 
   /**
@@ -242,10 +248,10 @@ export interface RunSteps<Events = AnyEvents> {
   ): Promise<Result[]>;
 
   /** A step that resolves to the cluster's time, in milliseconds since 1970. Calls without a `name` are numbered. */
-  now(name?: string): Promise<number>;
+  now(name?: string, options?: StepChange): Promise<number>;
 
   /** A step that resolves to a UUID, which is unique but no secret. Calls without a `name` are numbered. */
-  uuid(name?: string): Promise<string>;
+  uuid(name?: string, options?: StepChange): Promise<string>;
 
   /** Notes a function that undoes work, with steps, if the run is cancelled later. The last is called first. Needs `undoOnCancel`. */
   onCancel(undo: () => unknown): void;
@@ -297,7 +303,7 @@ export interface RunMismatch extends Omit<RunHold, 'sinceMs'> {
   readonly id: string;
   /** It may depend on the result of a step with `added: true`, which a check does not call. */
   readonly uncertain?: true;
-  /** The run would not be held, but would carry out a step whose place it is past, and which lacks `added: true`. */
+  /** Only with `strict: true`: the run would not be held, but would execute an added step, sleep or wait that lacks `added: true`. */
   readonly undeclared?: true;
 }
 

@@ -11,7 +11,7 @@ const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 /** `effect` is what a step does to the world, whatever its name is. */
 interface Line {
-  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught';
+  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught' | 'sleep' | 'poll';
   readonly name: string;
   readonly effect: string;
   readonly formerly?: string;
@@ -49,6 +49,15 @@ const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]
   'throw in a race': (old, at) => old.toSpliced(at, 0, line('caught', 'bug')),
 };
 
+/** Changes that only `strict: 'declared'` keeps away from the runs that are past them. */
+const ADDITIONS: typeof CHANGES = {
+  // The new step takes over the effect of the old one, which stays in its place.
+  split: (old, at) =>
+    old.toSpliced(at, 1, { ...old[at]!, effect: 'rest' }, { ...old[at]!, name: 'new', isUnread: true }),
+  'add a sleep': (old, at) => old.toSpliced(at, 0, line('sleep', 'new')),
+  'add a wait': (old, at) => old.toSpliced(at, 0, line('poll', 'new')),
+};
+
 async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[]): Promise<void> {
   for (const { kind, name, effect, formerly, added, isUnread } of lines) {
     const step = async (part: string): Promise<number> => {
@@ -65,6 +74,8 @@ async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[
         .race(name, { bug: () => Promise.reject(new TypeError('a bug')) })
         .catch(() => step(' refund'));
     else if (kind === 'wait') await run.waitFor(name);
+    else if (kind === 'poll') await run.waitFor(name, { timeoutMs: 0 });
+    else if (kind === 'sleep') await run.sleep(name, 0);
     else if (kind === 'pair') await Promise.all([both(), step(' c')]);
     else if (kind === 'race') await run.race(name, { both, late }, { formerly });
     else await step('');
@@ -76,7 +87,13 @@ function picker(seed: number): <Item>(items: readonly Item[]) => Item {
   return (items) => items[Math.floor(rng.next() * items.length)]!;
 }
 
-async function deployAndRollBack(t: Test, seed: number, change: string, isOddRound: boolean): Promise<void> {
+async function deployAndRollBack(
+  t: Test,
+  seed: number,
+  change: string,
+  isOddRound: boolean,
+  strict: true | 'declared',
+): Promise<void> {
   const pick = picker(seed);
   const kinds = ['step', 'transaction', 'pair', 'race'] as const;
   const lines = WAITS.flatMap((wait, i) => [
@@ -87,15 +104,15 @@ async function deployAndRollBack(t: Test, seed: number, change: string, isOddRou
   const steps = lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i));
   const isMove = change === 'move before a wait';
   const place = pick(isMove ? steps.slice(2) : steps);
-  const changed = CHANGES[change]!(lines, place, pick(steps));
+  const changed = (CHANGES[change] ?? ADDITIONS[change]!)(lines, place, pick(steps));
   const effects: string[] = [];
   const code = (run: WorkflowRun): Promise<void> => follow(run, lines, effects);
   // The steps of the old code are known from its text, or else from a run that has had them all.
   if (isOddRound)
     code.toString = () => lines.map(({ name }) => `step('${name}'), step(\`${name} \${part}\`)`).join();
-  const old = client.workflow(`child ${seed}`, { strict: true }, code);
-  const next = client.workflow(old.name, { strict: true }, (run) => follow(run, changed, effects));
-  const parent = client.workflow(`parent ${seed}`, { strict: true }, (run) =>
+  const old = client.workflow(`child ${seed} ${strict}`, { strict }, code);
+  const next = client.workflow(old.name, { strict }, (run) => follow(run, changed, effects));
+  const parent = client.workflow(`parent ${seed} ${strict}`, { strict }, (run) =>
     run.child('child', old, null, { id: run.id }).catch((error: unknown) => {
       if (!(error instanceof StepError)) throw error;
       return run.step('refund', () => effects.push('refund'));
@@ -124,7 +141,8 @@ async function deployAndRollBack(t: Test, seed: number, change: string, isOddRou
   await advance([0, 1, 2]);
   const waitOf = (id: string): number => lines.findIndex(({ name }) => name === unsent.get(id)![0]);
   // One run is always at the place where the new step could pass for an added one.
-  const critical = isMove ? waitBefore(place) : -1;
+  const isHeldAddition = strict === 'declared' && (change === 'add' || change in ADDITIONS);
+  const critical = isMove ? waitBefore(place) : isHeldAddition ? place : -1;
   while (waitOf('a') < critical) await old.send('a', unsent.get('a')!.shift()!);
   await parked(old);
   const endangered = critical < 0 ? [] : ids.filter((id) => waitOf(id) >= critical);
@@ -135,7 +153,9 @@ async function deployAndRollBack(t: Test, seed: number, change: string, isOddRou
     [[], before],
     'a check has no effect, and the old code fits',
   );
-  if (change === 'add' || change === 'formerly')
+  if (isHeldAddition)
+    t.strictSame(mismatches.map(({ id }) => id).sort(), endangered, 'only the runs past it are listed');
+  else if (change === 'add' || change === 'formerly')
     t.strictSame(
       mismatches.filter(({ step, undeclared }) => undeclared !== true || step !== 'new'),
       [],
@@ -154,7 +174,10 @@ async function deployAndRollBack(t: Test, seed: number, change: string, isOddRou
   await canary.stop();
 
   // Code without `strict` goes by the names in the journal alone, as that of 0.3.0 does.
-  const last = working(t, client.workflow(old.name, { strict: change !== 'formerly' || isOddRound }, code));
+  const last = working(
+    t,
+    client.workflow(old.name, { strict: (change !== 'formerly' || isOddRound) && strict }, code),
+  );
   await advance([WAITS.length]);
   for (const id of ids) {
     const { state, steps: journal } = (await old.inspect(id))!;
@@ -191,12 +214,14 @@ async function deployAndRollBack(t: Test, seed: number, change: string, isOddRou
   );
 }
 
-const names = Object.keys(CHANGES);
-for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length); seed++) {
-  const change = names[seed % names.length]!;
-  t.test(`seed ${seed}: ${change}`, (t) =>
-    deployAndRollBack(t, seed, change, Math.floor(seed / names.length) % 2 === 1),
-  );
+for (const strict of [true, 'declared'] as const) {
+  const names = Object.keys(strict === true ? CHANGES : { ...CHANGES, ...ADDITIONS });
+  for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length); seed++) {
+    const change = names[seed % names.length]!;
+    t.test(`strict ${strict}, seed ${seed}: ${change}`, (t) =>
+      deployAndRollBack(t, seed, change, Math.floor(seed / names.length) % 2 === 1, strict),
+    );
+  }
 }
 
 /** The code has refunded by itself, and gone on, when it is cancelled. Its `onCancel` has another name for the refund. */

@@ -178,7 +178,14 @@ for (const kind of ['waitFor', 'sleep'] as const)
     await worker.stop();
     for (const code of [slipped, renamed])
       t.match(await code.check(), { length: 2, 0: { step: 'paid', reason: /is an await missing/ } });
-    t.strictSame(await extended.check(), [], 'a step that no code has had is an added one');
+    t.strictSame(
+      (await extended.check()).map(({ step, undeclared }) => [step, undeclared]),
+      [
+        ['remind', true],
+        ['remind', true],
+      ],
+      'a step that no code has had is an undeclared addition',
+    );
 
     await good.send('woken', 'another event');
     worker = working(t, slipped);
@@ -234,7 +241,7 @@ t.test('the real result of an added step cannot lead past finished steps', async
   const held = await deploy(async (run, step) =>
     steps((await run.step('is paid', () => false, { added: true })) ? 'ship' : 'void')(run, step),
   );
-  t.match(held, { held: { step: 'ship', reason: /goes on with the step "void"/ } });
+  t.match(held, { held: { step: 'ship', reason: /continues with the step "void"/ } });
   t.strictSame(effects, ['ship']);
 });
 

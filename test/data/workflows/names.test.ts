@@ -142,7 +142,7 @@ t.test('a retry does not ship after a refund that an error of the code has cause
   isBroken = false;
   effects.length = 0;
   for (const id of ['a', 'b']) await flow.retry(id);
-  await t.rejects(flow.result('a'), { message: /"ship" without having come to the finished step "refund"/ });
+  await t.rejects(flow.result('a'), { message: /"ship" and skip the finished step "refund"/ });
   await flow.result('b');
   t.strictSame(effects, ['ship b']);
   await flow.retry('a', { steps: [] });

@@ -39,7 +39,7 @@ t.test('a directory of a node that was killed', async (t) => {
       await run.waitFor('packed');
     });
     const mismatch = (await moved.check()).find(({ id }) => id === 'saved');
-    t.match(mismatch, { reason: /goes on with the step "ship"/, undeclared: undefined });
+    t.match(mismatch, { reason: /continues with the step "ship"/, undeclared: undefined });
     const stop = new AbortController();
     const working = order.work({ signal: stop.signal });
     for (const place of PLACES) {

@@ -61,6 +61,11 @@ export function isOutage(thrown: unknown, isStopping = true): boolean {
   });
 }
 
+/** Whether a handler has used a client or node that the program has closed. */
+export function isOfClosedClient(thrown: unknown): boolean {
+  return isCausedBy(thrown, (error) => error.code === 'CLOSED' && faultOf(error) === undefined);
+}
+
 /** Whether such an outage concerns every call, unlike one full queue or one lost lock. */
 export function isOfWholeCluster(thrown: unknown): boolean {
   return isCausedBy(thrown, (error) => faultOf(error) === undefined && isRetryable(error));

@@ -20,7 +20,7 @@ const RULES: Rules<WorkflowOptions> = {
   events: object,
   keepMs: wholeNumber(0, MAX_DELAY_MS),
   version: wholeNumber(0),
-  strict: flag,
+  strict: { form: "true or false, or 'declared'", fits: (value) => value === 'declared' || flag.fits(value) },
   undoOnCancel: flag,
 };
 
@@ -44,7 +44,10 @@ export class Definition {
   readonly schema: StandardSchema | undefined;
   readonly keepMs: number;
   readonly version: number;
+  /** True for both `strict: true` and `strict: 'declared'`. */
   readonly isStrict: boolean;
+  /** True for `strict: 'declared'`. The source text then never decides whether a step runs. */
+  readonly requiresDeclarations: boolean;
   readonly undoesOnCancel: boolean;
   /** Names the workflow in the errors of its schemas. */
   readonly label: string;
@@ -74,7 +77,8 @@ export class Definition {
     this.schema = schema === undefined ? undefined : asSchema(schema, 'schema');
     this.keepMs = keepMs;
     this.version = version;
-    this.isStrict = strict;
+    this.isStrict = strict !== false;
+    this.requiresDeclarations = strict === 'declared';
     this.undoesOnCancel = undoOnCancel;
     this.label = `the workflow ${JSON.stringify(name)}`;
     this.#events =
@@ -97,12 +101,19 @@ export class Definition {
     return (this.#hash ??= createHash('sha256')
       .update(`${this.version} ${String(this.code)}`)
       .update(`${this.isStrict ? ' strict' : ''}${this.undoesOnCancel ? ' undo' : ''}`)
+      .update(this.requiresDeclarations ? ' declared' : '')
       .digest('base64url'));
   }
 
-  /** The beginning of the hash, which strict code stores with each step. */
+  /** Identifies the code that made a failed attempt, so that the same code does not repeat it. */
+  get identity(): string {
+    return this.requiresDeclarations ? `version ${this.version}` : this.hash;
+  }
+
+  /** The beginning of the hash. Only `strict: true` has one, and stores it with each step for its inference. */
   get stamp(): string | undefined {
-    return this.isStrict ? (this.#stamp ??= this.hash.slice(0, STAMP_LENGTH)) : undefined;
+    if (!this.isStrict || this.requiresDeclarations) return undefined;
+    return (this.#stamp ??= this.hash.slice(0, STAMP_LENGTH));
   }
 
   /** Checks the name of an event, and returns the schema of its value. */

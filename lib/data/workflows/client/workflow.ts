@@ -41,7 +41,7 @@ import type {
   WorkflowWorkOptions,
 } from '../types.ts';
 import type { Transact } from '../worker/context.ts';
-import { mismatchOf } from '../worker/deployment/verdict.ts';
+import { mismatchOf } from '../worker/deployment/mismatch.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { awaitReceipt } from './await-receipt.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
@@ -257,7 +257,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     }
   }
 
-  /** Resolves to the live runs that this code would hold, or give an undeclared step. It replays their journals, calls no step, and only reads. */
+  /** Resolves to the live runs that this code would hold, or for which it has undeclared additions. It replays their journals, calls no step, and only reads. */
   async check(options: RunCallOptions = {}): Promise<RunMismatch[]> {
     checkOptions(options, CALL_RULES);
     this.#requireCode('check its runs');

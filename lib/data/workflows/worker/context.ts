@@ -1,4 +1,5 @@
 import type { ReplayCheck } from '../../../util/replay-checks.ts';
+import type { ClosedClientBackoff } from '../../queues/client/worker/closed-client-backoff.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
@@ -17,8 +18,9 @@ export interface WorkerContext {
   readonly definition: Definition;
   readonly transact: Transact;
   readonly startedMs: number;
+  readonly closedClients: ClosedClientBackoff;
   readonly failures: FailureCount;
-  /** Only for strict code. */
+  /** Only for `strict: true`. */
   readonly knownNames: KnownNames | undefined;
   /** Returns that of a test node which replays after every step. */
   readonly replayCheck: () => ReplayCheck | undefined;

@@ -13,6 +13,7 @@ import { describeFailure } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Job } from '../../queues/client/job.ts';
+import { ClosedClientBackoff } from '../../queues/client/worker/closed-client-backoff.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
 import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
@@ -71,8 +72,9 @@ export async function workOnRuns(
     transact,
     onFailed,
     startedMs: store.wallNow(),
+    closedClients: new ClosedClientBackoff(),
     failures: new FailureCount(store),
-    knownNames: definition.isStrict ? new KnownNames(store, definition) : undefined,
+    knownNames: definition.stamp === undefined ? undefined : new KnownNames(store, definition),
     replayCheck: () =>
       replayChecks.size === 0 ? undefined : replayChecks.get(store.calls.clusterId?.() ?? ''),
     onStall: (error, id) => {

@@ -6,6 +6,7 @@ import { MAX_LEASE_MS } from '../../limits.ts';
 import { isThenable } from './batch-results.ts';
 import { describeFailure, isOfWholeCluster, isUnclear, timeLimitError } from '../failure.ts';
 import { hasCode } from '../insist.ts';
+import { ClosedClientBackoff } from './closed-client-backoff.ts';
 import { Interruptions } from './interruptions.ts';
 import { JobFeed, WORKER_CLOSED } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
@@ -52,6 +53,7 @@ export class Worker<Value> {
   #pending: number;
   /** What ends this worker, once the other handlers have finished their jobs. */
   #failure: { readonly error: unknown } | null = null;
+  readonly #closedClients = new ClosedClientBackoff();
   readonly #interruptions = new Interruptions();
 
   constructor(source: JobSource<Value>, options: JobsOptions, routine: Routine<Value>) {
@@ -218,6 +220,7 @@ export class Worker<Value> {
       void this.#reportOthers(others, ending, error, hold).then(() => this.#feed.fill(1));
     else {
       this.#interruptions.noteSuccess();
+      this.#closedClients.noteSuccess();
       if (!acksLater) this.#feed.fill(1);
     }
   }
@@ -258,10 +261,12 @@ export class Worker<Value> {
     // The error may also be that of a job which was cancelled meanwhile, or which the handler has failed before it threw.
     const together = all.length;
     const [postponed] = all.find(([, report]) => report === 'postpone') ?? [];
-    const { delayMs, restMs } =
+    const { delayMs, restMs: outageRestMs } =
       postponed === undefined
         ? NO_PAUSE
         : this.#interruptions.postpone(postponed.id, error, this.#source.level);
+    const restMs =
+      ending === 'threw' ? Math.max(outageRestMs, this.#closedClients.restMsAfter(error)) : outageRestMs;
     // One job that needs a full queue would otherwise take its whole batch along, time after time.
     const splits = ending === 'outage' && !isOfWholeCluster(error) && !isUnclear(error);
     const isHeld = (job: Job<Value>): boolean => hold !== undefined && job.hasKey;

@@ -2,6 +2,7 @@ import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import type { JobCursor } from '../job-cursor.ts';
 import { ID_AT, JOB_AT, type JobKey, KEY_END } from '../job-key.ts';
 import { NumberRow } from '../number-row.ts';
+import { RETURNING_INTERRUPTIONS } from '../../limits.ts';
 
 /** The numbers that the level `runs` keeps for a job. */
 export const JobRuns = {
@@ -29,8 +30,6 @@ export const QueueRuns = {
 } as const;
 type QueueField = (typeof QueueRuns)[keyof typeof QueueRuns];
 
-/** From this many interruptions on, a job is listed as one that keeps coming back. It must never change within a level. */
-const RETURNING = 4;
 /** Monitoring counts no further. */
 const MAX_COUNTED = 1000;
 
@@ -95,7 +94,7 @@ export class RunCounts {
 
   noteInterruption(job: JobCursor): void {
     const { bytes } = job.key;
-    if (this.add(job, JobRuns.interruptions, 1) >= RETURNING)
+    if (this.add(job, JobRuns.interruptions, 1) >= RETURNING_INTERRUPTIONS)
       this.#returning.set(bytes, JOB_AT, KEY_END, bytes, 0, 0);
   }
 

@@ -31,7 +31,7 @@ export function withHold(
   const count = tried !== undefined && tried.step === step ? tried.count + 1 : 1;
   return {
     ...head,
-    tried: awaits === undefined ? tried : { step, code: definition.hash, atMs, count },
+    tried: awaits === undefined ? tried : { step, code: definition.identity, atMs, count },
     held: {
       ...describeHold(hold),
       sinceMs: held?.sinceMs ?? atMs,
@@ -54,7 +54,7 @@ export function mustWait(
   const { code, atMs, count } = tried!;
   if (count > 1 && store.wallNow() < atMs + Math.min(FIRST_PAUSE_MS * 2 ** (count - 2), MAX_PAUSE_MS))
     return true;
-  return code === definition.hash && (held.awaits === 'other code' || startedMs <= atMs);
+  return code === definition.identity && (held.awaits === 'other code' || startedMs <= atMs);
 }
 
 /** Tells `onError` of a hold, unless `head` had it already. */

@@ -10,6 +10,7 @@ import {
   isUnclear,
   isUnrecoverable,
   jobTimeout,
+  UnrecoverableError,
 } from '../../../queues/client/failure.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
 import { DEFAULT_BACKOFF, postponedMs } from '../../../queues/pauses.ts';
@@ -22,6 +23,7 @@ import type { StepContext, StepOptions } from '../../types.ts';
 import type { WorkerContext } from '../context.ts';
 import type { Execution } from './execution.ts';
 import { faultyStep, isBug } from '../replay/hold.ts';
+import { indexPostponement } from './postponed-steps.ts';
 import { stallOf, StepLimit } from './step-limit.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
 
@@ -102,6 +104,47 @@ export class Attempts {
     const execution = this.#execution;
     if (!execution.mayAttempt()) return;
     this.#startedMs = this.#step.record?.startedMs ?? execution.journal.nowMs;
+    if (this.#options.maxRuns === undefined) this.#start();
+    else if (this.#hasRunsLeft) this.#countAndStart();
+    else
+      this.#fail(
+        new UnrecoverableError(
+          `the step has used up its maxRuns of ${this.#options.maxRuns} without a stored result. Its last start may have ` +
+            'had its effect, so check that before you retry the run',
+        ),
+      );
+  }
+
+  /** The starts so far. If `maxRuns` was added to a pending step, its recorded attempts count. */
+  get #runs(): number {
+    const { record } = this.#step;
+    return record?.runs ?? this.#tries - 1 + (record?.postponed ?? 0);
+  }
+
+  get #hasRunsLeft(): boolean {
+    return this.#runs < (this.#options.maxRuns ?? Infinity);
+  }
+
+  /** Commits the start before it happens, because a worker that crashes cannot count it afterwards. */
+  #countAndStart(): void {
+    const execution = this.#execution;
+    const step = this.#step;
+    const runs = this.#runs;
+    const due = {
+      ...step.record,
+      ...this.#record('waiting', this.#tries - 1),
+      endedMs: undefined,
+      untilMs: execution.journal.reachedMs,
+    };
+    execution.save(step, (step.record = { ...due, runs: runs + 1 }));
+    execution.request(step.saving!, () => {
+      if (execution.isUndisturbed && !hasLost(step)) this.#start();
+      else execution.save(step, (step.record = { ...due, runs }));
+    });
+  }
+
+  #start(): void {
+    const execution = this.#execution;
     const trace = isTracing() ? this.#trace() : undefined;
     const hide = execution.shown.add(this.#step.name, this.#tries);
     if (this.#isTransaction) execution.request(this.#transact(trace), hide);
@@ -179,6 +222,7 @@ export class Attempts {
     const turn = execution.reserve(this.#step);
     const record = this.#record('done', this.#tries, turn.order, value);
     const bytes = encode(record);
+    this.#noteOutcome(record);
     if (bytes instanceof Unfit) {
       execution.settle(turn, null);
       this.#fail(bytes);
@@ -235,6 +279,7 @@ export class Attempts {
       });
       if (record.state !== 'done' && this.#counts(error)) this.#report(error);
     }
+    this.#noteOutcome(record);
     step.record = record;
     if (record.state !== 'waiting') {
       execution.settle(turn ?? execution.reserve(step), record, size);
@@ -250,31 +295,43 @@ export class Attempts {
     const step = this.#step;
     let turn: Turn | undefined;
     const record = this.#failed(thrown, () => (turn = execution.reserve(step)));
+    this.#noteOutcome(record);
     if (turn !== undefined) execution.save(step, record, turn);
     else this.#pause(record);
     const error = thrown instanceof Unfit ? thrown.error : thrown;
     this.#report(error);
   }
 
+  #noteOutcome(record: StepRecord): void {
+    if (record.state === 'done') this.#context.closedClients.noteSuccess();
+    indexPostponement(this.#execution.journal, this.#step.place, this.#step.record, record);
+  }
+
   #report(error: unknown): void {
+    const { journal } = this.#execution;
+    journal.restMs = Math.max(journal.restMs, this.#context.closedClients.restMsAfter(error));
     if (this.#counts(error)) this.#context.failures.add();
-    this.#context.onError(error, { id: this.#execution.journal.id, step: this.#step.name });
+    this.#context.onError(error, { id: journal.id, step: this.#step.name });
   }
 
   /** Holds a strict run instead of storing a failure that a bug has caused, which the code would answer by undoing its work. */
   #holds(thrown: unknown): boolean {
     if (!this.#context.definition.isStrict || hasLost(this.#step)) return false;
     const { place } = this.#step;
+    const hasRunsLeft = this.#hasRunsLeft;
     const isLast =
-      thrown instanceof NestedStep || this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
+      !hasRunsLeft ||
+      thrown instanceof NestedStep ||
+      this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
     // An effect that has happened, or must not happen twice, is repeated only on an order. A transaction has had none.
     const isRepeatable = this.#isTransaction || (!(thrown instanceof Unfit) && this.#options.maxTries !== 1);
-    const awaits = isRepeatable ? 'a new worker' : 'a higher version';
+    const awaits = isRepeatable && hasRunsLeft ? 'a new worker' : 'a higher version';
     if (thrown instanceof Unfit)
       this.#execution.holdAt(
-        faultyStep(place, 'has run, but its result cannot be stored', thrown.error, awaits),
+        faultyStep(place, 'has run, but its result cannot be stored', thrown.error, awaits, hasRunsLeft),
       );
-    else if (isLast && isBug(thrown)) this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, awaits));
+    else if (isLast && isBug(thrown))
+      this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, awaits, hasRunsLeft));
     else return false;
     this.#context.failures.add();
     return true;
@@ -303,11 +360,12 @@ export class Attempts {
     const isExcused = counts && this.#context.definition.isStrict && isBug(thrown) && !hasLost(this.#step);
     const bugs = (this.#step.record?.bugs ?? 0) + Number(isExcused);
     if (
-      counts &&
-      (tries - bugs >= maxTries ||
-        thrown instanceof Unfit ||
-        thrown instanceof NestedStep ||
-        isUnrecoverable(thrown))
+      !this.#hasRunsLeft ||
+      (counts &&
+        (tries - bugs >= maxTries ||
+          thrown instanceof Unfit ||
+          thrown instanceof NestedStep ||
+          isUnrecoverable(thrown)))
     )
       return { ...this.#record('failed', tries, reserve().order), error, isBug: isBug(thrown) || undefined };
     const postponed = (this.#step.record?.postponed ?? 0) + Number(!counts);
@@ -327,6 +385,7 @@ export class Attempts {
       untilMs,
       error,
       lapses,
+      runs: this.#step.record?.runs,
       bugs: bugs || undefined,
       postponed: postponed || undefined,
     };

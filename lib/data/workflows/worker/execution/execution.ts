@@ -10,7 +10,8 @@ import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { Lingering } from './lingering.ts';
 import { besideWaits, holdIfMoved } from '../inference/overtaking.ts';
-import type { Hold } from '../replay/hold.ts';
+import { type Hold, undeclaredAdditions } from '../replay/hold.ts';
+import { parallelAdditions } from '../replay/parallel-additions.ts';
 import { type Deferred, Replay } from '../replay/replay.ts';
 import { RunningSteps } from './running-steps.ts';
 import type { Branch } from '../steps/branch.ts';
@@ -120,12 +121,14 @@ export class Execution extends Replay<Journal> {
     };
     if (this.fits(deferred)) {
       this.#deferred = undefined;
-      const { journal } = this;
-      const beside = this.definition.isStrict && !journal.isResumed ? besideWaits(deferred) : [];
-      if (beside.length === 0) release(deferred);
+      const { journal, definition } = this;
+      const isChecked = definition.isStrict && !journal.isResumed;
+      const additions = isChecked ? parallelAdditions(deferred, journal.frontier) : [];
+      if (additions.length === 0) release(deferred);
+      else if (definition.requiresDeclarations) this.end(undeclaredAdditions(additions));
       else
         this.#lookAhead(
-          journal.insist(() => holdIfMoved(journal.store, beside)),
+          journal.insist(() => holdIfMoved(journal.store, besideWaits(deferred))),
           (hold) => (hold === undefined ? release(deferred) : this.end(hold)),
         );
     } else if (this.isRollback) this.end(this.divergenceAt(deferred));
@@ -358,7 +361,9 @@ export class Execution extends Replay<Journal> {
     if (stayMs === null && waits.unsaved.size <= MAX_PARKED_RECORDS) {
       const runAt = this.#isLeaving ? 0 : waits.dueMs;
       const isBehind = this.definition.isStrict || (this.isAtAddedStep && this.openPlace !== undefined);
-      this.end({ kind: 'parked', runAt, unsaved: [...waits.unsaved], isBehind });
+      const isAllRecorded = this.definition.isStrict && !this.#isLeaving && this.#deferred === undefined;
+      const frontier = isAllRecorded ? this.highestReceived : undefined;
+      this.end({ kind: 'parked', runAt, unsaved: [...waits.unsaved], isBehind, frontier });
       return;
     }
     for (const step of waits.unsaved) this.save(step, step.record!);

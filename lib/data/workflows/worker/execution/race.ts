@@ -34,9 +34,9 @@ export class Race {
     this.#onError = onError;
   }
 
-  resume(step: Step): void {
+  resume(step: Step, added: boolean | undefined): void {
     if (step.record !== undefined) this.#repeat(step, step.record);
-    else if (step.branch?.past === undefined) this.#begin(step);
+    else if (step.branch?.past === undefined) this.#begin(step, added);
     // It was undecided when the branch around it lost.
     else for (const code of this.#branches.values()) void settled(code);
   }
@@ -48,7 +48,7 @@ export class Race {
     return { name, value: outcome.value };
   }
 
-  #begin(step: Step): void {
+  #begin(step: Step, added: boolean | undefined): void {
     const replay = this.#replay;
     const { branches, journal } = replay;
     const startedMs = journal.nowMs;
@@ -90,7 +90,7 @@ export class Race {
               ? replay.holdFor(outcome.error)
               : undefined;
           if (hold !== undefined) replay.end(hold);
-          else replay.admit(step, { kind: 'race', resume: () => decide(winner, branch, outcome) });
+          else replay.admit(step, { kind: 'race', added, resume: () => decide(winner, branch, outcome) });
         });
   }
 

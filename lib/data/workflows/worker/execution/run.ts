@@ -56,6 +56,7 @@ const TRANSACTION_RULES: Rules<Omit<StepOptions, 'timeLimitMs'>> = {
     form: 'a whole number from 1 up, or Infinity',
     fits: (value) => value === Infinity || wholeNumber(1).fits(value),
   },
+  maxRuns: wholeNumber(1),
   backoffMs: span(0, MAX_DELAY_MS),
   maxBackoffMs: span(0, MAX_DELAY_MS),
   schema: { form: 'a Standard Schema', fits: () => true },
@@ -158,12 +159,8 @@ class Run {
     });
   }
 
-  race(
-    name: string,
-    branches: unknown,
-    options: Pick<StepChange, 'formerly'> = NO_OPTIONS,
-  ): Promise<unknown> {
-    checkOptions(options, { formerly: filledText });
+  race(name: string, branches: unknown, options: StepChange = NO_OPTIONS): Promise<unknown> {
+    checkOptions(options, CHANGE_RULES);
     const race = new Race(this.#replay, name, branches, (error, where) =>
       this.#execution?.context.onError(error, where),
     );
@@ -172,7 +169,7 @@ class Run {
       name,
       formerly: options.formerly,
       outcomeOf: (record) => race.outcomeOf(record),
-      resume: (step) => race.resume(step),
+      resume: (step) => race.resume(step, options.added),
     });
   }
 
@@ -180,12 +177,12 @@ class Run {
     return mapItems(items, rest);
   }
 
-  now(name?: string): Promise<unknown> {
-    return this.#stored('now', name, () => this.#replay.journal.nowMs);
+  now(name?: string, options?: StepChange): Promise<unknown> {
+    return this.#stored('now', name, options, () => this.#replay.journal.nowMs);
   }
 
-  uuid(name?: string): Promise<unknown> {
-    return this.#stored('uuid', name, ({ key }) => uuidOf(key));
+  uuid(name?: string, options?: StepChange): Promise<unknown> {
+    return this.#stored('uuid', name, options, ({ key }) => uuidOf(key));
   }
 
   onCancel(undo: () => unknown): void {
@@ -212,9 +209,14 @@ class Run {
   #stored(
     what: 'now' | 'uuid',
     name: string | undefined,
+    given: StepChange | undefined,
     make: (context: StepContext) => unknown,
   ): Promise<unknown> {
-    if (name !== undefined) return this.#attempted(name, make, NO_OPTIONS, false);
+    // `names.map(run.uuid)` passes an index as the second argument.
+    const options = typeof given === 'object' ? given : NO_OPTIONS;
+    checkOptions(options, CHANGE_RULES);
+    if (options !== NO_OPTIONS) checkName('the name of a step', name);
+    if (name !== undefined) return this.#attempted(name, make, options, false);
     return this.#attempted(`${what} #${++this.#unnamed[what]}`, make, { added: false }, false);
   }
 
@@ -355,7 +357,7 @@ class Run {
       }
       const error = new CordwoodError(
         'CONFLICT',
-        `the retry would begin the step ${JSON.stringify(step.name)} without having come to the finished step ` +
+        `the retry would begin the step ${JSON.stringify(step.name)} and skip the finished step ` +
           `${JSON.stringify(skipped)}, which may have undone earlier work. If that is safe, retry ` +
           `${describeRun(execution.definition.name, this.id)} with the option steps: []`,
       );

@@ -26,7 +26,7 @@ export function checkContinuation(
   const known = new Set([...names.used('step'), ...names.used('child')].flatMap(endsOf));
   const turn = ahead.find((name) => endsOf(name).some((end) => known.has(end)));
   const step = turn ?? ahead[0]!;
-  const what = `the code has called continueAsNew without having come to the finished step ${JSON.stringify(step)}`;
+  const what = `the code has called continueAsNew before reaching the finished step ${JSON.stringify(step)}`;
   if (turn === undefined && !journal.checksCourse) {
     const message = `${what}. Unless you have removed that step, it may now run again: check this run`;
     onError(new CordwoodError('CONFLICT', message), { id: journal.id, step });

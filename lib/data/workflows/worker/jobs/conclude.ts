@@ -4,7 +4,7 @@ import { cancelChildren, tellParentNow } from '../../client/run-changes.ts';
 import type { RunEdit } from '../../client/run-edit.ts';
 import { infoOf } from '../../client/run-reads.ts';
 import { adviceAtDeadEnd, describeFailure, describeRun, failureOf, StepError } from '../../errors.ts';
-import type { Head, RunJob } from '../../layout.ts';
+import type { Frontier, Head, RunJob } from '../../layout.ts';
 import type { WorkerContext } from '../context.ts';
 import { wakeTime } from '../deployment/deployments.ts';
 import type { Ending } from '../replay/ending.ts';
@@ -55,6 +55,8 @@ export async function conclude(
         for (const { place, record } of ending.unsaved) edit.putPart(head, keys.steps + place, record!);
         for (const [place, record] of abandoned)
           edit.putPart(head, keys.steps + place, { ...record, state: 'abandoned' });
+        if (ending.frontier !== undefined && ending.frontier > journal.frontier)
+          edit.map.put(keys.frontier, { round: head.round ?? 0, order: ending.frontier } satisfies Frontier);
         edit.park(job, head, runAt);
       });
     }

@@ -43,6 +43,7 @@ export async function endUnlessEventCame(
     if (at < 0) continue;
     return journal.commit((edit) => {
       for (const { place } of timeouts.slice(at)) edit.deletePart(keys.steps + place);
+      edit.map.delete(keys.frontier);
       edit.park(job, journal.head!, 0);
     });
   }

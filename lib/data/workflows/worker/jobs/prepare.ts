@@ -119,6 +119,8 @@ async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps 
     ...[...journal.records].filter(isReset),
     ...unheardFailures(journal).filter(([place, { after = 0 }]) => !lost.has(place) && after >= lastKept),
   ];
+  if (all.length > 0 && journal.frontier >= 0)
+    await journal.commit((edit) => edit.map.delete(journal.keys.frontier));
   for (let at = 0; at < all.length; at += RESET_AT_ONCE)
     await Promise.all(
       all

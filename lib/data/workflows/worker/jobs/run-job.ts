@@ -1,6 +1,7 @@
 import { badArgument, CordwoodError, messageOf } from '../../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import { call, unlessNotFound } from '../../../../client/part-calls.ts';
+import { pause } from '../../../../util/runtime.ts';
 import { warnOnce } from '../../../../util/warn-once.ts';
 import { UnrecoverableError } from '../../../queues/client/failure.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
@@ -39,16 +40,18 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
     throw new UnrecoverableError(
       'this is not the job of a run: start runs with workflow.start, not with push',
     );
+  const journal = new Journal(context, job);
   try {
-    await carryOut(context, new Journal(context, job));
+    await advanceRun(context, journal);
   } catch (error) {
     // Data that cannot be read may come back with a file or a member.
     if (!hasCode(error, 'DATA_LOST', 'BUSY', 'TIMEOUT')) throw error;
     await postpone(context, job, error);
   }
+  if (journal.restMs > 0) await pause(context.store.calls.runtime, journal.restMs, job.workerStopped!);
 }
 
-async function carryOut(context: WorkerContext, journal: Journal): Promise<void> {
+async function advanceRun(context: WorkerContext, journal: Journal): Promise<void> {
   const { job, id, store } = journal;
   let isRetry = false;
   for (;;) {
@@ -137,7 +140,7 @@ async function warnOfCourse(
   const place = missed[0]!;
   const record = journal.records.get(place)!;
   if (record.isSkipped === true) return;
-  warn(divergence('has gone on', missed));
+  warn(divergence('continues', missed));
   if (kind === 'parked' && record.state !== 'waiting')
     await journal.put(
       journal.keys.steps + place,

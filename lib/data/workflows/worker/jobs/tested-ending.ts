@@ -5,7 +5,7 @@ import type { Execution } from '../execution/execution.ts';
 import { DryRun } from '../replay/dry-run.ts';
 import { divergence } from '../replay/hold.ts';
 import { StoredRun } from '../replay/stored-run.ts';
-import { callCode } from '../execution/run.ts';
+import { runDry } from '../execution/run-dry.ts';
 
 /** On a test node with `replayWorkflows`: replays what an execution has stored, and fails the run unless that goes the same way. */
 export async function testedEnding(
@@ -16,17 +16,14 @@ export async function testedEnding(
   const stored = ending.kind === 'broken' ? undefined : await StoredRun.read(journal.store, journal.id);
   if (stored === undefined) return ending;
   const dry = new DryRun(definition, stored);
-  const source = await check(() => {
-    dry.run(() => callCode(dry));
-    return dry.ended;
-  });
+  const source = await check(() => runDry(dry));
   const known = new Set(course.missed);
   const missed = dry.course.missed.filter((place) => !known.has(place));
   let reason: string;
   if (source !== undefined)
     reason = `the code calls ${source} outside a step, so a replay gets another value: use run.now(), run.uuid() or a step`;
   else if (ending.kind === 'held') reason = ending.reason;
-  else if (missed.length > 0) reason = divergence('goes on', missed).reason;
+  else if (missed.length > 0) reason = divergence('continues', missed).reason;
   else return ending;
   return { kind: 'failed', error: new CordwoodError('RUN_HELD', reason), retryFrom: NO_STEP };
 }

@@ -3,7 +3,7 @@ import type { Definition } from '../../client/definition.ts';
 import type { StepRecord } from '../../layout.ts';
 import { type Ending, MAX_STALL_MS, stalled } from './ending.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
-import { type Course, hasEffect } from './course.ts';
+import type { Course } from './course.ts';
 import { divergence } from './hold.ts';
 import { opaque, type Placeholder } from './placeholders.ts';
 import { type Call, type Deferred, Replay } from './replay.ts';
@@ -18,8 +18,8 @@ const BLOCKED: Ending = { kind: 'parked', runAt: Infinity, unsaved: [] };
 /** What lets a dry run get past the steps that keep it from the stored ones. */
 export interface LookAhead {
   readonly placeholder: Placeholder;
-  /** Whether a new step may have been moved, or may belong to another branch. It then needs `added: true`. */
-  readonly isDoubtful: (step: Step, course: Course) => boolean;
+  /** Returns whether the dry run may pass a new step that lacks `added: true`. It is called anew for each round of steps. */
+  readonly passes: (course: Course) => (deferred: Deferred) => boolean;
 }
 
 /** A replay that calls no step and stores nothing. If the code fits the journal and does not end, it ends as `parked`. */
@@ -28,7 +28,7 @@ export class DryRun extends Replay {
   deferred: Deferred[] = [];
   /** The places at which it has stood before it had come to all stored steps. */
   readonly early: Set<string> = new Set();
-  /** The steps and children that it has passed as added, although the code does not say so. */
+  /** The places of the new steps that it has passed although they lack `added: true`. */
   readonly undeclared: string[] = [];
   readonly #lookAhead: LookAhead | undefined;
   /** The stored steps that the code had not come to when it first read a placeholder. */
@@ -115,11 +115,7 @@ export class DryRun extends Replay {
   #pass(): boolean {
     const rankOf = ({ step }: Deferred): number =>
       2 * Number(step.since !== undefined) + Number(step.record === undefined);
-    // Code that once came to a stored step without these has added nothing: a clock or a flag leads it another way now.
-    const isUnchanged = this.course.missesStepOf(this.definition.stamp);
-    // A race has no effect but through its steps, and cannot be declared.
-    const isAdded = ({ call, step }: Deferred): boolean =>
-      !isUnchanged && (call.kind === 'race' || !this.#lookAhead!.isDoubtful(step, this.course));
+    const isAdded = this.#lookAhead!.passes(this.course);
     const candidates = this.deferred.filter(
       (one) => one.call.added ?? (one.step.record !== undefined || isAdded(one)),
     );
@@ -127,9 +123,10 @@ export class DryRun extends Replay {
     const passed = new Set(candidates.filter((one) => rankOf(one) === best));
     this.deferred = this.deferred.filter((one) => !passed.has(one));
     this.planTurn();
+    const needsDeclaration = ({ kind, added }: Deferred['call']): boolean =>
+      added === undefined && (kind !== 'race' || this.definition.requiresDeclarations);
     for (const { step, call } of passed)
-      if (call.added === undefined && step.record === undefined && hasEffect(step.place))
-        this.undeclared.push(step.place);
+      if (step.record === undefined && needsDeclaration(call)) this.undeclared.push(step.place);
     for (const { step, call } of passed)
       if (call.kind === 'race') call.resume(step);
       else this.finish(step, { state: 'done', event: call.events?.names[0], value: UNKNOWN });

@@ -29,6 +29,8 @@ export type Ending =
       readonly runAt: number;
       readonly unsaved: readonly Step[];
       readonly isBehind?: boolean;
+      /** The `order` of the run's `Frontier`. Set only if every step that the code has begun has a record. */
+      readonly frontier?: number | undefined;
     }
   /** The worker cannot go on, for a reason that is not the run's. */
   | { readonly kind: 'broken'; readonly error: unknown };

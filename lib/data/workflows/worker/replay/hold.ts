@@ -19,6 +19,8 @@ export interface Hold {
 }
 
 const MAX_SHOWN = 20;
+const HOW_TO_DECLARE =
+  'Raise version and keep the old path for old runs, or use added: true if old runs should do this too';
 const BUGS = [TypeError, ReferenceError, RangeError, SyntaxError];
 const BUG_CODES: readonly unknown[] = [
   'ERR_ASSERTION',
@@ -47,9 +49,9 @@ function isPlainBug(error: unknown): boolean {
 /** `action`: what the code does instead of coming to the first of the `missed` places. */
 export function divergence(action: string, missed: readonly string[]): Hold {
   const reason =
-    `the journal has ${describePlace(missed[0]!)}, but the code ${action} without having come to it. Deploy code that does, or ` +
-    'declare the change: formerly for a new name, added: true for a new step, and otherwise ' +
-    'version. Keep clocks and random numbers inside steps';
+    `the journal has ${describePlace(missed[0]!)}, but the code skips it and ${action}. Roll the code back, or declare the ` +
+    'change: raise version and keep the old path for old runs, use formerly for a renamed step, or use added: true for a new ' +
+    'step that old runs should execute too. Read clocks and random numbers only inside steps';
   return { kind: 'held', reason, step: parsePlace(missed[0]!).name, missed };
 }
 
@@ -65,16 +67,28 @@ export function thrownBy(error: unknown, next: string | undefined, last: string 
   return { kind: 'held', reason, step: place && parsePlace(place).name, error };
 }
 
+export function describePlaces(places: readonly string[]): string {
+  const more = places.length > MAX_SHOWN ? ` and ${places.length - MAX_SHOWN} more` : '';
+  return places.slice(0, MAX_SHOWN).map(describePlace).join(', ') + more;
+}
+
 export function describeUndeclared(places: readonly string[]): string {
-  return (
-    `the code carries out ${places.slice(0, MAX_SHOWN).map(describePlace).join(', ')}, although the run is past that place. If ` +
-    'that is meant, declare it with added: true. Otherwise raise version, and keep the old course for old runs'
-  );
+  return `the code adds ${describePlaces(places)} at a point that the run has already passed. ${HOW_TO_DECLARE}`;
+}
+
+export function undeclaredAdditions(places: readonly string[]): Hold {
+  const reason = `${describeUndeclared(places)}. If nothing was added, look for a missing await`;
+  return { kind: 'held', reason, step: parsePlace(places[0]!).name };
+}
+
+export function changedWait(place: string): Hold {
+  const reason = `the code changes the events of ${describePlace(place)}, or adds or removes its timeout, while the run is waiting there. ${HOW_TO_DECLARE}`;
+  return { kind: 'held', reason, step: parsePlace(place).name };
 }
 
 export function mayBeUndone(place: string): Hold {
   const reason =
-    `${describePlace(place)} ran just before earlier code threw, and this code would go on without having come to it. If it ` +
+    `${describePlace(place)} ran just before earlier code threw, and this code would skip it. If that step ` +
     'belongs to a catch or finally that has undone work, fail the run. Otherwise resume it';
   return { kind: 'held', reason, step: parsePlace(place).name };
 }
@@ -88,8 +102,8 @@ export function reordered(place: string, follower: string): Hold {
 
 export function overtaken(wait: string, place: string): Hold {
   const reason =
-    `the run is at ${describePlace(wait)}, and earlier code had ${describePlace(place)} elsewhere. This code would carry that ` +
-    'out now: is an await missing? If it is meant, declare the step with added: true';
+    `the run is at ${describePlace(wait)}, and earlier code had ${describePlace(place)} elsewhere. This code would execute that ` +
+    'step now: is an await missing? If it is meant, declare the step with added: true';
   return { kind: 'held', reason, step: parsePlace(wait).name };
 }
 
@@ -104,8 +118,10 @@ export function faultyStep(
   what: string,
   error: unknown,
   awaits: NonNullable<Hold['awaits']>,
+  hasRunsLeft = true,
 ): Hold {
-  const reason = `${describePlace(place)} ${what}: ${describeError(error)}. It is tried again by ${awaits}, or after resume`;
+  const next = hasRunsLeft ? 'It is tried again by' : 'It has used up its maxRuns, so it fails with';
+  const reason = `${describePlace(place)} ${what}: ${describeError(error)}. ${next} ${awaits}, or after resume`;
   return { kind: 'held', reason, step: parsePlace(place).name, error, awaits };
 }
 

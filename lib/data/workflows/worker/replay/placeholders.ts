@@ -21,13 +21,3 @@ export function opaque(onRead: () => void, depth = 0): unknown {
     },
   });
 }
-
-/**
- * Code that comes to all stored steps with each of these, and reads none, has both those steps and the new ones. No proxy
- * notices an `if (result)` or a `result === 'ok'`. So one is falsy, and one is the `skipped` result of the next stored step,
- * which the new one would return if it were that step under another name.
- */
-export function placeholdersFor(skipped: unknown): Placeholder[] {
-  const isComparable = skipped !== undefined && (skipped === null || typeof skipped !== 'object');
-  return [opaque, () => undefined, ...(isComparable ? [() => skipped] : [])];
-}

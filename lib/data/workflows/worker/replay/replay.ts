@@ -11,7 +11,16 @@ import { ambiguousName, StepNames, warnOfUnawaited } from '../steps/step-names.t
 import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from '../steps/step.ts';
 import { UnreadEvents } from '../steps/unread-events.ts';
 import { Course, describePlace, hasEffect } from './course.ts';
-import { divergence, type Hold, isBug, isIntended, reordered, thrownBy, unawaited } from './hold.ts';
+import {
+  changedWait,
+  divergence,
+  type Hold,
+  isBug,
+  isIntended,
+  reordered,
+  thrownBy,
+  unawaited,
+} from './hold.ts';
 import type { StoredRun } from './stored-run.ts';
 import { Undoing } from './undoing.ts';
 
@@ -60,6 +69,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   /** Whether a higher version of the code has worked on the run. */
   readonly isRollback: boolean;
   protected readonly results: ResultOrder;
+  /** The highest order among all results that the code has received. */
+  protected highestReceived = 0;
   /** Set once no more results are handed over, and no more steps begin. */
   protected ending: Ending | undefined;
   protected isOver = false;
@@ -161,6 +172,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const hold =
       this.undoing === undefined ? this.#checkOrder(place, record) : this.undoing.doubt(place, record);
     if (hold !== undefined) this.end(hold);
+    if (this.#changesWaitUndeclared(call, record)) this.end(changedWait(place));
     const oldPlace = this.#replacedBy(call, record);
     if (oldPlace !== undefined)
       record = {
@@ -217,6 +229,17 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     if (record === undefined || record.winner !== undefined || !this.definition.isStrict) return undefined;
     const follower = this.course.followerOf(record);
     return follower === undefined ? undefined : reordered(place, follower);
+  }
+
+  /** A timeout that is added to a pending wait would, for example, cancel every order that has already waited longer. */
+  #changesWaitUndeclared({ events, added, formerly }: Call, record: StepRecord | undefined): boolean {
+    if (!this.definition.requiresDeclarations || events === undefined || record?.state !== 'waiting')
+      return false;
+    if (added === true || formerly !== undefined || this.journal.isResumed) return false;
+    return (
+      events.hasTimeout !== (record.untilMs !== undefined) ||
+      events.names.toSorted().join('\n') !== record.events!.toSorted().join('\n')
+    );
   }
 
   /** Leaves the code of a cancelled run at a step that has no result. */
@@ -373,9 +396,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
 
   /** Says where the code parts from the journal, which it does not fit. */
   protected divergenceAt(deferred: readonly Deferred[]): Hold {
-    const { step } = deferred.find((one) => one.step.record === undefined) ?? deferred[0]!;
+    const fresh = deferred.filter((one) => one.step.record === undefined);
+    const { step } = fresh.find(({ call }) => call.added !== true) ?? fresh[0] ?? deferred[0]!;
     const version = this.isRollback ? `of the older version ${this.definition.version} ` : '';
-    return divergence(`${version}goes on with ${describePlace(step.place)}`, this.course.missed);
+    return divergence(`${version}continues with ${describePlace(step.place)}`, this.course.missed);
   }
 
   protected close(ending: Ending): void {
@@ -413,6 +437,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const { step, order } = turn;
     const record = turn.record!;
     this.#lastOrder = order;
+    this.highestReceived = Math.max(this.highestReceived, order);
     this.#lastPlace = step.place;
     if (step.since === undefined) this.reachedOrder = Math.max(this.reachedOrder, order);
     this.#added.noteResult(step);

@@ -1,7 +1,14 @@
 import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { QueryOptions } from '../../../../client/options.ts';
 import type { Entry, Page, RunStore } from '../../client/run-store.ts';
-import { type Head, isKnownFormat, type Message, RunKeys, type StepRecord } from '../../layout.ts';
+import {
+  type Frontier,
+  type Head,
+  isKnownFormat,
+  type Message,
+  RunKeys,
+  type StepRecord,
+} from '../../layout.ts';
 import { missingPart } from './missing-part.ts';
 
 /** About what a mark takes in a list, besides its key. */
@@ -16,6 +23,8 @@ export class StoredRun {
   head: Head | undefined;
   headRevision = 0;
   input: unknown;
+  /** The `order` of its `Frontier`; -1 if the current round has none. */
+  frontier = -1;
   /** Names a part that the run has lost. */
   missing: string | undefined;
   /** By their places: the records that were loaded, and that the code has not asked for yet. */
@@ -57,6 +66,7 @@ export class StoredRun {
     const { keys, records } = this;
     const { entries, revision } = range;
     let { bytes } = range;
+    let frontier: Frontier | undefined;
     records.clear();
     this.head = this.input = undefined;
     this.messages = [];
@@ -67,11 +77,13 @@ export class StoredRun {
       else if (key.startsWith(keys.inbox)) this.messages.push(entry as Entry<Message>);
       else if (key.startsWith(keys.marks)) bytes -= key.length + MARK_BYTES;
       else if (key === keys.input) this.input = value;
+      else if (key === keys.frontier) frontier = value as Frontier;
       else if (key === keys.head) [this.head, this.headRevision] = [value as Head, entry.revision];
     }
     for (const { child, order } of records.values())
       if (child !== undefined && order === undefined) this.openChildren++;
     this.missing = this.head && missingPart(keys, this.head, range);
+    this.frontier = frontier?.round === (this.head?.round ?? 0) ? frontier.order : -1;
     this.revision = revision;
     this.steps = records.size;
     this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);

@@ -186,10 +186,11 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
     const id = (value as Partial<RunJob> | null)?.run;
     if (typeof id !== 'string') return;
     const message = cut(`no worker could carry out the run: ${reason}`, 1300);
+    const awaits = context.definition.requiresDeclarations ? 'a higher version' : 'other code';
     const hold: Hold = {
       kind: 'held',
-      reason: `${message}. It is tried again by other code, or after resume`,
-      awaits: 'other code',
+      reason: `${message}. It is tried again by ${awaits}, or after resume`,
+      awaits,
     };
     let held: Head | undefined;
     await store.edit(id, async (edit) => {

@@ -1,0 +1,80 @@
+import { messageOf } from '../../../../../protocol/errors.ts';
+import type { QueryOptions } from '../../../../client/options.ts';
+import type { Definition } from '../../client/definition.ts';
+import { parsePlace } from '../../layout.ts';
+import type { RunMismatch } from '../../types.ts';
+import { checkArrival } from '../execution/arrivals.ts';
+import { runDry } from '../execution/run-dry.ts';
+import { looksAdded } from '../inference/infer-additions.ts';
+import { DryRun, type LookAhead } from '../replay/dry-run.ts';
+import { describePlaces, describeUndeclared, type Hold } from '../replay/hold.ts';
+import { parallelAdditions } from '../replay/parallel-additions.ts';
+import { opaque } from '../replay/placeholders.ts';
+import { StoredRun } from '../replay/stored-run.ts';
+import { describeHold } from './holding.ts';
+import { type Code, verdictOn } from './verdict.ts';
+
+/** Passes every new step, so that a report can name them all. It never decides whether a step runs. */
+const PAST_ALL: LookAhead = { placeholder: () => opaque(() => undefined), passes: () => () => true };
+
+/** For `check`. A worker stops at the first new step and decides about the next one later, so this must look past such steps. */
+export async function mismatchOf(
+  code: Code,
+  id: string,
+  query: QueryOptions,
+): Promise<RunMismatch | undefined> {
+  const { definition, store } = code;
+  const verdict = await verdictOn(code, id, query);
+  if (verdict === undefined) return undefined;
+  const hold = verdict.hold ?? (await misfitIn(definition, verdict.stored));
+  if (hold !== undefined && hold.missed === undefined) return { id, ...describeHold(hold) };
+  if (hold === undefined && !verdict.added?.size && verdict.undeclared === undefined) return undefined;
+  const stored = await StoredRun.read(store, id, query);
+  if (stored === undefined) return undefined;
+  const infers = hold === undefined && !definition.requiresDeclarations;
+  const lookAhead = infers ? { placeholder: opaque, passes: await looksAdded(definition, stored) } : PAST_ALL;
+  const ahead = new DryRun(definition, stored, lookAhead);
+  const ending = await runDry(ahead);
+  const reachesAll = ahead.unproven.length === 0;
+  const found = reachesAll
+    ? [...ahead.undeclared, ...parallelAdditions(ahead.deferred, stored.frontier)]
+    : [];
+  const places = [...new Set([...(verdict.undeclared ?? []), ...found])];
+  if (hold !== undefined) {
+    const additions = places.length === 0 ? '' : `. Undeclared additions: ${describePlaces(places)}`;
+    return { id, ...describeHold({ ...hold, reason: hold.reason + additions }) };
+  }
+  // An error after the last recorded step may come from a placeholder.
+  if (ending.kind === 'held' && (!reachesAll || (!infers && !('error' in ending)))) {
+    const reason = `unless the result of an added step leads elsewhere, ${ending.reason}`;
+    return { id, ...describeHold({ ...ending, reason }), uncertain: true };
+  }
+  if (places.length === 0) return undefined;
+  const mismatch = { id, reason: describeUndeclared(places), step: parsePlace(places[0]!).name };
+  return infers ? { ...mismatch, undeclared: true } : mismatch;
+}
+
+/** Returns the hold for an input or an event that no schema has seen yet, and that those of strict code would not accept. */
+async function misfitIn(
+  definition: Definition,
+  { head, steps, input, messages }: StoredRun,
+): Promise<Hold | undefined> {
+  if (!definition.isStrict) return undefined;
+  const { schema, label } = definition;
+  try {
+    if (schema !== undefined && steps === 0 && head!.isChecked !== true)
+      await checkArrival(schema, input, label);
+    for (const { value: message } of messages) {
+      const own = message.event === undefined ? undefined : definition.schemaOfReceived(message.event);
+      if (own !== undefined && message.isChecked !== true)
+        await checkArrival(own, message.value, `the event ${JSON.stringify(message.event)}`);
+    }
+    return undefined;
+  } catch (error) {
+    return {
+      kind: 'held',
+      reason: `it has a value that a schema does not accept: ${messageOf(error)}`,
+      error,
+    };
+  }
+}

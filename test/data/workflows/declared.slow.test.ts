@@ -1,0 +1,209 @@
+// `strict: 'declared'`, and the limits on how often a step starts.
+import t, { type Test } from '../../support/tap.ts';
+import {
+  Client,
+  CordwoodError,
+  UnrecoverableError,
+  type WorkflowOptions,
+  type WorkflowRun,
+} from '../../../lib/index.ts';
+import { startTestNode } from '../../../lib/testing/test-node.ts';
+import { until } from '../../support/until.ts';
+import { aborted, all, DAY_MS, parked, type Working, working } from './support/rig.ts';
+
+const { client, clock, node } = await startTestNode({ after: (close) => t.teardown(close) });
+
+type Added = { added?: true };
+type Code = (run: WorkflowRun, step: (name: string, options?: Added) => Promise<unknown>) => Promise<unknown>;
+
+/** Starts the run `r`. All deployments have the same source text, which must not matter. */
+async function started(t: Test) {
+  const flow = client.workflow(t.name);
+  const effects: string[] = [];
+  let worker: Working | undefined;
+  await flow.start(null, { id: 'r' });
+  const define = (code: Code, options: WorkflowOptions = {}) =>
+    client.workflow(t.name, { strict: 'declared', ...options }, (run) =>
+      code(run, (name, given) => run.step(name, () => effects.push(name), given)),
+    );
+  /** Resolves to the reason for which the run is held. */
+  const deploy = async (code: Code, options?: WorkflowOptions) => {
+    await worker?.stop();
+    await flow.send('r', 'wake');
+    worker = working(t, define(code, options));
+    await parked(flow);
+    return (await flow.get('r'))!.held?.reason;
+  };
+  return { flow, effects, define, deploy };
+}
+
+const original: Code = (run, step) => step('charge').then(() => run.waitFor('end'));
+
+const ADDITIONS: Record<string, (options: Added) => Code> = {
+  step: (options) => (_, step) => step('new', options),
+  transaction: (options) => (run) => run.transaction('new', () => 1, options),
+  sleep: (options) => (run) => run.sleep('new', 0, options),
+  wait: (options) => (run) => run.waitFor('new', { timeoutMs: 0, ...options }),
+  uuid: (options) => (run) => run.uuid('new', options),
+  race: (options) => (run, step) => run.race('first', { only: () => step('new', options) }, options),
+};
+const POSITIONS: Record<string, (addition: Code) => Code> = {
+  'before a finished step': (addition) => (run, step) => addition(run, step).then(() => original(run, step)),
+  'beside a finished step': (addition) => (run, step) =>
+    Promise.all([addition(run, step), original(run, step)]),
+  'before the pending wait': (addition) => async (run, step) => [
+    await step('charge'),
+    await addition(run, step),
+    await run.waitFor('end'),
+  ],
+  'beside the pending wait': (addition) => (run, step) =>
+    step('charge').then(() => Promise.all([run.waitFor('end'), addition(run, step)])),
+};
+for (const [kind, addition] of Object.entries(ADDITIONS))
+  for (const [position, place] of Object.entries(POSITIONS))
+    t.test(`a new ${kind} ${position} holds the run until it is declared`, async (t) => {
+      const { flow, effects, define, deploy } = await started(t);
+      const [undeclared, declared] = [place(addition({})), place(addition({ added: true }))];
+      await deploy(original);
+      for (const strict of [true, 'declared'] as const) {
+        const [mismatch] = await define(undeclared, { strict }).check();
+        t.match(mismatch?.reason, /"new"/);
+        t.equal(mismatch?.undeclared, strict === true || undefined);
+        t.strictSame(await define(declared, { strict }).check(), []);
+      }
+      t.match(await deploy(undeclared), /"new".*version.*added: true/);
+      t.strictSame(effects, ['charge']);
+      t.equal(await deploy(original), undefined, 'a rollback releases it');
+      t.equal(await deploy(declared), undefined);
+      await flow.send('r', 'end');
+      await flow.result('r');
+      t.strictSame(effects, ['step', 'race'].includes(kind) ? ['charge', 'new'] : ['charge']);
+    });
+
+t.test('check names every undeclared addition', async (t) => {
+  const { define, deploy } = await started(t);
+  await deploy(original);
+  const code: Code = async (run, step) => {
+    await step('audit');
+    await step('charge');
+    await run.sleep('pause', 5);
+    await run.waitFor('approved');
+    return run.waitFor('end');
+  };
+  for (const strict of [true, 'declared'] as const)
+    t.match(
+      (await define(code, { strict }).check())[0]?.reason,
+      /the step "audit", the sleep "pause", the wait "approved"/,
+    );
+});
+
+t.test('a split step is declared with a version, and old runs keep their path', async (t) => {
+  const { flow, effects, deploy } = await started(t);
+  await deploy(original, { strict: true });
+  const split: Code = async (run, step) => {
+    await step('charge');
+    if (run.lowestVersion >= 1) await step(`receipt ${run.id}`);
+    return run.waitFor('end');
+  };
+  t.equal(await deploy(split, { version: 1 }), undefined);
+  await flow.start(null, { id: 'later' });
+  await parked(flow);
+  t.strictSame(effects, ['charge', 'charge', 'receipt later']);
+});
+
+t.test('a timeout that is added to a pending wait holds the run until it is resumed', async (t) => {
+  const { flow, deploy } = await started(t);
+  await deploy((run) => run.waitFor('paid'));
+  t.match(await deploy(async (run) => (await run.waitFor('paid', { timeoutMs: 0 })) ?? 'late'), /timeout/);
+  await flow.resume('r');
+  t.equal(await flow.result('r'), 'late');
+});
+
+t.test('a step that a retry begins again is no addition', async (t) => {
+  const { flow, deploy } = await started(t);
+  let calls = 0;
+  const work = () => (++calls <= 2 ? Promise.reject(new Error('down')) : 'shipped');
+  await deploy((run, step) =>
+    step('charge').then(() => run.step('ship', work, { maxTries: 2, backoffMs: DAY_MS })),
+  );
+  await clock.advance(2 * DAY_MS);
+  await t.rejects(flow.result('r'), { code: 'RUN_FAILED' });
+  await flow.retry('r');
+  t.equal(await flow.result('r', { timeoutMs: 60_000 }), 'shipped');
+});
+
+for (const maxRuns of [undefined, 1])
+  t.test(`a step beside a wait loses its worker, with maxRuns ${maxRuns}`, async (t) => {
+    const { flow, deploy } = await started(t);
+    let starts = 0;
+    const code = (run: WorkflowRun) =>
+      Promise.all([
+        run.waitFor('wake'),
+        run.step('pay', ({ signal }) => (++starts === 1 ? aborted(signal) : 'paid'), { maxRuns }),
+      ]);
+    const first = Client.local(node);
+    working(t, first.workflow(t.name, { strict: 'declared' }, code), { closeGraceMs: 0 });
+    await until('the step starts', () => starts > 0);
+    await first.close();
+    t.equal(await deploy(code), undefined);
+    if (maxRuns === 1) {
+      await t.rejects(flow.result('r'), {
+        code: 'RUN_FAILED',
+        message: /maxRuns of 1.*may have had its effect/,
+      });
+      t.equal(starts, 1);
+      await flow.retry('r');
+    }
+    t.strictSame([await flow.result('r'), starts], [[null, 'paid'], 2]);
+  });
+
+const outage = (): Promise<never> => Promise.reject(new CordwoodError('NO_LEADER', 'no leader'));
+
+for (const kind of ['step', 'transaction'] as const)
+  t.test(`maxRuns counts the postponed starts of a ${kind}`, async (t) => {
+    const { flow, deploy } = await started(t);
+    let starts = 0;
+    await deploy((run) => run[kind]('pay', () => (starts++, outage()), { maxRuns: 3 }));
+    await clock.advance(600_000);
+    t.strictSame([(await flow.get('r'))!.state, starts], ['failed', 3]);
+  });
+
+t.test('a bug in the last start holds the run, and no deployment exceeds maxRuns', async (t) => {
+  const { flow, deploy } = await started(t);
+  let starts = 0;
+  const code: Code = (run) =>
+    run.step('pay', () => (starts++, Promise.reject(new TypeError('a bug'))), { maxRuns: 1 });
+  t.match(await deploy(code), /has a bug.*used up its maxRuns/);
+  await deploy(code, { version: 1 });
+  t.strictSame([(await flow.get('r'))!.state, starts], ['failed', 1]);
+});
+
+t.test('a step that is postponed repeatedly is a finding until it ends', async (t) => {
+  const { deploy } = await started(t);
+  const finding = () => node.explain().findings.find(({ code }) => code === 'QUEUE_JOBS_RETURNING');
+  let isDown = true;
+  await deploy((run) =>
+    run.step('pay', () => (isDown ? outage() : Promise.reject(new UnrecoverableError('no')))),
+  );
+  t.equal(finding(), undefined);
+  await clock.advance(60_000);
+  t.match((await until('the finding', finding)).message, /the step "pay" of the run "r"/);
+  isDown = false;
+  await clock.advance(61_000);
+  await until('the finding clears', () => finding() === undefined);
+});
+
+t.test('a worker whose steps keep using a closed client leaves the other runs alone', async (t) => {
+  const closed = Client.local(node);
+  await closed.close();
+  const flow = client.workflow(t.name, { strict: 'declared' }, (run) =>
+    run.step('count', () => closed.counter('n').add(), { maxTries: 1 }),
+  );
+  await Promise.all(Array.from({ length: 30 }, () => flow.start(null)));
+  const worker = working(t, flow, { concurrency: 1 });
+  await until('two runs fail', () => worker.errors.length >= 2);
+  // Without a backoff, the worker would fail all runs within these round trips.
+  for (let i = 0; i < 200; i++) await client.counter('n').add();
+  await worker.stop();
+  t.ok((await all(flow.list({ state: 'running' }))).length >= 15);
+});
