@@ -140,6 +140,14 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: Renew it with "cordwood cert renew", and copy it to the node.
+      # Covers every finding, including those without a rule of their own. Specific rules fire sooner.
+      - alert: CordwoodNeedsAttention
+        expr: max by (job, namespace, code) (cordwood_findings) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A node has reported {{ $labels.code }} for 15 minutes'
+          description: '"cordwood explain" describes the finding, and the log of the node has the next step.'
       - alert: CordwoodAuthFileUnusable
         expr: cordwood_auth_file_unusable == 1
         for: 5m

@@ -272,7 +272,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** Returns a sample of the node's important figures. It is cheap enough to call every second. */
   metrics(): NodeMetrics {
-    return this.#driver.view.metrics();
+    return { ...this.#driver.view.metrics(), findings: this.#warnings?.tracker.counts() ?? {} };
   }
 
   /** Takes a snapshot as soon as there is something new to save, whether or not one is due. Peers with page files do so, too. */
@@ -357,10 +357,14 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.view.addFindings(checkListener(source));
   }
 
-  /** @internal For a node without a logger. */
+  /** @internal Announces this node's findings from now on. */
   warnThrough(warnings: NodeWarnings): void {
     this.#warnings = warnings;
-    warnings.watch({ id: this.id, closed: this.closed, findings: () => this.#driver.view.cheapFindings() });
+    warnings.watch({
+      id: this.id,
+      closed: this.closed,
+      findings: (onlyCheap) => this.#driver.view.currentFindings(onlyCheap),
+    });
   }
 
   /**
@@ -462,15 +466,18 @@ export async function startNode<Node extends RaftNode>(
   defaults: NodeDefaults,
   open: OpenEnvironment = openSystemEnvironment,
 ): Promise<Node> {
-  if (given !== Object(given) || given.logger !== undefined || open !== openSystemEnvironment)
+  if (given !== Object(given) || open !== openSystemEnvironment)
     return startAny(given, construct, defaults, open);
-  const warnings = new NodeWarnings(systemRuntime);
+  const warnings = new NodeWarnings(systemRuntime, given.logger);
   try {
     // The options may be inherited, and what is wrong with them must still be refused.
-    const options = Object.setPrototypeOf(
-      { ...given, logger: warnings.logger },
-      Object.getPrototypeOf(given) as object | null,
-    ) as EngineOptions;
+    const options =
+      given.logger !== undefined
+        ? given
+        : (Object.setPrototypeOf(
+            { ...given, logger: warnings.logger },
+            Object.getPrototypeOf(given) as object | null,
+          ) as EngineOptions);
     const node = await startAny(options, construct, defaults, open);
     node.warnThrough(warnings);
     return node;

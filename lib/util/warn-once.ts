@@ -1,7 +1,10 @@
+import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
 import { atExit } from './at-exit.ts';
+import { RepeatLimiter } from './repeat-limiter.ts';
 
 const warned = new Set<string>();
+const repeats = new RepeatLimiter(60_000, 100);
 
 let emit = (code: string, message: string): void =>
   process.emitWarning(message, { type: 'CordwoodWarning', code });
@@ -16,6 +19,11 @@ export function warnOnce(code: string, message: string): void {
   if (warned.has(code)) return;
   warned.add(code);
   emit(code, message);
+}
+
+/** For a fault that can end and return, unlike a mistake in the program: repeats of its code are only rate-limited. */
+export function warnOfFault(code: string, message: string): void {
+  if (repeats.admits(code, performance.now())) emit(code, message);
 }
 
 /** Passes this thread's warnings to `send`. A program's listeners do not hear those that a worker thread emits. */

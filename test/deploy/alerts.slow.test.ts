@@ -150,6 +150,7 @@ const CASES: Readonly<Record<string, Cases>> = {
     },
     quiet: { 'not due': cluster({ ...certificate('cert', 40), ...certificate('peer_cert', 40) }) },
   },
+  CordwoodNeedsAttention: gauge('findings{code="BACKUP_SHARED"}', from(10, 1), from(20, 1)),
   CordwoodAuthFileUnusable: gauge('auth_file_unusable', from(20, 1), from(28, 1)),
   CordwoodSlowCommits: {
     fires: { '5 %': cluster(commits(0.05)) },

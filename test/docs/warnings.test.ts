@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import t from '../support/tap.ts';
 import { root } from '../support/root.ts';
 
-const WARNS = /\b(?:warnOnce|warnBeforeExit|warnProcess|emitWarning)\b/;
+const WARNS = /\b(?:warnOnce|warnOfFault|warnBeforeExit|warnProcess|emitWarning)\b/;
 
 t.test('the manual lists every process warning, and no other', async (t) => {
   const sources = readdirSync(`${root}/lib`, { recursive: true, encoding: 'utf8' })

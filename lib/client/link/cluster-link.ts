@@ -11,6 +11,7 @@ import type { OpenChannel } from './channel.ts';
 import type { AnswerListener, NodeConnection, ConnectionEvents } from './node-connection.ts';
 import { Dialler, type DialState } from './dialler.ts';
 import { lasting, whyEnded } from './end-of-connection.ts';
+import { LockoutWatch } from './lockout-watch.ts';
 import { RollbackWatch } from './rollback-watch.ts';
 
 /** How long a node may know no leader, or be unable to reach it, before the client asks another node. */
@@ -78,6 +79,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly #dialler: Dialler;
   readonly #retiring = new Set<NodeConnection>();
   readonly #rollbacks = new RollbackWatch();
+  readonly #lockouts: LockoutWatch;
   #leaderlessSince: number;
   /** Since the client was last connected: when it lost its login, and when a node first refused a new one. */
   #revokedSince = Infinity;
@@ -89,6 +91,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.#runtime = runtime;
     this.#events = events;
     this.book = new AddressBook(settings.addresses, () => runtime.random() / 4294967296);
+    this.#lockouts = new LockoutWatch(this.book);
     this.#dialler = new Dialler(settings, this.book, open, runtime, this, this);
     this.#leaderlessSince = runtime.now();
   }
@@ -164,11 +167,13 @@ export class ClusterLink implements ConnectionEvents, DialState {
         this.#runtime.now(),
         `node of another cluster, ${welcome.clusterId}`,
       );
+      if (this.active === null) this.#lockouts.rejected('otherCluster', this.#runtime.now());
       connection.close();
       this.pump();
       return;
     }
     this.clusterId = welcome.clusterId;
+    this.#lockouts.connected();
     if (welcome.leader !== null) this.isBound = true;
     this.book.met(connection.address, welcome.nodeId);
     if (this.#isBetter(welcome)) this.#promote(connection, welcome);
@@ -264,6 +269,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     } else if (this.active === null) {
       if (error.code === 'UNAUTHENTICATED') this.#refusedSince = Math.min(this.#refusedSince, now);
       this.#dialler.hurry();
+      if (lasting.has(error.code)) this.#lockouts.rejected('refused', now);
       if (this.book.hopeless) this.#events.onUnreachable(error);
     }
     this.pump();

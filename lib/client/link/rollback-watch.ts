@@ -1,5 +1,5 @@
 import type { Position } from '../../../protocol/client/position.ts';
-import { warnOnce } from '../../util/warn-once.ts';
+import { warnOfFault } from '../../util/warn-once.ts';
 
 /**
  * Notices that a cluster has gone back in time. If all of its files are replaced by older ones, no node can tell. But it then
@@ -14,7 +14,7 @@ export class RollbackWatch {
     const seen = clusterId === this.#clusterId ? this.#seen : null;
     if (seen !== null && position.index <= seen.index) {
       if (position.timeMs <= seen.timeMs) return;
-      warnOnce(
+      warnOfFault(
         'CORDWOOD_WENT_BACK',
         `the cluster ${clusterId} has gone back in time: this client has seen entry ${seen.index}, and entry ${position.index} ` +
           'has been written since. Acknowledged writes may be lost, and ids and fencing tokens may repeat. If its disks were ' +

@@ -157,10 +157,10 @@ export class NodeView {
     return explain(this.#node, this.#added);
   }
 
-  /** The findings of a running node for which it need not read its data. */
-  cheapFindings(): readonly Finding[] {
+  /** The findings of a running node. With `onlyCheap`, those that require reading its data are left out. */
+  currentFindings(onlyCheap: boolean): readonly Finding[] {
     if (this.#node.failure !== null || this.#node.loop.stopped) return [];
-    return explain(this.#node, this.#added, true).findings;
+    return explain(this.#node, this.#added, onlyCheap).findings;
   }
 
   readonly #added = (): Finding[] => [...this.#sources].flatMap((source) => source());

@@ -1,57 +1,59 @@
 import { messageOf } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Finding } from '../../util/finding.ts';
-import { type Logger, loggerTo } from '../../util/logger.ts';
+import { type Logger, loggerOf, loggerTo } from '../../util/logger.ts';
+import { RepeatLimiter } from '../../util/repeat-limiter.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { warnProcess } from '../../util/warn-once.ts';
 import { adviceFor } from './finding-advice.ts';
+import { type Episode, FindingTracker } from './finding-tracker.ts';
 
 const LOOK_MS = 5_000;
-/** An election or a slow sync is over sooner. */
-const PROBLEM_MS = 5_000;
-/** The restart of another node is over sooner. */
-const WARNING_MS = 60_000;
+/** Findings about queues and workflows require reading data, so they are refreshed less often, and take at most 0.5 % of the time. */
+const WORK_LOOK_MS = 15_000;
+const WORK_REST_FACTOR = 200;
+const MAX_WORK_LOOK_MS = 300_000;
 const START_MS = 10_000;
-/** Bounds the memory and the noise of a node that fails in ever new words. */
+const LINE_PAUSE_MS = 60_000;
+/** Bounds the memory and the output of a node whose error messages keep changing. */
 const MAX_ERROR_LINES = 20;
-/** These findings end by themselves, or accompany another one. */
-const NEED_NOBODY: ReadonlySet<Finding['code']> = new Set([
-  'CATCHING_UP',
-  'CLOCK_WAS_SET',
-  'INSTALLING',
-  'MERGED_OLDER',
-  'PAGES_UNVERIFIED',
-  'PROCESS_STALLS',
-  'SATURATED',
-]);
 
 interface WatchedNode {
   readonly id: NodeId;
   readonly closed: Promise<void>;
-  /** Empty once the node has stopped. */
-  findings(): readonly Finding[];
+  /** Empty once the node has stopped. With `onlyCheap`, the findings that require reading data are left out. */
+  findings(onlyCheap: boolean): readonly Finding[];
 }
 
 /**
- * Tells a program that has given its node no logger what endangers data or needs a person. Three things become a process
- * warning, each once: a line of the log that is an error or has `needsOperator`, a finding that lasts, and a start that waits.
+ * The one path by which a node's findings reach its operator: the program's logger if there is one, and otherwise a process
+ * warning. Without a logger, two more things become warnings: a log line that is an error or has `needsOperator`, and a slow start.
  */
 export class NodeWarnings {
+  /** The logger for a node whose program has given it none. */
   readonly logger: Logger = loggerTo((level, fields, message) => this.#onLine(level, fields, message));
+  readonly tracker: FindingTracker = new FindingTracker();
   readonly #runtime: Pick<Runtime, 'now' | 'timer'>;
-  readonly #startedMs: number;
-  readonly #toldCodes = new Set<string>();
-  readonly #toldLines = new Set<string>();
-  /** When each of the present findings was first seen, by its code. */
-  #sinceMs = new Map<string, number>();
+  readonly #programLogger: Logger | undefined;
+  readonly #lines = new RepeatLimiter(LINE_PAUSE_MS, MAX_ERROR_LINES);
+  /** Separate, so that a flood of other errors cannot hide a line with a code. */
+  readonly #codedLines = new RepeatLimiter(LINE_PAUSE_MS, MAX_ERROR_LINES);
+  /** When a log line last became a warning, by its code. The finding that begins with that line is not announced a second time. */
+  readonly #lineWarnedMs = new Map<string, number>();
+  /** Infinity once the slow start has been announced. */
+  #startDueMs: number;
+  #workDueMs: number;
+  #workFindings: readonly Finding[] = [];
   #node: WatchedNode | null = null;
   #lastLine: string | null = null;
   #cancel = (): void => undefined;
 
   /** Called when the start begins. */
-  constructor(runtime: Pick<Runtime, 'now' | 'timer'>) {
+  constructor(runtime: Pick<Runtime, 'now' | 'timer'>, programLogger?: Logger) {
     this.#runtime = runtime;
-    this.#startedMs = runtime.now();
+    this.#programLogger = programLogger;
+    this.#startDueMs = runtime.now() + START_MS;
+    this.#workDueMs = runtime.now() + WORK_LOOK_MS;
     this.#lookLater();
   }
 
@@ -65,17 +67,13 @@ export class NodeWarnings {
   /** Runs at intervals. Call it before the node closes, too, because a short program may not last for one. */
   look(): void {
     const nowMs = this.#runtime.now();
-    if (this.#node === null) {
-      if (this.#lastLine !== null && nowMs - this.#startedMs >= START_MS)
-        this.#tell('CORDWOOD_START_WAITS', `the node has not started yet: ${this.#lastLine}`);
-      return;
+    if (this.#node !== null)
+      for (const episode of this.tracker.update(this.#findingsOf(this.#node, nowMs), nowMs))
+        this.#announce(episode, this.#node.id);
+    else if (this.#lastLine !== null && nowMs >= this.#startDueMs) {
+      this.#startDueMs = Infinity;
+      warnProcess('CORDWOOD_START_WAITS', `the node has not started yet: ${this.#lastLine}`);
     }
-    const findings = this.#node
-      .findings()
-      .filter(({ code, severity }) => severity !== 'info' && !NEED_NOBODY.has(code));
-    this.#sinceMs = new Map(findings.map(({ code }) => [code, this.#sinceMs.get(code) ?? nowMs]));
-    for (const finding of findings)
-      if (nowMs - this.#sinceMs.get(finding.code)! >= graceMsOf(finding)) this.#tellFinding(finding);
   }
 
   close(): void {
@@ -90,6 +88,28 @@ export class NodeWarnings {
     this.#cancel = this.#runtime.timer(LOOK_MS, look, true);
   }
 
+  #findingsOf(node: WatchedNode, nowMs: number): readonly Finding[] {
+    if (nowMs >= this.#workDueMs) {
+      try {
+        this.#workFindings = node.findings(false).filter(({ topic }) => topic === 'work');
+      } catch {
+        // Data that cannot be read has a finding of its own, and must not crash the program from a timer.
+      }
+      const restMs = (this.#runtime.now() - nowMs) * WORK_REST_FACTOR;
+      this.#workDueMs = nowMs + Math.min(Math.max(WORK_LOOK_MS, restMs), MAX_WORK_LOOK_MS);
+    }
+    return [...node.findings(true), ...this.#workFindings];
+  }
+
+  #announce({ finding, sinceMs }: Episode, id: NodeId): void {
+    const { code, severity } = finding;
+    const text = this.#withAdvice(finding);
+    if (this.#programLogger !== undefined) loggerOf(this.#programLogger, id).warn({ code, severity }, text);
+    else if ((this.#lineWarnedMs.get(code) ?? -Infinity) < sinceMs - 2 * LOOK_MS)
+      warnProcess(`CORDWOOD_${code}`, text);
+    this.#lineWarnedMs.delete(code);
+  }
+
   #onLine(level: keyof Logger, fields: object, message: string): void {
     if (level === 'debug') return;
     const { code, err, file, needsOperator, reason } = fields as Record<string, unknown>;
@@ -98,39 +118,29 @@ export class NodeWarnings {
     );
     const line = (this.#lastLine = [message, ...details].join(': '));
     if (level !== 'error' && needsOperator !== true) return;
+    const nowMs = this.#runtime.now();
     if (typeof code === 'string') {
-      this.#tellFinding({ code, message: line });
+      if (this.tracker.isAnnounced(code) || !this.#codedLines.admits(code, nowMs)) return;
+      this.#lineWarnedMs.set(code, nowMs);
+      warnProcess(`CORDWOOD_${code}`, this.#withAdvice({ code, message: line }));
       return;
     }
-    const kind = message.replace(/\d+/g, '').slice(0, 100);
-    if (this.#toldLines.has(kind) || this.#toldLines.size >= MAX_ERROR_LINES) return;
-    this.#toldLines.add(kind);
+    if (!this.#lines.admits(message.replace(/\d+/g, '').slice(0, 100), nowMs)) return;
     const step = file === undefined ? 'node.explain() says what is still wrong.' : 'Check the disk.';
     warnProcess('CORDWOOD_NODE_ERROR', this.#withSteps(line, [step]));
   }
 
-  #tellFinding({ code, message, peer }: { code: string } & Pick<Finding, 'message' | 'peer'>): void {
+  #withAdvice({ code, message, peer }: { code: string } & Pick<Finding, 'message' | 'peer'>): string {
     const node = this.#node?.id ?? 0;
-    const { steps } = adviceFor({ code, message, node, about: peer ?? node, addresses: [] });
+    const { steps, command } = adviceFor({ code, message, node, about: peer ?? node, addresses: [] });
     // A replica that is still starting has no id.
     const own = steps.map((step) => step.replace(/\bnode 0\b/g, 'this node'));
-    this.#tell(`CORDWOOD_${code}`, this.#withSteps(message, own));
+    if (command !== undefined && !message.includes(command)) own.push(`The command is: ${command}`);
+    return this.#withSteps(message, own);
   }
 
   #withSteps(message: string, steps: readonly string[]): string {
     const who = this.#node === null ? '' : `node ${this.#node.id}: `;
     return [`${who}${message.replace(/\.$/, '')}.`, ...steps].join(' ');
   }
-
-  #tell(code: string, message: string): void {
-    if (this.#toldCodes.has(code)) return;
-    this.#toldCodes.add(code);
-    warnProcess(code, message);
-  }
-}
-
-/** Returns how long a finding must last. What is wrong with stored data does not pass, so it is told at once. */
-function graceMsOf({ code, severity, topic }: Finding): number {
-  if ((topic === 'disk' || topic === 'backup') && code !== 'DISK_STALLED') return 0;
-  return severity === 'problem' ? PROBLEM_MS : WARNING_MS;
 }

@@ -77,6 +77,8 @@ export interface NodeStatus {
 /** A sample of a node's important figures. Durations are in milliseconds, sizes in bytes. */
 export interface NodeMetrics {
   readonly status: NodeStatus;
+  /** The number of findings that need a person, by code, as of a few seconds ago. A code that has cleared stays, with 0. */
+  readonly findings?: Readonly<Record<string, number>>;
   /** Bytes of requests that the node has accepted and not yet settled. */
   readonly queuedBytes: number;
   readonly saturated: boolean;

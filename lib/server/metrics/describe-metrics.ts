@@ -26,6 +26,11 @@ export function describeNode(
     '1 for the role the node has.',
     ROLES.map((role) => [{ role }, Number(status.role === role)]),
   );
+  to.gauge(
+    'cordwood_findings',
+    'Findings that need a person, by code.',
+    Object.entries(metrics.findings ?? {}).map(([code, count]) => [{ code }, count]),
+  );
   to.gauge('cordwood_term', 'Term the node is in.', status.term);
   to.gauge('cordwood_leader_id', 'Id of the leader that this node knows; 0: none.', status.leader ?? 0);
   to.counter(

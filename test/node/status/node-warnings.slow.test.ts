@@ -1,10 +1,13 @@
 // @shares-process
 import { writeFileSync } from 'node:fs';
 import t, { type Test } from '../../support/tap.ts';
-import { RaftNode } from '../../../lib/index.ts';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
 import { NodeWarnings } from '../../../lib/node/status/node-warnings.ts';
-import { type Finding, info, problem, warning } from '../../../lib/util/finding.ts';
-import { silent } from '../../../lib/util/logger.ts';
+import { type Finding, FindingCodes, info, problem, warning } from '../../../lib/util/finding.ts';
+import { type Logger, loggerTo, silent } from '../../../lib/util/logger.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { until } from '../../support/until.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 /** Returns a function that returns the warnings since its last call. */
@@ -16,7 +19,7 @@ function listen(t: Test): () => string[] {
   return () => told.splice(0);
 }
 
-function withClock(): { warnings: NodeWarnings; pass: (seconds: number) => void } {
+function withClock(logger?: Logger): { warnings: NodeWarnings; pass: (seconds: number) => void } {
   let [nowMs, due] = [0, (): void => undefined];
   const timer = (_: number, callback: () => void): (() => void) => {
     due = callback;
@@ -28,7 +31,7 @@ function withClock(): { warnings: NodeWarnings; pass: (seconds: number) => void 
       due();
     }
   };
-  return { warnings: new NodeWarnings({ now: () => nowMs, timer }), pass };
+  return { warnings: new NodeWarnings({ now: () => nowMs, timer }, logger), pass };
 }
 
 t.test('a start that waits says for what, once', async (t) => {
@@ -61,7 +64,101 @@ t.test('a finding is told once it has lasted, with the next step', async (t) => 
   t.match(told().join('\n'), /^CORDWOOD_PEER_DOWN node 1: down\. Start node 2.*$/);
 });
 
-t.test('each kind of error in the log is told once', async (t) => {
+const UNANNOUNCED = [
+  'CATCHING_UP',
+  'CLOCK_WAS_SET',
+  'INSTALLING',
+  'MERGED_OLDER',
+  'PAGES_UNVERIFIED',
+  'PROCESS_STALLS',
+  'QUEUE_PAUSED',
+  'SATURATED',
+];
+
+for (const hasLogger of [false, true])
+  t.test(
+    `every code is announced when it begins and when it returns, ${hasLogger ? 'to the logger' : 'as a process warning'}`,
+    async (t) => {
+      const told = listen(t);
+      for (const code of FindingCodes) {
+        const logged: string[] = [];
+        const logger = loggerTo((level, fields) => logged.push(`${level} ${(fields as Finding).code}`));
+        const { warnings, pass } = withClock(hasLogger ? logger : undefined);
+        const isOfWork = /^(QUEUE|SCHEDULE|RUNS)_/.test(code);
+        let present: Finding[] = [];
+        const findings = (onlyCheap: boolean) => (onlyCheap && isOfWork ? [] : present);
+        warnings.watch({ id: 1, closed: new Promise(() => undefined), findings });
+        const seen = [true, false, true].map((isPresent) => {
+          present = isPresent ? [warning(isOfWork ? 'work' : 'node', code, 'wrong')] : [];
+          pass(600);
+          return [
+            warnings.tracker.counts()[code] ?? 0,
+            ...logged.splice(0),
+            ...told().map((text) => text.split(' ')[0]),
+          ];
+        });
+        const announced = UNANNOUNCED.includes(code)
+          ? [0]
+          : [1, hasLogger ? `warn ${code}` : `CORDWOOD_${code}`];
+        t.strictSame(seen, [announced, [0], announced], code);
+      }
+    },
+  );
+
+t.test('a flapping finding is rate-limited, and is announced again once it lasts', async (t) => {
+  const told = listen(t);
+  const { warnings, pass } = withClock();
+  let findings: Finding[] = [];
+  warnings.watch({ id: 1, closed: new Promise(() => undefined), findings: () => findings });
+  for (let i = 0; i < 100; i++) {
+    findings = i % 2 === 0 ? [warning('backup', 'BACKUP_FAILING', 'throttled')] : [];
+    pass(5);
+  }
+  t.equal(told().length, 6);
+  findings = [warning('backup', 'BACKUP_FAILING', 'access denied')];
+  pass(7200);
+  t.match(told(), [/access denied/]);
+  findings = [problem('backup', 'BACKUP_FAILING', 'worse')];
+  pass(5);
+  t.match(told(), [/worse/]);
+});
+
+t.test(
+  'a finding reaches the logger and the metrics of a server, and a worker reports another cluster',
+  async (t) => {
+    const told = listen(t);
+    const logged: string[] = [];
+    const logger = loggerTo((level, _, message) => logged.push(`${level} ${message}`));
+    const directory = testDir(t);
+    const start = (name: string) =>
+      RaftNode.start({ autopilot: true, voters: 1, dataDir: `${directory}/${name}`, logger });
+    const [old, restored] = [await start('old'), await start('restored')];
+    const [port] = await freePorts(1);
+    let server = await startServer({ node: old, listen: { port: port! } });
+    const client = await Client.connect({ addresses: [server.address] });
+    await client.counter('n').add();
+    const working = client.queue('mail').work(() => undefined, { closeGraceMs: 0 });
+    await server.close();
+    await old.close();
+    server = await startServer({ node: restored, listen: { port: port! } });
+    restored.addFindings(() => [warning('backup', 'BACKUP_SHARED', 'another history')]);
+    await until('the log line', () => logged.some((line) => /^warn .*another history.*restore/.test(line)));
+    t.match(
+      await (await fetch(`http://${server.address}/metrics`)).text(),
+      'cordwood_findings{code="BACKUP_SHARED"} 1',
+    );
+    t.match(
+      await until('the warning', () => told()[0]),
+      /^CORDWOOD_CANNOT_RECONNECT .*another cluster.*restart/,
+    );
+    await client.close();
+    await working;
+    await server.close();
+    await restored.close();
+  },
+);
+
+t.test('repeats of an error in the log are rate-limited', async (t) => {
   const told = listen(t);
   const { logger } = withClock().warnings;
   for (const entry of [1, 2]) logger.error({ file: 'vote' }, `entry ${entry} was repaired`);

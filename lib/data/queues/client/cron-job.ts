@@ -2,7 +2,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
-import { warnOnce } from '../../../util/warn-once.ts';
+import { warnOfFault } from '../../../util/warn-once.ts';
 import { QueueLevel } from '../levels.ts';
 import type { OnFailed } from './worker/failed-jobs.ts';
 import { JobQueue } from './job-queue.ts';
@@ -163,7 +163,7 @@ function watchSchedule(
   const warnIfRefused = (error: unknown): void => {
     if (!CordwoodError.is(error) || error.code !== 'UNAUTHORIZED') return;
     nextMs = Infinity;
-    warnOnce(
+    warnOfFault(
       'CORDWOOD_CRON_CHECK',
       `a cron job cannot restore its schedule after an absence: ${error.message}`,
     );

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
 import { DEFERRABLE_LEVEL } from '../../../../machine/engine-levels.ts';
 import { soon } from '../../../../util/runtime.ts';
-import { warnOnce } from '../../../../util/warn-once.ts';
+import { warnOfFault } from '../../../../util/warn-once.ts';
 import { describeFailure } from '../failure.ts';
 import { hasCode, PAUSE_MS } from '../insist.ts';
 import type { JobSource, Taker } from '../job-source.ts';
@@ -313,7 +313,7 @@ export class FreeSlots<Value> {
       this.#lostMs = nowMs;
       // The user's `onError` expects a job.
       const text = `a worker cannot take jobs from the queue "${queue}", and ends if that lasts for a minute`;
-      warnOnce('CORDWOOD_QUEUE_BLOCKED', `${text}: ${describeFailure(error)}`);
+      warnOfFault('CORDWOOD_QUEUE_BLOCKED', `${text}: ${describeFailure(error)}`);
     }
     return nowMs - this.#lostMs < LOST_MS;
   }

@@ -48,7 +48,7 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
     if (!hasCode(error, 'DATA_LOST', 'BUSY', 'TIMEOUT')) throw error;
     await postpone(context, job, error);
   }
-  if (journal.restMs > 0) await pause(context.store.calls.runtime, journal.restMs, job.workerStopped!);
+  if (journal.restMs > 0) await pause(context.store.calls.runtime, journal.restMs, job.workerStopped);
 }
 
 async function advanceRun(context: WorkerContext, journal: Journal): Promise<void> {
