@@ -1,18 +1,32 @@
 import { createRequire } from 'node:module';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Variables } from './s3-address.ts';
-import type { S3Credentials } from './s3-store.ts';
+import type { Variables } from './aws-profile.ts';
+import type { CredentialSource, S3Credentials } from './s3-store.ts';
 
 const PROVIDER = '@aws-sdk/credential-provider-node';
 
-type Provide = () => S3Credentials | Promise<S3Credentials>;
+interface ProviderPackage {
+  defaultProvider(init: { readonly ignoreCache: boolean }): () => Promise<S3Credentials>;
+}
 
 /**
  * Returns the keys in `variables`, or else AWS's own provider, which finds roles and profiles and renews their keys.
  *
  * @throws CordwoodError `BAD_OPTION` if there are no keys, and the provider is not installed
  */
-export function awsCredentials(variables: Variables): Provide {
+export function awsCredentials(variables: Variables): CredentialSource {
+  let current = loadCredentials(variables);
+  return async (options) => {
+    if (options?.forceRefresh !== true) return current();
+    // The old source is kept until the new one works, because its keys may still be valid for other requests.
+    const reloaded = loadCredentials(variables);
+    const credentials = await reloaded();
+    current = reloaded;
+    return credentials;
+  };
+}
+
+function loadCredentials(variables: Variables): CredentialSource {
   const [accessKeyId, secretAccessKey, sessionToken] = [
     'ACCESS_KEY_ID',
     'SECRET_ACCESS_KEY',
@@ -26,7 +40,8 @@ export function awsCredentials(variables: Variables): Provide {
   try {
     // Bundlers follow a plain `require`, and would fail where the optional package is missing.
     const load = Reflect.apply(createRequire, undefined, [import.meta.url]);
-    return (load(PROVIDER) as { defaultProvider(): Provide }).defaultProvider();
+    // By default, the SDK reads each shared file only once per process.
+    return (load(PROVIDER) as ProviderPackage).defaultProvider({ ignoreCache: true });
   } catch (cause) {
     throw new CordwoodError('BAD_OPTION', `${needs}, or for a role or a profile: npm install ${PROVIDER}`, {
       cause,

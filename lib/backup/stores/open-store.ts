@@ -3,9 +3,10 @@ import { fileURLToPath } from 'node:url';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { BackupStore } from './backup-store.ts';
 import { DirectoryStore } from './directory-store.ts';
-import { s3AddressOf, type Variables } from './s3-address.ts';
+import { s3AddressOf } from './s3-address.ts';
 import { type S3Credentials, S3Store } from './s3-store.ts';
 import { awsCredentials } from './aws-credentials.ts';
+import type { Variables } from './aws-profile.ts';
 
 export interface OpenStore {
   readonly store: BackupStore;

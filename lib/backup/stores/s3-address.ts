@@ -1,6 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-
-export type Variables = Readonly<Record<string, string | undefined>>;
+import { profileRegion, type Variables } from './aws-profile.ts';
 
 /** Where the objects of `s3://bucket/path` are. */
 export interface S3Address {
@@ -9,12 +8,18 @@ export interface S3Address {
   /** What all keys begin with: nothing, or a path that ends with a slash. */
   readonly keyPrefix: string;
   readonly region: string;
+  /**
+   * Set if the region comes from a profile: the address in the default region. Versions before 0.5.0 ignored the profile,
+   * so the bucket of a working installation may be there.
+   */
+  readonly fallback?: S3Address;
   /** What each upload says about encryption by the server. A bucket's policy may demand it. */
   readonly uploadHeaders: Readonly<Record<string, string>>;
   /** For messages. */
   readonly shown: string;
 }
 
+const DEFAULT_REGION = 'us-east-1';
 const SETTINGS = ['endpoint', 'region', 'style', 'sse', 'sse-kms-key-id'];
 const FORM = /^s3:\/\/([^/?#]*)([^?#]*)(?:\?([^#]*))?$/i;
 
@@ -37,7 +42,8 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
   const given = (setting: string, ...names: string[]): string | undefined =>
     [settings.get(setting), ...names.map((name) => variables[name])].find((value) => value) ?? undefined;
 
-  const region = given('region', 'AWS_REGION', 'AWS_DEFAULT_REGION') ?? 'us-east-1';
+  const explicitRegion = given('region', 'AWS_REGION', 'AWS_DEFAULT_REGION');
+  const region = explicitRegion ?? profileRegion(variables) ?? DEFAULT_REGION;
   if (!/^[\w-]+$/.test(region)) throw bad('needs a region such as eu-west-1');
   const own = given('endpoint', 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL');
   const endpoint = endpointOf(
@@ -54,6 +60,7 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
         : `${endpoint.origin}${base}/${bucket}`,
     keyPrefix: folders.map((folder) => `${folder}/`).join(''),
     region,
+    ...(region !== (explicitRegion ?? DEFAULT_REGION) && { fallback: s3AddressOf(url, { ...variables, AWS_REGION: DEFAULT_REGION }) }),
     uploadHeaders: encryptionHeaders(given('sse'), given('sse-kms-key-id')),
     shown: ['s3:/', bucket, ...folders].join('/'),
   };

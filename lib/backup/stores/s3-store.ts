@@ -5,6 +5,7 @@ import { messageOf } from '../../../protocol/errors.ts';
 import { inSlices, sha256InSlices } from '../slices.ts';
 import { type BackupPage, type BackupStore, TransientFailure } from './backup-store.ts';
 import type { S3Address } from './s3-address.ts';
+import { isTransient, rejectsCredentials, rejectsRegion, rejectsTime } from './s3-errors.ts';
 
 /** The keys with which requests to S3 are signed. AWS's credential providers return this form. */
 export interface S3Credentials {
@@ -12,6 +13,9 @@ export interface S3Credentials {
   readonly secretAccessKey: string;
   readonly sessionToken?: string | undefined;
 }
+
+/** `forceRefresh` asks it to bypass its cache, as it does with AWS's providers. */
+export type CredentialSource = (options?: { readonly forceRefresh: boolean }) => S3Credentials | Promise<S3Credentials>;
 
 interface S3Request {
   readonly method: 'GET' | 'PUT' | 'DELETE';
@@ -25,11 +29,15 @@ interface S3Answer {
   readonly body: Buffer;
   /** The region of the bucket, if the server names it. */
   readonly region: string | null;
+  /** The time on the server; NaN if the response does not have it. */
+  readonly dateMs: number;
 }
 
 const NOTHING = new Uint8Array(0);
 /** The time limit of a download allows for a slow line, and is far too long for a dead one. */
 const STALL_MS = 15_000;
+/** Concurrent requests are rejected together, and one reload of the credentials serves them all. */
+const RELOAD_INTERVAL_MS = 1000;
 const ADVICE: Readonly<Record<string, string>> = {
   AccessDenied:
     'the credentials need the rights to list, get, put and delete objects there. If the bucket demands encryption, add ?sse=AES256 or ?sse=aws:kms to its URL',
@@ -45,8 +53,8 @@ const ADVICE: Readonly<Record<string, string>> = {
  * and a signed hash, no multipart uploads, and no checksum but Content-MD5.
  */
 export class S3Store implements BackupStore {
-  readonly #address: S3Address;
-  readonly #credentials: () => S3Credentials | Promise<S3Credentials>;
+  #address: S3Address;
+  readonly #credentials: CredentialSource;
   readonly #stallMs: number;
   /** Signing keys, by day and secret. */
   readonly #derived = new Map<string, ArrayBuffer>();
@@ -54,10 +62,15 @@ export class S3Store implements BackupStore {
   #isOrdered: boolean | null = null;
   /** Once the server has answered, a failed connection is an outage, and not a wrong address. */
   #hasAnswered = false;
+  /** True from a rejection of the credentials until they are reloaded. */
+  #areCredentialsRejected = false;
+  #reloadedMs = -Infinity;
+  /** How far the server's clock is ahead; 0 until it has rejected the time of a signature. */
+  #clockOffsetMs = 0;
 
   constructor(
     address: S3Address,
-    credentials: () => S3Credentials | Promise<S3Credentials>,
+    credentials: CredentialSource,
     stallMs: number = STALL_MS,
   ) {
     this.#address = address;
@@ -140,6 +153,7 @@ export class S3Store implements BackupStore {
     try {
       const answer = await exchange({ ...request, headers }, this.#stallMs, signal);
       this.#hasAnswered = true;
+      if (answer.status >= 300) this.#prepareRetry(answer);
       const token = headers['x-amz-security-token'];
       if (answer.status < 300 || token === undefined) return answer;
       return { ...answer, body: Buffer.from(answer.body.toString().replaceAll(token, '…')) };
@@ -151,9 +165,26 @@ export class S3Store implements BackupStore {
     }
   }
 
+  /** Corrects the cause of a rejection where that is possible. The repository retries the request. */
+  #prepareRetry({ body, dateMs, region, status }: S3Answer): void {
+    const code = codeOf(body);
+    const { fallback } = this.#address;
+    if (fallback !== undefined && (region === null ? rejectsRegion(code) : region === fallback.region)) this.#address = fallback;
+    if (rejectsTime(code) && !Number.isNaN(dateMs)) this.#clockOffsetMs = dateMs - Date.now();
+    else if (rejectsCredentials(status, code)) this.#areCredentialsRejected = true;
+  }
+
+  #currentCredentials(): ReturnType<CredentialSource> {
+    const nowMs = performance.now();
+    if (!this.#areCredentialsRejected || nowMs < this.#reloadedMs + RELOAD_INTERVAL_MS) return this.#credentials();
+    this.#areCredentialsRejected = false;
+    this.#reloadedMs = nowMs;
+    return this.#credentials({ forceRefresh: true });
+  }
+
   /** Each attempt is signed anew, because signatures and credentials expire. */
   async #sign({ method, url, headers, body = NOTHING }: S3Request): Promise<Headers> {
-    const { accessKeyId, secretAccessKey, sessionToken = '' } = await this.#credentials();
+    const { accessKeyId, secretAccessKey, sessionToken = '' } = await this.#currentCredentials();
     // The error of an invalid header would repeat its value.
     if (!/^[!-~]*$/.test(accessKeyId + sessionToken))
       throw new Error('the credentials contain a space, a line break or a character beyond ASCII');
@@ -168,6 +199,7 @@ export class S3Store implements BackupStore {
       sessionToken,
       service: 's3',
       region: this.#address.region,
+      datetime: new Date(Date.now() + this.#clockOffsetMs).toISOString().replace(/[:-]|\.\d{3}/g, ''),
       cache: this.#derived,
     });
     return (await signer.sign()).headers;
@@ -181,8 +213,7 @@ export class S3Store implements BackupStore {
     const advice = isElsewhere ? `add ?region=${region} to its URL` : ADVICE[code];
     const [message = code] = elements(body.toString('utf8', 0, 8192), 'Message');
     const said = message === code ? '' : ` (${message.replace(/[\s\p{Cc}]+/gu, ' ').slice(0, 600)})`;
-    const isTransient = [408, 429, 500, 502, 503, 504].includes(status);
-    throw new (isTransient ? TransientFailure : Error)(
+    throw new (isTransient(status, code) ? TransientFailure : Error)(
       `it answers ${`${status} ${code}`.trim()}${said}${advice === undefined ? '' : `: ${advice}`}`,
     );
   }
@@ -217,7 +248,7 @@ async function exchange(signed: S3Request, stallMs: number, signal: AbortSignal)
   // A server that refuses an upload may never read the rest of it.
   if (status >= 300 && !outgoing.writableFinished) outgoing.destroy();
   const region = response.headers['x-amz-bucket-region']?.toString() ?? null;
-  return { status, region, body: Buffer.concat(chunks) };
+  return { status, region, dateMs: Date.parse(response.headers.date ?? ''), body: Buffer.concat(chunks) };
 }
 
 /** A bucket with Object Lock refuses uploads without a checksum. In FIPS mode, there is no MD5. */
