@@ -30,6 +30,8 @@ export interface CopyOptions {
   readonly as: string;
   /** Whether the cluster, the namespace and the name are those of the backup, so that it may still have the very same data. */
   readonly isInPlace: boolean;
+  /** Whether jobs return to the queue that assigned their IDs, in the same cluster or in one that was restored from it. */
+  readonly keepsIds: boolean;
   readonly isPaused: boolean;
   /** Whether the namespace may have been dropped, and so has forgotten the ids that it gave. */
   readonly skipsIds: boolean;
@@ -43,6 +45,11 @@ export interface CopyOptions {
   readonly jobs?: JobChoice | undefined;
 }
 
+export interface PreviewOptions extends Pick<CopyOptions, 'as' | 'client' | 'jobs' | 'keepsIds'> {
+  /** Whether the running queue will be deleted before the copy. */
+  readonly replaces?: boolean;
+}
+
 export type JobId = number | string;
 
 /** Which jobs of a queue in the backup come back. */
@@ -51,6 +58,8 @@ export interface JobChoice {
   readonly live: Set<JobId>;
   /** Those that have finished, or have been brought back before. */
   readonly spent: Set<JobId>;
+  /** Those for which the later log shows that `onFailed` has completed. */
+  reported?: Set<JobId>;
   /** The copy sets this if it has left jobs that a repeat may be able to bring back. */
   hasDeferred?: boolean;
 }
@@ -62,6 +71,8 @@ export interface JobReport {
   readonly jobs: readonly (readonly [id: JobId, token?: unknown])[];
   /** The jobs of which an attempt has failed. The log does not say whether that was their last. */
   readonly failures?: readonly (readonly [id: JobId, token?: unknown])[];
+  /** The jobs for which `onFailed` has completed. */
+  readonly reported?: readonly JobId[];
   /** Whether they were cancelled, which may be the very mistake that a restore takes back. */
   readonly isCancel?: boolean;
   /** Set if the queue gives its ids again after this command; `unlessBusy` if a taken job makes the cluster refuse it. */
@@ -82,6 +93,11 @@ export interface JobTracking {
    * single jobs: totals prove nothing, because a queue of the same name in a new namespace can reach the same ones.
    */
   finishedOn?(source: CopySource, name: string, client: Client): Promise<((id: JobId) => boolean) | null>;
+  /**
+   * Resolves to warnings about jobs that cannot be restored as the same jobs, and adds those that are already back to
+   * `JobChoice.live`. It changes nothing in the cluster. Absent if jobs always keep their identity.
+   */
+  preview?(source: CopySource, name: string, options: PreviewOptions): Promise<string[]>;
   /** Whether the running cluster has the queue, with or without jobs. */
   isThere(client: Client, name: string): Promise<boolean>;
   /** The ops of the commands that finish, fail or cancel jobs. */
@@ -193,6 +209,8 @@ export interface Capture {
   readonly later?:
     | { readonly ops: readonly number[]; supersede(command: Elements): Iterable<string> }
     | undefined;
+  /** See `JobTracking.preview`. */
+  preview?(options: PreviewOptions): Promise<string[]>;
   /** Absent: the stash has the data under its own name, and it is copied like that of a backup. */
   steps?(options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
 }

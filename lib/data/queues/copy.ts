@@ -21,9 +21,11 @@ import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { JOB_IDS_END } from './state/job-key.ts';
 import { QueuePart } from './state/queue-part.ts';
 import { pauseNote } from '../../operations/restore-notes.ts';
-import { type PastJob, pushSteps } from './job-pushes.ts';
+import { type ComparedJob, pushSteps } from './job-pushes.ts';
 import { finishedBy } from './job-reports.ts';
 import { deletionOf } from './undo.ts';
+import { previewJobs } from './job-preview.ts';
+import type { PastJob } from './state/queries/past-job.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
 const STATES = ['failed', 'taken', 'waiting', 'delayed'];
@@ -35,7 +37,10 @@ export async function isPausedOn(client: Client, name: string): Promise<boolean>
 }
 
 async function detailsOn(client: Client, name: string): Promise<Result | undefined> {
-  const page = await tryOn(client, Queues.queues, { prefix: name, limit: 1, details: true });
+  // A token that is limited to this queue may not list a prefix.
+  const page = await (client.partCalls.level('queue') >= QueueLevel.attempts
+    ? tryOn(client, Queues.stats, { name, details: true })
+    : tryOn(client, Queues.queues, { prefix: name, limit: 1, details: true }));
   return ((page?.['queues'] ?? []) as Result[]).find((queue) => queue['name'] === name);
 }
 
@@ -44,10 +49,10 @@ function detailsIn(source: CopySource, name: string): Result {
 }
 
 /**
- * Jobs get new ids, and those that the queue still has are left out. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
- * schedules and limits of groups that the running queue has are newer, and stay. `changed` returns the push of a job.
+ * Jobs that the running queue still has are skipped, and jobs that workers had taken wait again. The settings, schedules and
+ * group limits of the running queue are newer, and are kept. `changed` returns the form in which a job is restored.
  */
-export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
+export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
@@ -95,7 +100,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     }
     if (pausedGroups > 0) onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had then`);
     const hasLevel = (): boolean => client.partCalls.level('queue') >= QueueLevel.attempts;
-    async function* jobs(): AsyncGenerator<PastJob> {
+    async function* jobs(): AsyncGenerator<ComparedJob> {
       // They come last: one that found its key free would take it, and the job that has it now would be dropped.
       const waitingForKeys: { id: number; isLive: boolean }[] = [];
       for await (const job of compared(
@@ -104,12 +109,12 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
         allIds(source, name, onGap),
         mayHaveThem ? client : null,
       )) {
-        const push = unlessLost(() => part.pushOf(name, job.id));
-        if (push instanceof UnreadablePage) onGap(`the job ${job.id}`);
-        else if (push?.['waitsForKey'] === true) waitingForKeys.push(job);
-        else if (push !== null) yield { ...job, push: changed(push) };
+        const past = unlessLost(() => part.pastJob(name, job.id));
+        if (past instanceof UnreadablePage) onGap(`the job ${job.id}`);
+        else if (past?.push['waitsForKey'] === true) waitingForKeys.push(job);
+        else if (past !== null) yield { ...job, ...changed(past) };
       }
-      for (const job of waitingForKeys) yield { ...job, push: changed(part.pushOf(name, job.id)!) };
+      for (const job of waitingForKeys) yield { ...job, ...changed(part.pastJob(name, job.id)!) };
     }
     yield* pushSteps(jobs(), options, live !== undefined);
     if (unset['maxJobs'])
@@ -136,7 +141,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
 });
 
 export const copy: DataCopy = {
-  ...queueCopy((push) => push),
+  ...queueCopy((job) => job),
   jobs: {
     async *compare(source, name, client) {
       for (const state of STATES) {
@@ -145,6 +150,7 @@ export const copy: DataCopy = {
           yield { ...job, isFailed: state === 'failed' };
       }
     },
+    preview: (source, name, options) => previewJobs(readableJobs(source, name), options),
     isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
     finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel, QueueOp.fail],
     finishedBy,
@@ -159,6 +165,14 @@ export const copy: DataCopy = {
       (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
   },
 };
+
+function* readableJobs(source: CopySource, name: string): Generator<PastJob> {
+  const part = source.parts.find((each) => each instanceof QueuePart)!;
+  for (const id of allIds(source, name, () => undefined)) {
+    const job = unlessLost(() => part.pastJob(name, id));
+    if (job !== null && !(job instanceof UnreadablePage)) yield job;
+  }
+}
 
 function* allIds(source: CopySource, name: string, onGap: (what: string) => void): Generator<number> {
   for (const state of STATES) yield* readableIds(source, name, state, onGap);

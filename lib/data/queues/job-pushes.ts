@@ -1,26 +1,24 @@
-import type { Fields, Result } from '../../../protocol/operations/operation.ts';
+import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { type CopyOptions, type CopyStep, encoded, tryOn } from '../../operations/data-copy.ts';
 import { QueueLevel } from './levels.ts';
 import { Queues } from './operations.ts';
+import { originalField } from './state/attempts/original-job.ts';
+import type { PastJob } from './state/queries/past-job.ts';
 
-/** A job of a backup, with the push that brings it back. */
-export interface PastJob {
-  readonly id: number;
-  readonly push: Fields;
-  readonly isLive?: boolean;
-}
+/** `isLive`: the running queue still has the job. */
+export type ComparedJob = PastJob & { readonly isLive?: boolean };
 
 const ASKED_AT_ONCE = 32;
 
 /** Yields one step for each job, also for those that are left out, so that a repeat counts the same steps. */
 export async function* pushSteps(
-  past: Iterable<PastJob> | AsyncIterable<PastJob>,
-  { as: name, client, jobs, onLeft }: CopyOptions,
+  past: Iterable<ComparedJob> | AsyncIterable<ComparedJob>,
+  { as: name, client, jobs, keepsIds, onLeft }: CopyOptions,
   mayHaveKeys: boolean,
 ): AsyncGenerator<CopyStep> {
   const without = (items: number): CopyStep => ({ body: new Uint8Array(0), items, adds: true });
-  const stepOf = async ({ id, push, isLive }: PastJob): Promise<CopyStep> => {
+  const stepOf = async ({ id, push, original, isLive }: ComparedJob): Promise<CopyStep> => {
     if (isLive === true || jobs?.live.has(id) === true) return without(1);
     if (jobs?.spent.has(id) === true) {
       onLeft(`the job ${id}, which has ended since, or has been brought back before`);
@@ -45,9 +43,13 @@ export async function* pushSteps(
     }
     // The time of a run is no reason to end an upgrade. A failed job does that anyway.
     const dueMs = hasLevel || push['failedTries'] !== undefined ? push['dueMs'] : undefined;
-    return { body: encoded(Queues.push, { ...push, name, dueMs }), items: 1, adds: true, jobIds: [id] };
+    // A restore must not finalize an upgrade. `previewJobs` has told the operator what is lost below this level.
+    const identity = original !== undefined && client.partCalls.level('queue') >= QueueLevel.originals && {
+      original: originalField({ ...original, id: keepsIds ? id : 0, isReported: original.isReported || jobs?.reported?.has(id) === true }),
+    };
+    return { body: encoded(Queues.push, { ...push, name, dueMs, ...identity }), items: 1, adds: true, jobIds: [id] };
   };
-  const asked: PastJob[] = [];
+  const asked: ComparedJob[] = [];
   for await (const job of past)
     if (asked.push(job) === ASKED_AT_ONCE) yield* await Promise.all(asked.splice(0).map(stepOf));
   yield* await Promise.all(asked.map(stepOf));

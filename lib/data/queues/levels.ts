@@ -11,4 +11,6 @@ export const QueueLevel = {
   runs: 5,
   /** The pattern of a reason can be narrowed to a status. */
   statuses: 5,
+  /** A restored job keeps its ID, its attempts, and whether its failure was reported. */
+  originals: 6,
 } as const;

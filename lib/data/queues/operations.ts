@@ -83,6 +83,8 @@ const AS_BEFORE = [integer('dueMs', { max: 2 ** 43, since }), flag('waitsForKey'
 );
 /** For the same: ids continue as in a restored cluster, because the namespace may have given higher ones before a drop. */
 const skipsIds = optional(flag('skipsIds', { since }));
+/** For the same: the identity and history of the job. See `OriginalJob`. */
+const original = optional(data('original', { names: 'none', since: QueueLevel.originals }));
 const ofRuns = (field: string, help: string): Field =>
   optional(flag(field, { since: QueueLevel.runs, help }));
 const isFailing = ofRuns('isFailing', 'its last attempt has failed, but the handler is still running');
@@ -151,6 +153,7 @@ export const Queues: Operations<
         ...AS_FAILED,
         ...AS_BEFORE,
         maxRuns,
+        original,
       ],
       {
         inTransactions: true,

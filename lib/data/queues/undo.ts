@@ -11,10 +11,13 @@ import {
   type Stash,
   tryOn,
 } from '../../operations/data-copy.ts';
-import { type PastJob, pushSteps } from './job-pushes.ts';
+import { pushSteps } from './job-pushes.ts';
 import { MOVED_AT_ONCE } from './limits.ts';
 import { QueueOp, Queues } from './operations.ts';
 import { QueuePart } from './state/queue-part.ts';
+import { previewJobs } from './job-preview.ts';
+import { idsReportedBy } from './job-reports.ts';
+import type { PastJob } from './state/queries/past-job.ts';
 
 export function deletionOf(command: Elements): Deletion | null {
   const [op, name, which] = command;
@@ -58,10 +61,26 @@ function candidatesOf(state: CopySource, { id, limit: _, ...filter }: Fields, mo
 
 function captureDiscard(stash: Stash, name: string): Capture {
   const removed = new Set<number>();
+  /** The jobs whose `onFailed` was running during the discard, until the later log confirms it. */
+  const unconfirmed = new Set<number>();
   function* jobs(): Generator<PastJob> {
-    for (const job of stash.values() as Iterable<PastJob>) if (removed.has(job.id)) yield job;
+    for (const job of stash.values() as Iterable<Required<PastJob>>) {
+      if (!removed.has(job.id)) continue;
+      const isConfirmed = job.isBeingReported && !unconfirmed.has(job.id);
+      yield isConfirmed ? { ...job, original: { ...job.original, isReported: true } } : job;
+    }
   }
+  const confirmations: Capture['later'] = {
+    ops: [QueueOp.ackMany],
+    supersede(command) {
+      if (command[1] === name) for (const id of idsReportedBy(command)) unconfirmed.delete(id);
+      return [];
+    },
+  };
   return {
+    get later() {
+      return unconfirmed.size > 0 ? confirmations : undefined;
+    },
     get count() {
       return removed.size;
     },
@@ -71,18 +90,20 @@ function captureDiscard(stash: Stash, name: string): Capture {
       const most = Number(fields['limit']) || MOVED_AT_ONCE;
       const ids: number[] = [];
       for (const id of hasQueue(state, name) ? candidatesOf(state, fields, most) : []) {
-        const push = part.pushOf(name, id);
-        if (push === null) continue;
-        const given = Object.entries(push).filter(([, value]) => value !== undefined);
-        stash.put(String(id).padStart(16, '0'), { id, push: Object.fromEntries(given) });
+        const job = part.pastJob(name, id);
+        if (job === null) continue;
+        const given = Object.entries(job.push).filter(([, value]) => value !== undefined);
+        stash.put(String(id).padStart(16, '0'), { ...job, push: Object.fromEntries(given) });
+        if (job.isBeingReported === true) unconfirmed.add(id);
         ids.push(id);
       }
       const answer = run();
-      for (const id of ids) if (part.pushOf(name, id) === null) removed.add(id);
+      for (const id of ids) if (part.pastJob(name, id) === null) removed.add(id);
       const from: unknown = Array.isArray(answer) ? answer[1] : undefined;
       if (typeof from !== 'number' && answer !== MOVED_AT_ONCE) return null;
       return (next) => isDeepStrictEqual(fieldsOf(next), { ...fields, from });
     },
+    preview: (options) => previewJobs(jobs(), options),
     steps: (options) => pushSteps(jobs(), options, true),
   };
 }

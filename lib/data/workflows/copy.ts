@@ -122,7 +122,7 @@ function* rejoins(map: string, entries: Iterable<Result>): Generator<CopyStep> {
  * them, and fail a run that has been retried since. One that waits makes them look at the run, and fails
  * again if that is still failed.
  */
-const jobs: DataCopy = queueCopy(({ failedTries: _tries, reason: _reason, ...push }) => push);
+const jobs: DataCopy = queueCopy(({ id, push: { failedTries: _tries, reason: _reason, ...push } }) => ({ id, push }));
 
 /** Returns the keys of the run to which a key belongs; undefined for those of the workflow itself. */
 function keysOf(key: string): RunKeys | undefined {

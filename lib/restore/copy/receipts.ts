@@ -35,12 +35,15 @@ export class Receipts {
   readonly #origin: readonly string[];
   readonly #afterRevision: number;
 
-  /** The other parameters name the state that is restored. */
+  /**
+   * The other parameters name the state that is restored. `revision` is 0 unless the running cluster continues that state,
+   * because the revisions of unrelated clusters cannot be compared.
+   */
   constructor(client: Client, clusterId: string, namespace: string, revision: number) {
     this.#client = client;
     this.#origin = [clusterId, namespace];
-    // BullMQ's jobs keep their ids. One that an earlier receipt names was back in that state, and has been removed anew.
-    this.#afterRevision = clusterId === client.clusterId ? revision : 0;
+    // Jobs keep their IDs. One that an earlier receipt names was back in that state, and has been removed again.
+    this.#afterRevision = revision;
   }
 
   /** Resolves to the old ids of the jobs. */

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { severalHistories } from '../../backup/choose-history.ts';
 import { clusterTagOf } from '../../backup/object-names.ts';
-import { findRestorePoint, isInherited } from '../../backup/restore-point.ts';
+import { findRestorePoint } from '../../backup/restore-point.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { PART_OPTIONS } from '../../built-in/copy-imports.ts';
 import type { Client } from '../../client/client.ts';
@@ -24,6 +24,7 @@ import { openBackup } from '../source/open-backup.ts';
 import { describeLostEntries, WITHOUT_ENTRIES } from '../source/backup-gaps.ts';
 import {
   describePoint,
+  isContinuedBy,
   isContinuous,
   openRepository,
   refuseContinuousOptions,
@@ -132,11 +133,19 @@ async function restorePart(
       const done = await progress.find();
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
       const isOwn = origin.clusterId === client.clusterId && !isBeside;
-      const isInPlace = isOwn || (origin.isInherited === true && !isBeside);
+      const isContinued = origin.clusterId === client.clusterId || origin.isInherited === true;
+      const isInPlace = isContinued && !isBeside;
+      const preview = async (replaces: boolean): Promise<void> => {
+        // A copy under another name consists of new jobs by request.
+        for (const { as, copy, jobs, name } of isBeside ? [] : items)
+          for (const text of (await copy.jobs?.preview?.(source, name, { as, client, jobs, keepsIds: isInPlace, replaces })) ?? [])
+            toStderr(oneLine(text));
+      };
+      if (options.replace === true) await preview(true);
       if (done === null) await makeRoom(client, source, items, options, failed);
       else toStderr('this continues a restore that was interrupted; --replace would begin anew');
       await warnOfPieces(origin, from, items);
-      const receipts = new Receipts(client, origin.clusterId, from, past.revision);
+      const receipts = new Receipts(client, origin.clusterId, from, isContinued ? past.revision : 0);
       const repeats = options.repeatJobs === true || options.replace === true;
       const facts = {
         client,
@@ -150,11 +159,12 @@ async function restorePart(
       };
       const doubts = [...(await chooseJobs(items, facts)), ...(await repeatedRuns(items, facts))];
       for (const doubt of doubts) toStderr(doubt);
+      if (options.replace !== true) await preview(false);
       if (done === null) await progress.begin().catch(failed);
       if (isOwn && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
         await receipts.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
+      const copying = { client, isInPlace, keepsIds: isInPlace, isPaused: options.paused === true, skipsIds };
       await copyAll(source, items, copying, { progress, receipts }, done ?? 0).catch(failed);
       if (options.replace === true && !isBeside)
         for (const { jobs, notes, written } of items)
@@ -244,11 +254,7 @@ async function withContent(
       clusterId: base.about.clusterId,
       index: point.end.index,
       gaps: point.gaps,
-      isInherited: await isInherited(repository, point, target.cluster).catch((error: unknown) => {
-        // The running cluster's own history may be damaged, or have another key. That is no reason to refuse this one.
-        if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return false;
-        throw error;
-      }),
+      isInherited: await isContinuedBy(client.clusterId ?? '', repository, point),
     };
   }
   if (!existsSync(given)) refuseContinuousOptions(given, options, ['to']);

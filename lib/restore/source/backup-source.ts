@@ -12,7 +12,7 @@ import {
   wallText,
 } from '../../backup/choose-history.ts';
 import { Repository } from '../../backup/repository.ts';
-import type { RestorePoint } from '../../backup/restore-point.ts';
+import { isInherited, type RestorePoint } from '../../backup/restore-point.ts';
 import { isUrl, openStore } from '../../backup/stores/open-store.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
@@ -22,6 +22,8 @@ import { attempt } from '../../log/disk/disk-error.ts';
 import type { BackupStore } from '../../backup/stores/backup-store.ts';
 import { clusterTimeOf } from '../../backup/wall-times.ts';
 import { EPOCH_MS, parseTime } from './parse-time.ts';
+import { clusterTagOf } from '../../backup/object-names.ts';
+import { shellCommand } from '../../util/text.ts';
 
 /** The options of the commands that read a continuous backup. */
 export interface SourceOptions {
@@ -61,7 +63,7 @@ export function refuseDirectory(given: string): void {
   if (nodes.length > 0)
     throw new UsageError(
       `${given} holds the data of ${nodes.length === 1 ? 'a node' : 'nodes'}, and is not a backup. To make a new cluster from that, ` +
-        `use: cordwood recover ${nodes.join(' ')}${file === undefined ? '' : `. Or restore the file ${file}`}`,
+        `use: cordwood recover ${shellCommand(...nodes)}${file === undefined ? '' : `. Or restore the file ${file}`}`,
     );
   if (file !== undefined)
     throw new UsageError(`${given} is a directory of backup files: name one, such as ${file}`);
@@ -151,4 +153,14 @@ export async function checkHeirs(
       `${text}. Nothing was written: leave out --history for the latest state, or add --to ${end.index} for this one`,
     );
   toStderr(text);
+}
+
+/** Resolves to whether the running cluster had the state at `point`, or is known to have inherited it through a restore. */
+export async function isContinuedBy(clusterId: string, repository: Repository, point: RestorePoint): Promise<boolean> {
+  if (point.base.about.clusterId === clusterId) return true;
+  return isInherited(repository, point, clusterTagOf(clusterId)).catch((error: unknown) => {
+    // The running cluster's own history may be damaged, or have another key. That is no reason to refuse this one.
+    if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return false;
+    throw error;
+  });
 }

@@ -20,7 +20,7 @@ import { EntryKind } from '../../core/types.ts';
 import { recordKind, recordTimeMs } from '../../../protocol/record.ts';
 import { followDrop } from './after-drop.ts';
 import { awaitShipped } from '../source/await-shipped.ts';
-import { isContinuous, openRepository, type SourceOptions } from '../source/backup-source.ts';
+import { isContinuedBy, isContinuous, openRepository, type SourceOptions } from '../source/backup-source.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
@@ -144,6 +144,9 @@ class Undo {
   readonly #host: UndoHost;
   readonly #left: string[] = [];
   #leftCount = 0;
+  readonly #warnings: string[] = [];
+  /** See `isContinuedBy`. */
+  #isContinued = false;
   #caution: string | undefined;
   #items: (Item & { readonly removed: number })[] = [];
 
@@ -155,8 +158,9 @@ class Undo {
   }
 
   async run(): Promise<number> {
-    const { before, deletion, index, namespace, timeMs } = this.#mistake;
+    const { before, deletion, index, namespace, repository, timeMs } = this.#mistake;
     this.#checkCluster();
+    this.#isContinued = await isContinuedBy(this.#client.clusterId ?? '', repository, before);
     this.#say(
       'undo',
       `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`,
@@ -181,6 +185,7 @@ class Undo {
       for (const { copy, name, removed } of this.#items)
         this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
       if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
+      await this.#previewJobs(source, replay);
       this.#caution = replay.capture?.caution;
       if (this.#caution !== undefined) this.#say('beware', this.#caution);
       if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
@@ -227,7 +232,7 @@ class Undo {
 
   #receipts({ revision }: DeletionReplay): Receipts {
     const { before, namespace } = this.#mistake;
-    return new Receipts(this.#client, before.base.about.clusterId, namespace, revision!);
+    return new Receipts(this.#client, before.base.about.clusterId, namespace, this.#isContinued ? revision! : 0);
   }
 
   /** Finds the items, and resolves to the state that has them. */
@@ -297,6 +302,29 @@ class Undo {
     return source;
   }
 
+  async #skipRestoredJobs(receipts: Receipts): Promise<void> {
+    for (const item of this.#items.filter(({ copy }) => copy.jobs !== undefined)) {
+      item.jobs ??= { live: new Set(), spent: new Set() };
+      for (const id of await receipts.read(item)) item.jobs.spent.add(id);
+    }
+  }
+
+  /** Reports the jobs that cannot be restored as the same jobs. */
+  async #previewJobs(source: CopySource, replay: DeletionReplay): Promise<void> {
+    const { capture } = replay;
+    await this.#skipRestoredJobs(this.#receipts(replay));
+    for (const { as, copy, jobs, name } of this.#items) {
+      const options = { as, client: this.#client, jobs, keepsIds: this.#isContinued };
+      const warnings = await (capture === undefined ? copy.jobs?.preview?.(source, name, options) : capture.preview?.(options));
+      for (const warning of warnings ?? []) {
+        this.#warnings.push(warning);
+        // JSON is printed only at the end, when the change has been made.
+        if (this.#options.json === true) toStderr(oneLine(warning));
+        else this.#say('beware', warning);
+      }
+    }
+  }
+
   async #copy(source: CopySource, replay: DeletionReplay): Promise<number> {
     const [client, items] = [this.#client, this.#items];
     const { before, deletion, index, key } = this.#mistake;
@@ -310,17 +338,12 @@ class Undo {
       return this.#end('undoneBefore', 'it has been undone before');
     }
     const receipts = this.#receipts(replay);
-    for (const item of items)
-      if (item.copy.jobs !== undefined)
-        item.jobs = {
-          live: new Set(),
-          spent: new Set([...(item.jobs?.spent ?? []), ...(await receipts.read(item))]),
-        };
+    await this.#skipRestoredJobs(receipts);
     const isNamespace = deletion.kind === undefined;
     await copyAll(
       source,
       items,
-      { client, isInPlace: false, isPaused: false, skipsIds: isNamespace },
+      { client, isInPlace: false, keepsIds: this.#isContinued, isPaused: false, skipsIds: isNamespace },
       { progress, receipts },
       done ?? 0,
       ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
@@ -389,6 +412,7 @@ class Undo {
           left: this.#left,
           leftCount: this.#leftCount,
           caution: this.#caution,
+          ...(this.#warnings.length > 0 && { warnings: this.#warnings }),
         }),
       );
     return outcome === 'declined' ? ExitCode.negative : ExitCode.ok;

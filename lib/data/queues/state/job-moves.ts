@@ -92,12 +92,19 @@ export class JobMoves {
     start: number,
     end: number,
   ): void {
-    const jobs = this.#jobs;
-    job.key.id = ++this.lastId;
-    if (jobs.level >= QueueLevel.groups) this.pushTimes.note(this.lastId, nowMs);
+    this.assignId(job, this.lastId + 1, nowMs);
+    this.#jobs.add(job, delayMs > 0 ? State.delayed : State.waiting, nowMs + delayMs, key, source, start, end);
+  }
+
+  /** Gives an ID to a job that is about to be added, and counts the push. Only a restored job has an earlier ID. */
+  assignId(job: JobCursor, id: number, nowMs: number): void {
+    job.key.id = id;
+    if (id > this.lastId) {
+      this.lastId = id;
+      if (this.#jobs.level >= QueueLevel.groups) this.pushTimes.note(id, nowMs);
+    }
     this.totals.queue_push_total++;
     job.queue.increment(Stat.pushed);
-    jobs.add(job, delayMs > 0 ? State.delayed : State.waiting, nowMs + delayMs, key, source, start, end);
   }
 
   /**
@@ -461,9 +468,9 @@ export class JobMoves {
   }
 
   /** Makes a job that was just pushed one that has failed permanently, as it was in a backup. */
-  markFailed(job: JobCursor, nowMs: number, tries: number, reason: Uint8Array, isSuperseded: boolean): void {
+  markFailed(job: JobCursor, failedMs: number, tries: number, reason: Uint8Array, isSuperseded: boolean): void {
     job.tries = tries;
-    this.#bury(job, nowMs, reason, isSuperseded);
+    this.#bury(job, failedMs, reason, isSuperseded);
   }
 
   /** Makes a job that was just pushed without its key wait for that, as it did in a backup. */

@@ -375,9 +375,10 @@ export class JobStore {
     source: Uint8Array,
     start: number,
     end: number,
+    tries = 0,
   ): void {
     this.touchJob(job.key);
-    job.tries = 0;
+    job.tries = tries;
     job.isKeyed = false;
     if (job.extras.isStored) job.extras.write();
     this.#enterWithKey(job, state, timeMs, key, source, start, end);

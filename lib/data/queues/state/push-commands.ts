@@ -11,6 +11,8 @@ import { JOB_BYTES, type JobStore } from './job-store.ts';
 import { FULL, refuse } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { Head, State } from './queue-head.ts';
+import { MALFORMED_ORIGINAL, readOriginal } from './attempts/original-job.ts';
+import { JobRestorer } from './job-restorer.ts';
 
 const NO_REASON = new Uint8Array(0);
 
@@ -18,10 +20,12 @@ const NO_REASON = new Uint8Array(0);
 export class PushCommands {
   readonly #jobs: JobStore;
   readonly #moves: JobMoves;
+  readonly #restorer: JobRestorer;
 
   constructor(jobs: JobStore, moves: JobMoves) {
     this.#jobs = jobs;
     this.#moves = moves;
+    this.#restorer = new JobRestorer(jobs, moves);
   }
 
   /** `isThere`: whether the queue exists, in which case the cursor points to it. */
@@ -44,6 +48,8 @@ export class PushCommands {
     const isDebounced = isOne && command.debounce.number === 1;
     const fault = faultOfPush(op, command);
     if (fault !== null) return refuse(out, Status.badCommand, fault);
+    let original = isOne && command.original.isGiven ? readOriginal(bytes, command.original) : undefined;
+    if (original === null) return refuse(out, Status.badCommand, MALFORMED_ORIGINAL);
     let delayMs = runAtMs.isGiven ? Math.max(0, runAtMs.number - nowMs) : command.delayMs.number;
     const holderId = key !== null && isThere ? jobs.keys.idOf(job.key.queue, key) : 0;
     const isHeld = holderId > 0 && command.waitsForKey.number === 1;
@@ -59,7 +65,8 @@ export class PushCommands {
     const isNew = sameId === 0 || job.state === State.taken;
     if (isNew && !queue.hasRoomFor(count))
       return refuse(out, Status.limit, `the queue has reached its limit of ${queue.get(Head.maxJobs)} jobs`);
-    writeUint(out, isNew ? moves.lastId + 1 : sameId);
+    original &&= sameId > 0 ? undefined : { ...original, id: this.#restorer.chooseId(job, original, nowMs) };
+    writeUint(out, original?.id ?? (isNew ? moves.lastId + 1 : sameId));
     const isFailed = isOne && command.failedTries.isGiven;
     if (isDebounced && !isFailed) jobs.formerKeys.supersede(job.key.queue, command.key);
     let firstPushMs: number | null = null;
@@ -78,7 +85,8 @@ export class PushCommands {
     this.#readOptions(job, command, count);
     for (let at = value.start, i = 0; i < count; i++) {
       const next = count === 1 ? value.end : msgpackEnd(bytes, at, value.end, Limits.maxValueDepth);
-      moves.push(job, nowMs, delayMs, isHeld ? null : key, bytes, at, next);
+      if (original === undefined) moves.push(job, nowMs, delayMs, isHeld ? null : key, bytes, at, next);
+      else this.#restorer.add(job, original, nowMs, delayMs, isHeld ? null : key, { bytes, start: at, end: next });
       if (hasNotes) noteOptions(job, command, firstPushMs);
       if (maxRuns.isGiven) jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
       at = next;
@@ -88,11 +96,12 @@ export class PushCommands {
     if (isFailed)
       moves.markFailed(
         job,
-        nowMs,
+        original === undefined ? nowMs : this.#restorer.failedMsOf(job, original, nowMs),
         command.failedTries.number,
         command.reason.isGiven ? command.reason.text : NO_REASON,
         isDebounced,
       );
+    if (original?.isReported === true) jobs.notices.remove(job.key);
     return Status.ok;
   }
 

@@ -57,6 +57,7 @@ export class QueueCommand extends CommandReader {
   readonly failedTries: Slot = this.slot('failedTries');
   readonly dueMs: Slot = this.slot('dueMs');
   readonly waitsForKey: Slot = this.slot('waitsForKey');
+  readonly original: Slot = this.slot('original');
   readonly skipsIds: Slot = this.slot('skipsIds');
   readonly maxRuns: Slot = this.slot('maxRuns');
   readonly unstarted: Slot = this.slot('unstarted');

@@ -14,6 +14,7 @@ import { FULL, refuse } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { Head, State } from './queue-head.ts';
 import { refusalOfReport } from './worker-commands.ts';
+import { MALFORMED_ORIGINAL, readOriginal } from './attempts/original-job.ts';
 
 /** More than the queues store for one job besides its value: its key, its options, its group, and a new queue. */
 const MOST_OVERHEAD_BYTES = 4096;
@@ -78,6 +79,8 @@ export class QueueDryRun implements DryRun {
     const fault =
       op !== QueueOp.ack ? faultOfPush(op, command) : command.hasResult.isGiven ? NO_WITHHOLDING : null;
     if (fault !== null) return refuse(out, Status.badCommand, fault);
+    if (op === QueueOp.push && command.original.isGiven && readOriginal(bytes, command.original) === null)
+      return refuse(out, Status.badCommand, MALFORMED_ORIGINAL);
     const count = op === QueueOp.pushMany ? command.values.number : 1;
     this.#addedBytes += end - start + count * MOST_OVERHEAD_BYTES;
     const addsNothing = op === QueueOp.ack && !command.value.isGiven;

@@ -1,6 +1,5 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
 import {
@@ -44,7 +43,7 @@ import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts'
 import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
-import { pushOfJob } from './queries/push-of-job.ts';
+import { type PastJob, pastJobOf } from './queries/past-job.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
@@ -90,7 +89,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   #context: MachineContext | null = null;
 
   constructor() {
-    super(new Level(QueueLevel.runs, SINCE_RELEASE_2), [MAX_TAKEN]);
+    super(new Level(QueueLevel.originals, SINCE_RELEASE_2), [MAX_TAKEN]);
     if (new.target === QueuePart) withFactory(this, () => new QueuePart());
   }
 
@@ -158,7 +157,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       const command = this.#command;
       const op = command.command(bytes, start, end);
       if (op === QueueOp.pushMany) return command.values.number;
-      if (op === QueueOp.push) return command.key.isGiven ? Infinity : 1;
+      if (op === QueueOp.push) return command.key.isGiven || command.original.isGiven ? Infinity : 1;
       return op === QueueOp.schedule ? Infinity : 0;
     },
   };
@@ -292,9 +291,9 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     return isPush ? this.#queries.supplies(op, this.#command) : 0;
   }
 
-  /** @internal See `pushOfJob`. */
-  pushOf(name: string, id: number): Fields | null {
-    return pushOfJob(this.#jobs, name, id);
+  /** @internal See `pastJobOf`. */
+  pastJob(name: string, id: number): PastJob | null {
+    return pastJobOf(this.#jobs, name, id);
   }
 
   /** @internal */

@@ -45,7 +45,7 @@ t.test('a copy of a queue has the last value of each key, and every job that wai
   ids.push(jobs.add('draft 3', SAVE), jobs.add('Tuesday', { key: 'ann' }), retried);
   jobs.send(Table.retry, { id: retried });
   for (const id of ids) {
-    const push = jobs.part.pushOf('q', id);
+    const push = jobs.part.pastJob('q', id)!.push;
     if (push !== null) copy.send(Table.push, { ...push, value: decodeValue(push['value'] as Uint8Array) });
   }
   t.strictSame(await copy.carryOut(Table.retry), { retried: 0 });
@@ -63,7 +63,7 @@ t.test('a copy leaves out a retried job that was replaced while it waited for it
   jobs.add('draft 2', { key: 'page' });
   jobs.send(Table.retry, { id });
   jobs.add('draft 3', SAVE);
-  t.equal(jobs.part.pushOf('q', id), null);
+  t.equal(jobs.part.pastJob('q', id), null);
 });
 
 t.test('copied runs of a schedule keep their times', async (t) => {
@@ -75,7 +75,7 @@ t.test('copied runs of a schedule keep their times', async (t) => {
     if (run === 1) jobs.fail(job, 'down');
     return job;
   });
-  for (const { id } of runs) copy.send(Table.push, { ...jobs.part.pushOf('q', id), value: null });
+  for (const { id } of runs) copy.send(Table.push, { ...jobs.part.pastJob('q', id)!.push, value: null });
   t.strictSame(await copy.carryOut(Table.retry), { retried: 1 });
   for (const { dueMs } of runs.reverse()) {
     const job = copy.take()!;

@@ -154,9 +154,9 @@ t.test(
 t.test('a copy from a backup does not start a last run again', async (t) => {
   const q = queueWith();
   const id = q.add(0, { maxRuns: 1 });
-  t.equal(q.part.pushOf('q', id)!['failedTries'], undefined);
+  t.equal(q.part.pastJob('q', id)!.push['failedTries'], undefined);
   q.takeAs('w');
-  t.hasStrict(q.part.pushOf('q', id), { maxRuns: 1, failedTries: 1 });
+  t.hasStrict(q.part.pastJob('q', id)!.push, { maxRuns: 1, failedTries: 1 });
 });
 
 t.test('a failing job whose key a plain push has taken is kept, however its run ends', async (t) => {

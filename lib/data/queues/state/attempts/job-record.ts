@@ -48,7 +48,7 @@ export interface History {
 
 export const NOTHING: Uint8Array = new Uint8Array(0);
 /** These limits affect results, so they must never change. */
-const MAX_ATTEMPTS = 32;
+export const MAX_ATTEMPTS = 32;
 const MAX_REASON_BYTES = 1024;
 const ATTEMPT_HEAD_BYTES = 23;
 const NO_HISTORY = new Uint8Array(8);

@@ -56,6 +56,11 @@ export class FailureNotices {
     return this.#unreported.find(key.bytes, JOB_AT, KEY_END) && this.#firstTokenOf(key) === 0;
   }
 
+  /** Whether the notice of a job exists, which it does until a worker confirms it. */
+  isPending(key: JobKey): boolean {
+    return this.isClaimed(key) || this.#unreported.find(key.bytes, JOB_AT, KEY_END);
+  }
+
   isClaimed({ bytes }: JobKey): boolean {
     return this.#claimed.count > 0 && this.#claimed.find(bytes, JOB_AT, KEY_END);
   }

@@ -14,6 +14,7 @@ import { faultOfPush } from '../push-commands.ts';
 import type { QueueCommand } from '../queue-command.ts';
 import { Head, State } from '../queue-head.ts';
 import { readIfWaiting } from './waiting-damage.ts';
+import { readOriginal } from '../attempts/original-job.ts';
 
 /** The next job of a queue comes after all its others, and so on the same page as this one. */
 const NEXT_ID = JOB_IDS_END - 1;
@@ -35,7 +36,7 @@ export class QueueForecast {
 
   read(op: number, command: QueueCommand, bytes: Uint8Array, damage: readonly Place[]): void {
     const isThere = this.#jobs.findQueue(this.#job, command.name);
-    if (op === QueueOp.push || op === QueueOp.pushMany) this.#push(op, command, isThere);
+    if (op === QueueOp.push || op === QueueOp.pushMany) this.#push(op, command, bytes, isThere);
     if (!isThere) return;
     switch (op) {
       case QueueOp.take:
@@ -79,10 +80,11 @@ export class QueueForecast {
     this.#enter(0, false);
   }
 
-  #push(op: number, command: QueueCommand, isThere: boolean): void {
+  #push(op: number, command: QueueCommand, bytes: Uint8Array, isThere: boolean): void {
     const [jobs, job] = [this.#jobs, this.#job];
     const { delayMs, group, key, priority, runAtMs } = command;
-    if (faultOfPush(op, command) !== null) return;
+    const original = op === QueueOp.push && command.original.isGiven ? readOriginal(bytes, command.original) : undefined;
+    if (faultOfPush(op, command) !== null || original === null) return;
     if (!isThere) {
       job.key.queue = jobs.lastQueue + 1;
       jobs.names.find(job.key.bytes, JOB_AT, ID_AT);
@@ -95,7 +97,8 @@ export class QueueForecast {
       return;
     }
     if (isThere && !job.queue.hasRoomFor(op === QueueOp.push ? 1 : command.values.number)) return;
-    job.key.id = NEXT_ID;
+    job.key.id = original?.id || NEXT_ID;
+    if (job.key.id !== NEXT_ID && (jobs.readAny(job) || jobs.readResult(job))) job.key.id = NEXT_ID;
     const isRanked = group.isGiven || priority.number !== 0;
     const options = [
       command.maxTries,

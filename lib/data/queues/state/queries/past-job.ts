@@ -1,14 +1,28 @@
 import type { Fields } from '../../../../../protocol/operations/operation.ts';
-import { Note } from '../attempts/job-record.ts';
+import { Note, NOTHING } from '../attempts/job-record.ts';
 import { JobRuns } from '../attempts/run-counts.ts';
 import type { JobStore } from '../job-store.ts';
 import { State } from '../queue-head.ts';
 import { ASIDE_MS } from '../successors.ts';
+import type { OriginalJob } from '../attempts/original-job.ts';
+import type { JobCursor } from '../job-cursor.ts';
 
 const LAST_RUN = 'the backup was made during the last run that maxRuns allows';
+const INTERRUPTED = Buffer.from('the job was restored from a backup that was made during this attempt');
 
-/** Returns the fields of a `push` that adds a job like this one; null if it is gone, or would be after its attempt. */
-export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | null {
+/** A job in a backup. */
+export interface PastJob {
+  readonly id: number;
+  /** The fields of a `push` that adds a job with the same value, options and state. */
+  readonly push: Fields;
+  /** Absent if the job is to be restored as a new one. */
+  readonly original?: OriginalJob;
+  /** True if a worker had begun to report its failure, and had not confirmed that. */
+  readonly isBeingReported?: boolean;
+}
+
+/** Returns what is needed to restore a job; null if it does not exist, or would be removed after its attempt. */
+export function pastJobOf(jobs: JobStore, name: string, id: number): PastJob | null {
   const job = jobs.cursor();
   const bytes = Buffer.from(name);
   if (!jobs.findQueue(job, { bytes, start: 0, end: bytes.length })) return null;
@@ -23,7 +37,7 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
   if (waitsForKey && jobs.formerKeys.isSuperseded(job)) return null;
   jobs.readBody(job);
   const reason = body.buffer.toString('utf8', job.prefix.start, job.valueAt);
-  return {
+  const push = {
     value: body.buffer.subarray(job.valueAt, body.position),
     key,
     group: textOf(jobs.groups.nameOfJob(job)),
@@ -43,5 +57,26 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
     ...(waitsForKey && { waitsForKey }),
     ...(state === State.failed && { failedTries: job.tries, reason }),
     ...(state === State.failed && jobs.formerKeys.isSuperseded(job) && { debounce: true }),
+  };
+  const isBeingReported = state === State.failed && jobs.notices.isPending(job.key) && !jobs.notices.isUnseen(job.key);
+  return { id, push, original: originalOf(jobs, job, push.failedTries !== undefined), isBeingReported };
+}
+
+function originalOf(jobs: JobStore, job: JobCursor, returnsAsFailed: boolean): OriginalJob {
+  const isRunning = job.state === State.taken && !job.holdsPlace;
+  const isFailed = job.state === State.failed;
+  // As after `giveBack`, an interrupted run counts towards `maxRuns`, but not towards `maxTries`.
+  const refund = Number(isRunning && !returnsAsFailed);
+  const { attempts, omitted } = jobs.attempts.read(job);
+  return {
+    id: job.key.id,
+    tries: job.tries - refund,
+    freeRuns: jobs.runCounts.get(job, JobRuns.free) + refund,
+    failedMs: isFailed ? job.timeMs : 0,
+    isReported: isFailed && !jobs.notices.isPending(job.key),
+    lastReason: returnsAsFailed ? NOTHING : Buffer.from(job.extras.notes().reason),
+    omitted,
+    attempts: attempts.map((attempt) =>
+      attempt.outcome === 'running' ? { ...attempt, outcome: 'givenBack', endedMs: attempt.startedMs, reason: INTERRUPTED } : attempt),
   };
 }
