@@ -31,7 +31,8 @@ export interface BackupSettings {
   /** The least time between two uploads of the log, and so about what is lost with all disks. Default 750. */
   readonly intervalMs?: number | undefined;
   /**
-   * For S3: called before each request, so it should cache. AWS's credential providers fit. Default: the variables
+   * For S3: called before each request, so it should cache. AWS's credential providers fit: after S3 has rejected the
+   * keys, it is called with `{ forceRefresh: true }`. Default: the variables
    * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`, or else the role or profile that
    * `@aws-sdk/credential-provider-node` finds, if that is installed.
    */
@@ -57,6 +58,9 @@ export interface BackupSettings {
 /** `BackupSettings`, checked and with every default in place. */
 export interface ResolvedBackup extends OpenStore {
   readonly keys: readonly BackupKey[];
+  /** Absolute paths, for the commands that messages suggest. */
+  readonly keyFile: string | undefined;
+  readonly dataDir: string;
   readonly keepMs: number;
   readonly intervalMs: number;
   readonly restoreIfEmpty: boolean;
@@ -131,6 +135,8 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
     ...opened,
     ...marked,
     keys,
+    keyFile: keyFile && path.resolve(keyFile),
+    dataDir: path.resolve(dataDir),
     keepMs,
     intervalMs,
     restoreIfEmpty,

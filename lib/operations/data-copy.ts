@@ -6,6 +6,8 @@ import type { Client } from '../client/client.ts';
 import type { Askable } from '../machine/router.ts';
 import { AS_BYTES, writeRequest } from '../machine/shared/operation-codec.ts';
 import { MAX_PAGE_LENGTH, resultOf } from './run-operation.ts';
+import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
+import { shellCommand } from '../util/text.ts';
 
 /** One namespace of a state that was computed from a backup. It is a private copy, which may be changed. */
 export interface CopySource {
@@ -26,6 +28,8 @@ export const PROGRESS_PREFIX = 'cordwood:restore:';
 export interface CopyOptions {
   /** Of the running cluster. What that has under the name is newer than the backup, and stays. */
   readonly client: Client;
+  /** The namespace of `client`. */
+  readonly namespace: string;
   /** The name in the running cluster. */
   readonly as: string;
   /** Whether the cluster, the namespace and the name are those of the backup, so that it may still have the very same data. */
@@ -127,6 +131,8 @@ export interface CopyStep {
    * these; one with an empty body only counts, and its items are those that the cluster still has. Any other step must be harmless to repeat.
    */
   readonly adds?: boolean;
+  /** It only writes to `NOTES_MAP`, and is skipped if the token does not permit that. */
+  readonly isNote?: boolean;
   /** It is sent when everything else has been copied, as what lets workers begin must be. */
   readonly isLast?: boolean;
   /** It is sent only when all steps before it have succeeded. */
@@ -249,4 +255,13 @@ export async function tryOn(client: Client, operation: Operation, fields: Fields
   const body = encoded(operation, fields);
   const answer = await (operation.right === 'read' ? client.query(body) : client.command(body));
   return answer.status === Status.notFound ? null : resultOf(operation, fields, answer);
+}
+
+/** Returns a `cordwood` command for data in a namespace, quoted so that it can be pasted from a message. */
+export function commandIn(namespace: string, ...words: readonly (string | number)[]): string {
+  return shellCommand(
+    'cordwood',
+    ...words,
+    ...(namespace === DEFAULT_NAMESPACE ? [] : ['--namespace', namespace]),
+  );
 }

@@ -16,10 +16,15 @@ import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
 import { backupsOfV1, checkBackupOfV1 } from './support/backup-v1.ts';
 import { KEY } from './support/memory-store.ts';
+import { TransientFailure } from '../../lib/backup/stores/backup-store.ts';
+import { s3AddressOf } from '../../lib/backup/stores/s3-address.ts';
 
 const objects = new Map<string, Buffer>();
 const downloads: string[] = [];
 let [throttled, signer] = [0, ''];
+/** Returns the status and the code with which the bucket rejects a request. */
+let reject: ((headers: IncomingMessage['headers']) => [number, string] | false) | undefined;
+let clockAheadMs = 0;
 
 function answer({ headers, method, url }: IncomingMessage, body: Buffer): [number, string | Buffer] {
   const { pathname, searchParams: query } = new URL(url!, 'http://127.0.0.1');
@@ -36,6 +41,8 @@ function answer({ headers, method, url }: IncomingMessage, body: Buffer): [numbe
       }),
     ];
   signer = /Credential=(\w+)/.exec(headers.authorization!)![1]!;
+  const rejection = reject?.(headers);
+  if (rejection) return [rejection[0], error(rejection[1])];
   if (throttled-- > 0) return [503, error('SlowDown')];
   const key = pathname.slice('/shop/'.length);
   if (query.has('list-type')) {
@@ -65,7 +72,7 @@ const server = createServer((request, response) => {
   buffer(request).then(
     (body) => {
       const [status, content] = answer(request, body);
-      response.writeHead(status).end(content);
+      response.writeHead(status, { date: new Date(Date.now() + clockAheadMs).toUTCString() }).end(content);
     },
     () => undefined,
   );
@@ -168,4 +175,44 @@ await t.test('what version 0.3.0 has written to a bucket can be read', async (t)
     const keys = kind === 'plain' ? [] : parseKeys(KEY, 'the key');
     await checkBackupOfV1(t, new Repository({ ...openStore(`s3://shop/v1/${kind}`), keys }));
   }
+});
+
+const openBucket = (): Repository => new Repository({ ...openStore('s3://shop'), keys: [] });
+
+await t.test('the codes that the SDK retries are transient with any status', async (t) => {
+  const { store } = openStore('s3://shop');
+  for (const code of ['RequestTimeout', 'ThrottlingException', 'InvalidRequest']) {
+    reject = () => [400, code];
+    const error = await store.get('x', new AbortController().signal).catch((cause: unknown) => cause);
+    t.equal(error instanceof TransientFailure, code !== 'InvalidRequest', code);
+  }
+});
+
+await t.test('signatures follow the clock of the bucket', async (t) => {
+  clockAheadMs = 800 * 86_400_000;
+  reject = (headers) =>
+    Number(headers['x-amz-date']!.slice(0, 4)) <= new Date().getUTCFullYear() && [
+      403,
+      'RequestTimeTooSkewed',
+    ];
+  t.equal(await openBucket().find('x'), null);
+  clockAheadMs = 0;
+});
+
+await t.test('a profile supplies the region, and its rotated keys', async (t) => {
+  process.env['AWS_PROFILE'] = 'ops';
+  writeFileSync(
+    `${dir}/config`,
+    '[default]\nregion=other\n[profile ops]\nregion = eu-west-1 # Ireland\ns3 =\n  region = nested\n',
+  );
+  t.equal(s3AddressOf(url, { ...process.env, AWS_REGION: 'explicit' }).region, 'explicit');
+  const bucket = openBucket();
+  // A bucket in the default region worked before profiles were read.
+  for (const region of ['eu-west-1', 'us-east-1']) {
+    reject = ({ authorization }) => !authorization!.includes(region) && [400, 'AuthorizationHeaderMalformed'];
+    t.equal(await bucket.find('x'), null, region);
+  }
+  writeFileSync(`${dir}/credentials`, '[ops]\naws_access_key_id=ROTATED\naws_secret_access_key=secret\n');
+  reject = () => signer !== 'ROTATED' && [400, 'ExpiredToken'];
+  t.equal(await bucket.find('x'), null);
 });

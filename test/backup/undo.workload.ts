@@ -14,6 +14,7 @@ import { recordIndex, recordsIn } from '../../protocol/record.ts';
 import { Ledger } from '../sim/pairs/ledger.ts';
 import { type Program, unless } from '../sim/pairs/program.ts';
 import type { Workload } from '../sim/pairs/workload.ts';
+import { QueueLevel } from '../../lib/data/queues/levels.ts';
 
 // It imports the data types, which takes real time.
 const commands = await DestructiveCommands.load();
@@ -63,6 +64,7 @@ async function undo(program: Program, client: Client, { entry, history }: Entry)
     undoFrom(program.backup, entry, options, {
       connected: (_, work) => work(client),
       newState: stateInMemory,
+      warn: (text) => program.trace(text),
       print: (line) => {
         program.trace(line);
         ({ outcome } = JSON.parse(line) as { outcome: string });
@@ -85,14 +87,19 @@ const mistakes: Workload = {
   create() {
     const [keys, jobs, values] = [new Ledger(), new Ledger(), new Ledger()];
     const finished = new Set<string>();
+    /** By value: the ID under which a job was taken, once the cluster has the level that keeps it. */
+    const ids = new Map<string, number>();
     /** By name: the last acknowledged value of the key that is overwritten, and the additions to the counter. */
     const facts = new Map<string, { newest: number; added: number; inDoubt: number; tried: number }>();
 
     /** Resolves to whether there was a job. */
     async function work(program: Program, client: Client, name: string, fails: boolean): Promise<boolean> {
+      const keepsIds = client.partCalls.level('queue') >= QueueLevel.originals;
       const job = await program.insist(() => unless('NOT_FOUND', client.queue<string>(name).take()));
       if (job === undefined) return false;
       assert(!finished.has(job.value), `${job.value} runs again after it has finished`);
+      assert.equal(job.id, ids.get(job.value) ?? job.id, `${job.value} has a new ID`);
+      if (keepsIds) ids.set(job.value, job.id);
       if (fails) await program.attempt(() => job.fail('no', { final: true }), 'CONFLICT');
       else {
         jobs.receive(program, job.value, true);

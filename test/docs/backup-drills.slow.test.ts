@@ -18,10 +18,10 @@ const urlOf = (file: string): string => JSON.stringify(pathToFileURL(`${QUICK_BU
 const app = `${blocks.find((block) => savedAs(block) === 'shop.mjs')!.code}
   const { Client } = await import('cordwood');
   console.log('at', server.address);
-  await Client.local(node).queue('payments').work(({ value }) => {
-    console.log('ran', value);
+  await Client.local(node).queue('payments').work(({ id, value }) => {
+    console.log('call handler', id, value);
     if (value < 0) throw new Error('declined');
-  }, { onError() {} });`
+  }, { onError() {}, onFailed: ({ id, value }) => console.log('call onFailed', id, value) });`
   .replaceAll("'cordwood'", urlOf('index.js'))
   .replace("'cordwood/server'", urlOf('server/index.js'));
 
@@ -29,7 +29,10 @@ let replicas: ChildProcess[] = [];
 let [output, warnings] = ['', ''];
 let client: Client | undefined;
 const acknowledged: number[] = [];
-const runs = (): number[] => Array.from(output.matchAll(/^ran (\S+)$/gm), ([, value]) => Number(value));
+/** Each call that must have been made, exactly once, as `CALLBACK JOB_ID VALUE`. */
+const expectedCalls: string[] = [];
+const failedIds: number[] = [];
+const calls = (): string[] => output.match(/(?<=^call ).*$/gm) ?? [];
 
 function start(code = app): void {
   writeFileSync(`${cwd}/shop.mjs`, code);
@@ -66,11 +69,21 @@ const block = (words: string): string =>
 
 async function buy(): Promise<void> {
   const n = acknowledged.length;
-  await client!.transaction((tx) => {
-    tx.map('orders').put(`order-${n}`, n);
-    tx.queue('payments').push(n);
-  });
+  const [, id] = await Promise.all([
+    client!.map('orders').put(`order-${n}`, n),
+    client!.queue('payments').push(n),
+  ]);
   acknowledged.push(n);
+  expectedCalls.push(`handler ${id} ${n}`);
+}
+
+/** Adds a payment that fails permanently, and waits until that has been reported. */
+async function decline(): Promise<void> {
+  const value = -1 - failedIds.length;
+  const id = await client!.queue('payments').push(value, { maxTries: 1 });
+  failedIds.push(id);
+  expectedCalls.push(`handler ${id} ${value}`, `onFailed ${id} ${value}`);
+  await until('the report', () => calls().includes(`onFailed ${id} ${value}`));
 }
 
 async function shipped(): Promise<void> {
@@ -84,17 +97,17 @@ async function shipped(): Promise<void> {
 
 const OLD_ORDERS = 3000;
 async function checkLedger(t: Test): Promise<void> {
+  // Failures are reported in the order of their IDs, so a repeated report would precede this one.
+  await decline();
   const status = await until('the payments', async () => {
     const now = (await client!.queue('payments').status())!;
-    return now.waiting + now.taken === 0 && runs().length >= acknowledged.length + 3 && now;
+    return now.waiting + now.taken === 0 && calls().length >= expectedCalls.length && now;
   });
-  t.equal(status.failed, 3);
+  t.equal(status.failed, failedIds.length);
+  for (const id of failedIds)
+    t.hasStrict(await client!.queue('payments').inspect(id), { state: 'failed', tries: 1 });
   t.equal(await client!.map('orders').count(), OLD_ORDERS + acknowledged.length, 'the ledger is whole');
-  t.strictSame(
-    runs().sort((a, b) => a - b),
-    [-3, -2, -1, ...acknowledged],
-    'each job has run once',
-  );
+  t.strictSame(calls().sort(), expectedCalls.toSorted(), 'each callback has run once for each job ID');
 }
 
 async function loseAllDisks(): Promise<void> {
@@ -116,8 +129,7 @@ await t.test('a clear and a discard are undone', async (t) => {
   start();
   await connect();
   await Promise.all(Array.from({ length: OLD_ORDERS }, (_, n) => client!.map('orders').put(`old-${n}`, n)));
-  await client!.queue('payments').pushMany([-1, -2, -3], { maxTries: 1 });
-  await until('the failures', async () => (await client!.queue('payments').status())!.failed === 3);
+  for (let i = 0; i < 3; i++) await decline();
   await shipped();
   const closed = new AbortController();
   const buying = (async () => {

@@ -12,7 +12,11 @@ export function profileRegion(variables: Variables): string | undefined {
   const profile = variables['AWS_PROFILE'] || 'default';
   const credentials = readShared(variables['AWS_SHARED_CREDENTIALS_FILE'] || '~/.aws/credentials', variables);
   const config = readShared(variables['AWS_CONFIG_FILE'] || '~/.aws/config', variables);
-  return regionIn(credentials, profile) ?? regionIn(config, `profile ${profile}`) ?? (profile === 'default' ? regionIn(config, profile) : undefined);
+  return (
+    regionIn(credentials, profile) ??
+    regionIn(config, `profile ${profile}`) ??
+    (profile === 'default' ? regionIn(config, profile) : undefined)
+  );
 }
 
 /** The SDK treats a file that cannot be read as empty. */

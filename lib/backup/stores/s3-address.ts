@@ -60,7 +60,9 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
         : `${endpoint.origin}${base}/${bucket}`,
     keyPrefix: folders.map((folder) => `${folder}/`).join(''),
     region,
-    ...(region !== (explicitRegion ?? DEFAULT_REGION) && { fallback: s3AddressOf(url, { ...variables, AWS_REGION: DEFAULT_REGION }) }),
+    ...(region !== (explicitRegion ?? DEFAULT_REGION) && {
+      fallback: s3AddressOf(url, { ...variables, AWS_REGION: DEFAULT_REGION }),
+    }),
     uploadHeaders: encryptionHeaders(given('sse'), given('sse-kms-key-id')),
     shown: ['s3:/', bucket, ...folders].join('/'),
   };

@@ -1,5 +1,6 @@
 import { createHash, getFips } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
+import { performance } from 'node:perf_hooks';
 import { AwsV4Signer } from 'aws4fetch';
 import { messageOf } from '../../../protocol/errors.ts';
 import { inSlices, sha256InSlices } from '../slices.ts';
@@ -15,7 +16,9 @@ export interface S3Credentials {
 }
 
 /** `forceRefresh` asks it to bypass its cache, as it does with AWS's providers. */
-export type CredentialSource = (options?: { readonly forceRefresh: boolean }) => S3Credentials | Promise<S3Credentials>;
+export type CredentialSource = (options?: {
+  readonly forceRefresh: boolean;
+}) => S3Credentials | Promise<S3Credentials>;
 
 interface S3Request {
   readonly method: 'GET' | 'PUT' | 'DELETE';
@@ -68,11 +71,7 @@ export class S3Store implements BackupStore {
   /** How far the server's clock is ahead; 0 until it has rejected the time of a signature. */
   #clockOffsetMs = 0;
 
-  constructor(
-    address: S3Address,
-    credentials: CredentialSource,
-    stallMs: number = STALL_MS,
-  ) {
+  constructor(address: S3Address, credentials: CredentialSource, stallMs: number = STALL_MS) {
     this.#address = address;
     this.#credentials = credentials;
     this.#stallMs = stallMs;
@@ -169,14 +168,16 @@ export class S3Store implements BackupStore {
   #prepareRetry({ body, dateMs, region, status }: S3Answer): void {
     const code = codeOf(body);
     const { fallback } = this.#address;
-    if (fallback !== undefined && (region === null ? rejectsRegion(code) : region === fallback.region)) this.#address = fallback;
+    if (fallback !== undefined && (region === null ? rejectsRegion(code) : region === fallback.region))
+      this.#address = fallback;
     if (rejectsTime(code) && !Number.isNaN(dateMs)) this.#clockOffsetMs = dateMs - Date.now();
     else if (rejectsCredentials(status, code)) this.#areCredentialsRejected = true;
   }
 
   #currentCredentials(): ReturnType<CredentialSource> {
     const nowMs = performance.now();
-    if (!this.#areCredentialsRejected || nowMs < this.#reloadedMs + RELOAD_INTERVAL_MS) return this.#credentials();
+    if (!this.#areCredentialsRejected || nowMs < this.#reloadedMs + RELOAD_INTERVAL_MS)
+      return this.#credentials();
     this.#areCredentialsRejected = false;
     this.#reloadedMs = nowMs;
     return this.#credentials({ forceRefresh: true });

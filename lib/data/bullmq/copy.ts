@@ -44,7 +44,7 @@ export const copy: DataCopy = {
     const live = await settingsOn(client, as);
     const wouldRun = !wasPaused && (!live.has('paused') || live.has(PAUSED_BY_RESTORE));
     const resumes = wouldRun && !isPaused;
-    if (wouldRun && isPaused) yield { body: pauseNote('bullmq', as), items: 0 };
+    if (wouldRun && isPaused) yield { body: pauseNote('bullmq', as), items: 0, isNote: true };
     const unset = settings.filter(([key]) => !live.has(key) && key !== PAUSED_BY_RESTORE);
     yield setup('configure', as, [...unset, [PAUSED_BY_RESTORE, resumes ? '1' : null]]);
     // A job must not end before its log and its links are there.

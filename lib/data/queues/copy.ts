@@ -4,6 +4,7 @@ import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
 import {
+  commandIn,
   type CopySource,
   type CopyStep,
   type DataCopy,
@@ -76,13 +77,14 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
     for await (const group of live === undefined ? [] : groupsOn(client, as))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
+    const howToResume = `To let it run: ${commandIn(options.namespace, 'queue', 'resume', as)}`;
     if (isPaused || details['paused'] === true) {
       if (details['paused'] !== true && !(await isPausedOn(client, as)))
-        yield { body: pauseNote('queue', as), items: 0 };
+        yield { body: pauseNote('queue', as), items: 0, isNote: true };
       yield setup(Queues.pause, { name: as });
-      onNote(`it is paused${isPaused ? '' : ', as it was then'}: cordwood queue resume lets it run`);
+      onNote(`it is paused${isPaused ? '' : ', as it was then'}. ${howToResume}`);
     } else if (live !== undefined && (await isPausedOn(client, as)))
-      onNote('it is paused, as it was before this command: cordwood queue resume lets it run');
+      onNote(`it is paused, as it was before this command. ${howToResume}`);
     // The limit comes last: a queue may hold more jobs than that, if it was lowered.
     yield setup(Queues.set, {
       name: as,

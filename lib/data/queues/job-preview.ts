@@ -11,7 +11,10 @@ const ASKED_AT_ONCE = 64;
 const NO_DEDUPLICATION = 'so an idempotency key that is derived from job.id will not match';
 
 /** See `JobTracking.preview`. */
-export async function previewJobs(past: Iterable<PastJob>, { as: name, client, jobs, keepsIds, replaces }: PreviewOptions): Promise<string[]> {
+export async function previewJobs(
+  past: Iterable<PastJob>,
+  { as: name, client, jobs, keepsIds, replaces }: PreviewOptions,
+): Promise<string[]> {
   const mayCollide = keepsIds && replaces !== true && (await tryOn(client, Queues.info, { name })) !== null;
   const counts = { restored: 0, reported: 0, unconfirmed: 0, colliding: 0 };
   const examine = async ({ id, isBeingReported, original, push }: PastJob): Promise<void> => {
@@ -28,7 +31,8 @@ export async function previewJobs(past: Iterable<PastJob>, { as: name, client, j
     else if (isBeingReported === true) counts.unconfirmed++;
   };
   const asked: PastJob[] = [];
-  for (const job of past) if (asked.push(job) === ASKED_AT_ONCE) await Promise.all(asked.splice(0).map(examine));
+  for (const job of past)
+    if (asked.push(job) === ASKED_AT_ONCE) await Promise.all(asked.splice(0).map(examine));
   await Promise.all(asked.map(examine));
 
   const warnings: string[] = [];
@@ -36,13 +40,20 @@ export async function previewJobs(past: Iterable<PastJob>, { as: name, client, j
     if (count > 0) warnings.push(`${counted(count, 'job')} of the queue ${name} ${text}`);
   };
   if (client.partCalls.level('queue') < QueueLevel.originals) {
-    const repeats = counts.reported === 0 ? '' : `, and onFailed will be called again for ${counts.reported} of them`;
-    warn(counts.restored,
+    const repeats =
+      counts.reported === 0 ? '' : `, and onFailed will be called again for ${counts.reported} of them`;
+    warn(
+      counts.restored,
       `will get new ids and lose the record of earlier attempts${repeats}, because the cluster has not activated version 0.5.0. ` +
-        'To restore the same jobs, first upgrade all nodes and run: cordwood activate');
+        'To restore the same jobs, first upgrade all nodes and run: cordwood activate',
+    );
   } else if (keepsIds)
-    warn(counts.colliding, `will get new ids, ${NO_DEDUPLICATION}: other jobs or stored results have the original ids`);
-  else warn(counts.restored, `will get new ids, ${NO_DEDUPLICATION}: the backup is of another cluster or queue`);
+    warn(
+      counts.colliding,
+      `will get new ids, ${NO_DEDUPLICATION}: other jobs or stored results have the original ids`,
+    );
+  else
+    warn(counts.restored, `will get new ids, ${NO_DEDUPLICATION}: the backup is of another cluster or queue`);
   warn(counts.unconfirmed, 'had an unconfirmed call of onFailed, which will be repeated');
   return warnings;
 }

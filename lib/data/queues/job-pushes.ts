@@ -5,11 +5,15 @@ import { QueueLevel } from './levels.ts';
 import { Queues } from './operations.ts';
 import { originalField } from './state/attempts/original-job.ts';
 import type { PastJob } from './state/queries/past-job.ts';
+import { Limits } from '../../../protocol/constants.ts';
+import { MAX_ATTEMPTS_BYTES } from './limits.ts';
 
 /** `isLive`: the running queue still has the job. */
 export type ComparedJob = PastJob & { readonly isLive?: boolean };
 
 const ASKED_AT_ONCE = 32;
+/** Beside a larger value, the record of attempts may not fit into a frame. Their count is still kept. */
+const MAX_VALUE_WITH_RECORD_BYTES = Limits.maxFrameBytes - 2 * MAX_ATTEMPTS_BYTES;
 
 /** Yields one step for each job, also for those that are left out, so that a repeat counts the same steps. */
 export async function* pushSteps(
@@ -44,10 +48,24 @@ export async function* pushSteps(
     // The time of a run is no reason to end an upgrade. A failed job does that anyway.
     const dueMs = hasLevel || push['failedTries'] !== undefined ? push['dueMs'] : undefined;
     // A restore must not finalize an upgrade. `previewJobs` has told the operator what is lost below this level.
-    const identity = original !== undefined && client.partCalls.level('queue') >= QueueLevel.originals && {
-      original: originalField({ ...original, id: keepsIds ? id : 0, isReported: original.isReported || jobs?.reported?.has(id) === true }),
+    const identity = original !== undefined &&
+      client.partCalls.level('queue') >= QueueLevel.originals && {
+        original: originalField({
+          ...original,
+          ...((push['value'] as Uint8Array).length > MAX_VALUE_WITH_RECORD_BYTES && {
+            attempts: [],
+            omitted: original.omitted + original.attempts.length,
+          }),
+          id: keepsIds ? id : 0,
+          isReported: original.isReported || jobs?.reported?.has(id) === true,
+        }),
+      };
+    return {
+      body: encoded(Queues.push, { ...push, name, dueMs, ...identity }),
+      items: 1,
+      adds: true,
+      jobIds: [id],
     };
-    return { body: encoded(Queues.push, { ...push, name, dueMs, ...identity }), items: 1, adds: true, jobIds: [id] };
   };
   const asked: ComparedJob[] = [];
   for await (const job of past)

@@ -6,12 +6,19 @@ import { QueueOp, Queues } from './operations.ts';
 export function finishedBy(command: Elements, source: CopySource): JobReport {
   const [op, name, id] = command as [number, string, number];
   if (op === QueueOp.fail) return { name, jobs: [], failures: [[id]] };
-  return { name, reported: idsReportedBy(command), isCancel: op === QueueOp.cancel, jobs: idsEndedBy(command, source).map((each) => [each]) };
+  return {
+    name,
+    reported: idsReportedBy(command),
+    isCancel: op === QueueOp.cancel,
+    jobs: idsEndedBy(command, source).map((each) => [each]),
+  };
 }
 
 /** Returns the jobs for which this command confirms that `onFailed` has completed. */
 export function idsReportedBy([op, , idsAndTokens, areFailures]: Elements): number[] {
-  return op === QueueOp.ackMany && areFailures ? (idsAndTokens as number[]).filter((_, i) => i % 2 === 0) : [];
+  return op === QueueOp.ackMany && areFailures
+    ? (idsAndTokens as number[]).filter((_, i) => i % 2 === 0)
+    : [];
 }
 
 function idsEndedBy([op, name, ...fields]: Elements, source: CopySource): number[] {

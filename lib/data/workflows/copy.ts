@@ -3,7 +3,14 @@ import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../bytes/msgpack-in-place.ts';
-import { type CopySource, type CopyStep, type DataCopy, encoded, runOn } from '../../operations/data-copy.ts';
+import {
+  commandIn,
+  type CopySource,
+  type CopyStep,
+  type DataCopy,
+  encoded,
+  runOn,
+} from '../../operations/data-copy.ts';
 import { copy as mapCopy } from '../maps/copy.ts';
 import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
@@ -42,12 +49,13 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
  */
 const runs: DataCopy = {
   ...mapCopy,
-  async *steps(source, name, { as, client, isPaused, onGap, onLeft, onNote }) {
-    if (isPaused && !(await isPausedOn(client, as))) yield { body: pauseNote('queue', as), items: 0 };
+  async *steps(source, name, { as, client, isPaused, namespace, onGap, onLeft, onNote }) {
+    if (isPaused && !(await isPausedOn(client, as)))
+      yield { body: pauseNote('queue', as), items: 0, isNote: true };
     // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
     if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
     if (isPaused || (await isPausedOn(client, as)))
-      onNote(`the queue ${as} is paused: cordwood queue resume lets it run`);
+      onNote(`the queue ${as} is paused. To let it run: ${commandIn(namespace, 'queue', 'resume', as)}`);
     const ignore = (): void => undefined;
     let last = { range: '', isWhole: true };
     /** Without its input or a step, a run would do something else than it has done. */
@@ -122,7 +130,10 @@ function* rejoins(map: string, entries: Iterable<Result>): Generator<CopyStep> {
  * them, and fail a run that has been retried since. One that waits makes them look at the run, and fails
  * again if that is still failed.
  */
-const jobs: DataCopy = queueCopy(({ id, push: { failedTries: _tries, reason: _reason, ...push } }) => ({ id, push }));
+const jobs: DataCopy = queueCopy(({ id, push: { failedTries: _tries, reason: _reason, ...push } }) => ({
+  id,
+  push,
+}));
 
 /** Returns the keys of the run to which a key belongs; undefined for those of the workflow itself. */
 function keysOf(key: string): RunKeys | undefined {

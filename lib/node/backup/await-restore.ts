@@ -1,11 +1,10 @@
-import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { resolveBackup } from '../../backup/backup-settings.ts';
+import { resolveBackup, type ResolvedBackup } from '../../backup/backup-settings.ts';
 import { listExtents } from '../../backup/choose-history.ts';
 import { Repository } from '../../backup/repository.ts';
 import { claimedSinceMs } from '../../log/directory-lock/lock-claim.ts';
-import { IDENTITY_FILE } from '../../log/directory/identity.ts';
+import { identityIn } from '../../log/directory/data-directory.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import type { Logger } from '../../util/logger.ts';
 import { pause, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
@@ -13,27 +12,36 @@ import { systemHost } from '../auto-id/host.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { ASK_TIMEOUT_MS, isFromMember, newestOf } from '../peers/introduce.ts';
 import { RESTORING } from '../../log/directory-layout.ts';
-import { describeRestore } from './lineage.ts';
+import { isSameAddress, normalAddress } from '../../../protocol/address.ts';
+import { shellCommand } from '../../util/text.ts';
+import { positionOf } from '../auto-id/next-step.ts';
+import { findReplicaAddresses } from '../auto-id/own-address.ts';
+import { clusterIdOfList } from '../peers/cluster-list.ts';
+import { describeRestore, memberOptions, type RestoreLayout } from './restore-advice.ts';
+import { findStoredData } from './stored-data.ts';
 
 const POLL_MS = 500;
 const LONGEST_PAUSE_MS = 60_000;
 
 export interface EmptyStart extends Pick<
   NodeOptions,
-  'backupTo' | 'dataDir' | 'joinSignal' | 'peerAddress' | 'tls'
+  'backupTo' | 'clusterName' | 'dataDir' | 'joinSignal' | 'peerAddress' | 'tls'
 > {
   readonly cluster?: readonly string[] | undefined;
   readonly voters?: number | undefined;
+  /** Whether `dataDir` contains the slots of replicas. */
+  readonly isReplica?: boolean;
   /** Set for a node with a fixed id, which can be a member of no other cluster. */
   readonly clusterId?: string;
 }
 
 /**
  * With `waitForRestore`, resolves when a start would not begin an empty cluster beside a backup with data: the directory has
- * data, a majority of the cluster runs, or the backup is empty. It holds no lock, so that a restore can fill the directory.
+ * data, the node can join a running majority, or the backup is empty.
+ * It holds no lock, so that a restore can fill the directory.
  */
 export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<void> {
-  const { backupTo, cluster, dataDir, joinSignal: signal } = start;
+  const { backupTo, dataDir, joinSignal: signal } = start;
   if (typeof backupTo !== 'object' || (backupTo as typeof backupTo | null)?.waitForRestore !== true) return;
   const settings = resolveBackup(backupTo, dataDir);
   if (settings.restoreIfEmpty) return;
@@ -44,26 +52,35 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
     throwIfAborted(signal, 'the start was given up');
     if (await isLocked(path.join(dataDir, RESTORING))) continue;
     if (told !== '' && (await isLocked(dataDir))) continue;
-    if (hasData(dataDir) || (await isRunning(start))) return;
-    if (systemRuntime.now() < lookMs) continue;
-    const why = await whyWait(repository, cluster === undefined ? start.voters : undefined);
+    const { identified, unidentified } = findStoredData(settings.dataDir);
+    if (told === '' && identified.length > 0) return;
+    const layout = await layoutOf(start, settings);
+    if (identified.some((directory) => !isRestoredForPeer(directory, layout))) return;
+    const peers = await askPeers(start, layout);
+    if (peers === 'joinable') return;
+    if (peers === 'noMajority' && systemRuntime.now() < lookMs) continue;
+    const reason =
+      peers === 'noMajority' ? await whyWait(repository, layout) : describeMissing(peers.missingId, layout);
     // Other replicas of a new cluster may have begun, and shipped, meanwhile.
-    if (why === null || (told === '' && hasData(dataDir))) return;
-    if (why !== told)
-      logger.warn(
-        { needsOperator: true },
-        `this node waits, because ${path.resolve(dataDir)} is empty and ${why}`,
-      );
+    if (reason === null || (told === '' && findStoredData(settings.dataDir).identified.length > 0)) return;
+    const why =
+      unidentified.length === 0
+        ? `${settings.dataDir} is empty and ${reason}`
+        : `${unidentified[0]!} has data, which may be newer than the backup, but no identity file. Put that file back, ` +
+          `save the data with cordwood recover, or move the directory aside. In addition, ${reason}`;
+    if (why !== told) logger.warn({ needsOperator: true }, `this node waits, because ${why}`);
     told = why;
     pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS);
     lookMs = systemRuntime.now() + pauseMs;
   }
 }
 
-async function whyWait(repository: Repository, voters: number | undefined): Promise<string | null> {
+async function whyWait(repository: Repository, layout: RestoreLayout): Promise<string | null> {
   try {
     const extents = await listExtents(repository);
-    return extents.length === 0 ? null : describeRestore(repository, extents, voters);
+    return extents.length === 0
+      ? null
+      : describeRestore(repository, extents, layout, 'If all disks were lost, run');
   } catch (error) {
     if (CordwoodError.is(error) && error.code === 'BACKUP_UNAVAILABLE') return error.message;
     throw error;
@@ -74,33 +91,72 @@ async function isLocked(directory: string): Promise<boolean> {
   return (await claimedSinceMs(directory).catch(() => null)) !== null;
 }
 
-/** Looks at the directory of a node, and at the slots of replicas. */
-function hasData(dataDir: string): boolean {
-  const slots = (attempt(() => readdirSync(dataDir)) ?? []).filter((name) => /^\d+$/.test(name));
-  return ['', ...slots].some((name) => existsSync(path.join(dataDir, name, IDENTITY_FILE)));
+async function layoutOf(
+  { cluster, isReplica = false, peerAddress, voters }: EmptyStart,
+  { dataDir, keyFile }: ResolvedBackup,
+): Promise<RestoreLayout> {
+  if (cluster === undefined) return { dataDir, isReplica, keyFile, voters, cluster: [], ownIds: [] };
+  const list = cluster.map((address) => normalAddress(address));
+  const own =
+    peerAddress === undefined
+      ? await findReplicaAddresses(list, systemHost.own)
+      : [normalAddress(peerAddress)];
+  const ownIds =
+    typeof own === 'string' ? [] : own.map((address) => positionOf(address, list)).filter((id) => id > 0);
+  return { dataDir, isReplica, keyFile, voters: undefined, cluster: list, ownIds };
 }
 
-async function isRunning({
-  cluster = [],
-  clusterId,
-  peerAddress = cluster[0],
-  tls,
-}: EmptyStart): Promise<boolean> {
-  if (peerAddress === undefined) return false;
-  const network = await systemHost.openNetwork({ peerAddress, tls });
+/** Replicas with their own addresses may share a volume. One that started now would occupy the slot that is restored next. */
+function isRestoredForPeer(directory: string, { cluster, dataDir, ownIds }: RestoreLayout): boolean {
+  const identity = directory === dataDir || ownIds.length === 0 ? null : attempt(() => identityIn(directory));
+  if (identity?.parent === undefined) return false;
+  const member = identity.members.find(({ id }) => id === identity.nodeId);
+  const position = member === undefined ? 0 : positionOf(member.peerAddress, cluster);
+  return position > 0 && !ownIds.includes(position);
+}
+
+/** `missingId`: a restored cluster is running, and its member with this node's address has never started. */
+type PeerState = 'noMajority' | 'joinable' | { readonly missingId: number };
+
+async function askPeers(
+  { clusterId, clusterName, peerAddress, tls }: EmptyStart,
+  { cluster, ownIds: [ownId] }: RestoreLayout,
+): Promise<PeerState> {
+  if (cluster.length === 0) return 'noMajority';
+  const network = await systemHost.openNetwork({ peerAddress: peerAddress ?? cluster[0]!, tls });
   try {
+    const request = ownId === undefined ? {} : { about: ownId };
     const answers = await Promise.all(
       cluster.map((address) =>
-        network.introduce(address, ASK_TIMEOUT_MS, new AbortController().signal).catch(() => null),
+        network.introduce(address, ASK_TIMEOUT_MS, new AbortController().signal, request).catch(() => null),
       ),
     );
-    const members = answers
-      .filter((answer) => answer !== null)
-      .filter((answer) => isFromMember(answer) && answer.clusterId === (clusterId ?? answer.clusterId));
-    if (members.length === 0) return false;
+    const members = answers.filter((answer) => answer !== null).filter(isFromMember);
+    if (members.length === 0) return 'noMajority';
+    const newest = newestOf(members);
+    // A restored cluster has an ID that no list yields. Joining it as a new node would leave this member missing permanently.
+    const isMissing =
+      newest.clusterId !== (clusterId ?? clusterIdOfList(cluster, clusterName)) &&
+      members.every(({ hasMet }) => hasMet === false) &&
+      newest.config.members.some(
+        (member) => member.id === ownId && isSameAddress(member.peerAddress, cluster[ownId - 1]!),
+      );
     // The list may name only some of the members.
-    return 2 * members.length > Math.min(cluster.length, newestOf(members).config.voters.length);
+    const isMajority = (count: number): boolean =>
+      2 * count > Math.min(cluster.length, newest.config.voters.length);
+    if (isMissing && isMajority(members.length)) return { missingId: ownId! };
+    const own = members.filter((member) => member.clusterId === (clusterId ?? member.clusterId));
+    return isMajority(own.length) ? 'joinable' : 'noMajority';
   } finally {
     network.close();
   }
+}
+
+/** The options of the other nodes' restore are not known here, and any others would create a different cluster. */
+function describeMissing(id: number, layout: RestoreLayout): string {
+  return (
+    `the other nodes have been restored, but node ${id} has not. Repeat their restore here, with the --history and --to ` +
+    `that it printed, and with ${shellCommand(...memberOptions(layout, id))}. To add this node as a new member instead, ` +
+    `first run: cordwood member remove ${id}`
+  );
 }

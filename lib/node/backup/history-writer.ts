@@ -24,6 +24,7 @@ import { ImageShipper } from './image-shipper.ts';
 import type { LeaderTerm } from './leader-term.ts';
 import { shipClockReadings } from './clock-readings.ts';
 import { describeOthers } from './lineage.ts';
+import { layoutOfLeader } from './restore-advice.ts';
 
 const MAX_PIECE_BYTES = 16 << 20;
 /** A piece takes at most this share of the memory. Two are under way, each with its packed and its encrypted copies. */
@@ -388,8 +389,7 @@ export class HistoryWriter {
   }
 
   async #lookAtOthers(repository: Repository): Promise<void> {
-    const { slot } = this.#leader.node.options;
-    this.others = await describeOthers(repository, this.history, slot?.names && slot.voters);
+    this.others = await describeOthers(repository, this.history, layoutOfLeader(this.#leader));
   }
 
   /** Looks at what the store really has. Resolves to why a base is needed; to null if none is. */

@@ -1,15 +1,14 @@
+import { beganEmpty, type Extent, isSuccession, listExtents, originIn } from '../../backup/choose-history.ts';
 import {
-  beganEmpty,
-  currentOf,
-  type Extent,
-  isSuccession,
-  listExtents,
-  listText,
-  originIn,
-} from '../../backup/choose-history.ts';
-import { type History, listHistories, numberOf, Origins, Relation } from '../../backup/object-names.ts';
+  type History,
+  listHistories,
+  numberOf,
+  Origins,
+  Relation,
+  Sources,
+} from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
-import { shellCommand } from '../../util/text.ts';
+import { describeRestore, type RestoreLayout } from './restore-advice.ts';
 
 /** Where the data of a new history comes from. */
 export interface Descent {
@@ -46,7 +45,7 @@ export async function recordOrigins(
 export async function describeOthers(
   repository: Repository,
   history: History,
-  voters: number | undefined,
+  layout: RestoreLayout,
 ): Promise<string | null> {
   if ((await listHistories(repository)).every(({ line }) => line === history.line)) return null;
   const extents = await listExtents(repository);
@@ -59,39 +58,40 @@ export async function describeOthers(
   });
   if (others.length === 0) return null;
   const lacked = others.filter((other) => originIn(own, other)?.relation === Relation.lacks);
-  if (lacked.length > 0)
-    return `this cluster began empty, but ${describeRestore(repository, lacked, voters, 'stop all nodes, and run')}`;
+  if (lacked.length > 0) {
+    // With --voters, the restore moves the old slots aside itself.
+    const steps = `stop all nodes, ${layout.voters === undefined ? 'move their data directories aside, ' : ''}and run`;
+    const newer = await writtenByOwnNodes(repository, history, lacked);
+    if (newer.length === 0)
+      return `this cluster began empty, but ${describeRestore(repository, lacked, layout, `If all disks were lost, ${steps}`)}`;
+    return (
+      'this cluster was started from an older copy of its data directories, and lacks the newer writes in its backup. ' +
+      describeRestore(
+        repository,
+        newer,
+        layout,
+        `To return to those writes, without the ones since this start, ${steps}`,
+      )
+    );
+  }
   return (
     `${repository.shown} also holds the backup of a copy or of another cluster (${others.at(-1)!.history.name}), so a restore ` +
     `of this one may need --history ${history.name}. Give each cluster a path of its own`
   );
 }
 
-/** Names the data in `extents`, and the command that restores it. `voters` is set for replicas that share a volume. */
-export function describeRestore(
-  { keyId, shown, url }: Repository,
-  extents: readonly Extent[],
-  voters: number | undefined,
-  verb = 'run',
-): string {
-  const current = currentOf(extents);
-  const name = current.length === 1 ? current[0]!.history.name : 'NAME';
-  const nodes = voters === undefined ? ['--cluster', 'LIST', '--id', 'N'] : ['--voters', voters];
-  const key = keyId === null ? [] : ['--backup-key-file', 'FILE'];
-  const command = shellCommand(
-    'cordwood',
-    'restore',
-    url,
-    ...key,
-    '--history',
-    name,
-    ...nodes,
-    '--data',
-    'DIR',
-    '--paused',
-  );
-  return (
-    `${shown} has a backup with data: ${listText(current)}. If all disks were lost, ${verb}: ${command}. ` +
-    "If that data is not wanted here, give this cluster's backup another path"
-  );
+/** Selects the histories that a data directory of `own` has also written. A copy of a directory keeps its incarnation. */
+async function writtenByOwnNodes(
+  repository: Repository,
+  own: History,
+  others: readonly Extent[],
+): Promise<Extent[]> {
+  const incarnations = new Set((await Sources.all(repository, own)).map(({ incarnation }) => incarnation));
+  const found: Extent[] = [];
+  for (const other of others)
+    if (
+      (await Sources.all(repository, other.history)).some(({ incarnation }) => incarnations.has(incarnation))
+    )
+      found.push(other);
+  return found;
 }

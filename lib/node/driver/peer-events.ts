@@ -178,7 +178,7 @@ export class PeerEvents implements TransportEvents {
     if (message.kind === 'refetch') log.poll();
     if (message.kind === 'append') {
       const refusal =
-        refusalOfLeader(core, log.recovery.committed, from, message) ??
+        refusalOfLeader(core, log.recovery.committed, from, message, this.#driver.id) ??
         refusalOfRecords(this.#driver, from, message, bytes, recordsAt);
       if (refusal !== null) {
         this.#driver.failed(refusal);

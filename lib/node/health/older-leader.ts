@@ -24,6 +24,7 @@ export function refusalOfLeader(
   recorded: EntryId | undefined,
   leader: NodeId,
   { commit, entries, last, prevIndex, prevTerm, term }: Append,
+  ownId: NodeId,
 ): CordwoodError | null {
   if (term < core.term) return null;
   const isKept =
@@ -32,7 +33,7 @@ export function refusalOfLeader(
   // Older copies may reach the same term once more, and then their entries look like ours. But a leader's commit index only grows.
   // One that differs from `last` proves nothing: it may be held back for an amendment that this node has yet to get.
   if (isKept && recorded.term === term && commit === last && commit < recorded.index)
-    return twoHistories(leader, recorded.index);
+    return twoHistories(ownId, leader, recorded.index);
   const committed = Math.max(isKept ? recorded.index : 0, core.commitIndex);
   // Logs that agree at one index agree before it.
   const index = Math.min(last, committed);
@@ -41,10 +42,11 @@ export function refusalOfLeader(
   const own = core.termAt(index);
   // Of an entry that a snapshot has replaced, it is only known that later ones have no lower term.
   if (own < 0 ? theirs <= core.termAt(committed) : theirs === own) return null;
-  return twoHistories(leader, index);
+  return twoHistories(ownId, leader, index);
 }
 
 export interface OwnRecords {
+  readonly id: NodeId;
   readonly core: Pick<RaftCore, 'lastIndex' | 'termAt'>;
   readonly cache: Pick<EntryCache, 'get'>;
   readonly log: { readonly recovery: Pick<Recovery, 'checksums' | 'prevIndex' | 'termRuns'> };
@@ -67,7 +69,7 @@ export function refusalOfRecords(
     // Each founder writes the first configuration itself.
     const checksum =
       kind === EntryKind.batch && term === own.core.termAt(index) ? checksumOf(own, index, term) : 0;
-    if (checksum !== 0 && checksum !== recordChecksum(bytes, at)) return twoHistories(leader, index);
+    if (checksum !== 0 && checksum !== recordChecksum(bytes, at)) return twoHistories(own.id, leader, index);
     at += sizeBytes;
   }
   return null;
@@ -84,11 +86,16 @@ function checksumOf({ cache, log }: OwnRecords, index: Index, term: Term): numbe
 }
 
 /** The older copies commit entries of their own, so either side may meet this, and neither can tell which it is. */
-function twoHistories(leader: NodeId, index: Index): CordwoodError {
+function twoHistories(id: NodeId, leader: NodeId, index: Index): CordwoodError {
   return new CordwoodError(
     'LOG_DAMAGED',
     `node ${leader} leads without entry ${index}, which was committed: some directories were replaced by older copies, so there ` +
-      'are two histories. Stop all nodes, keep all directories, and put the newest ones back. If they are gone, run ' +
-      '`cordwood recover` with only the directory whose history is to stay; `cordwood inspect` shows how far each one reaches',
+      'are two histories. Nothing was deleted. If the newest directories still exist, stop all nodes and put them back. ' +
+      'Otherwise there are two ways forward. (1) Keep the other nodes serving, which loses the acknowledged writes that only ' +
+      'this node has: move its directory aside, start it with --id auto and an empty directory, and run ' +
+      `\`cordwood member replace ${id}\`; replicas with autopilot need only the empty directory. (2) Keep the history of this node, ` +
+      'which loses everything that the other nodes have written since they were started: stop all nodes, and run ' +
+      '`cordwood recover` with only this directory. `cordwood inspect` shows how far each directory reaches ' +
+      '(docs/recovery.md, “Volume snapshots”)',
   );
 }

@@ -43,7 +43,7 @@ export async function startReplica<Node extends Closable>(
     const volume = new Volume(host.openVolume(options.dataDir), host.own);
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
-    if (options.backupTo !== undefined) await awaitRestore(options, logger);
+    if (options.backupTo !== undefined) await awaitRestore({ ...options, isReplica: true }, logger);
     const found = await findPlacement(options, { host, volume, logger, signal });
     const slots = await volume.survey();
     const placement = { ...found, wasUnnamed: wasUnnamed(slots, found) };

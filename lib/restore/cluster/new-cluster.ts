@@ -1,5 +1,5 @@
 import { createHash, randomUUID } from 'node:crypto';
-import { existsSync, rmSync } from 'node:fs';
+import { accessSync, constants, existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../log/directory/identity.ts';
@@ -19,7 +19,7 @@ import { ownPartsIn } from '../replay/past-machine.ts';
 import type { ProgressDisk } from '../source/progress-disk.ts';
 import { PAUSE_NOTES_LEVEL } from '../../machine/engine-levels.ts';
 import { nameOfSlot } from '../../node/replicas/volume.ts';
-import { addSlots, replaceSlots, volumeAround } from './replica-volume.ts';
+import { addSlots, replaceSlots, volumeAround, whileRestoring } from './replica-volume.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
 export interface NewClusterOptions {
@@ -155,6 +155,16 @@ async function writeLocked(
   }
 }
 
+/** Waiting replicas have created their `dataDir`. A read-only directory can only contain the mount points of servers. */
+function mayHaveReplicas(dataDir: string): boolean {
+  try {
+    accessSync(dataDir, constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Writes all directories, and prints the next steps. */
 export async function writeCluster(
   cluster: NewCluster,
@@ -182,8 +192,12 @@ export async function writeCluster(
     }
   };
   const volume = volumeAround(places[0]!);
+  const writeInPlace = (): Promise<void> =>
+    volume === null ? writeAll() : addSlots(volume, clusterId, writeAll);
   if (options.voters !== undefined) await replaceSlots(options.data!, clusterId, places, writeAll);
-  else await (volume === null ? writeAll() : addSlots(volume, clusterId, writeAll));
+  else if (places.length > 1 && mayHaveReplicas(options.data!))
+    await whileRestoring(options.data!, writeInPlace);
+  else await writeInPlace();
   if (options.json === true) {
     printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
     return;

@@ -34,9 +34,7 @@ export async function replaceSlots(
   const draftOf = (directory: string): string => path.join(drafts, path.basename(directory));
   // An hour of downloading must not end with this refusal.
   await withOldSlots(files, clusterId, () => undefined);
-  makeDirectory(drafts);
-  const lock = await lockDirectory(drafts);
-  try {
+  await whileRestoring(files.path, async () => {
     for (const { directory } of places) fs.rmSync(draftOf(directory), { recursive: true, force: true });
     await write(draftOf);
     await withOldSlots(files, clusterId, (slots) => {
@@ -44,6 +42,16 @@ export async function replaceSlots(
       for (const { directory } of places) fs.renameSync(draftOf(directory), directory);
       new NodeDisk().syncDirectory(files.path);
     });
+  });
+}
+
+/** Keeps replicas with `waitForRestore` from starting until `write` has completed all their slots. */
+export async function whileRestoring(dataDir: string, write: () => Promise<void>): Promise<void> {
+  const drafts = path.resolve(dataDir, RESTORING);
+  makeDirectory(drafts);
+  const lock = await lockDirectory(drafts);
+  try {
+    await write();
   } finally {
     await lock.release();
     fs.rmSync(drafts, { recursive: true, force: true });

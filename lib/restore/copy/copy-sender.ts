@@ -32,7 +32,8 @@ export interface Item {
 /** Where a copy records what it has done. */
 export interface CopyRecords {
   readonly progress: CopyProgress;
-  readonly receipts: Receipts;
+  /** Null if the token does not permit notes. */
+  readonly receipts: Receipts | null;
 }
 
 type ItemStep = readonly [Item, CopyStep];
@@ -41,7 +42,7 @@ type ItemStep = readonly [Item, CopyStep];
 export class CopySender {
   readonly #client: Client;
   readonly #progress: CopyProgress;
-  readonly #receipts: Receipts;
+  readonly #receipts: Receipts | null;
   /** The steps in flight outside transactions. Their receipts follow them, while their queue is still paused. */
   readonly #unnoted: ItemStep[] = [];
   readonly #onBytes: (bytes: number) => void;
@@ -70,6 +71,7 @@ export class CopySender {
   }
 
   async add(item: Item, step: CopyStep): Promise<void> {
+    if (step.isNote === true && this.#receipts === null) return;
     const { length } = step.body;
     if (step.waits === true) {
       this.#sendBatch();
@@ -126,6 +128,7 @@ export class CopySender {
   }
 
   #receiptsOf(steps: readonly ItemStep[]): ItemStep[] {
+    if (this.#receipts === null) return [];
     const ids = new Map<Item, JobId[]>();
     for (const [item, { jobIds }] of steps) {
       if (jobIds === undefined || item.jobs === undefined) continue;

@@ -47,7 +47,11 @@ export class EndedJobs {
     }
   }
 
-  #mark(item: Item, { failures = [], isCancel, jobs, reported = [], reusesIds }: JobReport, entriesBefore: number): void {
+  #mark(
+    item: Item,
+    { failures = [], isCancel, jobs, reported = [], reusesIds }: JobReport,
+    entriesBefore: number,
+  ): void {
     // Whether the queue was busy is known only right after the state. In doubt, no job runs again.
     if (
       reusesIds === 'always' ||
@@ -58,7 +62,8 @@ export class EndedJobs {
     const { spent } = item.jobs!;
     const couldBeOld = (id: JobId, token: unknown): boolean =>
       taken === undefined || (taken.has(id) && taken.get(id) === token);
-    for (const id of reported) if (this.#missing.get(item)!.has(id)) (item.jobs!.reported ??= new Set()).add(id);
+    for (const id of reported)
+      if (this.#missing.get(item)!.has(id)) (item.jobs!.reported ??= new Set()).add(id);
     for (const [id, token] of failures)
       if (couldBeOld(id, token) && this.#missing.get(item)!.has(id)) this.failed.get(item)!.add(id);
     for (const [id, token] of jobs) {

@@ -6,6 +6,7 @@ import { Maps } from '../../data/maps/operations.ts';
 import { encoded, type JobId, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { hashOf } from './copy-progress.ts';
+import { ifAuthorized } from '../source/await-shipped.ts';
 
 type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
 
@@ -27,6 +28,21 @@ export async function* notesOn(client: Client, prefix: string): AsyncGenerator<R
     yield* entries;
     after = entries.at(-1)!['key'];
   }
+}
+
+/** Resolves to whether the token permits reading and writing the notes. Version 0.3.0 did not require that for a restore. */
+export async function mayKeepNotes(client: Client): Promise<boolean> {
+  // Only a token with `only` is denied the status.
+  if ((await ifAuthorized(client.status())) !== null) return true;
+  // No key has this revision, so nothing is written.
+  const put = {
+    name: NOTES_MAP,
+    key: RESTORED,
+    value: encodeValue(true),
+    ifRevision: Number.MAX_SAFE_INTEGER,
+  };
+  const probes = Promise.all([notesOn(client, RESTORED).next(), client.command(encoded(Maps.put, put))]);
+  return (await ifAuthorized(probes)) !== null;
 }
 
 /** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */

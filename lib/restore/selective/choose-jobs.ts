@@ -21,7 +21,8 @@ export interface JobFacts {
   readonly client: Client;
   readonly source: CopySource;
   readonly namespace: string;
-  readonly receipts: Receipts;
+  /** See `CopyRecords`. */
+  readonly receipts: Receipts | null;
   /** Null for a file. */
   readonly later: LaterLog | null;
   /** See `CopyOptions.isInPlace`. */
@@ -92,7 +93,7 @@ async function compare(
   const hasJobs = await item.copy.exists(client, item.as);
   // A queue that is gone has taken the copies of an earlier restore with it.
   const hasReceipts = !repeats && (hasJobs || (await tracking.isThere(client, item.as)));
-  const restored = hasReceipts ? await receipts.read(item) : null;
+  const restored = hasReceipts ? await receipts?.read(item) : null;
   const missing: Missing = { ids: new Set(), failed: new Set() };
   try {
     for await (const { id, isFailed, isLive } of tracking.compare(
@@ -123,7 +124,7 @@ async function markEnded(
     for (const id of ids) if (missing.get(item)!.delete(id)) item.jobs!.spent.add(id);
   };
   // The copies of an earlier restore may have finished before their queue was dropped again.
-  for (const item of ended.withOthers) leaveOut(item, await receipts.read(item));
+  for (const item of ended.withOthers) leaveOut(item, (await receipts?.read(item)) ?? []);
   const doubts: string[] = [];
   for (const [item, failed] of ended.failed) {
     const ids = [...failed].filter((id) => missing.get(item)!.has(id) && !queues.get(item)!.failed.has(id));

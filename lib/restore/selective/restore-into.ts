@@ -16,8 +16,8 @@ import { whileConnected } from '../../command-line/with-client.ts';
 import type { BackupFile } from '../../log/snapshots/backup-file.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
 import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
-import type { CopySource } from '../../operations/data-copy.ts';
-import { counted, oneLine } from '../../util/text.ts';
+import { commandIn, type CopySource } from '../../operations/data-copy.ts';
+import { counted, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
 import { openBackup } from '../source/open-backup.ts';
@@ -29,6 +29,7 @@ import {
   openRepository,
   refuseContinuousOptions,
   shortfallOf,
+  sourceFlags,
   type SourceOptions,
   targetOf,
 } from '../source/backup-source.ts';
@@ -43,8 +44,9 @@ import { chooseJobs, type LaterLog } from './choose-jobs.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
 import { repeatedRuns } from './repeated-runs.ts';
-import { Receipts } from '../copy/receipts.ts';
+import { mayKeepNotes, Receipts } from '../copy/receipts.ts';
 import { Obstacle } from '../../backup/obstacle.ts';
+import { NOTES_MAP } from '../../operations/restore-notes.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly as?: string;
@@ -55,6 +57,10 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly lost?: boolean;
   readonly paused?: boolean;
 }
+
+const WITHOUT_NOTES =
+  `this token may not use the map ${NOTES_MAP}, so the restore is not recorded: another restore or undo may add the ` +
+  `same data again. To record restores, add {"kind":"maps","name":"${NOTES_MAP}"} to its "only"`;
 
 /** The state that was read. */
 interface Read extends Origin {
@@ -130,7 +136,7 @@ async function restorePart(
       const progress = new CopyProgress(client, target, origin);
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
       if (options.replace === true) await progress.forget();
-      const done = await progress.find();
+      const done = await progress.find(to);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
       const isOwn = origin.clusterId === client.clusterId && !isBeside;
       const isContinued = origin.clusterId === client.clusterId || origin.isInherited === true;
@@ -138,14 +144,29 @@ async function restorePart(
       const preview = async (replaces: boolean): Promise<void> => {
         // A copy under another name consists of new jobs by request.
         for (const { as, copy, jobs, name } of isBeside ? [] : items)
-          for (const text of (await copy.jobs?.preview?.(source, name, { as, client, jobs, keepsIds: isInPlace, replaces })) ?? [])
+          for (const text of (await copy.jobs?.preview?.(source, name, {
+            as,
+            client,
+            jobs,
+            keepsIds: isInPlace,
+            replaces,
+          })) ?? [])
             toStderr(oneLine(text));
       };
       if (options.replace === true) await preview(true);
       if (done === null) await makeRoom(client, source, items, options, failed);
       else toStderr('this continues a restore that was interrupted; --replace would begin anew');
-      await warnOfPieces(origin, from, items);
-      const receipts = new Receipts(client, origin.clusterId, from, isContinued ? past.revision : 0);
+      await warnOfPieces(
+        origin,
+        from,
+        items,
+        shellCommand('cordwood', 'undo', given, origin.index + 1, ...sourceFlags(options)),
+      );
+      const receipts = (await mayKeepNotes(client))
+        ? new Receipts(client, origin.clusterId, from, isContinued ? past.revision : 0)
+        : null;
+      if (receipts === null && items.some(({ copy }) => copy.jobs !== undefined || copy.accumulates === true))
+        toStderr(WITHOUT_NOTES);
       const repeats = options.repeatJobs === true || options.replace === true;
       const facts = {
         client,
@@ -162,9 +183,16 @@ async function restorePart(
       if (options.replace !== true) await preview(false);
       if (done === null) await progress.begin().catch(failed);
       if (isOwn && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
-        await receipts.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
+        await receipts?.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      const copying = { client, isInPlace, keepsIds: isInPlace, isPaused: options.paused === true, skipsIds };
+      const copying = {
+        client,
+        namespace: to,
+        isInPlace,
+        keepsIds: isInPlace,
+        isPaused: options.paused === true,
+        skipsIds,
+      };
       await copyAll(source, items, copying, { progress, receipts }, done ?? 0).catch(failed);
       if (options.replace === true && !isBeside)
         for (const { jobs, notes, written } of items)
@@ -174,7 +202,7 @@ async function restorePart(
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
         toStderr(
-          `${messageOf(error)}. All was restored, but do this: cordwood counter delete ${progress.name}`,
+          `${messageOf(error)}. All was restored, but do this: ${commandIn(to, 'counter', 'delete', progress.name)}`,
         );
       });
       report(origin.text, to, items, lost, options.json === true);
@@ -200,6 +228,7 @@ async function warnOfPieces(
   { index, later }: Read,
   namespace: string,
   items: readonly Item[],
+  undoCommand: string,
 ): Promise<void> {
   try {
     for await (const { bytes } of later?.entries(index + 1) ?? [])
@@ -211,7 +240,7 @@ async function warnOfPieces(
         )
           toStderr(
             `"${oneLine(next.text)}" may also have removed what was written while it ran, which this state lacks. ` +
-              `To bring back exactly what it removed: cordwood undo BACKUP ${index + 1}`,
+              `To bring back exactly what it removed: ${undoCommand}`,
           );
   } catch (error) {
     // The state right before damage, or before two branches part, can still be restored.

@@ -156,11 +156,23 @@ export async function checkHeirs(
 }
 
 /** Resolves to whether the running cluster had the state at `point`, or is known to have inherited it through a restore. */
-export async function isContinuedBy(clusterId: string, repository: Repository, point: RestorePoint): Promise<boolean> {
+export async function isContinuedBy(
+  clusterId: string,
+  repository: Repository,
+  point: RestorePoint,
+): Promise<boolean> {
   if (point.base.about.clusterId === clusterId) return true;
   return isInherited(repository, point, clusterTagOf(clusterId)).catch((error: unknown) => {
     // The running cluster's own history may be damaged, or have another key. That is no reason to refuse this one.
     if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return false;
     throw error;
   });
+}
+
+/** Returns the options with which a suggested command reads the same history as this one. */
+export function sourceFlags({ backupKeyFile, history }: SourceOptions): string[] {
+  return [
+    ...(history === undefined ? [] : ['--history', history]),
+    ...(backupKeyFile === undefined ? [] : ['--backup-key-file', backupKeyFile]),
+  ];
 }

@@ -13,14 +13,20 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { workflowCopy } from '../../data/workflows/copy.ts';
-import { type CopySource, type DataCopy, itemsIn, tryOn } from '../../operations/data-copy.ts';
+import { commandIn, type CopySource, type DataCopy, itemsIn, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { counted, oneLine } from '../../util/text.ts';
 import { EntryKind } from '../../core/types.ts';
 import { recordKind, recordTimeMs } from '../../../protocol/record.ts';
 import { followDrop } from './after-drop.ts';
 import { awaitShipped } from '../source/await-shipped.ts';
-import { isContinuedBy, isContinuous, openRepository, type SourceOptions } from '../source/backup-source.ts';
+import {
+  isContinuedBy,
+  isContinuous,
+  openRepository,
+  sourceFlags,
+  type SourceOptions,
+} from '../source/backup-source.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
@@ -44,6 +50,7 @@ export interface UndoHost {
   connected(namespace: string, work: (client: Client) => Promise<number>): Promise<number>;
   newState(): PastState;
   print(line: string): void;
+  warn(text: string): void;
 }
 
 /** The deletion that is to be taken back. */
@@ -76,6 +83,7 @@ export async function undo(url: string, entry: string, options: UndoOptions): Pr
     connected: (namespace, work) => whileConnected({ ...options, namespace }, work),
     newState: () => new PastState(),
     print: printLine,
+    warn: toStderr,
   });
 }
 
@@ -193,7 +201,7 @@ class Undo {
         throw new CordwoodError(
           'CONFLICT',
           `${this.#caution}. Nothing was changed. To let it go on, first delete its children and restore their workflow ` +
-            `(cordwood restore --to ${index - 1} --workflow NAME --merge). Then, or to accept the failure, add --accept-cancelled`,
+            `(${this.#restoreCommand('--workflow', 'NAME', '--merge')}, with its name). Then, or to accept the failure, add --accept-cancelled`,
         );
       if (this.#options.yes !== true && !(await confirm('Bring it back?')))
         return this.#end('declined', 'the answer was not yes');
@@ -212,7 +220,7 @@ class Undo {
         'CONFLICT',
         `${text}. Check --addr. If this cluster was restored to a state after the deletion, add --other-cluster; from an earlier one, it would get the data twice`,
       );
-    toStderr(text);
+    this.#host.warn(text);
   }
 
   /** Resolves to whether the backup reaches the present. Only then is it known what has finished or been deleted since. */
@@ -226,13 +234,18 @@ class Undo {
         'BACKUP_UNAVAILABLE',
         `${text}. Nothing was changed: cordwood explain says whether the backup is behind. If a later history has begun, add --accept-stale`,
       );
-    toStderr(text);
+    this.#host.warn(text);
     return false;
   }
 
   #receipts({ revision }: DeletionReplay): Receipts {
     const { before, namespace } = this.#mistake;
-    return new Receipts(this.#client, before.base.about.clusterId, namespace, this.#isContinued ? revision! : 0);
+    return new Receipts(
+      this.#client,
+      before.base.about.clusterId,
+      namespace,
+      this.#isContinued ? revision! : 0,
+    );
   }
 
   /** Finds the items, and resolves to the state that has them. */
@@ -296,7 +309,7 @@ class Undo {
         });
       else
         this.#leave(
-          `the ${item.copy.noun} ${item.name}, which ${obstacle}: cordwood restore --as brings it back beside that`,
+          `the ${item.copy.noun} ${item.name}, which ${obstacle}. To restore it under another name: ${this.#restoreCommand(`--${item.kind}`, item.name, '--as', `${item.name}-restored`)}`,
         );
     }
     return source;
@@ -315,11 +328,13 @@ class Undo {
     await this.#skipRestoredJobs(this.#receipts(replay));
     for (const { as, copy, jobs, name } of this.#items) {
       const options = { as, client: this.#client, jobs, keepsIds: this.#isContinued };
-      const warnings = await (capture === undefined ? copy.jobs?.preview?.(source, name, options) : capture.preview?.(options));
+      const warnings = await (capture === undefined
+        ? copy.jobs?.preview?.(source, name, options)
+        : capture.preview?.(options));
       for (const warning of warnings ?? []) {
         this.#warnings.push(warning);
         // JSON is printed only at the end, when the change has been made.
-        if (this.#options.json === true) toStderr(oneLine(warning));
+        if (this.#options.json === true) this.#host.warn(oneLine(warning));
         else this.#say('beware', warning);
       }
     }
@@ -327,10 +342,10 @@ class Undo {
 
   async #copy(source: CopySource, replay: DeletionReplay): Promise<number> {
     const [client, items] = [this.#client, this.#items];
-    const { before, deletion, index, key } = this.#mistake;
+    const { before, deletion, index, key, namespace } = this.#mistake;
     const { clusterId } = before.base.about;
     const progress = new CopyProgress(client, [key], { clusterId, index });
-    const done = await progress.find();
+    const done = await progress.find(namespace);
     if (done === null) await progress.begin();
     // Somebody else may have undone it while this command was reading, or waiting for its answer.
     if (await this.#isUndone()) {
@@ -343,7 +358,14 @@ class Undo {
     await copyAll(
       source,
       items,
-      { client, isInPlace: false, keepsIds: this.#isContinued, isPaused: false, skipsIds: isNamespace },
+      {
+        client,
+        namespace,
+        isInPlace: false,
+        keepsIds: this.#isContinued,
+        isPaused: false,
+        skipsIds: isNamespace,
+      },
       { progress, receipts },
       done ?? 0,
       ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
@@ -377,6 +399,20 @@ class Undo {
       )
         return true;
     return false;
+  }
+
+  /** Returns the command that restores a part of the state before the deletion. */
+  #restoreCommand(...part: readonly string[]): string {
+    const { index, namespace, repository } = this.#mistake;
+    return commandIn(
+      namespace,
+      'restore',
+      repository.url,
+      ...sourceFlags(this.#options),
+      '--to',
+      index - 1,
+      ...part,
+    );
   }
 
   #leave(what: string): void {

@@ -372,8 +372,8 @@ await t.test('each discard brings back its own jobs, as failed ones', async (t) 
   t.match(await undo(rest!), { items: [{ removed: 1051, written: 1050 }], left: [/key "k"/] });
   await undo(single!);
   t.match(await queue.status(), { failed: 2100, waiting: 2 });
-  const newer = (await queue.take())!;
-  t.strictSame([newer.value, (await queue.take())!.value], ['newer', 'single']);
+  const [restored, newer] = [(await queue.take())!, (await queue.take())!];
+  t.strictSame([restored.id, restored.value, newer.value], [id, 'single', 'newer']);
   await newer.ack();
   t.match(await undo(rest!), { outcome: /^undone$/, items: [{ written: 1 }] }, 'the key is free now');
 });

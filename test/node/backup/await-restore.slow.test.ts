@@ -6,6 +6,8 @@ import { PROGRAM, run } from '../../bin/support/run-command.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { cpSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
+import type { Logger } from '../../../lib/util/logger.ts';
 
 const dir = testDir(t);
 const [port, ...peers] = await freePorts(4);
@@ -54,4 +56,107 @@ await t.test('a server with the settings of the manifests starts when it has bee
   t.match(await run(['restore', backupTo.url, ...place, '--id', '1']), { code: 0 });
   await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], connectTimeoutMs: 60_000 });
   t.equal(await client.map('orders').get('a'), 1);
+});
+
+function recorder(): { logger: Logger; lines: string[] } {
+  const lines: string[] = [];
+  const quiet = (): void => undefined;
+  return {
+    lines,
+    logger: { debug: quiet, info: quiet, error: quiet, warn: (_, text) => void lines.push(text) },
+  };
+}
+
+const suggestedIn = (text: string): string[] | undefined =>
+  /cordwood (restore .*? --paused)/.exec(text)?.[1]!.split(' ');
+
+/** Runs a single node in `folder`, which ships one more value to the backup beside it. */
+async function ship(folder: string, value: number): Promise<typeof backupTo> {
+  const own = { url: `${folder}-backup`, waitForRestore: true };
+  await using node = await RaftNode.start({
+    id: 1,
+    cluster: ['127.0.0.1:0'],
+    dataDir: folder,
+    backupTo: own,
+    logger: recorder().logger,
+  });
+  await using client = Client.local(node);
+  await until('the base', () => node.metrics().backup!.shippedIndex > 0);
+  await client.map('orders').put('a', value);
+  return own;
+}
+
+for (const layout of ['own-volumes', 'shared-volume', 'one-host'])
+  await t.test(
+    `replicas with a list are restored with the commands that they suggest: ${layout}`,
+    async (t) => {
+      const own = await ship(`${dir}/${layout}`, 7);
+      const list = (await freePorts(3)).map((each) => `127.0.0.1:${each}`);
+      const logs = list.map(recorder);
+      const starts = list.map((peerAddress, i) =>
+        RaftNode.start({
+          autopilot: true,
+          cluster: list,
+          backupTo: own,
+          logger: logs[i]!.logger,
+          dataDir: `${dir}/${layout}-${layout === 'own-volumes' ? i : 'all'}`,
+          ...(layout !== 'one-host' && { peerAddress }),
+        }),
+      );
+      t.teardown(() => Promise.all(starts.map(async (node) => (await node).close())));
+      const commands = await Promise.all(
+        logs.map(({ lines }) => until('the warning', () => suggestedIn(lines.join()))),
+      );
+      for (const [i, command] of commands.slice(0, layout === 'one-host' ? 1 : 3).entries()) {
+        if (i === 2)
+          await until('the third to notice the majority', () =>
+            logs[2]!.lines.join().includes('node 3 has not'),
+          );
+        t.match(await run(command), { code: 0 });
+      }
+      const nodes = await Promise.all(starts);
+      t.strictSame(
+        nodes.map(({ id }) => id).sort((a, b) => a - b),
+        [1, 2, 3],
+      );
+      await using client = Client.local(nodes[2]!, { timeoutMs: 60_000 });
+      t.equal(await client.map('orders').get('a'), 7);
+    },
+  );
+
+await t.test(
+  'a directory that cannot be read, or lacks only its identity, is not called empty',
+  async (t) => {
+    mkdirSync(`${dir}/loop`);
+    // Unlike missing permissions, this also fails for root.
+    symlinkSync('1', `${dir}/loop/1`);
+    await t.rejects(start(1, 'loop'), /ELOOP/);
+
+    const dataDir = `${dir}/old/1`;
+    rmSync(`${dataDir}/identity`);
+    const [stop, { logger, lines }] = [new AbortController(), recorder()];
+    const starting = RaftNode.start({ id: 1, cluster, dataDir, backupTo, logger, joinSignal: stop.signal });
+    t.match(await until('the warning', () => lines[0]), /has data, .* but no identity file/);
+    stop.abort();
+    await t.rejects(starting, { code: 'ABORTED' });
+  },
+);
+
+await t.test('an older directory beside a newer backup is reported as that', async (t) => {
+  const [folder, dataDir] = [`${dir}/newer`, `${dir}/older`];
+  await ship(folder, 1);
+  cpSync(folder, dataDir, { recursive: true });
+  const own = await ship(folder, 2);
+  await using node = await RaftNode.start({
+    id: 1,
+    cluster: ['127.0.0.1:0'],
+    dataDir,
+    backupTo: own,
+    logger: recorder().logger,
+  });
+  const { message } = await until('the finding', () =>
+    node.explain().findings.find(({ code }) => code === 'BACKUP_SHARED'),
+  );
+  t.match(message, /^this cluster was started from an older copy/);
+  t.strictSame(suggestedIn(message)!.slice(-5), ['--id', '1', '--data', dataDir, '--paused']);
 });

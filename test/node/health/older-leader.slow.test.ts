@@ -16,7 +16,10 @@ t.test('older copies that have reached the same term again are known by their co
     const termAt = (index: number): number => (index > lastIndex ? -1 : 2);
     const core = { termAt, commitIndex: 0, term: 2 };
     const append = { kind: 'append', term, commit, prevIndex: 8, prevTerm: 2, last: 8, entries: [] } as const;
-    return refusalOfLeader(core, { index: 20, term: 2 }, 1, append)?.code;
+    const error = refusalOfLeader(core, { index: 20, term: 2 }, 1, append, 3);
+    if (error !== null)
+      t.match(error.message, /\(1\).* loses .*member replace 3.*\(2\).* loses .*cordwood recover/);
+    return error?.code;
   };
   t.equal(refusal(2, 8), 'LOG_DAMAGED');
   t.equal(refusal(2, 20), undefined);
@@ -39,7 +42,7 @@ t.test('once they have committed more, they are known by their records', async (
     const [first, second] = [...recordsIn(bytes)] as [number, number];
     const entry = { term, kind: EntryKind.batch, sizeBytes: second - first };
     const append = { kind: 'append', term, commit: 40, prevIndex: last - 2, prevTerm: term, last } as const;
-    const own = { core: { lastIndex: last, termAt: () => term }, cache, log };
+    const own = { id: 3, core: { lastIndex: last, termAt: () => term }, cache, log };
     const refusal = (): unknown =>
       refusalOfRecords(own, 2, { ...append, entries: [entry, entry] }, bytes, 0)?.message.split(',')[0];
     const same = refusal();

@@ -93,7 +93,15 @@ export class JobMoves {
     end: number,
   ): void {
     this.assignId(job, this.lastId + 1, nowMs);
-    this.#jobs.add(job, delayMs > 0 ? State.delayed : State.waiting, nowMs + delayMs, key, source, start, end);
+    this.#jobs.add(
+      job,
+      delayMs > 0 ? State.delayed : State.waiting,
+      nowMs + delayMs,
+      key,
+      source,
+      start,
+      end,
+    );
   }
 
   /** Gives an ID to a job that is about to be added, and counts the push. Only a restored job has an earlier ID. */
@@ -468,7 +476,13 @@ export class JobMoves {
   }
 
   /** Makes a job that was just pushed one that has failed permanently, as it was in a backup. */
-  markFailed(job: JobCursor, failedMs: number, tries: number, reason: Uint8Array, isSuperseded: boolean): void {
+  markFailed(
+    job: JobCursor,
+    failedMs: number,
+    tries: number,
+    reason: Uint8Array,
+    isSuperseded: boolean,
+  ): void {
     job.tries = tries;
     this.#bury(job, failedMs, reason, isSuperseded);
   }

@@ -27,12 +27,20 @@ export class JobRestorer {
     // Earlier levels reset `lastId` when a namespace was dropped. The second bound prevents a client from exhausting the IDs.
     if (id === 0 || id > Math.max(lastId, skippedAhead(0, 0, nowMs).idFloor)) return lastId + 1;
     job.key.id = id;
-    const isUsed = jobs.readAny(job) || jobs.readResult(job) || jobs.schedules.find(job.key.bytes, JOB_AT, KEY_END);
+    const isUsed =
+      jobs.readAny(job) || jobs.readResult(job) || jobs.schedules.find(job.key.bytes, JOB_AT, KEY_END);
     return isUsed ? lastId + 1 : id;
   }
 
   /** Like `JobMoves.push`. The ID of `original` must come from `chooseId`. */
-  add(job: JobCursor, original: OriginalJob, nowMs: number, delayMs: number, key: Text | null, { bytes, start, end }: Text): void {
+  add(
+    job: JobCursor,
+    original: OriginalJob,
+    nowMs: number,
+    delayMs: number,
+    key: Text | null,
+    { bytes, start, end }: Text,
+  ): void {
     const { attempts, freeRuns, id, lastReason, omitted } = original;
     const state = delayMs > 0 ? State.delayed : State.waiting;
     // The next take increments the count, which must not overflow.
@@ -40,7 +48,8 @@ export class JobRestorer {
     this.#moves.assignId(job, id, nowMs);
     this.#jobs.add(job, state, nowMs + delayMs, key, bytes, start, end, tries);
     this.#jobs.runCounts.set(job, JobRuns.free, freeRuns);
-    if (attempts.length > 0) job.editRecord().write({ key: NOTHING, group: NOTHING, omitted, attempts });
+    if (attempts.length + omitted > 0)
+      job.editRecord().write({ key: NOTHING, group: NOTHING, omitted, attempts });
     if (lastReason.length > 0) job.extras.note({ reason: lastReason });
   }
 

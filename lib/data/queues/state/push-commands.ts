@@ -86,7 +86,12 @@ export class PushCommands {
     for (let at = value.start, i = 0; i < count; i++) {
       const next = count === 1 ? value.end : msgpackEnd(bytes, at, value.end, Limits.maxValueDepth);
       if (original === undefined) moves.push(job, nowMs, delayMs, isHeld ? null : key, bytes, at, next);
-      else this.#restorer.add(job, original, nowMs, delayMs, isHeld ? null : key, { bytes, start: at, end: next });
+      else
+        this.#restorer.add(job, original, nowMs, delayMs, isHeld ? null : key, {
+          bytes,
+          start: at,
+          end: next,
+        });
       if (hasNotes) noteOptions(job, command, firstPushMs);
       if (maxRuns.isGiven) jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
       at = next;

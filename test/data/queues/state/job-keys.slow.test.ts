@@ -45,8 +45,9 @@ t.test('a copy of a queue has the last value of each key, and every job that wai
   ids.push(jobs.add('draft 3', SAVE), jobs.add('Tuesday', { key: 'ann' }), retried);
   jobs.send(Table.retry, { id: retried });
   for (const id of ids) {
-    const push = jobs.part.pastJob('q', id)!.push;
-    if (push !== null) copy.send(Table.push, { ...push, value: decodeValue(push['value'] as Uint8Array) });
+    const push = jobs.part.pastJob('q', id)?.push;
+    if (push !== undefined)
+      copy.send(Table.push, { ...push, value: decodeValue(push['value'] as Uint8Array) });
   }
   t.strictSame(await copy.carryOut(Table.retry), { retried: 0 });
   await copy.restart();

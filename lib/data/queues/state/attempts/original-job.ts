@@ -29,8 +29,14 @@ type Check = (value: unknown) => boolean;
 /** The elements of an array on the wire, in their order. */
 type Layout<T> = { readonly [Name in keyof T]: Check };
 
-const upTo = (max: number): Check => (value) => typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= max;
-const binary = (max: number): Check => (value) => value instanceof Uint8Array && value.length <= max;
+const upTo =
+  (max: number): Check =>
+  (value) =>
+    typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= max;
+const binary =
+  (max: number): Check =>
+  (value) =>
+    value instanceof Uint8Array && value.length <= max;
 const time = upTo(Number.MAX_SAFE_INTEGER);
 
 // These checks affect results, so they must never change within a level.
@@ -52,7 +58,8 @@ const JOB: Layout<OriginalJob> = {
   lastReason: binary(MAX_REASON_BYTES),
   omitted: upTo(Number.MAX_SAFE_INTEGER),
   // The record may be full, and the interrupted attempt follows it.
-  attempts: (value) => Array.isArray(value) && value.length <= MAX_ATTEMPTS + 1 && value.every((each) => fits(ATTEMPT, each)),
+  attempts: (value) =>
+    Array.isArray(value) && value.length <= MAX_ATTEMPTS + 1 && value.every((each) => fits(ATTEMPT, each)),
 };
 
 /** Returns the value of the field `original`. */
@@ -75,7 +82,9 @@ export function readOriginal(bytes: Uint8Array, { start, end }: Slot): OriginalJ
 
 function fits<T>(layout: Layout<T>, array: unknown): boolean {
   const checks = Object.values<Check>(layout);
-  return Array.isArray(array) && array.length === checks.length && checks.every((check, i) => check(array[i]));
+  return (
+    Array.isArray(array) && array.length === checks.length && checks.every((check, i) => check(array[i]))
+  );
 }
 
 function toArray<T>(layout: Layout<T>, fields: Record<keyof T, unknown>): unknown[] {

@@ -83,7 +83,8 @@ export class QueueForecast {
   #push(op: number, command: QueueCommand, bytes: Uint8Array, isThere: boolean): void {
     const [jobs, job] = [this.#jobs, this.#job];
     const { delayMs, group, key, priority, runAtMs } = command;
-    const original = op === QueueOp.push && command.original.isGiven ? readOriginal(bytes, command.original) : undefined;
+    const original =
+      op === QueueOp.push && command.original.isGiven ? readOriginal(bytes, command.original) : undefined;
     if (faultOfPush(op, command) !== null || original === null) return;
     if (!isThere) {
       job.key.queue = jobs.lastQueue + 1;

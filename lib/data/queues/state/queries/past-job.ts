@@ -58,7 +58,8 @@ export function pastJobOf(jobs: JobStore, name: string, id: number): PastJob | n
     ...(state === State.failed && { failedTries: job.tries, reason }),
     ...(state === State.failed && jobs.formerKeys.isSuperseded(job) && { debounce: true }),
   };
-  const isBeingReported = state === State.failed && jobs.notices.isPending(job.key) && !jobs.notices.isUnseen(job.key);
+  const isBeingReported =
+    state === State.failed && jobs.notices.isPending(job.key) && !jobs.notices.isUnseen(job.key);
   return { id, push, original: originalOf(jobs, job, push.failedTries !== undefined), isBeingReported };
 }
 
@@ -77,6 +78,9 @@ function originalOf(jobs: JobStore, job: JobCursor, returnsAsFailed: boolean): O
     lastReason: returnsAsFailed ? NOTHING : Buffer.from(job.extras.notes().reason),
     omitted,
     attempts: attempts.map((attempt) =>
-      attempt.outcome === 'running' ? { ...attempt, outcome: 'givenBack', endedMs: attempt.startedMs, reason: INTERRUPTED } : attempt),
+      attempt.outcome === 'running'
+        ? { ...attempt, outcome: 'givenBack', endedMs: attempt.startedMs, reason: INTERRUPTED }
+        : attempt,
+    ),
   };
 }

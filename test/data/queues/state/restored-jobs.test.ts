@@ -1,0 +1,70 @@
+// @shares-process
+import t from '../../../support/tap.ts';
+import type { Client } from '../../../../lib/client/client.ts';
+import { previewJobs } from '../../../../lib/data/queues/job-preview.ts';
+import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
+import { Queues } from '../../../../lib/data/queues/operations.ts';
+import { originalField, type OriginalJob } from '../../../../lib/data/queues/state/attempts/original-job.ts';
+import type { PastJob } from '../../../../lib/data/queues/state/queries/past-job.ts';
+import { featureOfLevel } from '../../../../lib/machine/features.ts';
+import { RecordedJobs } from '../support/attempts.ts';
+
+function queueAt(level: number = QueueLevel.originals): RecordedJobs {
+  const q = new RecordedJobs();
+  q.part.activate(featureOfLevel(level));
+  return q;
+}
+
+function restore(q: RecordedJobs, { original, push }: PastJob, changes: Partial<OriginalJob> = {}): number {
+  return q.add(null, { ...push, value: null, original: originalField({ ...original!, ...changes }) });
+}
+
+t.test('a job returns to its place, and its runs still count', async (t) => {
+  for (const options of [{}, { group: 'g', key: 'k' }, { priority: 2 }]) {
+    const q = queueAt();
+    const id = q.add(null, { ...options, backoffMs: 0, maxRuns: 3 });
+    q.report(Queues.fail, q.takeAs('w')[0]!, { reason: 'no' });
+    q.takeAs('w');
+    const past = q.part.pastJob('q', id)!;
+    q.send(Queues.drop);
+    q.add('newer', { ...options, key: undefined });
+    t.equal(restore(q, past), id);
+    await q.restart();
+    q.pass(1);
+    t.strictSame(q.outcomes(id), ['failed', 'givenBack']);
+    t.hasStrict(q.takeAs('w')[0], { id, tries: 2, isLastRun: true });
+  }
+});
+
+t.test('an ID that is in use or implausible is replaced', async (t) => {
+  const q = queueAt();
+  const id = q.add(null, { keepResultMs: 1000 });
+  const past = q.part.pastJob('q', id)!;
+  t.equal(restore(q, past), id + 1, 'a job');
+  q.report(Queues.ack, q.take()!);
+  t.equal(restore(q, past), id + 2, 'a result');
+  q.send(Queues.schedule, { schedule: 's', rule: 60_000, value: null });
+  t.equal(restore(q, past, { id: id + 3 }), id + 4, 'a schedule');
+  t.equal(restore(q, past, { id: 2 ** 47 - 1 }), id + 5);
+  t.strictSame([restore(q, past, { id: 100 }), q.add(null)], [100, 101]);
+  for (const original of [1, [], originalField({ ...past.original!, tries: -1 })])
+    t.throws(() => q.add(null, { original }), /does not describe a job/);
+});
+
+t.test('a failure that had expired is kept for another period', async (t) => {
+  const q = queueAt().withQueue({ keepFailedMs: 1000 });
+  const past = q.part.pastJob('q', q.addFailed('no'))!;
+  for (const ms of [1, 2000]) q.pass(ms);
+  t.equal(q.inspect(restore(q, past)).failedMs, q.timeMs);
+});
+
+t.test('the level before refuses the field, and the preview names the consequences', async (t) => {
+  const q = queueAt(QueueLevel.runs);
+  const past = q.part.pastJob('q', q.addFailed('no'))!;
+  t.throws(() => restore(q, past));
+  const client = { partCalls: { level: () => QueueLevel.runs } } as unknown as Client;
+  const reported = { ...past, original: { ...past.original!, isReported: true } };
+  t.match(await previewJobs([past, reported], { as: 'q', client, keepsIds: true, replaces: true }), [
+    /^2 jobs .* new ids .* onFailed will be called again for 1 .*cordwood activate$/,
+  ]);
+});
