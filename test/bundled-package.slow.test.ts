@@ -8,6 +8,7 @@ import { build } from 'esbuild';
 import t from './support/tap.ts';
 import { root } from './support/root.ts';
 import { start } from './support/run-program.ts';
+import { compiledDirectory } from './support/built.ts';
 
 // Not below the checkout, whose node_modules a bundle must not find.
 const base = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-bundled-'));
@@ -16,7 +17,7 @@ const app = path.join(base, 'app');
 const installed = path.join(app, 'node_modules/cordwood');
 const dist = path.join(installed, 'dist');
 for (const folder of ['lib', 'protocol', 'bin'])
-  fs.cpSync(path.join(root, 'build', folder), path.join(dist, folder), {
+  fs.cpSync(path.join(compiledDirectory(), folder), path.join(dist, folder), {
     recursive: true,
     filter: (file) => !/\.(map|ts)$/.test(file),
   });
@@ -58,7 +59,7 @@ const NODES = `
   })().catch(({ code, message }) => console.log(code, message));`;
 
 t.test('import and require give the exports of the sources, once and by their names', async (t) => {
-  const compiled = pathToFileURL(path.join(root, 'build')).href;
+  const compiled = pathToFileURL(compiledDirectory()).href;
   const program = `
     import assert from 'node:assert/strict';
     import { createRequire } from 'node:module';

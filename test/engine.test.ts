@@ -7,15 +7,15 @@ import { root } from './support/root.ts';
 import { testDir } from './support/test-dir.ts';
 
 const ENGINE =
-  /^(protocol\/|lib\/((core|util|bytes|log|transport|machine|backup|node|client)\/|engine\.js|version\.js))/;
+  /^(protocol\/|lib\/((core|util|bytes|log|transport|machine|backup|node|client)\/|engine\.ts|version\.ts))/;
 
-/** Returns the compiled files that a module loads, at once or later. */
+/** Returns the source files that a module loads, at once or later. */
 function loadedBy(entry: string): string[] {
   const files = new Set([entry]);
   for (const file of files) {
-    const code = readFileSync(path.join(root, 'build', file), 'utf8');
+    const code = readFileSync(path.join(root, file), 'utf8').replace(/^ *\/?\*.*/gm, '');
     for (const [, name] of code.matchAll(
-      /(?:^(?:import|export) [^;]*from |import\()["'](\.[^"']+\.js)["']/gm,
+      /(?:^(?:import|export) (?!type )[^;]*from |(?<!typeof )import\()["'](\.[^"']+\.ts)["']/gm,
     ))
       files.add(path.posix.join(path.posix.dirname(file), name!));
   }
@@ -23,8 +23,8 @@ function loadedBy(entry: string): string[] {
 }
 
 t.test('cordwood/engine loads no data type and no server', async (t) => {
-  const files = loadedBy('lib/engine.js');
-  t.ok(files.includes('lib/core/raft-core.js') && files.includes('lib/client/client-core.js'));
+  const files = loadedBy('lib/engine.ts');
+  t.ok(files.includes('lib/core/raft-core.ts') && files.includes('lib/client/client-core.ts'));
   t.strictSame(
     files.filter((file) => !ENGINE.test(file)),
     [],
@@ -32,7 +32,7 @@ t.test('cordwood/engine loads no data type and no server', async (t) => {
 });
 
 t.test('cordwood/client loads no state of a data type, and no node', async (t) => {
-  const files = loadedBy('lib/client/index.js');
+  const files = loadedBy('lib/client/index.ts');
   t.strictSame(
     files.filter((file) =>
       /^lib\/(node\/driver|log\/engine|server|data\/\w+\/(state\/.*-part|service))/.test(file),

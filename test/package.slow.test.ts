@@ -4,6 +4,7 @@ import path from 'node:path';
 import t from './support/tap.ts';
 import { nodeProblem } from '../protocol/supported-node.ts';
 import { root } from './support/root.ts';
+import { compiledDirectory } from './support/built.ts';
 
 interface LockedPackage {
   version?: string;
@@ -98,14 +99,23 @@ t.test('an ES module, on the versions of Node that have what it needs', async (t
 
 t.test('the command says in one line that Node is too old', async (t) => {
   const old = `Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '22.1.0' } });`;
-  const args = ['--import', `data:text/javascript,${encodeURIComponent(old)}`, 'build/bin/cordwood.js'];
+  const args = [
+    '--import',
+    `data:text/javascript,${encodeURIComponent(old)}`,
+    path.join(compiledDirectory(), 'bin/cordwood.js'),
+  ];
   const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' });
   t.equal(status, 3);
   t.match(stderr, /^cordwood: Node 22\.1\.0 is not supported: [^\n]*\n$/);
 });
 
 t.test('stack traces of the bundled command lead to its sources', async (t) => {
-  const args = ['--enable-source-maps', 'build/bin/cordwood.js', 'inspect', 'examples'];
+  const args = [
+    '--enable-source-maps',
+    path.join(compiledDirectory(), 'bin/cordwood.js'),
+    'inspect',
+    'examples',
+  ];
   const env = { ...process.env, NODE_DEBUG: 'cordwood' };
   const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, env, encoding: 'utf8' });
   t.equal(status, 2);

@@ -1,6 +1,5 @@
-// Which test files run, in which order, and which of them share a process. A test that takes more than a few seconds
-// says so by its name, `x.slow.test.ts`, and is not among the quick ones. `x.soak.test.ts` keeps nodes or
-// the simulator under load for minutes, and CI leaves it out.
+// Decides which test files run, in which order, and which of them share a process. The file name gives the tier:
+// `x.test.ts` is quick, `x.slow.test.ts` takes more than a few seconds, and `x.soak.test.ts` takes minutes.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -17,22 +16,25 @@ const FIRST = [
   'log/recovery',
   'bin',
 ];
-/** These slow tests take so long that a process with several of them would come near its time limit. */
-const LONG = [
-  'docs',
-  'cluster',
-  'server/ui/browser',
-  'sim/pairs',
+/** The slow tests that run before each commit, because they guard against lost data and broken compatibility. */
+export const SAFETY_TESTS = [
   'sim/seeds',
-  'data/transactions/simulated',
-  'node/replicas',
+  'sim/known-bugs/core-bugs',
+  'sim/once-failed',
+  'sim/pairs/sample',
+  'sim/mishaps',
   'log/recovery/crash-steps',
+  'cluster/leader-loss',
+  'cluster/partitions',
+  'log/directory/data-v1',
+  'node/start/data-0.4.0',
+  'node/driver/dependencies',
+  'surface',
 ];
-/** With more, one core would be left with the last of them at the end. */
+/** With larger groups, the other cores would be idle while the last group finishes. */
 const MAX_TOGETHER = 16;
-/** A test that measures the process or changes it, such as its memory or its handlers, needs one of its own. */
-const USES_PROCESS =
-  /\bprocess\.(?!execPath|pid|platform|nextTick|env\['\w+'\](?! \S*(?<![=!])= ))|delete process|\(process, 'worker'|globalThis|node:(v8|test|module|diagnostics_channel)/;
+/** A test with this line declares that it neither measures nor permanently changes its process. */
+const SHARES_PROCESS = /^\/\/ @shares-process$/m;
 
 /** What cannot run here. Dapr needs Unix sockets, and under Wine the installed linter is the one for Linux. */
 const UNSUPPORTED = [
@@ -57,66 +59,44 @@ function allTests(root) {
 
 const KIND = /\.(slow|soak)$/;
 const isIn = (file, name) => file === name || file.replace(KIND, '') === name || file.startsWith(`${name}/`);
+const isSlow = (file) => file.endsWith('.slow');
 const isQuick = (file) => !KIND.test(file);
 
 /**
- * Returns the files of each process: the quick tests (of some folders), all, the slow ones, the soaks, or those that are named.
+ * Returns the files of each process, for the arguments of test.mjs.
  *
+ * @param shard such as `2/4`, for the second of four disjoint parts
  * @throws an error that says what is wrong with the arguments
  */
-export function chooseTests(root, [mode, ...names]) {
+export function chooseTests(root, [mode, ...names], shard = '1/1') {
+  const [, index, count] = /^(\d+)\/(\d+)$/.exec(shard)?.map(Number) ?? [];
+  if (!(index >= 1 && index <= count))
+    throw new Error(`invalid shard "${shard}": expected a value such as 2/4`);
   const files = allTests(root);
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
   const chosen = chosenOf(files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
-  const isNamed = ![undefined, '--quick', '--all', '--rest', '--soaks'].includes(mode);
-  const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
-  return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
+  const isTier = [undefined, '--quick', '--precommit', '--all', '--rest', '--soaks'].includes(mode);
+  const groups = isTier && isBundled(root) ? grouped(root, chosen) : chosen.map((file) => [file]);
+  groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
+  // Neighbours in this order have similar run times, so dealing them out in turn balances the shards.
+  return groups.filter((_, i) => i % count === index - 1);
 }
 
-const codeOf = (root, file) => readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
+/** Whether bundle-tests.mjs has run since the tests were compiled. together.mjs depends on that. */
+const isBundled = (root) =>
+  readFileSync(path.join(root, 'build/test/support/tap.js'), 'utf8').includes('/bundled/tap.js');
 
-/** Whether bundle-tests.mjs has run since a test was compiled. Otherwise its scripts are missing or out of date. */
-export const isBundled = (root, file) => codeOf(root, file).includes('/bundled/');
-
-/** Whether a test runs the simulator, and does not measure its process. */
-export function simulates(root, file) {
-  const code = codeOf(root, file);
-  return (
-    file.startsWith('sim/') || (/\bSimCluster\b|\bsimulate\(|\/sim\//.test(code) && !USES_PROCESS.test(code))
-  );
-}
-
-/** Whether a compiled file, or one that it imports from the tests, starts other programs. */
-function startsPrograms(file, seen = new Set()) {
-  if (seen.has(file) || !existsSync(file)) return false;
-  seen.add(file);
-  const code = readFileSync(file, 'utf8');
-  const imports = [...code.matchAll(/^(?:import|export) .*["'](\.[^"']+\.js)["'];$/gm)].map(
-    ([, name]) => name,
-  );
-  return (
-    code.includes('node:child_process') ||
-    imports.some(
-      (name) => !name.includes('/bundled/') && startsPrograms(path.resolve(file, '..', name), seen),
-    )
-  );
-}
-
-/** A third of a slow test's time passes until V8 has optimised the nodes. That is saved only if they run in its process. */
-function mayShare(root, file) {
-  if (!isBundled(root, file) || USES_PROCESS.test(codeOf(root, file))) return false;
-  if (isQuick(file)) return true;
-  const isLong = LONG.some((name) => isIn(file, name));
-  return file.endsWith('.slow') && !isLong && !startsPrograms(path.join(root, `build/test/${file}.test.js`));
-}
+/** Whether a test declares that it can share a process. Any other test gets a process of its own. */
+export const sharesProcess = (root, file) =>
+  SHARES_PROCESS.test(readFileSync(path.join(root, `test/${file}.test.ts`), 'utf8'));
 
 /** Puts tests of the same top folder together. */
 function grouped(root, files) {
   const groups = [];
   const open = new Map();
   for (const file of files) {
-    if (!mayShare(root, file)) {
+    if (!sharesProcess(root, file)) {
       groups.push([file]);
       continue;
     }
@@ -134,8 +114,9 @@ function grouped(root, files) {
 function chosenOf(files, mode, names) {
   if (mode === undefined) return files.filter(isQuick);
   if (mode === '--quick') return (names.length === 0 ? files : named(files, names)).filter(isQuick);
+  if (mode === '--precommit') return [...files.filter(isQuick), ...named(files, SAFETY_TESTS).filter(isSlow)];
   if (mode === '--all') return files;
-  if (mode === '--rest') return files.filter((file) => file.endsWith('.slow'));
+  if (mode === '--rest') return files.filter(isSlow);
   if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak'));
   return named(files, mode === '--one' ? names : [mode, ...names]);
 }

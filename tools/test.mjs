@@ -1,17 +1,21 @@
-// Runs compiled tests, several files at a time. Without arguments the quick ones, which show within minutes whether a change
-// broke something; with `--all` every test; with `--rest` the slow ones; with `--soaks` the soaks; with names only these:
-// `node tools/test.mjs core/quorum sim/lab`, or after `--quick` the quick ones among them.
+// Runs compiled tests in parallel: node tools/test.mjs [MODE]
 //
-// Each file is a program that prints TAP, and is started as such: tap's own runner needs a second more for each file.
-// Most share processes, unless they are named: see together.mjs.
-// TAP_TIMEOUT is the number of seconds that a process may take. If TAP_FILE is set, the TAP of all files is written there.
+//   (no mode)       the quick tests
+//   --quick NAME…   the quick tests in these folders
+//   --precommit     the quick tests and the safety list of choose-tests.mjs
+//   --rest          the slow tests
+//   --soaks         the soak tests
+//   --all           every test
+//   --one NAME…     these files or folders, each file in its own process
+//
+// Each file is started as a plain program that prints TAP, because tap's runner adds a second per file.
+// docs/internals/testing.md describes the variables TAP_TIMEOUT, TAP_FILE and TEST_SHARD.
 import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { chooseTests, isBundled, simulates } from './choose-tests.mjs';
+import { chooseTests, sharesProcess } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
-import { COMPUTING_FLAGS } from './v8-flags.mjs';
 
 /**
  * One process more than there are cores runs, and further ones while time is left: some tests only compute, and others wait for
@@ -30,36 +34,32 @@ const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
 const REPORT_GRACE_MS = 10_000;
 /** tap answers SIGALRM with a list of what is still open. Windows has no such signal. */
 const REPORT_SIGNAL = process.platform === 'win32' ? 'SIGKILL' : 'SIGALRM';
+/**
+ * For test processes that mostly compute. They create much short-lived garbage, and run many functions too briefly for
+ * optimization to pay off. These flags are not used for tests that measure their process.
+ */
+const COMPUTING_FLAGS = [
+  '--min-semi-space-size=32',
+  '--initial-old-space-size=256',
+  // Later versions of V8 do not have this flag.
+  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=600000'] : []),
+];
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const tapFile = process.env.TAP_FILE;
 const env = { ...process.env, TAP_TIMEOUT: String(TIMEOUT_S) };
-// Tests read the output of programs, and it must not depend on where this command was called.
-delete env.FORCE_COLOR;
 delete env.TAP_FILE;
-// No test may find the AWS account of whoever runs it, or ask a metadata service for one.
-for (const name of Object.keys(env)) if (name.startsWith('AWS_')) Reflect.deleteProperty(env, name);
-env.AWS_EC2_METADATA_DISABLED = 'true';
-env.AWS_CONFIG_FILE = env.AWS_SHARED_CREDENTIALS_FILE = 'no-such-file';
+delete env.TEST_SHARD;
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
-
-/** See `QUICK_BUILD` in test/support/run-program.ts. Soaks measure nodes, so theirs are those of users. */
-const envFor = ([file]) => ({
-  TEST_QUICK_START: isBundled(root, file) && !file.endsWith('.soak') ? '1' : '0',
-  ...env,
-});
 
 const running = new Set();
 
 function argumentsFor(files) {
   if (files.length > 1) return [...COMPUTING_FLAGS, 'tools/together.mjs', ...files];
-  const preload = files[0].startsWith('sim/') ? ['--import', './tools/without-async-hooks.mjs'] : [];
-  return [
-    ...(simulates(root, files[0]) ? COMPUTING_FLAGS : []),
-    ...preload,
-    `build/test/${files[0]}.test.js`,
-  ];
+  const [file] = files;
+  const flags = file.startsWith('sim/') || sharesProcess(root, file) ? COMPUTING_FLAGS : [];
+  return [...flags, `build/test/${file}.test.js`];
 }
 
 /** Runs files in one process. Resolves to what it printed, and how it ended. */
@@ -67,7 +67,7 @@ function run(files) {
   return new Promise((resolve) => {
     const child = spawn(process.execPath, argumentsFor(files), {
       cwd: root,
-      env: envFor(files),
+      env,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     running.add(child);
@@ -175,7 +175,7 @@ function runAll(groups) {
 
 let queue;
 try {
-  queue = chooseTests(root, process.argv.slice(2));
+  queue = chooseTests(root, process.argv.slice(2), process.env.TEST_SHARD || undefined);
 } catch (error) {
   console.error(error.message);
   process.exit(2);

@@ -9,8 +9,9 @@ import { lackForZones } from '../../bench/zones/network.ts';
 import { root } from '../support/root.ts';
 import { run } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
+import { compiledDirectory } from '../support/built.ts';
 
-const MAIN = path.resolve(import.meta.dirname, '../../bench/main.js');
+const MAIN = path.join(compiledDirectory(), 'bench/main.js');
 const bench = (...args: string[]) => run(process.execPath, [MAIN, ...args]);
 /** They keep nothing on disk. */
 const IN_MEMORY = ['machine-apply', 'bullmq-apply'];

@@ -23,6 +23,9 @@ import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { root } from '../support/root.ts';
 import { type Answer, Sidecar } from '../dapr/support/sidecar.ts';
 import { PROGRAM, run } from './support/run-command.ts';
+import { compiledDirectory } from '../support/built.ts';
+
+const compiled = compiledDirectory();
 
 const directory = mkdtempSync(path.join(tmpdir(), 'cordwood-dapr-'));
 t.teardown(() => rmSync(directory, { recursive: true }));
@@ -155,9 +158,8 @@ t.test('without the packages for gRPC, the error names them', async (t) => {
   const copy = path.join(modules, 'cordwood');
   mkdirSync(copy);
   symlinkSync(path.join(root, 'package.json'), path.join(copy, 'package.json'));
-  cpSync(path.join(root, 'build/bin'), path.join(copy, 'bin'), { recursive: true });
-  cpSync(path.join(root, 'build/lib'), path.join(copy, 'lib'), { recursive: true });
-  cpSync(path.join(root, 'build/protocol'), path.join(copy, 'protocol'), { recursive: true });
+  for (const folder of ['bin', 'lib', 'protocol'])
+    cpSync(path.join(compiled, folder), path.join(copy, folder), { recursive: true });
   const child = spawn(process.execPath, [
     path.join(copy, 'bin/cordwood.js'),
     'dapr',

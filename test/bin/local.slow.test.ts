@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../support/tap.ts';
 import type { Test } from 'tap';
 import { controlSocketPath, sendControl, serveControl, type ControlReply } from '../../bin/local/control.ts';
@@ -16,8 +15,9 @@ import { freePortRange } from '../support/free-ports.ts';
 import { start } from '../support/run-program.ts';
 import { PROGRAM } from './support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
+import { modulePath } from '../support/module-path.ts';
 
-const program = [process.execPath, fileURLToPath(new URL('./support/fake-program.js', import.meta.url))];
+const program = [process.execPath, modulePath('test/bin/support/fake-program.ts')];
 
 interface Bench {
   readonly cluster: LocalCluster;

@@ -11,7 +11,7 @@ import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { until } from '../support/until.ts';
 import { HoldingNode } from '../server/support/holding-node.ts';
-import { QUICK_PROGRAM } from '../support/run-program.ts';
+import { PROGRAM } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 
 const holding = await HoldingNode.start(t);
@@ -31,14 +31,7 @@ interface Command {
 }
 
 function start(t: Test, args: readonly string[], input = ''): Command {
-  const child = spawn(process.execPath, [
-    QUICK_PROGRAM,
-    ...args,
-    '--addr',
-    server.address,
-    '--timeout',
-    '60000',
-  ]);
+  const child = spawn(process.execPath, [PROGRAM, ...args, '--addr', server.address, '--timeout', '60000']);
   t.teardown(() => child.kill('SIGKILL'));
   child.stdin.on('error', () => undefined);
   child.stdin.write(input);
@@ -149,7 +142,7 @@ t.test('what lies unread in a pipe goes to stderr', { skip: !isLinux && 'Linux o
     execFileSync('mkfifo', [pipe]);
     const reader = openSync(pipe, constants.O_RDONLY | constants.O_NONBLOCK);
     const writer = openSync(pipe, 'w');
-    const child = spawn(process.execPath, [QUICK_PROGRAM, 'nc', '--addr', server.address], {
+    const child = spawn(process.execPath, [PROGRAM, 'nc', '--addr', server.address], {
       stdio: ['pipe', writer, 'pipe'],
     });
     t.teardown(() => child.kill('SIGKILL'));
@@ -178,7 +171,7 @@ t.test('what lies unread in a pipe goes to stderr', { skip: !isLinux && 'Linux o
 t.test('values that go into a file first are all there, however few of them are read', async (t) => {
   await local.pushMany('batch', [1, 2, 3]);
   const cwd = testDir(t);
-  const pop = `'${process.execPath}' '${QUICK_PROGRAM}' pop batch --count 3 --addr ${server.address}`;
+  const pop = `'${process.execPath}' '${PROGRAM}' pop batch --count 3 --addr ${server.address}`;
   const shell = spawn('sh', ['-c', `${pop} > batch; head -1 batch`], { cwd });
   t.equal(await text(shell.stdout), '3\n');
   t.equal(readFileSync(path.join(cwd, 'batch'), 'utf8'), '3\n2\n1\n');

@@ -13,6 +13,9 @@ import { Kind, Status } from '../../protocol/constants.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { NodeCluster } from '../node/support/node-cluster.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
+import { expectWarnings } from '../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 /** Every way to a stack. */
 function stackRequests(client: Client): Promise<unknown>[] {

@@ -4,6 +4,9 @@ import { Client, Status } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster, type FakeLink, type Frame } from './support/fake-cluster.ts';
 import { ClockedClient } from './support/fake-requests.ts';
+import { expectWarnings } from '../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 interface Setup {
   cluster: FakeCluster;

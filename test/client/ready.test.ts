@@ -5,6 +5,9 @@ import { Client } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 import { ClockedClient } from './support/fake-requests.ts';
+import { expectWarnings } from '../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 t.test('a producer that waits for room stops when its signal aborts, even if there is room', async (t) => {
   await using client = new ClockedClient();

@@ -11,6 +11,9 @@ import { fakeJob, fakeSource } from '../data/queues/support/fake-source.ts';
 import { systemRuntime as runtime } from '../../lib/util/runtime.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';
+import { expectWarnings } from '../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_QUEUE_BLOCKED');
 
 /** Those after which the same request may succeed without anybody having done something. */
 const PASSING: readonly ErrorCode[] = [

@@ -5,13 +5,14 @@ import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { until } from '../support/until.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
+import { moduleUrl } from '../support/module-path.ts';
 
 const TTL_MS = 1500;
 
 /** Takes the lock, and writes with its token for each line that it gets. */
 const HOLDER = `
   import { createInterface } from 'node:readline';
-  import { Client } from ${JSON.stringify(new URL('../../lib/client/index.js', import.meta.url).href)};
+  import { Client } from ${JSON.stringify(moduleUrl('lib/client/index.ts'))};
   const client = await Client.connect({ addresses: [process.argv[1]] });
   const held = await client.lock('printer').acquire({ ttlMs: ${TTL_MS} });
   console.log('holds ' + held.token);

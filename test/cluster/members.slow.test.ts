@@ -30,7 +30,7 @@ t.test('a fourth node joins under load, one is removed, and the joined one resta
   await until('node 4 to wait', async () => (await four.status())?.config.members.length === 0);
   t.match(await cordwood(['explain', '--addr', four.address]), {
     code: 1,
-    stdout: /cordwood(\.js)? member add 4 /,
+    stdout: /cordwood(\.[jt]s)? member add 4 /,
   });
 
   const dry = await cordwood(['member', 'add', '4', `127.0.0.1:${peerPort}`, '--dry-run', '--addr', addr]);
@@ -78,7 +78,7 @@ t.test('an emptied node is refused, and says what to do', async (t) => {
     return typeof now?.quarantine === 'string' ? now : null;
   });
   t.match(status.quarantine, /another data directory.*cordwood member replace/s);
-  await until('it logs what to do', () => /cordwood(\.js)? member replace/.test(emptied.logTail()));
+  await until('it logs what to do', () => /cordwood(\.[jt]s)? member replace/.test(emptied.logTail()));
   // The node falls silent after the first refusal, so the third node may never meet it.
   await until('the node that refused it logs why', () =>
     cluster.nodes.some(

@@ -3,15 +3,15 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from '../support/tap.ts';
 import type { Client } from '../../lib/built-in/client.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import type { TestNode } from '../support/cluster/test-node.ts';
 import { until } from '../support/until.ts';
+import { modulePath } from '../support/module-path.ts';
 
-const COMMAND = fileURLToPath(new URL('../../bin/cordwood.js', import.meta.url));
+const COMMAND = modulePath('bin/cordwood.ts');
 const BYTES = 32 << 10;
 const COUNT = (Number(process.env['ROT_MIB'] ?? 48) * 2 ** 20) / BYTES;
 const LIMIT_MS = 900_000 + 5 * COUNT;

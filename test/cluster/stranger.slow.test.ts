@@ -1,19 +1,19 @@
 // Three nodes and a fourth machine that has nothing but their addresses, each in a network namespace of its own.
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../support/tap.ts';
 import { nodeCertificates } from '../../bench/support/node-certificates.ts';
 import { newToken } from '../../lib/server/access/identities.ts';
-import { QUICK_PROGRAM, type Finished, type Running, run, start } from '../support/run-program.ts';
+import { PROGRAM, type Finished, type Running, run, start } from '../support/run-program.ts';
 import { pause, until } from '../support/until.ts';
 import { NetworkHosts } from '../support/network-hosts.ts';
 import type { Told } from './support/stranger-process.ts';
 import { testDir } from '../support/test-dir.ts';
+import { modulePath } from '../support/module-path.ts';
 
 const IDS = [1, 2, 3];
 const STRANGER = 4;
-const STRANGER_PROGRAM = fileURLToPath(new URL('support/stranger-process.js', import.meta.url));
+const STRANGER_PROGRAM = modulePath('test/cluster/support/stranger-process.ts');
 
 /** A program that prints the metrics of `host:port`. The certificate is for another address. */
 const GET_METRICS = `
@@ -45,7 +45,7 @@ const clients = IDS.map((id) => `${hosts.addressOf(id)}:12380`);
 const peers = IDS.map((id) => `${hosts.addressOf(id)}:12379`);
 
 const cordwoodOn = (id: number, ...args: string[]): Running =>
-  start(...hosts.on(id, process.execPath, [QUICK_PROGRAM, ...args]));
+  start(...hosts.on(id, process.execPath, [PROGRAM, ...args]));
 /** Runs a command of somebody who may use the cluster, on the machine of node 1. */
 const command = async (...args: string[]): Promise<Finished> => {
   const known = [

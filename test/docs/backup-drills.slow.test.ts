@@ -6,15 +6,16 @@ import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/index.ts';
-import { QUICK_BUILD, QUICK_PROGRAM } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 import { pause, until } from '../support/until.ts';
 import { fences, savedAs } from './support/fences.ts';
+import { distDirectory } from '../support/built.ts';
 
+const dist = distDirectory();
 const cwd = testDir(t);
 const env = { ...process.env, BACKUP: `${cwd}/backup`, PORT: '0', CORDWOOD_ADDR: '' };
 const blocks = fences('docs/backup.md');
-const urlOf = (file: string): string => JSON.stringify(pathToFileURL(`${QUICK_BUILD}/lib/${file}`).href);
+const urlOf = (file: string): string => JSON.stringify(pathToFileURL(`${dist}/lib/${file}`).href);
 const app = `${blocks.find((block) => savedAs(block) === 'shop.mjs')!.code}
   const { Client } = await import('cordwood');
   console.log('at', server.address);
@@ -61,7 +62,7 @@ async function kill(): Promise<void> {
 t.teardown(kill);
 
 async function shell(code: string): Promise<string> {
-  const script = `cordwood() { "${process.execPath}" "${QUICK_PROGRAM}" "$@"; }\n${code}`;
+  const script = `cordwood() { "${process.execPath}" "${dist}/bin/cordwood.js" "$@"; }\n${code}`;
   return (await promisify(execFile)('sh', ['-ec', script], { cwd, env })).stdout;
 }
 const block = (words: string): string =>

@@ -8,9 +8,9 @@ import { Client } from '../../lib/built-in/client.ts';
 import type { DiagnosticEvents } from '../../lib/node/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { until } from '../support/until.ts';
-import { root } from '../support/root.ts';
 import type { Ending } from '../support/ending.ts';
 import { NodeCluster } from './support/node-cluster.ts';
+import { moduleUrl } from '../support/module-path.ts';
 
 /** All messages of one channel until the test ends. */
 function heardOf<Name extends keyof DiagnosticEvents>(t: Ending, name: Name): DiagnosticEvents[Name][] {
@@ -102,7 +102,7 @@ t.test('NODE_DEBUG=cordwood shows the actions of a node without a logger', async
     rmSync(directory, { recursive: true, force: true });
   });
   const program = `
-    const { RaftNode, StackMachine } = await import(${JSON.stringify(path.join(root, 'build/lib/index.js'))});
+    const { RaftNode, StackMachine } = await import(${JSON.stringify(moduleUrl('lib/index.ts'))});
     const dataDir = ${JSON.stringify(directory)};
     const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, machine: new StackMachine() });
     await node.ready();

@@ -2,6 +2,7 @@
 import { Worker } from 'node:worker_threads';
 import t from '../support/tap.ts';
 import { traceOf } from './support/trace-of.ts';
+import { modulePath } from '../support/module-path.ts';
 
 const runs = [
   ['core', 7],
@@ -21,7 +22,7 @@ for (const [kind, seed] of runs) {
 
 function elsewhere(kind: string, seed: number): Promise<string> {
   return new Promise((resolve, reject) => {
-    const worker = new Worker(new URL('support/trace-thread.js', import.meta.url), {
+    const worker = new Worker(modulePath('test/sim/support/trace-thread.ts'), {
       workerData: { kind, seed },
     });
     worker.once('message', resolve);

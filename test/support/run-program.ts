@@ -1,18 +1,8 @@
 import { spawn, type ChildProcess } from 'node:child_process';
-import path from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { modulePath } from './module-path.ts';
 
-/** The compiled `cordwood` command beside this compiled file. */
-export const PROGRAM: string = fileURLToPath(new URL('../../bin/cordwood.js', import.meta.url));
-
-/**
- * The compiled package, for tests that are not about how it is loaded. If the runner says so, it is the same code in
- * the scripts of tools/bundle-tests.mjs, which start much sooner.
- */
-export const QUICK_BUILD: string = fileURLToPath(
-  new URL(process.env['TEST_QUICK_START'] === '1' ? '../../bundled' : '../..', import.meta.url),
-);
-export const QUICK_PROGRAM: string = path.join(QUICK_BUILD, 'bin/cordwood.js');
+/** The path of the `cordwood` command. */
+export const PROGRAM: string = modulePath('bin/cordwood.ts');
 
 export interface Finished {
   readonly code: number | null;
@@ -71,7 +61,7 @@ export function cordwood(
   input: string | Uint8Array = '',
   place: Place = {},
 ): Promise<Finished> {
-  const { child, finished } = start(process.execPath, [QUICK_PROGRAM, ...args], place);
+  const { child, finished } = start(process.execPath, [PROGRAM, ...args], place);
   child.stdin!.end(input);
   return finished;
 }

@@ -5,6 +5,9 @@ import { type ByteWriter, StackMachine, type StateMachine } from '../../lib/inde
 import { startTestNode } from '../../lib/testing/index.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { testDir } from '../support/test-dir.ts';
+import { expectWarnings } from '../support/expect-warnings.ts';
+
+expectWarnings(t, 'ExperimentalWarning');
 
 t.test('a test node leaves nothing behind, also if it cannot start', async (t) => {
   const directory = (process.env['TMPDIR'] = testDir(t));

@@ -39,6 +39,11 @@ const FILES: Record<string, [code: string, rule?: string][]> = {
   ],
   'test/any.ts': [
     ["export { assert } from 'fast-check';", 'no-restricted-imports'],
+    ["export { default } from 'tap';", 'no-restricted-imports'],
+    ["import t from './support/tap.ts';"],
+    ['t.match({}, []);', 'array-patterns'],
+    ['t.notMatch({}, { errors: [/full/] });', 'array-patterns'],
+    ['t.match({}, { errors: [/full/] });'],
     ['Promise.resolve();'],
     ['export const one = (a: Uint8Array) => a.slice(1);'],
     ['export const two = (a: Buffer) => a.slice(1);', 'no-deprecated'],

@@ -1,4 +1,4 @@
-import { spawnSync } from 'node:child_process';
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import { copyFileSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
@@ -30,16 +30,21 @@ function checkout(t: Test, built = true): string {
   return directory;
 }
 
-function prepare(directory: string, npmCommand: string, compilerStatus = 0, more = {}): number | null {
+function prepare(
+  directory: string,
+  npmCommand: string,
+  compilerStatus = 0,
+  more = {},
+): SpawnSyncReturns<string> {
   const env = { ...process.env, npm_command: npmCommand, COMPILER_STATUS: String(compilerStatus), ...more };
-  return spawnSync(process.execPath, ['tools/prepare.mjs'], { cwd: directory, env, stdio: 'inherit' }).status;
+  return spawnSync(process.execPath, ['tools/prepare.mjs'], { cwd: directory, env, encoding: 'utf8' });
 }
 
 const command = (directory: string): string => path.join(directory, 'dist/bin/cordwood.js');
 
 t.test('a build replaces dist/ as a whole, when it is complete', async (t) => {
   const directory = checkout(t);
-  t.equal(prepare(directory, 'ci'), 0);
+  t.match(prepare(directory, 'ci'), { status: 0 });
   t.equal(readFileSync(command(directory), 'utf8'), 'bin,lib', 'the old files were there until then');
   t.strictSame(readdirSync(path.join(directory, 'dist')), ['bin']);
   t.strictSame(
@@ -52,7 +57,7 @@ t.test('a build replaces dist/ as a whole, when it is complete', async (t) => {
 
 t.test('a build that fails leaves dist/ as it was', async (t) => {
   const directory = checkout(t);
-  t.equal(prepare(directory, 'ci', 2), 1);
+  t.match(prepare(directory, 'ci', 2), { status: 1 });
   t.equal(readFileSync(command(directory), 'utf8'), 'old');
   t.strictSame(
     readdirSync(directory).filter((name) => name.startsWith('dist')),
@@ -62,18 +67,18 @@ t.test('a build that fails leaves dist/ as it was', async (t) => {
 
 t.test('npx runs the command that is there, and builds it only where there is none', async (t) => {
   const built = checkout(t);
-  t.equal(prepare(built, 'exec'), 0);
+  t.match(prepare(built, 'exec'), { status: 0 });
   t.equal(readFileSync(command(built), 'utf8'), 'old');
   const fresh = checkout(t, false);
-  t.equal(prepare(fresh, 'exec'), 0);
+  t.match(prepare(fresh, 'exec'), { status: 0 });
   t.equal(readFileSync(command(fresh), 'utf8'), '');
 });
 
 t.test('npm pack builds, unless it is to ignore scripts', async (t) => {
   const directory = checkout(t);
-  t.equal(prepare(directory, 'pack', 0, { npm_config_ignore_scripts: 'true' }), 0);
+  t.match(prepare(directory, 'pack', 0, { npm_config_ignore_scripts: 'true' }), { status: 0 });
   t.equal(readFileSync(command(directory), 'utf8'), 'old');
-  t.equal(prepare(directory, 'pack', 0, { npm_config_ignore_scripts: '' }), 0);
+  t.match(prepare(directory, 'pack', 0, { npm_config_ignore_scripts: '' }), { status: 0 });
   t.equal(readFileSync(command(directory), 'utf8'), 'bin,lib');
 });
 
@@ -82,8 +87,8 @@ t.test('without development tools, an install goes on, but no package is made', 
     // What is in dist/ may be from other sources.
     const directory = checkout(t);
     rmSync(path.join(directory, lacking), { recursive: true });
-    t.equal(prepare(directory, 'pack'), 1, lacking);
-    t.equal(prepare(directory, 'publish'), 1, lacking);
-    t.equal(prepare(directory, 'ci'), 0, lacking);
+    t.match(prepare(directory, 'pack'), { status: 1, stderr: /cannot build the package/ }, lacking);
+    t.match(prepare(directory, 'publish'), { status: 1, stderr: /cannot build the package/ }, lacking);
+    t.match(prepare(directory, 'ci'), { status: 0 }, lacking);
   }
 });

@@ -92,7 +92,9 @@ t.test('a schema that cannot restore its types causes a warning', async (t) => {
   await client.map('fine', { schema: schemaOf({ n: only('bigint') }) }).put('a', { n: 1n });
   t.strictSame(warn(), []);
   await client.map('flags', { schema: schemaOf({ n: only('boolean', BigInt) }) }).put('a', { n: true });
-  t.match(warn(), [{ args: [/^value\.n of the map "flags" will be read as a number/] }]);
+  t.match(warn(), [
+    { args: [/^value\.n of the map "flags" will be read as a number/, { type: 'CordwoodWarning' }] },
+  ]);
 });
 
 t.test('a value on which the schema throws costs no other value its types', async (t) => {

@@ -15,6 +15,7 @@ import { copyAsKilled, fillStock, itemOf, saveInPages, wipe } from '../../node/s
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, run } from '../support/run-command.ts';
+import { moduleUrl } from '../../support/module-path.ts';
 
 const ADDRESS = '127.0.0.1:1';
 const LOST = '<this entry is lost>';
@@ -185,7 +186,7 @@ for (const isGiven of [true, false])
     const file = `${modules}/machine.mjs`;
     fs.writeFileSync(
       file,
-      `import { collection, defineMachine } from '${new URL('../../../lib/index.js', import.meta.url).href}';
+      `import { collection, defineMachine } from '${moduleUrl('lib/index.ts')}';
       export default ${shop.toString()};`,
     );
     const set = (client: Client, n: number, value: string): Promise<unknown> =>

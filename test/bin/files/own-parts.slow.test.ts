@@ -1,6 +1,5 @@
 // Built-in data comes back into a running cluster that has parts of a user, whose code the command lacks.
 import { writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
@@ -8,6 +7,7 @@ import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, type CommandResult, run } from '../support/run-command.ts';
 import machine from './own-parts-machine.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 const host = new CommandHost();
 const dir = testDir(t);
@@ -68,7 +68,7 @@ await t.test('their code is asked for if a timer has shifted the revisions', asy
   const restoreWith = (module: string): Promise<CommandResult> =>
     run(['restore', backupTo.url, '--addr', server.address, '--map', 'orders', ...args, '--machine', module]);
   t.match(await restoreWith(`${dir}/wrong.mjs`), { stderr: /not a function/ });
-  const module = fileURLToPath(new URL('own-parts-machine.js', import.meta.url));
+  const module = modulePath('test/bin/files/own-parts-machine.ts');
   t.match(await restoreWith(module), { code: 0 });
   t.equal(await client.map('later').get('c'), 3);
   // A queue is read from its part, which the module's copy of the library has made.

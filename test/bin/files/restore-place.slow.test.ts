@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { chmodSync, chownSync, copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-const COMMAND = fileURLToPath(new URL('../../../bin/cordwood.js', import.meta.url));
+const COMMAND = modulePath('bin/cordwood.ts');
 const isRoot = process.getuid?.() === 0;
 /** Of `nobody`. Root may write everywhere. */
 const another = isRoot ? { uid: 65534, gid: 65534 } : {};

@@ -6,9 +6,9 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
 import { freePorts } from '../../support/free-ports.ts';
-import { PROGRAM } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { compiledDirectory } from '../../support/built.ts';
 
 const skip = spawnSync('prlimit', ['--version']).status !== 0 && 'needs prlimit';
 
@@ -21,7 +21,8 @@ t.test('what could not be loaded for lack of descriptors is loaded later', { ski
     cluster: `127.0.0.1:${peerPort}`,
     dir: testDir(t),
     args: [],
-    program: PROGRAM,
+    // Only the bundled command can retry a failed import.
+    program: `${compiledDirectory()}/bin/cordwood.js`,
   });
   node.start();
   t.teardown(() => node.kill());

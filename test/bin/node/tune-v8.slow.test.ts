@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import t from '../../support/tap.ts';
+import { moduleUrl } from '../../support/module-path.ts';
 
-const TUNE_V8 = new URL('../../../bin/node/tune-v8.js', import.meta.url).href;
+const TUNE_V8 = moduleUrl('bin/node/tune-v8.ts');
 
 /** Makes many objects, of which some live on for a while, and prints how large the young generation is after that. */
 const PROGRAM = `

@@ -1,12 +1,13 @@
 // @shares-process
 import { spawnSync } from 'node:child_process';
 import t from '../../support/tap.ts';
+import { moduleUrl } from '../../support/module-path.ts';
 
 /** Makes garbage until V8 has run three full collections by itself. `gc()` would skip the marking in the background. */
 const PROGRAM = `
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
-import { tuneV8 } from ${JSON.stringify(import.meta.resolve('../../../bin/node/tune-v8.js'))};
+import { tuneV8 } from ${JSON.stringify(moduleUrl('bin/node/tune-v8.ts'))};
 tuneV8();
 let collections = 0;
 new PerformanceObserver((list) => {

@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { fileURLToPath } from 'node:url';
 import { cordwood, type Finished, type Place } from '../../support/run-program.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 export { PROGRAM } from '../../support/run-program.ts';
 export type CommandResult = Finished;
@@ -17,7 +17,7 @@ export function run(
 
 /** Runs many commands, one after the other, in one other process. */
 export class CommandHost {
-  readonly #child = fork(fileURLToPath(new URL('./command-host.js', import.meta.url)), { stdio: 'pipe' });
+  readonly #child = fork(modulePath('test/bin/support/command-host.ts'), { stdio: 'pipe' });
   #last: Promise<unknown> = Promise.resolve();
 
   /** @param isTerminal whether the command takes its input and output for a terminal */

@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from '../../support/tap.ts';
-import { root } from '../../support/root.ts';
 import { run } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { moduleUrl } from '../../support/module-path.ts';
 
 /** Runs in every thread, and lets the program end that of its node. */
 const PRELOAD = `
@@ -16,7 +16,7 @@ if (workerData?.blocking)
   };`;
 
 const PROGRAM = `
-import { Client, RaftNode } from ${JSON.stringify(pathToFileURL(path.join(root, 'build/lib/index.js')).href)};
+import { Client, RaftNode } from ${JSON.stringify(moduleUrl('lib/index.ts'))};
 const faults = new BroadcastChannel('fault');
 const start = () => RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: process.argv[2], thread: true });
 for (const fault of ['throw', 'fill']) {
@@ -39,7 +39,7 @@ t.test('a thread that dies is a failure of its node, which can start again', asy
   const flags = ['--max-old-space-size=128', '--import', pathToFileURL(at('preload.mjs')).href];
   const { code, stdout, stderr } = await run(process.execPath, [...flags, at('program.mjs'), at('data')]);
   t.equal(code, 0, stderr);
-  t.match(stdout.split('\n'), [
+  t.match(stdout.trimEnd().split('\n'), [
     /^1 INTERNAL CLOSED null .*no luck$/,
     /^2 MEMORY_FULL CLOSED null .*--max-old-space-size/,
   ]);

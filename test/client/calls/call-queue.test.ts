@@ -6,6 +6,9 @@ import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { FakeCluster, type FakeLink, type FakeNode, type Frame } from '../support/fake-cluster.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 async function setUp(t: Test, options: object = {}): Promise<{ client: Client; node: FakeNode }> {
   const cluster = await FakeCluster.start();

@@ -3,6 +3,9 @@ import t from '../../support/tap.ts';
 import { Client, CordwoodError } from '../../../lib/client/index.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 t.test('calls that fail together have separate errors', async (t) => {
   const cluster = await FakeCluster.start();

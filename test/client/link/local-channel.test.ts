@@ -2,6 +2,9 @@
 import t from '../../support/tap.ts';
 import { Client, Status } from '../../../lib/client/index.ts';
 import { FakeRequests } from '../support/fake-requests.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 t.test('a client of a node in the same process works', async (t) => {
   const node = new FakeRequests();

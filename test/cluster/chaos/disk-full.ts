@@ -7,6 +7,7 @@ import { pause, until } from '../../support/until.ts';
 import { programOptions } from '../../support/program-options.ts';
 import { outgrowDisks, PAGED_ARGS, PAGED_DISK_MIB } from './disk-full-paged.ts';
 import { type FullDiskStory, SmallDisks } from './small-disks.ts';
+import { moduleUrl } from '../../support/module-path.ts';
 
 const USAGE = `npm run chaos:disk-full -- [--mib=64]
 
@@ -15,7 +16,7 @@ Where nothing may be mounted, it says so and does nothing.
 `;
 const { values } = programOptions(USAGE, { mib: { type: 'string', default: '64' } });
 /** Loaded by name, so that the rest compiles without that data type. */
-const OF_CRDTS = new URL('../../data/crdts/support/journal-on-full-disk.js', import.meta.url).href;
+const OF_CRDTS = moduleUrl('test/data/crdts/support/journal-on-full-disk.ts');
 const IDS = [1, 2, 3];
 const PAGE_BYTES = 4096;
 

@@ -1,12 +1,12 @@
 import { spawnSync } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 const programs = ['main', 'disk-full', 'ports/main', '../../sim/soak/main'];
 
 for (const program of programs) {
   const run = (...args: string[]) => {
-    const file = fileURLToPath(new URL(`${program}.js`, import.meta.url));
+    const file = modulePath(`test/cluster/chaos/${program}.ts`);
     return spawnSync(process.execPath, [file, ...args], { encoding: 'utf8' });
   };
 

@@ -1,13 +1,13 @@
 import cluster from 'node:cluster';
 import { once } from 'node:events';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
 import type { Test } from 'tap';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-cluster.setupPrimary({ exec: fileURLToPath(new URL('./support/cluster-worker.js', import.meta.url)) });
+cluster.setupPrimary({ exec: modulePath('test/cluster/usage/support/cluster-worker.ts') });
 
 interface Place {
   readonly PEER_PORT: number;

@@ -8,15 +8,15 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { pathToFileURL } from 'node:url';
 import t from '../../support/tap.ts';
 import { fences, savedAs } from '../../docs/support/fences.ts';
 import { runReadmeReplicas } from '../../docs/support/readme-replicas.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
+import { root } from '../../support/root.ts';
 
-const root = fileURLToPath(new URL('../../../../', import.meta.url));
 const dir = mkdtempSync(path.join(tmpdir(), 'cordwood-embed-'));
 t.teardown(() => {
   rmSync(dir, { recursive: true, force: true });

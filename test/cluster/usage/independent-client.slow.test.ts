@@ -1,14 +1,11 @@
 // PROTOCOL.md is enough: a client in another language, written from it alone, over the death of two leaders.
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { run, start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
+import { root } from '../../support/root.ts';
 
-// Beside the source of this file, which is compiled to build/test/cluster/usage.
-const script = fileURLToPath(
-  new URL('../../../../test/cluster/usage/independent-client.py', import.meta.url),
-);
+const script = `${root}/test/cluster/usage/independent-client.py`;
 const { code } = await run('python3', ['-c', 'import sys; sys.exit(sys.version_info < (3, 8))']);
 
 t.test('a client in Python', { skip: code === 0 ? false : 'no python3' }, async (t) => {

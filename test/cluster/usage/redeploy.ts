@@ -4,15 +4,15 @@
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
 import { retry } from '../../../lib/client/retry.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { type Running, start } from '../../support/run-program.ts';
 import { pause, until } from '../../support/until.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-const WORKER = fileURLToPath(new URL('support/order-worker.js', import.meta.url));
+const WORKER = modulePath('test/cluster/usage/support/order-worker.ts');
 /** Orders between two events. */
 const ORDERS = 12;
 

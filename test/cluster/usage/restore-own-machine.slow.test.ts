@@ -83,7 +83,7 @@ t.test('features stay active in a cluster made from a backup, and revisions go o
     machine: notes(),
   });
   const again = Client.local(second);
-  t.match(await again.ask([NoteOp.get, 'a']), ['text']);
+  t.match(await again.ask([NoteOp.get, 'a']), ['text', Number]);
   t.strictSame(second.members().features, [
     'revisions',
     'timers',

@@ -1,13 +1,13 @@
 // A program of BullMQ on three nodes of `cordwood start`, whose leaders are killed under load, and so is a worker.
-import { fileURLToPath } from 'node:url';
 import { FlowProducer, Queue, QueueEvents, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { start } from '../../support/run-program.ts';
 import { pause, until } from '../../support/until.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-const DOOMED = fileURLToPath(new URL('support/doomed-worker.js', import.meta.url));
+const DOOMED = modulePath('test/data/bullmq/support/doomed-worker.ts');
 setDefaultBackendFactory(createCordwoodBackend);
 
 t.test('each job completes once, and none runs twice unless its worker has died', async (t) => {

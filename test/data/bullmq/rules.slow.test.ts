@@ -229,7 +229,7 @@ t.test('replicas of two versions agree, and new rules can begin when the last on
   await upgrade(1);
   await agree();
   await using client = Client.local(cluster.node(1));
-  t.match(await client.ask([BULL_OP, 'job', ['bull:q', '1']], { level: 'local' }), ['1', 'first']);
+  t.match(await client.ask([BULL_OP, 'job', ['bull:q', '1']], { level: 'local' }), { 0: '1', 1: 'first' });
   t.ok((await client.ask<number[]>([BULL_OP, 'counts', ['bull:q', null]]))[List.wait]! >= 6);
 });
 

@@ -1,12 +1,12 @@
 // A shop in three real replicas is redeployed with other logic under load, while its leaders are killed.
-import path from 'node:path';
 import t from '../../support/tap.ts';
 import { type Running, start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import type { Order } from './support/shop-replica.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-const PROGRAM = path.join(import.meta.dirname, 'support', 'shop-replica.js');
+const PROGRAM = modulePath('test/data/transactions/support/shop-replica.ts');
 
 t.test('no apple is sold twice, and each order has exactly one mail', { timeout: 300_000 }, async (t) => {
   const dataDir = testDir(t);

@@ -7,6 +7,9 @@ import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { Client } from '../../../lib/index.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 import { until } from '../../support/until.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CACHE');
 
 const client = Client.local(await startOneNode(t));
 

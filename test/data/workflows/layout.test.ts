@@ -5,6 +5,9 @@ import { derivedNonce } from '../../../lib/data/workflows/step-key.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { all, DAY_MS, parked, working } from './support/rig.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_WORKFLOW_RACE');
 
 const START_MS = Date.UTC(2030, 0, 1);
 const { client, clock } = await startTestNode({ now: START_MS, after: (close) => t.teardown(close) });

@@ -4,6 +4,9 @@ import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { DAY_MS, parked, working } from './support/rig.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_WORKFLOW_UNAWAITED', 'CORDWOOD_WORKFLOW_RACE', 'CORDWOOD_WORKFLOW_EVENT');
 
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 

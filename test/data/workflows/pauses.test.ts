@@ -5,6 +5,9 @@ import { RetryAfterError, UnrecoverableError } from '../../../lib/client/index.t
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { DAY_MS, gate, parked, working } from './support/rig.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_WORKFLOW_ADDED');
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 

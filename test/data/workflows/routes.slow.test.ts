@@ -126,7 +126,10 @@ t.test('a run whose undoing has failed stays until it is cancelled with force', 
   await http('POST', '/owing/runs/a/cancel', {}, 'undo');
   await t.rejects(flow.result('a'), { code: 'RUN_FAILED' });
   t.match(await http('POST', '/owing/runs', { id: 'a', reuseId: true }), [200, { started: false }]);
-  t.match(await http('POST', '/owing/runs/a/cancel'), [412]);
-  t.match(await http('POST', '/owing/runs/a/cancel', { force: true }, 'undo'), [422]);
+  t.match(await http('POST', '/owing/runs/a/cancel'), [412, { error: { code: 'CONFLICT' } }]);
+  t.match(await http('POST', '/owing/runs/a/cancel', { force: true }, 'undo'), [
+    422,
+    { error: { code: 'KEY_REUSED' } },
+  ]);
   t.strictSame(await http('POST', '/owing/runs/a/cancel', { force: true }), [200, { cancelled: true }]);
 });

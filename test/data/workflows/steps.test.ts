@@ -6,6 +6,9 @@ import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';
 import { aborted, DAY_MS, gate, parked, working } from './support/rig.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_WORKFLOW_RACE');
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 

@@ -3,15 +3,15 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { buildImage } from './build-image.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 const place = mkdtempSync(path.join(tmpdir(), 'cordwood-image-'));
 try {
   const startMs = performance.now();
   writeFileSync(`${place}/image.json`, JSON.stringify(buildImage(place)));
   console.log(`# the image was built in ${((performance.now() - startMs) / 1000).toFixed(0)} s`);
-  const containers = fileURLToPath(new URL('./containers.js', import.meta.url));
+  const containers = modulePath('test/deploy/image/containers.ts');
   // In namespaces of its own, which end with it: nothing of the network or the mounts is left.
   const { status } = spawnSync(
     'unshare',

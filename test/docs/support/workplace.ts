@@ -2,12 +2,16 @@ import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, w
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Test } from 'tap';
-import { QUICK_BUILD, QUICK_PROGRAM, run, start } from '../../support/run-program.ts';
+import { run, start } from '../../support/run-program.ts';
 import type { Finished, Running } from '../../support/run-program.ts';
 import { root } from '../../support/root.ts';
+import { distDirectory } from '../../support/built.ts';
+import { modulePath } from '../../support/module-path.ts';
+
+const DIST = distDirectory();
 
 /**
- * An empty directory with the compiled package installed in it, as a reader of the documents has after
+ * An empty directory with the package in dist/ installed in it, as a reader of the documents has after
  * `npm install cordwood`: `cordwood` and `npx cordwood` are commands, `import 'cordwood'` finds the package.
  */
 export class Workplace {
@@ -28,18 +32,18 @@ export class Workplace {
     const modules = path.join(dir, 'node_modules', 'cordwood');
     mkdirSync(modules, { recursive: true });
     copyFileSync(path.join(root, 'package.json'), path.join(modules, 'package.json'));
-    symlinkSync(QUICK_BUILD, path.join(modules, 'dist'));
+    symlinkSync(DIST, path.join(modules, 'dist'));
 
     const bin = path.join(base, 'bin');
     mkdirSync(bin);
-    const self = `exec '${process.execPath}' '${QUICK_PROGRAM}' "$@"`;
+    const self = `exec '${process.execPath}' '${path.join(DIST, 'bin/cordwood.js')}' "$@"`;
     writeScript(path.join(bin, 'cordwood'), self);
     writeScript(
       path.join(bin, 'npx'),
       `[ "$1" = cordwood ] || { echo "npx $1: not in a test" >&2; exit 97; }\nshift\n${self}`,
     );
     if ((await run('curl', ['--version'])).code === null) {
-      const standIn = path.join(import.meta.dirname, 'curl.js');
+      const standIn = modulePath('test/docs/support/curl.ts');
       writeScript(path.join(bin, 'curl'), `exec '${process.execPath}' '${standIn}' "$@"`);
     }
     const { CORDWOOD_ADDR: _, ...inherited } = process.env;

@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import fs from 'node:fs';
 import { createInterface } from 'node:readline';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { lockDirectory } from '../../../lib/log/directory-lock/directory-lock.ts';
@@ -13,8 +12,9 @@ import { listenAlone } from '../../../lib/log/directory-lock/live-socket.ts';
 import { until } from '../../support/until.ts';
 import type { Ending } from '../../support/ending.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-const HOLDER = fileURLToPath(new URL('../support/hold-lock.js', import.meta.url));
+const HOLDER = modulePath('test/log/support/hold-lock.ts');
 const onLinux = process.platform === 'linux';
 const hasFlock = spawnSync('flock', ['--version']).status === 0;
 const canUnshare = onLinux && spawnSync('unshare', ['-n', '-m', 'true']).status === 0;

@@ -1,16 +1,14 @@
 // What Windows, macOS and SMB shares do differently, imitated in programs on Linux.
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
-import { pathToFileURL } from 'node:url';
 import t, { type Test } from '../../support/tap.ts';
-import { root } from '../../support/root.ts';
 import { start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { moduleUrl } from '../../support/module-path.ts';
 
 const skip = process.platform !== 'linux';
-const moduleOf = (name: string): string =>
-  JSON.stringify(pathToFileURL(path.join(root, 'build/lib/log', name)).href);
+const moduleOf = (name: string): string => JSON.stringify(moduleUrl(`lib/log/${name}`));
 
 const WINDOWS = `
   Object.defineProperty(process, 'platform', { value: 'win32' });
@@ -42,8 +40,8 @@ function run(t: Test, cwd: string, platform: string, code: string): ReturnType<t
     import net from 'node:net';
     const failure = (code) => Object.assign(new Error(code), { code });
     ${platform}
-    const { lockDirectory } = await import(${moduleOf('directory-lock/directory-lock.js')});
-    const { NodeDisk } = await import(${moduleOf('disk/node-disk.js')});
+    const { lockDirectory } = await import(${moduleOf('directory-lock/directory-lock.ts')});
+    const { NodeDisk } = await import(${moduleOf('disk/node-disk.ts')});
     const lock = (directory) => lockDirectory(directory).then(() => 'locked', (error) => error.code);
     ${code}`;
   const started = start(process.execPath, ['--input-type=module', '--eval', program], { cwd });
@@ -103,7 +101,7 @@ t.test('on Windows, a directory that has a holder is refused without waiting', {
   t.equal((await run(t, testDir(t), WINDOWS, code).finished).stdout, 'DIRECTORY_LOCKED 1\n');
 });
 
-const VOLUME = `const { SystemVolumeFiles } = await import(${moduleOf('../node/replicas/volume-files.js')});`;
+const VOLUME = `const { SystemVolumeFiles } = await import(${moduleOf('../node/replicas/volume-files.ts')});`;
 
 t.test('on Windows, a replica replaces its note while another one reads it', { skip }, async (t) => {
   const code = `${VOLUME}

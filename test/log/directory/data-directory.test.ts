@@ -8,6 +8,7 @@ import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import { decodeIdentity, encodeIdentity } from '../../../lib/log/directory/identity.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 const members = [{ id: 1, peerAddress: 'localhost:12379' }];
 const options = (path: string) => ({ path, clusterId: 'wood', nodeId: 1, members });
@@ -54,7 +55,7 @@ t.test('a log can only be used with the machine for which it was written', async
 
 t.test('a second process is refused at once, and admitted after the first one was killed', async (t) => {
   const path = testDir(t);
-  const child = fork(new URL('../support/hold-directory.js', import.meta.url), [path], {
+  const child = fork(modulePath('test/log/support/hold-directory.ts'), [path], {
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
   await once(child, 'message');

@@ -1,15 +1,15 @@
 // @shares-process
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from '../../support/tap.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 t.test(
   'a log begins new segments while all file descriptors are in use',
   { skip: process.platform === 'win32' },
   async (t) => {
-    const program = fileURLToPath(new URL('../support/exhaust-files.js', import.meta.url));
+    const program = modulePath('test/log/support/exhaust-files.ts');
     const command = 'ulimit -n 120 && exec "$0" "$1" "$2"';
     const { stdout } = await promisify(execFile)('sh', [
       '-c',

@@ -10,6 +10,7 @@ import { DirectAckSocket } from '../../../lib/log/thread/direct-ack-socket.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 import { tlsPair } from '../../support/tls-pair.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 /** `length | 0 | number | filler`. */
 function ownFrame(number: number, length: number): Buffer {
@@ -48,7 +49,7 @@ t.test('two threads can send on one connection without mixing their frames', asy
   const received: [own: number[], others: number[]] = [[], []];
   readFrames(accepted, (sender, number) => received[sender]!.push(number));
   const stop = new Int32Array(new SharedArrayBuffer(4));
-  const worker = new Worker(new URL('../support/direct-ack-sender.js', import.meta.url), {
+  const worker = new Worker(modulePath('test/log/support/direct-ack-sender.ts'), {
     workerData: { lent: { memory: lent.memory, fd: lent.fd }, stop },
   });
   let sent = 0;

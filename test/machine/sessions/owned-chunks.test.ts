@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { combine, ReplicatedState, type StateMachine, wrapMachine } from '../../../lib/machine/index.ts';
 import { MapPart } from '../../../lib/primitives/index.ts';
 import { BlobMachine, patternOf } from '../support/blob-machine.ts';

@@ -9,6 +9,9 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { Caller, type Answer } from '../support/caller.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 t.test('a node does not start without a machine', async (t) => {
   for (const machine of [undefined, {}, { apply: () => 0 }]) {

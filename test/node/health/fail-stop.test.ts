@@ -17,6 +17,9 @@ import { Caller } from '../support/caller.ts';
 import { replacing } from '../support/memory-cluster.ts';
 import { DiskGate, memoryEnvironment } from '../support/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
 interface Setup {
   readonly nodes: RaftNode[];

@@ -111,7 +111,7 @@ t.test('due changes happen on all nodes without any command', async (t) => {
     const local = async (key: string): Promise<unknown> =>
       (await new Caller(node).queryAt(ReadLevel.local, NoteOp.get, key)).value;
     await until('the note to go', async () => ((await local('a')) as unknown[])[0] === null);
-    t.match(await local('b'), ['text']);
+    t.match(await local('b'), ['text', Number]);
   }
   await until('equal states', () => new Set(nodes.map(({ state }) => state.hash())).size === 1);
 });

@@ -133,11 +133,14 @@ t.test('a directory that replaced a lost one does not count for a majority', asy
   t.match(planRecovery([one, two]), { quorumLeft: false, mayLose: true, replaced: [1], lost: [1, 3] });
 
   // What the members have agreed on counts more than whom one of them met once.
-  const members = one.config!.members.map((member) => ({ ...member, incarnation: one.identity.incarnation }));
+  const members = one.config!.members.map((member) => ({
+    ...member,
+    incarnation: (member.id === 2 ? two : one).identity.incarnation,
+  }));
   const agreed = Object.create(one, {
     config: { value: { ...one.config!, members } },
   }) as SalvagedLog;
-  t.match(planRecovery([agreed, two]).replaced, []);
+  t.strictSame(planRecovery([agreed, two]).replaced, []);
 });
 
 t.test('a node that came back empty is ranked last even if nobody knows its lost directory', async (t) => {

@@ -47,7 +47,7 @@ t.test('explain shows which of two sets of voters has no majority during a chang
   const missing = [leader.id, gone].sort();
   t.match(node.explain(), {
     summary: `of 3 voters (1, 2, 3) 2 are needed, and this node reaches 1; not reached: ${missing.join(', ')}`,
-    findings: [{ code: 'QUORUM_UNREACHABLE', data: { missing, needed: 2 } }],
+    findings: { 0: { code: 'QUORUM_UNREACHABLE', data: { missing, needed: 2 } } },
   });
   t.ok(node.explain().findings.some(({ code }) => code === 'CHANGING'));
 });

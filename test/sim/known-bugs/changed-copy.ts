@@ -1,8 +1,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { compiledDirectory } from '../../support/built.ts';
 
-const build = join(import.meta.dirname, '..', '..', '..');
 const STATIC_IMPORT = /^(?:import|export) (?:\{[^}]*\} from |[^=\n]*)["'](\.[^"']+)["'];$/gm;
 const DYNAMIC_IMPORT = /\bimport\(["'](\.[^"']+\.js)["']\)/g;
 
@@ -15,6 +15,7 @@ export class ChangedCopy {
    * @param withServer also copy the modules that are imported on demand, as most of the server is
    */
   constructor(directory: string, modules: readonly string[], withServer = false) {
+    const build = compiledDirectory();
     this.#directory = directory;
     writeFileSync(join(directory, 'package.json'), '{"type":"module"}');
     const files = new Set(modules.map((module) => `${module}.js`));

@@ -10,6 +10,7 @@ import { queueBugs } from './queue-bugs.ts';
 import { replicaBugs } from './replica-bugs.ts';
 import { timeBugs } from './time-bugs.ts';
 import { waitingBugs } from './waiting-bugs.ts';
+import { compiledDirectory } from '../../support/built.ts';
 
 const bugs = [
   ...[clusterBugs, voterBugs, lockBugs, queueBugs, replicaBugs, timeBugs, waitingBugs]
@@ -17,11 +18,10 @@ const bugs = [
     .map(({ name, file, change }) => ({ name, change: change.map((texts) => [file, ...texts] as const) })),
   ...pairBugs,
 ];
-const compiled = (file: string): string =>
-  readFileSync(new URL(`../../../lib/${file}.js`, import.meta.url), 'utf8');
-const skip = import.meta.filename.endsWith('.ts') && 'the bugs are planted in compiled code';
+const build = compiledDirectory();
+const compiled = (file: string): string => readFileSync(`${build}/lib/${file}.js`, 'utf8');
 
-t.test('the text that a planted bug replaces occurs exactly once', { skip }, async (t) => {
+t.test('the text that a planted bug replaces occurs exactly once', async (t) => {
   for (const { name, change } of bugs) {
     const changed = new Map<string, string>();
     t.doesNotThrow(() => {

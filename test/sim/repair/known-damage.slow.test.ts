@@ -70,7 +70,7 @@ for (const [lost, at, running, name] of [
     await cluster.done(ends, false);
     await cluster.one(calls.close());
     for (const id of [1, 2, 3]) t.equal((await cluster.one(jobOf(cluster, id)))![11], '7');
-    t.match(await cluster.one(bull(cluster, 'take', 'b2', 1, CONSUMER)), ['1', 'j']);
+    t.match(await cluster.one(bull(cluster, 'take', 'b2', 1, CONSUMER)), { 0: '1', 1: 'j' });
     for (const command of ['take', 'batch', 'complete', 'runStaged'])
       await cluster.done(
         [null, NaN, [1, ['fail']], 'x'.repeat(2000)].map((bad) =>
@@ -166,7 +166,7 @@ for (const [size, retention] of [
     await restart(cluster, LOST);
     t.ok(cluster.leader.raft!.state.refusals.recorded.commands.length > 0, 'the log has met the damage');
     t.strictSame(await cluster.done([2, 5, 6, 7].map((id) => jobOf(cluster, id))), before);
-    t.match(await cluster.one(bull(cluster, 'take', 'b', 1, CONSUMER)), ['8', 'j', '8']);
+    t.match(await cluster.one(bull(cluster, 'take', 'b', 1, CONSUMER)), { 0: '8', 1: 'j', 2: '8' });
     await cluster.one(cluster.client.admin.discardLost());
     await cluster.verify();
   });

@@ -11,6 +11,7 @@ import { Worker } from 'node:worker_threads';
 import { shrink } from '../../../lib/testing/checks/shrink.ts';
 import { programOptions } from '../../support/program-options.ts';
 import { type Chunk, type ChunkResult, type Failure, kinds, pairOf, pairsOf } from './kinds.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 const SHRINK_MS = 60_000;
 const PROGRESS_MS = 10_000;
@@ -140,7 +141,7 @@ async function soak(chosen: readonly string[]): Promise<number> {
     const options = { workerData: running, resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MIB } };
     let worker: Worker | null = null;
     for (let chunk = nextChunk(); chunk !== null; chunk = nextChunk()) {
-      worker ??= new Worker(new URL('worker.js', import.meta.url), options);
+      worker ??= new Worker(modulePath('test/sim/soak/worker.ts'), options);
       running[0] = chunk.first;
       worker.postMessage(chunk);
       try {

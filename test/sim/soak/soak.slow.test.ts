@@ -1,8 +1,8 @@
 import { spawn } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import t from '../../support/tap.ts';
+import { modulePath } from '../../support/module-path.ts';
 
-const MAIN = fileURLToPath(new URL('main.js', import.meta.url));
+const MAIN = modulePath('test/sim/soak/main.ts');
 
 /** Runs the command to its end. */
 function soak(...args: readonly string[]): Promise<{ code: number | null; out: string; err: string }> {

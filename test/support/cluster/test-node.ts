@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { type ClientRequest, get } from 'node:http';
 import path from 'node:path';
 import { SUPERVISED } from '../../../bin/node/environment.ts';
-import { killAtExit, QUICK_PROGRAM } from '../run-program.ts';
+import { killAtExit, PROGRAM } from '../run-program.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
 
 /** Tests rely on the answer of a node that runs, and on a busy computer it may take seconds. */
@@ -20,7 +20,7 @@ export interface NodeSpec {
   /** Directory of the cluster: data and log of each node are in it. */
   readonly dir: string;
   readonly args: readonly string[];
-  /** Default: `QUICK_PROGRAM`. */
+  /** Default: `PROGRAM`. */
   readonly program?: string;
 }
 
@@ -85,7 +85,7 @@ export class TestNode {
   /** Starts the process, with other further arguments if they are given; `status` tells when it serves. */
   start(args: readonly string[] = this.args): void {
     if (this.#child !== null) throw new Error(`node ${this.id} runs already`);
-    const { id, cluster, clientPort, program = QUICK_PROGRAM } = this.#spec;
+    const { id, cluster, clientPort, program = PROGRAM } = this.#spec;
     const own = ['--id', String(id), '--cluster', cluster, '--port', String(clientPort)];
     const log = openSync(this.logFile, 'a');
     // The channel is a lifeline: a node whose test process is gone stops by itself.

@@ -33,7 +33,7 @@ t.test('a directory written by Kubernetes or `cordwood cert` can be used', async
   const certs = writeCertificates(testDir(t), first);
   const store = await open(t, { certs });
   const { names, warnings } = store.current;
-  t.match(names, { cluster: 'test', nodeId: 1, user: null, hosts: ['localhost', '127.0.0.1'] });
+  t.match(names, { cluster: 'test', nodeId: 1, user: null, hosts: ['localhost', '127.0.0.1', '::1'] });
   t.strictSame([warnings, store.filesFault, dateFault(store.current)], [[], null, null]);
   createServer(store.secureOptions);
 

@@ -1,3 +1,4 @@
+import { extname } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { Worker } from 'node:worker_threads';
 import { copyOf } from '../../../../protocol/byte-writer.ts';
@@ -80,7 +81,8 @@ class JsonThread {
   constructor() {
     checkWorkingDirectory();
     const options = { eval: jsonProgram !== null, execArgv: [], name: THREAD_NAME, workerData: THREAD_NAME };
-    this.#worker = new Worker(jsonProgram ?? new URL('./json-worker.js', import.meta.url), options);
+    const source = jsonProgram ?? new URL(`./json-worker${extname(import.meta.url)}`, import.meta.url);
+    this.#worker = new Worker(source, options);
     this.#worker.on('message', (answer: JsonAnswer) => {
       this.#waiting.shift()?.(answer);
       if (this.#waiting.length > 0) return;

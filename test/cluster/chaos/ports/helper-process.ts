@@ -1,5 +1,5 @@
 import { type ChildProcess, fork } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { modulePath } from '../../../support/module-path.ts';
 
 type Answer<From> = From | { readonly type: 'failed'; readonly message: string };
 
@@ -9,7 +9,7 @@ export class HelperProcess<To extends { readonly type: string }, From extends { 
 
   /** @param program the compiled file, beside this one */
   constructor(program: string) {
-    this.#child = fork(fileURLToPath(new URL(program, import.meta.url)));
+    this.#child = fork(modulePath(`test/cluster/chaos/ports/${program}`));
   }
 
   /** Resolves to the next message from the process. */

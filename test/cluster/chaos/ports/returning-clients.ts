@@ -21,7 +21,7 @@ export async function returningClients(clients: number, processes: number): Prom
   const { cluster } = nodes;
   const crowds = Array.from(
     { length: processes },
-    () => new HelperProcess<ToCrowd, FromCrowd & { type: 'done' }>('crowd-process.js'),
+    () => new HelperProcess<ToCrowd, FromCrowd & { type: 'done' }>('crowd-process.ts'),
   );
   const tellAll = async (message: ToCrowd): Promise<number> =>
     Math.max(

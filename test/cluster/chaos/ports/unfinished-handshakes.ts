@@ -28,7 +28,7 @@ export async function unfinishedHandshakes(connections: number, refusing: number
   });
   const { cluster } = nodes;
   const flood = new HelperProcess<ToUnfinished, Exclude<FromUnfinished, { type: 'failed' }>>(
-    'unfinished-process.js',
+    'unfinished-process.ts',
   );
   let [answered, isOver, grownBytes] = [0, false, 0];
   try {

@@ -9,6 +9,9 @@ import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import { Lock } from '../../../../lib/data/locks/client/lock.ts';
 import { until } from '../../../support/until.ts';
 import { startOneNode } from '../../../node/support/one-node.ts';
+import { expectWarnings } from '../../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_IGNORED_OPTION');
 
 const node = await startOneNode(t);
 const client = Client.local(node);

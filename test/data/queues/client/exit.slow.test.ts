@@ -3,12 +3,12 @@ import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from '../../../support/tap.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
+import { modulePath } from '../../../support/module-path.ts';
 
 const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
 const server = await startServer({ node, listen: { host: '127.0.0.1', port: 0 } });
@@ -16,7 +16,7 @@ t.teardown(() => server.close());
 
 /** Resolves to what the program has written to stderr. */
 function run(task: string, file = 'exiting-app', where = server.address): Promise<string> {
-  const program = fileURLToPath(new URL(`../support/${file}.js`, import.meta.url));
+  const program = modulePath(`test/data/queues/support/${file}.ts`);
   return new Promise((resolve) => {
     execFile(process.execPath, [program, task, where], (_error, _out, said) => resolve(said));
   });

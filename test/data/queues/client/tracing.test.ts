@@ -5,6 +5,9 @@ import t from '../../../support/tap.ts';
 import { type Job, JobQueue } from '../../../../lib/client/index.ts';
 import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
+import { expectWarnings } from '../../../support/expect-warnings.ts';
+
+expectWarnings(t, 'CORDWOOD_WORKFLOW_ERROR');
 
 type Api = typeof import('@opentelemetry/api');
 type Context = import('@opentelemetry/api').Context;

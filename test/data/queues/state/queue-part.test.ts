@@ -113,9 +113,9 @@ t.test('giving a job back does not count as a try, and delays are kept', (t) => 
   const queues = new Queues();
   queues.run(Op.push, 'q', 'late', 50);
   queues.run(Op.push, 'q', 'a');
-  t.match(queues.run(Op.take, 'q'), [ok, [2, 3, 1]]);
+  t.match(queues.run(Op.take, 'q'), [ok, [2, 3, 1, 30_000, 'a']]);
   t.equal(queues.run(Op.giveBack, 'q', 2, 3)[0], ok);
-  t.match(queues.run(Op.take, 'q'), [ok, [2, 5, 1]]);
+  t.match(queues.run(Op.take, 'q'), [ok, [2, 5, 1, 30_000, 'a']]);
   queues.run(Op.giveBack, 'q', 2, 5, 100);
   t.strictSame(countsOf(queues), [0, 2, 0, 0]);
   queues.pass(50);

@@ -9,6 +9,7 @@ import {
   writeJson,
 } from '../../../../lib/server/http/json/json-thread.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { modulePath } from '../../../support/module-path.ts';
 
 const MAX_DEPTH = 64;
 
@@ -71,7 +72,7 @@ t.test('other work continues while the thread converts JSON', async (t) => {
 });
 
 t.test('a push of two million numbers needs little more memory than the numbers', async (t) => {
-  const worker = new Worker(new URL('../../support/push-numbers.js', import.meta.url), {
+  const worker = new Worker(modulePath('test/server/support/push-numbers.ts'), {
     resourceLimits: { maxOldGenerationSizeMb: 160 },
   });
   t.strictSame(await once(worker, 'message'), ['{"size":2000000}\n']);
