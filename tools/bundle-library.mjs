@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
-import { isExternal, link, programText, rewrite, root, serving } from './bundle.mjs';
+import { isExternal, link, mustApply, programText, rewrite, root, serving } from './bundle.mjs';
 
 const { exports } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
 /** Such as `lib/client/index`. */
@@ -52,6 +52,7 @@ function withConstantImports(code) {
     const names = new Set();
     const use = new RegExp(`(?<![\\w$])${module.replaceAll('$', '\\$')}\\.([\\w$]+)`, 'g');
     code = code.replace(use, (_, name) => (names.add(name), `${name}$_${i}`));
+    if (names.size === 0) continue;
     const list = [...names].map((name) => `${name}: ${name}$_${i}`).join(', ');
     code = code.replace(line, () => `${line} const { ${list} } = ${module};`);
   }
@@ -76,26 +77,28 @@ function withLateBuiltIns(code) {
 }
 
 /** Piscina is loaded when a pool is made. A bundled app never makes one, and could not always load it. */
-const withLatePiscina = (code) =>
-  code
-    .replace(/^let piscina = require\("piscina"\);$/m, '')
-    .replace('new piscina.Piscina(', 'new (require("piscina").Piscina)(');
+const latePiscina = () => [withoutPiscinaImport, withPiscinaOnDemand].map(rewrite);
+const withoutPiscinaImport = (code) => code.replace(/^let piscina = require\("piscina"\);$/m, '');
+const withPiscinaOnDemand = (code) =>
+  code.replace('new piscina.Piscina(', 'new (require("piscina").Piscina)(');
 
-/**
- * Lets an app bundle the chunk again. An ES bundle has no `require` for Node's own modules. And the chunk knows its place
- * only while it is a file of its own, so that it never takes a file of the app for one of the package.
- */
-function portable(code, { fileName }) {
+/** A chunk has a URL only while it is a separate file. In an app's bundle, it would mistake the app's files for its own. */
+function withModuleUrl(code, { fileName }) {
   const isOwnFile = `typeof __filename === "string" && __filename.replaceAll("\\\\", "/").endsWith("/${fileName}")`;
-  const timers = `./${relative(path.dirname(fileName), 'lib/parts/timers.cjs')}`;
-  return code
-    .replaceAll(
-      '__moduleUrl',
-      () => `(${isOwnFile} ? require("node:url").pathToFileURL(__filename).href : undefined)`,
-    )
-    .replace(/(?<== )require\(("node:timers[^"]*")\)/g, `require("${timers}")[$1]`)
-    .replaceAll('require("node:', 'process.getBuiltinModule("node:');
+  return code.replaceAll(
+    '__moduleUrl',
+    () => `(${isOwnFile} ? require("node:url").pathToFileURL(__filename).href : undefined)`,
+  );
 }
+
+/** Takes the timers from the files in `TIMERS`. */
+function withRealTimers(code, { fileName }) {
+  const timers = `./${relative(path.dirname(fileName), 'lib/parts/timers.cjs')}`;
+  return code.replace(/(?<== )require\(("node:timers[^"]*")\)/g, `require("${timers}")[$1]`);
+}
+
+/** Lets an app bundle the chunk again: an ES bundle has no `require` for Node's own modules. */
+const withPortableBuiltIns = (code) => code.replaceAll('require("node:', 'process.getBuiltinModule("node:');
 
 /** Fake timers replace what `require` gives, but not what was imported. So the first of these two files keeps the real ones. */
 const TIMERS = {
@@ -106,24 +109,30 @@ import kept from './timers.cjs';
 Object.assign(kept, { 'node:timers': { ...timers }, 'node:timers/promises': { ...promises } });\n`,
 };
 
+/** A plugin that replaces the code of the module that matches `pattern`. The build fails if there is no such module. */
+const replaceModule = (pattern, codeFor) =>
+  mustApply(String(pattern), (applied) => ({
+    load: {
+      filter: { id: pattern },
+      handler(id) {
+        applied();
+        return codeFor(id);
+      },
+    },
+  }));
+
 /** Replaces portable-programs.ts with a function that returns `expression`. */
 const programs = (expression, imports = '') => ({
-  name: 'programs',
+  ...replaceModule(
+    /portable-programs\.js$/,
+    () => `${imports} export function portableProgram(name) { return ${expression}; }`,
+  ),
   resolveId: { filter: { id: /-program\.cjs$/ }, handler: (id) => ({ id, external: true }) },
-  load: {
-    filter: { id: /portable-programs\.js$/ },
-    handler: () => `${imports} export function portableProgram(name) { return ${expression}; }`,
-  },
 });
 
 /** Replaces portable-page.ts in the same way. */
-const page = (expression) => ({
-  name: 'page',
-  load: {
-    filter: { id: /portable-page\.js$/ },
-    handler: () => `export function portablePage() { return ${expression}; }`,
-  },
-});
+const page = (expression) =>
+  replaceModule(/portable-page\.js$/, () => `export function portablePage() { return ${expression}; }`);
 
 /** Returns the files of the dashboard as JSON. */
 function pageTexts() {
@@ -136,18 +145,15 @@ function pageTexts() {
 }
 
 /** Moves the programs that bundle.mjs has embedded to files of their own, where no rewriting of a chunk reaches them. */
-const embedded = (at) => ({
-  name: 'embedded',
-  load: {
-    filter: { id: /(snapshot|page|json)-program\.js$/ },
-    handler(id) {
+const embedded = (at) =>
+  [/snapshot-program\.js$/, /page-program\.js$/, /json-program\.js$/].map((pattern) =>
+    replaceModule(pattern, (id) => {
       const [, declaration, text] = /^(.+?) = (.+)/s.exec(readFileSync(id, 'utf8'));
       const file = `${path.basename(id, '.js')}.cjs`;
       writeFileSync(at(`lib/parts/${file}`), `module.exports = ${text}`);
       return `${declaration} = require('./${file}');`;
-    },
-  },
-});
+    }),
+  );
 
 /** Writes the log thread's file, and the texts for apps that leave the threads' files behind. Returns the log thread's. */
 async function writeThreads(at) {
@@ -161,7 +167,7 @@ async function writeThreads(at) {
     input: at('lib/built-in/node-worker.js'),
     external: (id) => isBuiltin(id) || ['piscina', 'bufferutil', 'utf-8-validate'].includes(id),
     transform: { define: { 'import.meta.url': 'undefined' } },
-    plugins: [programs(JSON.stringify(log)), page(pageTexts()), rewrite(withLatePiscina)],
+    plugins: [programs(JSON.stringify(log)), page(pageTexts()), ...latePiscina()],
   });
   // As long as the function is not called, V8 makes no string of its text.
   for (const [name, text] of Object.entries({ log, node }))
@@ -170,11 +176,10 @@ async function writeThreads(at) {
 }
 
 /** A pool is made only for a thread's file, and a bundled app has none. */
-const withoutPiscina = {
-  name: 'without-piscina',
+const withoutPiscina = () => ({
+  ...replaceModule(/^\0piscina$/, () => 'export class Piscina {}'),
   resolveId: { filter: { id: /^piscina$/ }, handler: () => '\0piscina' },
-  load: { filter: { id: /^\0piscina$/ }, handler: () => 'export class Piscina {}' },
-};
+});
 
 /** Writes the ES modules for bundlers. They share only the largest text with the CommonJS chunks. */
 async function writeModules(at, log) {
@@ -193,7 +198,7 @@ async function writeModules(at, log) {
           "import * as nodeProgram from './node-program.cjs';",
         ),
         page(pageTexts()),
-        withoutPiscina,
+        withoutPiscina(),
       ],
     },
     { dir: at('.'), format: 'es', entryFileNames: '[name].mjs', chunkFileNames: 'lib/parts/[name].mjs' },
@@ -242,8 +247,10 @@ export async function bundleLibrary(directory) {
       plugins: [
         programs(`name === 'log-worker' ? require('./log-program.cjs')() : require('./node-program.cjs')()`),
         page(`require('./dashboard-program.cjs')`),
-        embedded(at),
-        ...[withConstantImports, withPlainExports, withLateBuiltIns, withLatePiscina, portable].map(rewrite),
+        ...embedded(at),
+        ...[withConstantImports, withPlainExports, withLateBuiltIns].map(rewrite),
+        ...latePiscina(),
+        ...[withModuleUrl, withRealTimers, withPortableBuiltIns].map(rewrite),
       ],
     },
     {

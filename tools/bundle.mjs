@@ -28,11 +28,36 @@ const hasMaps = (at) => existsSync(at('bin/main.js.map'));
 export const asAscii = (code) =>
   code.replace(/[^\0-\x7f]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
 
-/** A plugin that changes the text of each chunk. It must leave the lines where they are, for the source maps. */
-export const rewrite = (change) => ({
-  name: change.name,
-  renderChunk: (code, chunk) => ({ code: change(code, chunk), map: null }),
-});
+/**
+ * Creates a plugin that fails the build unless one of its hooks has called `applied`. A new version of the bundler, or a
+ * renamed file, would otherwise disable the plugin silently.
+ */
+export function mustApply(name, hooksFor) {
+  let isApplied = false;
+  return {
+    name,
+    ...hooksFor(() => (isApplied = true)),
+    generateBundle() {
+      if (!isApplied) this.error(`the rewrite ${name} matched nothing: update its pattern, or remove it`);
+    },
+  };
+}
+
+/**
+ * A plugin that changes the text of each chunk, and must change at least one. `change` makes one kind of replacement, so
+ * that a pattern that matches cannot hide one that does not. It must not move lines if the output has source maps.
+ */
+export const rewrite = (change) =>
+  mustApply(change.name, (applied) => ({
+    renderChunk(original, chunk) {
+      const code = change(original, chunk);
+      if (code !== original) applied();
+      return { code, map: null };
+    },
+  }));
+
+/** Not a `rewrite`, because a chunk may be ASCII already. */
+const ascii = { name: 'ascii', renderChunk: (code) => ({ code: asAscii(code), map: null }) };
 
 /** The bundler declares classes with `var`, which optimized code must load and check at every use. */
 const withConstantClasses = (code) => code.replace(/^var (?=[\w$]+ = class\b)/gm, 'const ');
@@ -42,47 +67,53 @@ const withConstantClasses = (code) => code.replace(/^var (?=[\w$]+ = class\b)/gm
  * which even optimized code loads and checks at every use: `PAGE_BYTES` is then no number that it can compute with. The
  * linter rules out circles of imports, in which a name could be read too early.
  */
-function withConstantBindings(code) {
-  const pairsOf = (list) => list.split(', ').map((one) => [one.split(' ')[0], one.split(' ').at(-1)]);
-  const each = (list, text) => pairsOf(list).map(text).join(', ');
-  return code
-    .replace(/^import \{ (.+) \} from ("\..+");$/gm, (_, list, file) => {
-      const cells = each(list, ([outer, inner]) => `${outer} as in$${inner}`);
-      return `import { ${cells} } from ${file}; const ${each(list, ([, inner]) => `${inner} = in$${inner}`)};`;
-    })
-    .replace(/^export \{ (.+) \};$/gm, (_, list) => {
-      const cells = each(list, ([inner, outer]) => `out$${outer} = ${inner}`);
-      return `const ${cells}; export { ${each(list, ([, outer]) => `out$${outer} as ${outer}`)} };`;
-    });
-}
-const constants = {
-  name: 'constants',
-  transform(code) {
-    if (/^export let /m.test(code)) this.error('other chunks would not see changes of an exported variable');
+const constants = () => [
+  {
+    name: 'constants',
+    transform(code) {
+      if (/^export let /m.test(code))
+        this.error('other chunks would not see changes of an exported variable');
+    },
   },
-  renderChunk: (code) => ({ code: withConstantBindings(code), map: null }),
-};
+  rewrite(withImportedConstants),
+  rewrite(withExportedConstants),
+];
+const pairsOf = (list) => list.split(', ').map((one) => [one.split(' ')[0], one.split(' ').at(-1)]);
+const each = (list, text) => pairsOf(list).map(text).join(', ');
+const withImportedConstants = (code) =>
+  code.replace(/^import \{ (.+) \} from ("\..+");$/gm, (_, list, file) => {
+    const cells = each(list, ([outer, inner]) => `${outer} as in$${inner}`);
+    return `import { ${cells} } from ${file}; const ${each(list, ([, inner]) => `${inner} = in$${inner}`)};`;
+  });
+const withExportedConstants = (code) =>
+  code.replace(/^export \{ (.+) \};$/gm, (_, list) => {
+    const cells = each(list, ([inner, outer]) => `out$${outer} = ${inner}`);
+    return `const ${cells}; export { ${each(list, ([, outer]) => `out$${outer} as ${outer}`)} };`;
+  });
 
 /** The modules whose `import()` runs when the node is up already. */
 const LOADS_LATE = /[\\/](load-protocols|protocol-imports|node-routes|live-stream)\.js$/;
 const CAN_REQUIRE = 'process.features.require_module && !process.versions.bun && !process.versions.deno';
 const REQUIRE = "process.getBuiltinModule('node:module').createRequire(import.meta.url)";
 /** What takes the place of their `import(`. */
-export const REPEATABLE_IMPORT = `(async (file) => ${CAN_REQUIRE} ? ${REQUIRE}(file) : import(file))(`;
+const REPEATABLE_IMPORT = `(async (file) => ${CAN_REQUIRE} ? ${REQUIRE}(file) : import(file))(`;
 
 /**
  * Loads their imports with `require`. Node remembers a failed `import()` until the process ends, so a moment of EIO or EMFILE
  * would cost a node HTTP or RESP. It forgets a failed `require`. The library cannot do this: bundlers would not find the files.
  */
-const repeatable = {
-  name: 'repeatable',
-  transform: (code, id) =>
-    LOADS_LATE.test(id) ? { code: code.replace(/\bimport\(["'][^)]+\)/g, '__late($&)'), map: null } : null,
-  renderChunk: (code) => ({
-    code: code.replaceAll('__late(import(', `(${REPEATABLE_IMPORT}`).replaceAll('__late(', '('),
-    map: null,
-  }),
-};
+const repeatable = () =>
+  mustApply('repeatable', (applied) => ({
+    transform: (code, id) =>
+      LOADS_LATE.test(id) ? { code: code.replace(/\bimport\(["'][^)]+\)/g, '__late($&)'), map: null } : null,
+    renderChunk(code) {
+      if (code.includes('__late(import(')) applied();
+      return {
+        code: code.replaceAll('__late(import(', `(${REPEATABLE_IMPORT}`).replaceAll('__late(', '('),
+        map: null,
+      };
+    },
+  }));
 
 /** Whatever the bundler remarks about the code would be a fault of the package. */
 function refuse(level, log) {
@@ -116,7 +147,7 @@ export async function link({ plugins = [], ...input }, output) {
     external: isExternal,
     onLog: refuse,
     ...input,
-    plugins: [...plugins, rewrite(withConstantClasses), rewrite(asAscii)],
+    plugins: [...plugins, rewrite(withConstantClasses), ascii],
     write: 'dir' in output || 'file' in output,
     output: {
       strict: output.format === 'cjs',
@@ -190,7 +221,7 @@ export async function bundle(directory) {
       // The second is named so that nothing that it needs ends up in the first, which waits for it.
       input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },
       preserveEntrySignatures: 'strict',
-      plugins: [...maps, constants, repeatable],
+      plugins: [...maps, ...constants(), repeatable()],
     },
     { dir: at('bin'), format: 'es', chunkFileNames: 'parts/[name].js', sourcemap },
   );
