@@ -10,18 +10,30 @@ permissions:
   contents: read
 
 jobs:
-  # Every test and every linter. Root can also test the image, and nodes in networks of their own.
+  # The quick and slow tests and every linter. Root can also test the image, and nodes in network namespaces.
   check:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4]
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    timeout-minutes: 30
+    env:
+      TEST_SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
+          node-version: 24
+      - run: echo "TEST_NEW_NODE=$(command -v node)" >>"$GITHUB_ENV"
+      - uses: actions/setup-node@v5
+        with:
           node-version-file: .nvmrc
-      - run: sudo env "PATH=$PATH" "TEST_BROWSER=$(command -v google-chrome)" bash .ci/run
+      - run: >-
+          sudo env "PATH=$PATH" "TEST_SHARD=$TEST_SHARD" "TEST_NEW_NODE=$TEST_NEW_NODE"
+          "TEST_BROWSER=$(command -v google-chrome)" bash .ci/run
 
   test:
     strategy:
