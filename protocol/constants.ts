@@ -72,6 +72,13 @@ export const Kind = {
   mergedRead: 0x26,
   /** A `mergedWrite` that runs once per idempotency key; body: u16 key bytes, key, command. */
   keyedMergedWrite: 0x27,
+  /** A direct message, which bypasses the log; body: msgpack [topic, sender, sequence, after, value]. */
+  publish: 0x28,
+  /** Begins to buffer the direct messages of a topic for this connection; body: msgpack [topic]. */
+  subscribe: 0x29,
+  unsubscribe: 0x2a,
+  /** Waits for the direct messages of the connection's subscriptions. */
+  receive: 0x2b,
   /** From here on, frames go from the node to the client. */
   welcome: 0x80,
   response: 0x90,
@@ -112,6 +119,10 @@ export const RightsOfKind: {
   mergedWrite: ['write'],
   mergedRead: ['read'],
   keyedMergedWrite: ['write'],
+  publish: ['write'],
+  subscribe: ['read'],
+  unsubscribe: ['read'],
+  receive: ['read'],
 };
 
 /** The flag of a `ping` with which a client asks for `position` frames. */
@@ -280,6 +291,8 @@ export const PeerKind = {
   mergedClosed: 0x44,
   /** Idempotency keys of changes of CRDTs, with their answers. Only for peers with level 3 of the engine. */
   mergedKeys: 0x45,
+  /** Direct messages of topics, and the probes that detect their loss. */
+  messages: 0x50,
 } as const;
 export type PeerKind = (typeof PeerKind)[keyof typeof PeerKind];
 
@@ -310,7 +323,7 @@ export const SnapshotStatus = {
 export type SnapshotStatus = (typeof SnapshotStatus)[keyof typeof SnapshotStatus];
 
 /** The separate connections between two nodes, so that bulk data never delays a heartbeat. */
-export const Lane = { control: 0, data: 1, bulk: 2 } as const;
+export const Lane = { control: 0, data: 1, bulk: 2, messages: 3 } as const;
 export type Lane = (typeof Lane)[keyof typeof Lane];
 
 /**

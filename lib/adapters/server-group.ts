@@ -1,8 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
+import { copyOf } from '../../protocol/byte-writer.ts';
 import { type Client, CordwoodError, type ReplicatedMap, type Topic } from '../client/index.ts';
 import { retry } from '../client/retry.ts';
 import { systemRuntime } from '../util/runtime.ts';
+import { LegacyServers, READS_DIRECT } from './legacy-servers.ts';
 
 /** JSON, in which each binary value is `mark` and its position in `binaries`. */
 interface Packed {
@@ -13,11 +15,12 @@ interface Packed {
 
 type Note = { readonly from: string; readonly to?: string | undefined } & (
   | ({ readonly kind: 'message' } & Packed)
-  | { readonly kind: 'call' | 'here'; readonly round: number }
+  | { readonly kind: 'call' | 'here'; readonly round: number; readonly readsDirect?: true }
 );
 
 export interface GroupOptions {
   readonly id: string;
+  readonly durable: boolean;
   readonly silenceMs: number;
   readonly onMessage: (message: unknown) => void;
   readonly onError: (error: unknown) => void;
@@ -30,17 +33,28 @@ export interface GroupOptions {
  */
 export class ServerGroup {
   readonly #topic: Topic<Note>;
-  readonly #members: ReplicatedMap<null>;
+  readonly #members: ReplicatedMap<typeof READS_DIRECT | null>;
   readonly #options: GroupOptions;
   readonly #left = new AbortController();
   readonly #joined: Promise<unknown>;
   readonly #rounds = new Map<number, (from: string) => void>();
+  /** Null in the durable mode, in which all messages use the log anyway. */
+  readonly #legacy: LegacyServers | null;
   #lastRound = 0;
+  #isListed = false;
 
   constructor(client: Client, name: string, options: GroupOptions) {
-    this.#topic = client.topic(name);
+    this.#topic = client.topic(name, { durable: options.durable });
     this.#members = client.map(name);
     this.#options = options;
+    this.#legacy = options.durable
+      ? null
+      : new LegacyServers(this.#members, {
+          maxWaitMs: options.silenceMs,
+          signal: this.#left.signal,
+          callRoll: () => this.count(),
+          onError: this.#report,
+        });
     this.#joined = this.#join();
     // Each server that joins removes those that were killed.
     this.#joined.then(() => this.count()).catch(this.#report);
@@ -48,13 +62,18 @@ export class ServerGroup {
 
   async #join(): Promise<void> {
     const { signal } = this.#left;
-    const onMissed = (): void =>
-      this.#report(new Error('this server has fallen behind, and has missed events'));
+    const onMissed = (): void => {
+      if (this.#isListed || this.#options.durable)
+        this.#report(
+          new Error('this server has fallen behind or lost a connection, and may have missed events'),
+        );
+    };
     const subscription = await retry(systemRuntime, signal, () =>
       this.#topic.subscribe((note) => this.#receive(note), { signal, onMissed }),
     );
     subscription.signal.addEventListener('abort', () => this.#report(subscription.signal.reason));
     this.#stayListed(await this.#list()).catch(this.#report);
+    this.#isListed = true;
   }
 
   /** Resolves when the others count this server. Without a majority they cannot, so it gives up after `silenceMs`. */
@@ -71,7 +90,7 @@ export class ServerGroup {
 
   #list(): Promise<number> {
     const { signal } = this.#left;
-    return retry(systemRuntime, signal, () => this.#members.put(this.#options.id, null, { signal }));
+    return retry(systemRuntime, signal, () => this.#members.put(this.#options.id, READS_DIRECT, { signal }));
   }
 
   async #stayListed(revision: number): Promise<never> {
@@ -95,7 +114,7 @@ export class ServerGroup {
   /** Sends a message to all others, or to one. It is copied before this returns. Failures go to `onError`. */
   async send(message: unknown, to?: string): Promise<void> {
     try {
-      await this.#topic.publish({ kind: 'message', from: this.#options.id, to, ...pack(message) });
+      await this.#publish({ kind: 'message', from: this.#options.id, to, ...pack(message) });
     } catch (error) {
       this.#options.onError(error);
     }
@@ -105,7 +124,11 @@ export class ServerGroup {
   async count(): Promise<number> {
     const { id, silenceMs } = this.#options;
     const silent = new Set<string>();
-    for await (const { key } of this.#members.list()) if (key !== id) silent.add(key);
+    let needsLog = false;
+    for await (const { key, value } of this.#members.list()) {
+      if (key !== id) silent.add(key);
+      needsLog ||= value !== READS_DIRECT;
+    }
     if (silent.size === 0) return 1;
     await this.#joined;
     const heard = new Set([id]);
@@ -116,7 +139,7 @@ export class ServerGroup {
         heard.add(from);
         if (silent.delete(from) && silent.size === 0) resolve();
       });
-      this.#topic.publish({ kind: 'call', from: id, round }).then(() => {
+      this.#publish({ kind: 'call', from: id, round, readsDirect: true }, needsLog).then(() => {
         cancel = systemRuntime.timer(silenceMs, resolve, true);
       }, reject);
     }).finally(() => {
@@ -127,13 +150,24 @@ export class ServerGroup {
     return heard.size;
   }
 
+  #publish(note: Note, needsLog = false): Promise<void> {
+    const topic = this.#topic;
+    if (this.#legacy === null) return topic.publish(note);
+    return this.#legacy.whenKnown((exist) =>
+      exist || needsLog ? topic.publishThroughLog(note) : topic.publish(note),
+    );
+  }
+
   #receive(note: Note): void {
     const { id, onMessage } = this.#options;
     if (note.from === id || (note.to ?? id) !== id) return;
     if (note.kind === 'message') onMessage(unpack(note));
     else if (note.kind === 'here') this.#rounds.get(note.round)?.(note.from);
     else
-      this.#topic.publish({ kind: 'here', from: id, to: note.from, round: note.round }).catch(this.#report);
+      this.#publish(
+        { kind: 'here', from: id, to: note.from, round: note.round },
+        note.readsDirect !== true,
+      ).catch(this.#report);
   }
 
   readonly #report = (error: unknown): void => {
@@ -151,7 +185,7 @@ function pack(message: unknown): Packed {
     const view = types.isAnyArrayBuffer(given) ? new Uint8Array(given) : given;
     if (!ArrayBuffer.isView(view)) return value;
     mark ||= randomUUID();
-    return `${mark}${binaries.push(new Uint8Array(view.buffer, view.byteOffset, view.byteLength)) - 1}`;
+    return `${mark}${binaries.push(copyOf(new Uint8Array(view.buffer, view.byteOffset, view.byteLength))) - 1}`;
   });
   return { json, mark, binaries };
 }

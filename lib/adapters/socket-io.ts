@@ -12,7 +12,7 @@ import {
   MessageType,
 } from 'socket.io-adapter';
 import type { Client } from '../client/index.ts';
-import { callback, checkOptions, wholeNumber } from '../util/check-options.ts';
+import { callback, checkOptions, flag, wholeNumber } from '../util/check-options.ts';
 import { isolated } from '../util/listeners.ts';
 import { ServerGroup } from './server-group.ts';
 import { ANY_TEXT, CLIENT, storedKey, warner } from './shared.ts';
@@ -21,6 +21,12 @@ import { ANY_TEXT, CLIENT, storedKey, warner } from './shared.ts';
 export interface SocketAdapterOptions {
   /** Keeps the servers of several apps apart. */
   readonly key?: string | undefined;
+  /**
+   * With `false`, events bypass the log, as with the Redis adapter: they are not written to disk, need no majority, and
+   * are lost if a connection breaks. Servers with different settings work together. Default true, with which all events
+   * and the results of `fetchSockets`, including handshake cookies, are written to the log and the continuous backup.
+   */
+  readonly durable?: boolean | undefined;
   /** `fetchSockets` and acknowledgements go on without a server that does not answer for this long. Default 3000. */
   readonly silenceMs?: number | undefined;
   /** Called if an event may not have reached the other servers, or this one. Default: a process warning. */
@@ -29,7 +35,7 @@ export interface SocketAdapterOptions {
 
 /**
  * Lets rooms, broadcasts and acknowledgements reach the sockets of all servers. A server's own sockets get an event at once,
- * also without a majority. The others miss it if there is no majority within the client's timeout.
+ * also without a majority. With the default options, the others miss it if there is no majority within the client's timeout.
  *
  * @example
  * const io = new Server(httpServer, { adapter: createAdapter(client) });
@@ -39,7 +45,12 @@ export function createAdapter(
   options: SocketAdapterOptions = {},
 ): (namespace: { readonly name: string }) => Adapter {
   checkOptions({ client }, { client: CLIENT });
-  checkOptions(options, { key: ANY_TEXT, silenceMs: wholeNumber(1, 600_000), onError: callback });
+  checkOptions(options, {
+    key: ANY_TEXT,
+    durable: flag,
+    silenceMs: wholeNumber(1, 600_000),
+    onError: callback,
+  });
   // Socket.IO calls it with `new`.
   return function (namespace) {
     return new CordwoodAdapter(namespace, client, options);
@@ -62,7 +73,7 @@ class CordwoodAdapter extends ClusterAdapter {
   constructor(
     namespace: Namespace,
     client: Client,
-    { key = '', silenceMs = 3000, onError = warn }: SocketAdapterOptions,
+    { key = '', durable = true, silenceMs = 3000, onError = warn }: SocketAdapterOptions,
   ) {
     super(namespace);
     this.#group = new ServerGroup(
@@ -70,6 +81,7 @@ class CordwoodAdapter extends ClusterAdapter {
       `socket.io:${storedKey(`${key}#${namespace.name}`, MAX_NAME_BYTES)}`,
       {
         id: this.uid,
+        durable,
         silenceMs,
         onMessage: (message) => this.#receive(message as ClusterMessage),
         onError: (error) => isolated(() => onError(error)),

@@ -12,7 +12,7 @@ import type { LockInfo } from '../data/locks/client/lock-codec.ts';
 import type { QueueInfo, QueueStats } from '../data/queues/client/job-types.ts';
 import { Cache, type CacheOptions } from '../data/web/cache.ts';
 import { type RateLimit, RateLimiter } from '../data/web/rate-limiter.ts';
-import { Topic } from '../data/web/topic.ts';
+import { Topic, type TopicOptions } from '../data/web/topic.ts';
 import { Counter, type CounterInfo } from '../data/counters/client/counter.ts';
 import { type Merged, mergedOf } from '../data/crdts/client/merged.ts';
 import { Election } from '../data/locks/client/election.ts';
@@ -160,8 +160,8 @@ export class Client extends StackClient {
   }
 
   /** Returns a handle for publishing and subscribing, without sending a request. */
-  topic<Message = unknown>(name: string): Topic<Message> {
-    return new Topic<Message>(this.#calls, name);
+  topic<Message = unknown>(name: string, options?: TopicOptions): Topic<Message> {
+    return new Topic<Message>(this, this.#calls, name, options);
   }
 
   /**

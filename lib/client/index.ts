@@ -11,7 +11,7 @@ export type {
 } from '../built-in/client.ts';
 export { Cache, type CacheOptions } from '../data/web/cache.ts';
 export { type Allowance, RateLimiter, type RateLimit } from '../data/web/rate-limiter.ts';
-export { type SubscribeOptions, type Subscription, Topic } from '../data/web/topic.ts';
+export { type SubscribeOptions, type Subscription, Topic, type TopicOptions } from '../data/web/topic.ts';
 export { Stack, type StackCalls } from '../data/stacks/client/stack.ts';
 export type { ListOptions, StackInfo } from '../data/stacks/client/stack-client.ts';
 export type {

@@ -33,6 +33,7 @@ import { resolveOptions } from './options/options.ts';
 import { autopilotService } from './replicas/autopilot.ts';
 import { isReplica, type ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
+import { messageService } from './messages/message-service.ts';
 import type { AdminOp, NodeService, ServiceDefinition, ServiceStatus } from './services/node-service.ts';
 import { type OpenEnvironment, openNode } from './start/bootstrap.ts';
 import { EarlyEvents } from './start/early-events.ts';
@@ -496,7 +497,7 @@ async function startAny<Node extends RaftNode>(
   // What is no object at all is refused with the other options.
   const { services: own, ...rest } = (given as EngineOptions | undefined) ?? {};
   const options = (own === undefined ? given : rest) as NodeOptions | ReplicaOptions | undefined;
-  const services = [...defaults.services, ...(own ?? [])];
+  const services = [...defaults.services, messageService, ...(own ?? [])];
   if (!isReplica(options)) {
     // `machine: undefined` is refused: it is probably a wrong import, and a directory keeps the machine that it began with.
     const needsMachine = defaults.machine !== undefined && given === Object(given) && !('machine' in given);

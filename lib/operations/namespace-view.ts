@@ -8,6 +8,7 @@ import {
   frameRequestId,
   frameSession,
 } from '../../protocol/client/client-codec.ts';
+import { durableEquivalent, readTopic } from '../../protocol/client/topic-frames.ts';
 import { MAX_TICKET_LENGTH, sessionIdIn, ticketOf } from '../../protocol/client/wait-ticket.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
@@ -52,6 +53,11 @@ const NO_DROP: Refusal = {
   status: Status.unauthorized,
   code: 'UNAUTHORIZED',
   message: 'this user may not drop namespaces: its entry in the --auth file has "mayDropNamespaces": false',
+};
+const NO_TOPIC: Refusal = {
+  status: Status.malformed,
+  code: 'MALFORMED',
+  message: 'the body must be an array that begins with the name of a topic',
 };
 const NOT_IN_MACHINE: Refusal = {
   status: Status.unsupported,
@@ -225,6 +231,18 @@ export class NamespaceView {
         endFrame(out, 0);
         return null;
       }
+      case Kind.publish:
+      case Kind.subscribe:
+      case Kind.unsubscribe: {
+        const topic = readTopic(bytes, body, end);
+        if (topic === null) return NO_TOPIC;
+        const request = kind === Kind.unsubscribe ? null : durableEquivalent(kind, topic);
+        const refusal = request && this.#refusalOf(request, 0, request.length);
+        if (refusal !== null) return refusal;
+        this.#wrap(bytes, body, end, out.bytes(bytes, start, body));
+        endFrame(out, 0);
+        return null;
+      }
       case Kind.admin:
         return refusalFrom(() => this.#admin(bytes, start, end, out));
       case Kind.mergedRead:
@@ -243,6 +261,7 @@ export class NamespaceView {
       case Kind.status:
         if (permissions !== undefined) return this.#denied('questions about the cluster');
         break;
+      case Kind.receive:
       case Kind.ping:
       case Kind.login:
         break;

@@ -51,6 +51,11 @@ interface Successor {
 /** `rejected`: a process answered, but the two do not work together. */
 type State = 'idle' | 'dialling' | 'rejected' | 'up' | 'waiting' | 'closed';
 
+/** Whether a lane connects only when its first frame is sent. Many clusters never use these lanes. */
+export function isOnDemand(lane: Lane): boolean {
+  return lane === Lane.bulk || lane === Lane.messages;
+}
+
 /** The outgoing connection of one lane to one peer: dials, redials, and replaces connections that may be dead. */
 export class OutgoingLane implements DialHost {
   readonly #context: TransportContext;
@@ -76,8 +81,7 @@ export class OutgoingLane implements DialHost {
     this.#address = address;
     this.#pace = new RedialPace(context.limits);
     this.#output = new LaneOutput(context.limits, lane);
-    // Bulk traffic is rare, so its connection is made when the first frame is sent.
-    if (lane !== Lane.bulk) this.#dial();
+    if (!isOnDemand(lane)) this.#dial();
   }
 
   get queuedBytes(): number {
@@ -100,7 +104,7 @@ export class OutgoingLane implements DialHost {
 
   send(parts: readonly Uint8Array[]): boolean {
     if (this.#state !== 'up') {
-      if (this.#lane !== Lane.bulk) return false;
+      if (!isOnDemand(this.#lane)) return false;
       if (this.#state === 'idle') this.#dial();
       if (this.#state !== 'dialling') return false;
     }
@@ -129,7 +133,7 @@ export class OutgoingLane implements DialHost {
    */
   nudge(hasDialled: boolean): void {
     if (this.#state === 'waiting') {
-      if (hasDialled || this.#pace.cutShort()) this.#dial();
+      if (hasDialled || this.#pace.cutShort()) this.#redial();
     } else if (hasDialled && this.#state === 'dialling' && this.#connection?.isStale === true) {
       this.#connection.abandon();
       this.#dial();
@@ -249,6 +253,13 @@ export class OutgoingLane implements DialHost {
     if (wasUp) this.#host.down(this.#peer, this.#lane);
   }
 
+  /** The message lane waits for its next frame: the peer may return with an earlier version, which refuses the lane. */
+  #redial(): void {
+    this.#clearTimer();
+    if (this.#lane === Lane.messages) this.#state = 'idle';
+    else this.#dial();
+  }
+
   #dial(): void {
     this.#clearTimer();
     this.#dropSuccessor();
@@ -333,8 +344,8 @@ export class OutgoingLane implements DialHost {
       else if (connection.target.encrypted) this.#encryption.failed();
     }
     const delayMs = this.#pace.next();
-    if (delayMs === 0) this.#dial();
-    else this.#cancelTimer = this.#context.setTimer(delayMs, () => this.#dial());
+    if (delayMs === 0) this.#redial();
+    else this.#cancelTimer = this.#context.setTimer(delayMs, () => this.#redial());
     const named = dialFault(this.#address, error);
     const address = this.#context.names?.describe(named.address);
     const fault = address === undefined ? named : { ...named, address, tried: [] };

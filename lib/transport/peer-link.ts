@@ -16,7 +16,12 @@ export class PeerLink {
   /** Whether its closed port has been reported: one loss ends several connections but is reported only once. */
   isPortClosed = false;
   readonly #context: TransportContext;
-  readonly #lanes: readonly [control: OutgoingLane, data: OutgoingLane, bulk: OutgoingLane];
+  readonly #lanes: readonly [
+    control: OutgoingLane,
+    data: OutgoingLane,
+    bulk: OutgoingLane,
+    messages: OutgoingLane,
+  ];
   #address: Address;
   /** Cancels the timer for the next attempt to encrypt connections that are plain because TLS has failed. */
   #cancelRetry: (() => void) | null = null;
@@ -29,7 +34,7 @@ export class PeerLink {
     this.encryption = new LinkEncryption(context.tls, () => this.#encryptLater());
     this.#address = parseAddress(peerAddress);
     const lane = (kind: Lane): OutgoingLane => new OutgoingLane(context, host, this, kind, this.#address);
-    this.#lanes = [lane(Lane.control), lane(Lane.data), lane(Lane.bulk)];
+    this.#lanes = [lane(Lane.control), lane(Lane.data), lane(Lane.bulk), lane(Lane.messages)];
   }
 
   /** The host at which the peer is reached. */
@@ -83,7 +88,7 @@ export class PeerLink {
     // An attempt may take longer than the wait for the next one.
     if (this.#isEncrypting || this.#isClosed || !this.encryption.isOffered) return;
     const lanes = [this.#lanes[Lane.data], this.#lanes[Lane.control]];
-    const lane = lanes.find(({ isPlain }) => isPlain);
+    const lane = [this.#lanes[Lane.messages], ...lanes].find(({ isPlain }) => isPlain);
     if (lane === undefined) {
       if (!lanes.every(({ isUp }) => isUp)) this.#encryptLater();
       return;

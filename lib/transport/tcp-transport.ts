@@ -15,7 +15,7 @@ import { judgeIdentity, judgeTwin, unknownPeer } from './handshake.ts';
 import { type DialFault, unreachedText } from './dial-fault.ts';
 import { listenPatiently } from './listen-patiently.ts';
 import { InboundConnection, type InboundHost, UnidentifiedConnections } from './inbound.ts';
-import type { LaneHost, OutgoingLane } from './lane.ts';
+import { isOnDemand, type LaneHost, type OutgoingLane } from './lane.ts';
 import { PeerLink } from './peer-link.ts';
 import { sharesReadBuffer } from './sockets.ts';
 import type { Transport } from './transport.ts';
@@ -269,8 +269,8 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     }
     // The peer may have done so because it received nothing on this node's connection, so that one is replaced as well.
     // A young connection is kept, because otherwise each side would replace a connection in response to the other's.
-    // The bulk lane is not replaced: it is dialled for every snapshot, and answered on another lane.
-    if (hello.lane !== Lane.bulk) link?.lane(hello.lane).replace(this.#context.limits.minRenewedAgeMs);
+    // Lanes that connect on demand are not replaced: their frames are answered on another lane.
+    if (!isOnDemand(hello.lane)) link?.lane(hello.lane).replace(this.#context.limits.minRenewedAgeMs);
     this.#learn(hello);
     this.#context.events.onRedialled?.(hello.from, hello.lane);
     link?.nudge(true);

@@ -47,7 +47,7 @@ export interface TransportLimits {
   /** Maximum size of a frame that this node accepts. It is announced to peers. */
   readonly maxFrameBytes: number;
   /** Maximum number of bytes queued on each lane to one peer. */
-  readonly maxQueuedBytes: readonly [control: number, data: number, bulk: number];
+  readonly maxQueuedBytes: readonly [control: number, data: number, bulk: number, messages: number];
   /** Maximum number of accepted connections that have not introduced themselves. */
   readonly maxUnidentified: number;
 }
@@ -66,7 +66,7 @@ const defaults: TransportLimits = {
   encryptAgainMs: 10_000,
   bulkIdleMs: 30_000,
   maxFrameBytes: MAX_PEER_BODY_BYTES + (64 << 10),
-  maxQueuedBytes: [1 << 20, 64 << 20, 8 << 20],
+  maxQueuedBytes: [1 << 20, 64 << 20, 8 << 20, 32 << 20],
   maxUnidentified: 64,
 };
 

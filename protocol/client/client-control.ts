@@ -53,6 +53,8 @@ export interface Welcome {
   readonly limited?: true | undefined;
   /** Set if the node sends `position` frames to a client that asks for them. */
   readonly positions?: true | undefined;
+  /** Set if the node accepts the frames for direct messages. */
+  readonly messages?: true | undefined;
 }
 
 /** The result of a successful `login`: the identity under which the node knows the client. */
@@ -103,6 +105,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...levelsOf(fields),
     ...(fields.flag('limited') ? { limited: true } : {}),
     ...(fields.flag('positions') ? { positions: true } : {}),
+    ...(fields.flag('messages') ? { messages: true } : {}),
   };
 }
 

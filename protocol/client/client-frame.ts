@@ -54,7 +54,7 @@ export function isWriteKind(kind: number): boolean {
 
 /** Whether a frame kind is that of any other request. */
 export function isReadKind(kind: number): boolean {
-  return kind >= Kind.query && kind <= Kind.keyedMergedWrite;
+  return kind >= Kind.query && kind <= Kind.receive;
 }
 
 /** Whether a frame kind is about CRDTs. */

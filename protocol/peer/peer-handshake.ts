@@ -38,6 +38,8 @@ export const PeerFeature = {
   rounds: 'rounds',
   /** The node understands the flags of a `report` about the workers in the sender's process. */
   workers: 'workers',
+  /** The node accepts the lane `messages` and its frames. */
+  messages: 'messages',
   /** The node has the option `holdVersion`. */
   holdsVersion: 'holdsVersion',
 } as const;
@@ -127,7 +129,7 @@ export function decodeHello(bytes: Uint8Array, start: number, end: number): Hell
   const fields = decodeMap(bytes, start, end, 'hello');
   return {
     ...introductionOf(fields),
-    lane: fields.integer('lane', Lane.bulk) as Lane,
+    lane: fields.integer('lane', Lane.messages) as Lane,
     ...(fields.get('succeeds') === true ? { succeeds: true } : {}),
   };
 }

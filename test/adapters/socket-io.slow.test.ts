@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { Server, type Socket } from 'socket.io';
 import { io } from 'socket.io-client';
 import t from '../support/tap.ts';
-import { createAdapter } from '../../lib/adapters/socket-io.ts';
+import { createAdapter, type SocketAdapterOptions } from '../../lib/adapters/socket-io.ts';
 import { Client } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
 import { pause, until } from '../support/until.ts';
@@ -16,6 +16,7 @@ const { node, client } = await startTestNode({ after: (close) => t.teardown(clos
 async function replica(
   own = Client.local(node),
   silenceMs?: number,
+  options: SocketAdapterOptions = {},
 ): Promise<{
   own: Client;
   server: Server;
@@ -27,7 +28,7 @@ async function replica(
   await once(http, 'listening');
   const [heard, errors] = [[] as unknown[][], [] as unknown[]];
   const server = new Server(http, {
-    adapter: createAdapter(own, { silenceMs, onError: (error) => errors.push(error) }),
+    adapter: createAdapter(own, { ...options, silenceMs, onError: (error) => errors.push(error) }),
   });
   const browser = io(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, {
     transports: ['websocket'],
@@ -120,3 +121,38 @@ t.test('a new server accepts sockets when the others count it, or when it has wa
   t.ok((await here.server.fetchSockets()).some(({ id }) => id === socket.id));
   t.ok((await replica(slow(new Promise(() => undefined)), 10)).socket.connected);
 });
+
+t.test(
+  'with durable: false, events use the log only while a server of an earlier version is listed',
+  async (t) => {
+    const start = (durable: boolean): ReturnType<typeof replica> =>
+      replica(undefined, 60_000, { key: 'direct', durable });
+    const [one, two] = await Promise.all([start(false), start(false)]);
+    const revision = async (): Promise<number> => (await client.map('any').pages().next()).value!.revision;
+    const isLogged = async (): Promise<boolean> => {
+      const [before, count] = [await revision(), two.heard.length];
+      one.server.emit('number', count);
+      await until('the event', () => two.heard.length > count);
+      return (await revision()) > before;
+    };
+    const before = await revision();
+    t.equal((await one.server.fetchSockets()).length, 2);
+    t.notOk(await isLogged());
+    t.equal(await revision(), before, 'handshakes are not written either');
+
+    const listed = client.map('socket.io:direct#/');
+    await listed.put('version 0.4.0', null);
+    await until('events to use the log', isLogged);
+    await listed.delete('version 0.4.0');
+    await until('events to bypass it again', async () => !(await isLogged()));
+    t.strictSame(
+      two.heard,
+      two.heard.map((_, i) => ['number', i]),
+    );
+
+    const durable = await start(true);
+    for (const { server } of [one, durable])
+      t.strictSame(await server.timeout(10_000).emitWithAck('echo', 1), [1, 1, 1], 'the modes work together');
+    t.strictSame([...one.errors, ...two.errors, ...durable.errors], []);
+  },
+);

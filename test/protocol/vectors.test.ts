@@ -254,6 +254,14 @@ golden(
       fields: read('keyedMergedWrite', { key: 'like-4711', body: [100, 'likes', 1] }),
     },
     answer('12, possibly without changes of node 3', Status.ok, [12, [3]]),
+    { name: 'publish a direct message', fields: read('publish', { body: ['chat', 4711, 1, 0, 'hello'] }) },
+    { name: 'subscribe to a topic', fields: read('subscribe', { body: ['chat'] }) },
+    { name: 'unsubscribe from a topic', fields: read('unsubscribe', { body: ['chat'] }) },
+    { name: 'receive direct messages', fields: read('receive') },
+    answer('a gap and a direct message', Status.ok, [
+      ['chat', 0],
+      ['chat', 4711, 1, 0, 'hello'],
+    ]),
     answer('logged in', Status.ok, { name: 'ci', rights: ['read', 'write'], leader }),
     { name: 'notice of a rate', fields: { ...read('notice', { requestId: 0 }), body: { limited: true } } },
     {
@@ -628,6 +636,7 @@ golden(
     peer('mergedClosed', { content: '' }),
     peer('mergedProbe', { lane: 2, confirms: true }),
     peer('mergedKeys', { content: 'e80300000000000078563412000100010000006b05' }),
+    peer('messages', { type: 0, stream: 7, batch: 1, messages: ['95a463686174cd12670100a568656c6c6f'] }),
     peer('clock', { wallMs: 1_767_225_600_000, clusterMs: 1_767_225_600_012, question: 8, answers: 3 }),
     peer('snapshotBegin', {
       leaderTerm: 6,

@@ -80,7 +80,7 @@ t.test('the bulk lane is dialled on demand and closed when idle, without losing 
 });
 
 t.test('a full queue drops frames, and send() reports it', async (t) => {
-  const [one, two] = await joined(t, { limits: { maxQueuedBytes: [1000, 2000, 1000] } });
+  const [one, two] = await joined(t, { limits: { maxQueuedBytes: [1000, 2000, 1000, 1000] } });
   const bytes = frame('y'.repeat(84));
   t.equal(bytes.length, 100);
   let taken = 0;

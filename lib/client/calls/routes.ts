@@ -27,6 +27,10 @@ export class Routes {
   readonly #changes = new CallQueue<Call>({ needsLeader: true, probes: false });
   /** Requests to the services of the connected node. They share a queue, so that a read that follows a change sees it. */
   readonly #ofServices = new CallQueue<Call>();
+  /** Direct messages of topics. */
+  readonly messages: CallQueue<Call> = new CallQueue();
+  /** The requests with which the client receives direct messages. They count against none of its limits. */
+  readonly subscriptions: CallQueue<Call> = new CallQueue({ urgent: true, probes: false });
   /** All queues but the urgent ones. */
   readonly ofCallers: readonly CallQueue<Call>[] = [
     this.writes,
@@ -35,6 +39,7 @@ export class Routes {
     this.#localReads,
     this.#changes,
     this.#ofServices,
+    this.messages,
   ];
 
   readonly openSession: CallRoute = route(this.control, Kind.openSession);
@@ -53,8 +58,13 @@ export class Routes {
     this.allowance.queue,
     this.control,
     this.renewals,
+    this.subscriptions,
     ...this.ofCallers,
   ];
+  readonly publish: CallRoute = route(this.messages, Kind.publish, { isWrite: true, retry: Retry.never });
+  readonly subscribe: CallRoute = route(this.subscriptions, Kind.subscribe);
+  readonly unsubscribe: CallRoute = route(this.subscriptions, Kind.unsubscribe, { retry: Retry.byCaller });
+  readonly receive: CallRoute = route(this.subscriptions, Kind.receive, { retry: Retry.byCaller });
   readonly status: CallRoute = route(this.#localReads, Kind.status);
   readonly adminQuestion: CallRoute = route(this.#localReads, Kind.admin);
   /** Admin changes that may be repeated whatever happened to the first attempt, and those that may not. */

@@ -75,6 +75,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       this.link,
       this.#sessions,
       new Pace(this),
+      (call) => this.#outcomes.end(call, call.failure('UNSUPPORTED', 'the node has an earlier version')),
     );
     this.maker = new CallMaker(
       settings,

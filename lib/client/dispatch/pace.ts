@@ -116,6 +116,7 @@ function isAboutData(kind: Kind): boolean {
     kind === Kind.query ||
     kind === Kind.keyedCommand ||
     kind === Kind.openSession ||
+    kind === Kind.publish ||
     isMergedKind(kind)
   );
 }

@@ -21,6 +21,13 @@ const LAST_TRY_MS = 40;
 const EAGER_BYTES: number = 192 << 10;
 /** More calls than this do not linger, so they need not be looked through. */
 const MAX_LINGERING = 64;
+/**
+ * No further direct message is sent while this many bytes of them are unanswered. A burst is thus spread over many turns
+ * of the node's event loop, between which heartbeats are sent and subscribers read.
+ */
+const MESSAGE_WINDOW_BYTES: number = 128 << 10;
+/** The longest time for which direct messages wait for a new client to move from a follower to the leader. */
+const LEADER_DIAL_MS = 500;
 
 /**
  * Decides when waiting calls leave: all calls of one turn of the event loop leave together, and those of each queue in
@@ -34,6 +41,8 @@ export class Sender {
   /** Calls on the wire, and the bytes of their frames. */
   inFlight = 0;
   inFlightBytes = 0;
+  /** The part of `inFlightBytes` that belongs to direct messages. */
+  #messageBytes = 0;
 
   /** Largest session window that the node accepts. */
   maxWindow: number = Limits.maxSessionWindow;
@@ -47,6 +56,8 @@ export class Sender {
   readonly #routes: Routes;
   readonly #link: ClusterLink;
   readonly #sessions: SessionKeeper;
+  /** Fails a call whose kind of frame the connected node does not know. */
+  readonly #onUnsupported: (call: Call) => void;
   #now: number;
   #flushScheduled = false;
   /** Bytes queued since the last flush. */
@@ -70,7 +81,9 @@ export class Sender {
     link: ClusterLink,
     sessions: SessionKeeper,
     pace: Pace,
+    onUnsupported: (call: Call) => void,
   ) {
+    this.#onUnsupported = onUnsupported;
     this.pace = pace;
     this.linger = new Linger(runtime, settings.lingerMs ?? 0, this);
     this.#routes = routes;
@@ -123,6 +136,8 @@ export class Sender {
 
   /** A call is not on the wire any more. */
   offWire(call: Call): void {
+    if (call.queue === this.#routes.subscriptions) return;
+    if (call.queue === this.#routes.messages) this.#messageBytes -= call.bytes;
     this.inFlight -= call.count;
     this.inFlightBytes -= call.bytes;
     if (call.queue.probe === call) call.queue.probe = null;
@@ -178,11 +193,12 @@ export class Sender {
     const connection = this.#link.active;
     if (this.#closed || connection === null || connection.channel.bufferedBytes > HIGH_WATER_BYTES) return;
     this.#now = this.#runtime.now();
-    const { control, renewals, allowance, ofCallers: queues } = this.#routes;
+    const { control, renewals, subscriptions, allowance, ofCallers: queues } = this.#routes;
     const { inFlight, pace } = this;
     pace.begin(connection);
     let complete = this.#sendQueue(control, connection);
     if (renewals.head !== null) this.#sendQueue(renewals, connection);
+    if (subscriptions.head !== null) this.#sendQueue(subscriptions, connection);
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(this.#firstQueue + i) % queues.length]!;
       complete = this.#sendQueue(queue, connection) && complete;
@@ -203,7 +219,11 @@ export class Sender {
       if (this.#wouldOvertake(connection)) return true;
       this.#commandsOn = connection;
     }
+    const { messages, subscriptions } = this.#routes;
+    if ((queue === messages || queue === subscriptions) && !this.#carriesTopics(connection, queue))
+      return true;
     for (let call = queue.head; call !== null; call = queue.head) {
+      if (queue === messages && this.#messageBytes >= MESSAGE_WINDOW_BYTES) return true;
       if (queue.holdUntil > this.#now) {
         this.#wake(queue.holdUntil);
         return true;
@@ -225,12 +245,32 @@ export class Sender {
       if (queue.probing) queue.probe = call;
       // Admin requests have no session: if they counted as its use, they would only delay the keep-alive.
       if (call.session !== null) this.#sessions.used(this.#now);
-      this.inFlight = count;
-      this.inFlightBytes = bytes;
+      if (queue === messages) this.#messageBytes += call.bytes;
+      if (queue !== subscriptions) {
+        this.inFlight = count;
+        this.inFlightBytes = bytes;
+      }
       if (call.route.pinned === undefined || call.route.pinned === connection) connection.send(call);
       else this.#sendPinned(call, connection);
     }
     return true;
+  }
+
+  /**
+   * Whether the calls of a queue for direct messages can use this connection now. If the client is about to move to the
+   * leader, they wait: subscriptions would have a gap, and later messages could overtake earlier ones.
+   */
+  #carriesTopics({ welcome, activeSince }: NodeConnection, queue: CallQueue<Call>): boolean {
+    if (queue.head === null) return false;
+    if (welcome!.messages !== true) {
+      for (const call of queue) this.#onUnsupported(call);
+      return false;
+    }
+    const { leader } = this.#link;
+    const isMoving = this.#settings.preferLeader && leader !== null && leader.id !== welcome!.nodeId;
+    if (!isMoving || this.#now >= activeSince + LEADER_DIAL_MS) return true;
+    this.#wake(activeSince + LEADER_DIAL_MS);
+    return false;
   }
 
   #sendPinned(call: Call, active: NodeConnection): void {

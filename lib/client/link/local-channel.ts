@@ -237,5 +237,6 @@ export function welcomeOf(node: Requests, version: number): Welcome {
     leader: node.leader,
     ...announce(holdingsOf(node)),
     levels: node.levels,
+    ...((node.whole ?? node).service?.('messages') === undefined ? {} : { messages: true }),
   };
 }

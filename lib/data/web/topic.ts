@@ -1,24 +1,40 @@
+import { MAX_TOPIC_NAME_BYTES, MESSAGE_KEY, TOPIC_PREFIX } from '../../../protocol/client/topic-frames.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { cannotObey } from '../../client/calls/check-call.ts';
+import type { ClientCore } from '../../client/client-core.ts';
+import type { CommandOptions } from '../../client/options.ts';
+import type { PartCalls } from '../../client/part-calls.ts';
 import {
   callback,
   checkOptions,
   filledText,
+  flag,
   required,
   type Rules,
   signal,
 } from '../../util/check-options.ts';
-import { checkListener, isolated } from '../../util/listeners.ts';
+import { checkListener } from '../../util/listeners.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
-import { TOPIC_PREFIX } from '../maps/operations.ts';
-import type { CommandOptions } from '../../client/options.ts';
-import type { PartCalls } from '../../client/part-calls.ts';
-import { retry } from '../../client/retry.ts';
+import { Publisher } from './topics/publisher.ts';
+import { Receiver } from './topics/receiver.ts';
+import { Subscriber } from './topics/subscriber.ts';
+
+/** Options of `client.topic`. */
+export interface TopicOptions {
+  /**
+   * With `false`, messages bypass the log, like those of Redis pub/sub. They need neither a disk nor a majority, and are
+   * delivered at most once and in order per sender. Subscribers receive messages of both kinds, whatever their own
+   * setting. While a member of the cluster runs a version before 0.5.0, messages use the log. Default true.
+   */
+  readonly durable?: boolean | undefined;
+}
 
 /** Options of `topic.subscribe`. */
 export interface SubscribeOptions {
   /**
-   * Called if messages were skipped, because the subscriber was away or slow for longer than nodes keep changes. The
-   * subscription continues with the next message.
+   * Called if messages may have been skipped. Durable messages are skipped if the subscriber was disconnected or slow for
+   * longer than nodes keep changes; others are skipped if a connection breaks or a buffer overflows. The subscription
+   * continues with the next message.
    */
   readonly onMissed?: (() => void) | undefined;
   /** Ends the subscription. */
@@ -34,14 +50,18 @@ export interface Subscription extends AsyncDisposable {
 }
 
 const RULES: Rules<SubscribeOptions> = { onMissed: callback, signal };
-const KEY = 'message';
+
+/** All topics of a client share one publisher and one receiver, which are created on first use. */
+const publishers = new WeakMap<ClientCore, Publisher>();
+const receivers = new WeakMap<ClientCore, Receiver>();
 
 /**
- * Publish and subscribe: a message goes to all who listen now, and is kept for nobody. All subscribers get the messages
- * in the same order, each once, also when a node fails. Made by `client.topic(name)`, which sends no request.
+ * Publish and subscribe: a message goes to all current subscribers, and is not kept for later ones. Made by
+ * `client.topic(name)`, which sends no request.
  *
- * A message is a transaction that puts a key into the map `topic:NAME` and deletes it again, so watches report it and
- * the map stays empty.
+ * By default, all subscribers get the messages in the same order, each once, even when a node fails. Such a message is a
+ * transaction that puts a key into the map `topic:NAME` and deletes it again, so watches report it and the map stays
+ * empty. See `TopicOptions` for messages that bypass the log.
  *
  * @example
  * await client.topic('chat').subscribe((text) => console.log(text));
@@ -49,24 +69,45 @@ const KEY = 'message';
  */
 export class Topic<Message = unknown> {
   readonly name: string;
+  readonly #client: ClientCore;
   readonly #calls: PartCalls;
   readonly #map: ReplicatedMap<Message>;
+  readonly #isDurable: boolean;
 
   /** @internal Use `client.topic`. */
-  constructor(calls: PartCalls, name: string) {
+  constructor(client: ClientCore, calls: PartCalls, name: string, given?: TopicOptions) {
     checkOptions({ name }, { name: required(filledText) });
+    // `names.map(client.topic, client)` passes an index.
+    const options = typeof given === 'number' ? {} : (given ?? {});
+    checkOptions(options, { durable: flag });
+    this.#isDurable = options.durable ?? true;
+    if (!this.#isDurable && (Buffer.byteLength(name) > MAX_TOPIC_NAME_BYTES || name.includes('\0')))
+      throw new CordwoodError(
+        'BAD_OPTION',
+        `the name of a topic must have at most ${MAX_TOPIC_NAME_BYTES} bytes, and no zero byte`,
+      );
     this.name = name;
+    this.#client = client;
     this.#calls = calls;
     this.#map = new ReplicatedMap(calls, TOPIC_PREFIX + name);
   }
 
-  /** Resolves when the message has its place in the order, whether or not anybody listens. */
-  async publish(message: Message, options?: CommandOptions): Promise<void> {
-    const changes = [
-      { key: KEY, value: message ?? null },
-      { key: KEY, delete: true as const },
-    ];
-    await this.#map.transact({ changes }, options);
+  /**
+   * Resolves when the message is committed, or with `durable: false` when the connected node has accepted it, whether or
+   * not the topic has subscribers.
+   */
+  publish(message: Message, options?: CommandOptions): Promise<void> {
+    if (this.#isDurable) return this.#commit(message, options);
+    if (options?.idempotencyKey !== undefined)
+      return Promise.reject(cannotObey('idempotencyKey', 'use it with a durable topic'));
+    return this.#publisher.publish(this.name, message, options, false);
+  }
+
+  /** @internal Like `publish`, but the message also reaches clients of versions before 0.5.0, which read only the log. */
+  publishThroughLog(message: Message): Promise<void> {
+    return this.#isDurable
+      ? this.publish(message)
+      : this.#publisher.publish(this.name, message, undefined, true);
   }
 
   /**
@@ -79,42 +120,35 @@ export class Topic<Message = unknown> {
   ): Promise<Subscription> {
     checkListener(listener);
     checkOptions(options, RULES);
-    const after = await this.#revision(options.signal);
-    const over = new AbortController();
-    const end = options.signal === undefined ? over.signal : AbortSignal.any([options.signal, over.signal]);
-    const ended = this.#follow(after, listener, options.onMissed, end).catch((error: unknown) => {
-      over.abort(error);
+    const subscriber = new Subscriber(this.#calls, {
+      name: this.name,
+      isDurable: this.#isDurable,
+      listener: listener as (message: unknown) => void,
+      onMissed: options.onMissed,
+      signal: options.signal,
     });
-    const close = (): Promise<void> => {
-      over.abort(new CordwoodError('CLOSED', 'the subscription was closed'));
-      return ended;
-    };
-    return { signal: end, close, [Symbol.asyncDispose]: close };
+    await subscriber.start(this.#receiver);
+    const close = (): Promise<void> => subscriber.close();
+    return { signal: subscriber.signal, close, [Symbol.asyncDispose]: close };
   }
 
-  async #follow(
-    first: number,
-    listener: (message: Message) => void,
-    onMissed: (() => void) | undefined,
-    signal: AbortSignal,
-  ): Promise<never> {
-    for (let after = first; ;) {
-      try {
-        for await (const event of this.#map.watch(KEY, { after, signal })) {
-          signal.throwIfAborted();
-          if (event.type === 'put') isolated(() => listener(event.value));
-        }
-      } catch (error) {
-        if (!CordwoodError.is(error) || error.code !== 'COMPACTED') throw error;
-      }
-      after = await retry(this.#calls.runtime, signal, () => this.#revision(signal));
-      if (onMissed !== undefined) isolated(onMissed);
-    }
+  async #commit(message: Message, options: CommandOptions | undefined): Promise<void> {
+    const changes = [
+      { key: MESSAGE_KEY, value: message ?? null },
+      { key: MESSAGE_KEY, delete: true as const },
+    ];
+    await this.#map.transact({ changes }, options);
   }
 
-  /** Asks the leader: a node that is behind would report messages that were published before the subscription. */
-  async #revision(signal: AbortSignal | undefined): Promise<number> {
-    const { value: page } = await this.#map.pages('', { pageSize: 1, signal }).next();
-    return page!.revision;
+  get #publisher(): Publisher {
+    const client = this.#client;
+    if (!publishers.has(client)) publishers.set(client, new Publisher(client.serviceCalls, this.#calls));
+    return publishers.get(client)!;
+  }
+
+  get #receiver(): Receiver {
+    const client = this.#client;
+    if (!receivers.has(client)) receivers.set(client, new Receiver(client, this.#calls.runtime));
+    return receivers.get(client)!;
   }
 }

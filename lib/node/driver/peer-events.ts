@@ -51,6 +51,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   onUp(peer: NodeId, lane: Lane): void {
+    if (lane === Lane.messages) return;
     const { id, components, core, deadConnections, leaderWatch, loop, registry, transfers } = this.#driver;
     loop.wake();
     if (lane === Lane.control) {

@@ -1,5 +1,6 @@
 import { readU16 } from '../../../protocol/byte-writer.ts';
 import { isMergedKind } from '../../../protocol/client/client-frame.ts';
+import { readTopic } from '../../../protocol/client/topic-frames.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { Operation } from '../../../protocol/operations/operation.ts';
 import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../../bytes/msgpack-in-place.ts';
@@ -25,6 +26,12 @@ export class CommandNames {
     if (kind === Kind.query || isMergedKind(kind!)) {
       const key = start + FRAME_HEADER_BYTES;
       return this.of(bytes, kind === Kind.keyedMergedWrite ? key + 2 + readU16(bytes, key) : key, end);
+    }
+    if (kind === Kind.publish || kind === Kind.subscribe) {
+      const inner = wrapper.read(bytes, start + FRAME_HEADER_BYTES, end);
+      const action = kind === Kind.publish ? 'topic.publish' : 'topic.subscribe';
+      const target = readTopic(bytes, inner < 0 ? start + FRAME_HEADER_BYTES : inner, end) ?? '';
+      return inner < 0 ? { action, target } : { action, target, namespace: wrapper.name(bytes, inner) };
     }
     const body = start + WRITE_HEADER_BYTES;
     if (kind === Kind.command) return this.of(bytes, body, end);

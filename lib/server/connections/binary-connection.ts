@@ -18,8 +18,16 @@ import { REVOKED } from '../access/auth-context.ts';
 import { Connection } from './connection.ts';
 import { Hold } from './flow.ts';
 
-/** Questions about the node and the cluster, which no rate limits. */
-const FREE_KINDS: ReadonlySet<number> = new Set([Kind.ping, Kind.status, Kind.admin, Kind.login]);
+/** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
+const FREE_KINDS: ReadonlySet<number> = new Set([
+  Kind.ping,
+  Kind.status,
+  Kind.admin,
+  Kind.login,
+  Kind.subscribe,
+  Kind.unsubscribe,
+  Kind.receive,
+]);
 
 /** A busy connection is told its position once in so much of the cluster's time. */
 const POSITION_MS = 10;

@@ -207,7 +207,7 @@ export class Intake implements RequestHandler {
   onQuery(bytes: Uint8Array, start: number, end: number): void {
     const connection = this.#connection;
     const kind = frameKind(bytes, start);
-    const isData = kind === Kind.query || isMergedKind(kind);
+    const isData = kind === Kind.query || kind === Kind.publish || isMergedKind(kind);
     this.#count(1);
     if (kind === Kind.ping && frameFlags(bytes, start) === WANTS_POSITIONS) this.wantsPositions = true;
     if (isData) {

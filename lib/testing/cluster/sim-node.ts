@@ -7,6 +7,7 @@ import { DirectPageDevice } from '../../log/pages/direct-page-device.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import type { Environment, OpenEnvironment } from '../../node/start/bootstrap.ts';
 import { RaftNode } from '../../built-in/node.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { announcedFeatures } from '../../node/members/activation.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CoreChecker, SafetyViolation, type CheckedNode } from '../checks/core-checker.ts';
@@ -339,7 +340,9 @@ export class SimNode {
       clientAddress: clientAddressOf(id),
       peerAddress: memberOf(id).peerAddress,
       leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
-      features: announcedFeatures(features, this.#options.holdVersion),
+      features: announcedFeatures(features, this.#options.holdVersion).filter(
+        (feature) => feature !== PeerFeature.messages || simulation.featuresOf(id) === undefined,
+      ),
     };
     const deps: Omit<SimTransportDeps, 'events' | 'policy'> = {
       network: simulation.network,

@@ -9,8 +9,9 @@ import type { PeerPolicy, PeerIdentity, Transport, TransportEvents } from '../..
 import { OVERWRITTEN, SimPipe, type SimNetwork } from './sim-network.ts';
 import type { SimRuntime } from './sim-runtime.ts';
 import { introductionTo } from '../../transport/handshake.ts';
+import { isOnDemand } from '../../transport/lane.ts';
 
-const LANES = [Lane.control, Lane.data, Lane.bulk] as const;
+const LANES = [Lane.control, Lane.data, Lane.bulk, Lane.messages] as const;
 
 export interface SimTransportDeps {
   readonly network: SimNetwork;
@@ -37,6 +38,10 @@ interface LaneState {
   /** Whether the log may send on this lane. */
   lent: boolean;
   totalBytes: number;
+  /** Set on the message lane once it has been dialled, which happens when its first frame is sent. */
+  isUsed?: boolean;
+  /** Set during the first attempt to connect that lane, in which frames are queued. */
+  isOpening?: boolean;
 }
 
 /** A connection younger than this is not replaced if the peer has reconnected; tcp-transport.ts has the same rule. */
@@ -65,7 +70,12 @@ export class SimTransport implements Transport {
 
   send(peer: NodeId, lane: Lane, deps: readonly Uint8Array[]): boolean {
     const state = this.#peers.get(peer)?.[lane];
-    if (this.#closed || !state?.pipe || state.pipe.ended) return false;
+    if (this.#closed || state === undefined) return false;
+    if (lane === Lane.messages && state.isUsed !== true) {
+      state.isUsed = state.isOpening = true;
+      this.#dial(peer, lane, 0);
+    }
+    if (state.isOpening !== true && (state.pipe === null || state.pipe.ended)) return false;
     const frame = Buffer.concat(deps);
     this.#deps.onSend(peer, frame);
     state.lent = false;
@@ -101,7 +111,7 @@ export class SimTransport implements Transport {
         id,
         LANES.map(() => ({ pipe: null, queue: [], backoffMs: 10, upSinceMs: 0, lent: false, totalBytes: 0 })),
       );
-      for (const lane of LANES) this.#dial(id, lane, 0);
+      for (const lane of LANES) if (lane !== Lane.messages) this.#dial(id, lane, 0);
     }
   }
 
@@ -211,6 +221,7 @@ export class SimTransport implements Transport {
   #connect(peer: NodeId, lane: Lane, state: LaneState): void {
     const { runtime, network, listener, events } = this.#deps;
     const again = (): void => {
+      state.isOpening = false;
       state.backoffMs = Math.min(state.backoffMs * 2, 300);
       this.#dial(peer, lane, network.random.between(state.backoffMs / 2, state.backoffMs));
     };
@@ -231,7 +242,7 @@ export class SimTransport implements Transport {
     other.#deps.runtime.run(() => {
       if (other.#closed) return;
       const refusal = other.judge({ ...this.#introduce(peer), lane }, this.#deps.versions);
-      if (refusal === null && lane !== Lane.bulk) other.renew(this.id, lane, MIN_RENEWED_AGE_MS);
+      if (refusal === null && !isOnDemand(lane)) other.renew(this.id, lane, MIN_RENEWED_AGE_MS);
       if (refusal === null) other.#deps.events.onRedialled?.(this.id, lane);
       const welcome = other.#introduce(this.id);
       network.events.after(network.delayMs(), () => {
@@ -275,10 +286,13 @@ export class SimTransport implements Transport {
     if (this.#peers.get(peer)?.[lane] !== state) return false;
     this.#addresses.set(peer, welcome.clientAddress);
     state.backoffMs = 10;
+    const queued = state.isOpening === true ? state.queue : [];
+    state.isOpening = false;
     state.queue = [];
     const pipe = new SimPipe(this.#deps.network, this.id, peer, () => this.#lost(peer, lane, state, pipe));
     state.pipe = pipe;
     state.upSinceMs = this.#deps.network.events.nowMs;
+    if (queued.length > 0) this.#deliver(pipe, peer, lane, queued);
     events.onUp(peer, lane);
     return true;
   }

@@ -136,4 +136,61 @@ const topics: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [cache, limiter, topics];
+/**
+ * With `durable: false`, a subscriber gets the messages of each sender at most once and in order. If it lacks one that was
+ * published while it listened, `onMissed` is called afterwards.
+ */
+const directMessages: Workload = {
+  name: 'topics: durable false',
+  canEmbed: true,
+  create() {
+    const published: { message: string; askedMs: number }[] = [];
+    return {
+      async main(program) {
+        const topic = (await program.connect()).topic<[string, number]>('t', { durable: false });
+        const received = new Set<string>();
+        const latest = new Map<string, number>();
+        let missedMs = -Infinity;
+        const onMessage = ([sender, number]: [string, number]): void => {
+          if (number <= (latest.get(sender) ?? 0))
+            program.fail(
+              new Error(`${program.name} gets ${number} of ${sender} after ${latest.get(sender)}`),
+            );
+          latest.set(sender, number);
+          received.add(`${number} of ${sender}`);
+          if (sender !== program.name) program.progress();
+        };
+        const onMissed = (): void => void (missedMs = program.nowMs);
+        const subscription = await program.insist(() => topic.subscribe(onMessage, { onMissed }));
+        const sinceMs = program.nowMs;
+        let next = 0;
+        const publish = async (): Promise<void> => {
+          const [number, askedMs] = [++next, program.nowMs];
+          try {
+            await topic.publish([program.name, number]);
+            published.push({ message: `${number} of ${program.name}`, askedMs });
+          } catch (error) {
+            // A message is never sent twice, so any event that ends a connection can fail it.
+            const isLost = CordwoodError.is(error) && ['CONNECTION_LOST', 'TIMEOUT'].includes(error.code);
+            if (!isLost || program.nowMs < program.eventBeganMs || askedMs > program.eventEndedMs)
+              throw error;
+          }
+        };
+        await program.repeat(() => Promise.all([program.attempt(publish), program.attempt(publish)]));
+        const due = published.filter(({ askedMs }) => askedMs >= sinceMs);
+        await sleep(1500);
+        for (const { message, askedMs } of due)
+          assert(
+            received.has(message) || missedMs >= askedMs,
+            `${program.name} has silently lost ${message}`,
+          );
+        await subscription.close();
+      },
+      async verify(program) {
+        assert.equal(await (await program.connect()).map('topic:t').count(), 0, 'a message is stored');
+      },
+    };
+  },
+};
+
+export const workloads: readonly Workload[] = [cache, limiter, topics, directMessages];

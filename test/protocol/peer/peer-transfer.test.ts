@@ -108,7 +108,7 @@ t.test('handshakes are decoded unchanged, and unknown fields are ignored', async
   t.ok(hello.length < MAX_HANDSHAKE_BYTES);
   t.throws(() => decodeHello(welcome, 0, welcome.length), { code: 'PROTOCOL_ERROR' });
   for (const wrong of [
-    { lane: 3 },
+    { lane: 4 },
     { from: -1 },
     { clusterId: 7 },
     { features: 'x' },

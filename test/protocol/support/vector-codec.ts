@@ -33,6 +33,7 @@ import {
   type PeerReport,
 } from '../../../protocol/peer/peer-report.ts';
 import * as merged from '../../../protocol/peer/peer-merged.ts';
+import { decodeMessages, encodeMessages } from '../../../protocol/peer/peer-messages.ts';
 import * as summaries from '../../../protocol/peer/peer-summary.ts';
 import * as transfer from '../../../protocol/peer/peer-transfer.ts';
 import { bodyIsWhole, readRecordHeader, recordBytes, writeRecordHeader } from '../../../protocol/record.ts';
@@ -183,6 +184,10 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return written((out) =>
         merged.encodeMerged(out, PeerKind[kind as 'mergedChanges'], [unhex(rest['content'])]),
       );
+    case 'messages':
+      return written((out) =>
+        encodeMessages(out, { ...rest, messages: (rest['messages'] as string[]).map(unhex) } as never),
+      );
     case 'mergedProbe':
       return written((out) => merged.encodeMergedProbe(out, rest as never));
     case 'clock':
@@ -258,6 +263,10 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
     case PeerKind.mergedClosed: {
       const content = hex(bytes.subarray(merged.decodeMerged(bytes, 0, end)));
       return { kind: Object.entries(PeerKind).find(([, number]) => number === kind)![0], content };
+    }
+    case PeerKind.messages: {
+      const frame = decodeMessages(bytes, 0, end);
+      return { kind: 'messages', ...frame, messages: frame.messages.map(hex) };
     }
     case PeerKind.mergedProbe:
       return { kind: 'mergedProbe', ...merged.decodeMergedProbe(bytes, 0, end) };

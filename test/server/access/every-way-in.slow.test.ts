@@ -89,6 +89,10 @@ const KINDS: Readonly<Record<keyof typeof RightsOfKind, readonly Right[]>> = {
   mergedWrite: ['write'],
   mergedRead: ['read'],
   keyedMergedWrite: ['write'],
+  publish: ['write'],
+  subscribe: ['read'],
+  unsubscribe: ['read'],
+  receive: ['read'],
 };
 const OPS: Readonly<Record<string, Right>> = {
   members: 'read',

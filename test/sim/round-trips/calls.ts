@@ -164,6 +164,7 @@ export const CALLS: Record<string, Case> = {
   ],
   ...methods('topic', HANDLES.topic, {
     publish: [WRITE, (topic) => topic.publish(1)],
+    publishThroughLog: [WRITE, (topic) => topic.publishThroughLog(1)],
     subscribe: [READ, (topic, { signal }) => topic.subscribe(() => undefined, { signal })],
   }),
   ...methods('lock', HANDLES.lock, {
