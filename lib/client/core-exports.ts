@@ -48,6 +48,7 @@ export type {
   NamedCall,
   ChangeMeta,
   DryRun,
+  SnapshotChunks,
   SnapshotView,
   StateMachine,
   Stock,
@@ -57,8 +58,10 @@ export type { CommandInput, CommandSchemas } from './machine-client.ts';
 export type {
   IfMethodsAreLost,
   InputField,
+  MayAccept,
   MethodNames,
   ReadBack,
+  RetriedForms,
   StoredInstance,
 } from '../util/read-back.ts';
 export type { SchemaIssue, SchemaResult, StandardSchema, WithSchema } from '../util/standard-schema.ts';
