@@ -48,6 +48,7 @@ export type {
   ReadonlyCollection,
   ReadonlyCollections,
   Siblings,
+  SnapshotChunks,
   SnapshotView,
   StateMachine,
   TickMeta,

@@ -11,6 +11,7 @@ export type {
   MachineTransactions,
   MachineUpgrades,
   MachineWaiting,
+  SnapshotChunks,
   SnapshotView,
   StateMachine,
   TickMeta,

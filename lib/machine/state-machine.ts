@@ -150,7 +150,9 @@ export interface MachineContext {
  * What every state machine has. Every replica applies the same commands in the same order and must reach the same state,
  * so `apply` uses no clock, no randomness and no I/O.
  *
- * The bytes passed in belong to the caller and change after the call: copy what you keep (`slice` does).
+ * The `bytes` and `out` arguments are borrowed: the node reuses them after the call. Do not modify `bytes`, and copy what you
+ * keep (in `apply` and `query`, `slice` copies and `subarray` does not). State outside the process, such as a database file, must start empty: the node
+ * rebuilds it from the snapshot and the log.
  */
 export interface MachineCore {
   /**
@@ -431,13 +433,29 @@ export interface SnapshotView {
   /** Format of this snapshot, if it is older than the machine's `version`. Default: that version. */
   readonly version?: number;
   /**
-   * Yields the bytes of the snapshot in chunks of any size. Each chunk is valid until the next one is requested. An empty
-   * one lets the node do other work first.
+   * Returns the bytes of the snapshot in chunks of any size, as an iterable or an async iterable such as a file stream. The
+   * node copies each chunk before it requests the next, so a machine may reuse one buffer. An empty chunk lets the node do
+   * other work first.
+   *
+   * A wrapper owns the chunks that it reads from a machine of this package. It must use `for await` if the inner machine may
+   * be asynchronous.
    */
-  chunks(): Iterable<Uint8Array>;
-  /** Releases the view. Called exactly once, whether or not all chunks were read. */
+  chunks<IsAsync extends boolean = false>(): SnapshotChunks<IsAsync>;
+  // A union return type would break callers that iterate synchronously. With two generic signatures, TypeScript accepts
+  // either kind of implementation, while callers still see an `Iterable` by default.
+  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- see above
+  chunks<Chunks extends Iterable<Uint8Array> = Iterable<Uint8Array>>(): Chunks;
+  /**
+   * Releases the view. Called exactly once, whether or not all chunks were read. If the snapshot is cancelled, an
+   * asynchronous read may still be in progress; its result is ignored.
+   */
   release(): void;
 }
+
+/** The result of `SnapshotView.chunks`. */
+export type SnapshotChunks<IsAsync extends boolean> = IsAsync extends true
+  ? AsyncIterable<Uint8Array>
+  : Iterable<Uint8Array>;
 
 /** A command or query that has a name. */
 export interface NamedCall {

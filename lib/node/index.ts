@@ -35,6 +35,7 @@ export type { ChangeOptions, ChangeResult } from './members/membership-change.ts
 export type { MembershipTarget } from './members/membership-plan.ts';
 export type { ClockOffsets } from './clock/wall-clocks.ts';
 export type { ReadyOptions } from './api/ready.ts';
+export type { SnapshotOptions, SnapshotResult } from './api/take-snapshot.ts';
 export type { Runtime } from '../util/runtime.ts';
 export type { Sink } from './loop/replies.ts';
 export type { SnapshotCounts } from './snapshots/snapshots.ts';

@@ -46,6 +46,7 @@ import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';
 import type { Telemetry } from './telemetry/telemetry.ts';
 import { awaitRestore } from './backup/await-restore.ts';
 import { clusterIdOf } from './peers/cluster-list.ts';
+import { type SnapshotOptions, type SnapshotResult, takeSnapshot } from './api/take-snapshot.ts';
 
 /** The events of a node, with the arguments of their listeners. */
 export interface NodeEvents {
@@ -276,7 +277,22 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return { ...this.#driver.view.metrics(), findings: this.#warnings?.tracker.counts() ?? {} };
   }
 
-  /** Takes a snapshot as soon as there is something new to save, whether or not one is due. Peers with page files do so, too. */
+  /**
+   * Takes a snapshot on this node, and resolves when it is durable. It covers every entry that the node had applied at the
+   * time of the call. If the newest snapshot already does, no other is taken. A follower may lag behind the leader: await
+   * `ready()` first to include every acknowledged command.
+   *
+   * @throws CordwoodError `MACHINE_FAILED`, `DISK_FULL` or `LOG_FAILED` if the snapshot fails; `TIMEOUT`, `ABORTED`,
+   *   `SHUTTING_DOWN`
+   */
+  takeSnapshot(options: SnapshotOptions = {}): Promise<SnapshotResult> {
+    return takeSnapshot(this.#driver, options);
+  }
+
+  /**
+   * Requests a snapshot as soon as there is something new to save, and returns immediately. Peers with page files take one,
+   * too. Use `takeSnapshot` to wait for the result.
+   */
   snapshot(): void {
     this.#driver.snapshots.ask();
   }

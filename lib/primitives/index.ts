@@ -75,6 +75,7 @@ export type {
   NamedCall,
   ChangeMeta,
   DryRun,
+  SnapshotChunks,
   SnapshotView,
   StateMachine,
   Stock,

@@ -14,6 +14,7 @@ import type { SimNode } from './cluster/sim-node.ts';
 import { Simulation } from './cluster/simulation.ts';
 import { errorCodes, ErrorTally } from './expected-errors.ts';
 import { adapt } from '../machine/published/adapt.ts';
+import { hashSnapshotAsync } from '../machine/shared/snapshot-stream.ts';
 
 /** A simulated client of `simulateUpgrade`. */
 export interface UpgradeActor {
@@ -123,6 +124,7 @@ class RollOut {
       seed,
       nodes: 3,
       machine,
+      hasStrictBuffers: true,
       trace,
       options: { snapshotLogBytes: 1 << 30 },
     });
@@ -157,8 +159,9 @@ class RollOut {
       raft!.state.appliedIndex === simulation.leader?.core.lastIndex;
     await this.#until('all entries are applied', () => nodes.every(isApplied));
     // Each write to a collection has been compared, and the versions may store an object's properties in different orders.
-    const sumOf = ({ raft }: SimNode): unknown => (isReadable ? raft!.state.answersHash : raft!.state.hash());
-    if (new Set(nodes.map(sumOf)).size > 1)
+    const sumOf = async ({ raft }: SimNode): Promise<unknown> =>
+      isReadable ? raft!.state.answersHash : hashSnapshotAsync(raft!.state.snapshot());
+    if (new Set(await Promise.all(nodes.map(sumOf))).size > 1)
       throw new SafetyViolation('the same entries were applied, but the states differ');
     for (const client of [...simulation.clients]) await client.close();
   }

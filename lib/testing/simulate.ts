@@ -4,7 +4,15 @@ import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { NodeId } from '../core/types.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
-import { callback, checkOptions, object, required, type Rules, wholeNumber } from '../util/check-options.ts';
+import {
+  callback,
+  checkOptions,
+  flag,
+  object,
+  required,
+  type Rules,
+  wholeNumber,
+} from '../util/check-options.ts';
 import type { NodeOptions } from '../node/options/node-options.ts';
 import { ClusterScenario, type Actor, type ClusterScenarioResult } from './cluster/cluster-scenario.ts';
 import type { SequentialModel } from './checks/linearizability.ts';
@@ -56,6 +64,8 @@ export interface SimulateOptions<I = unknown, O = unknown> {
   readonly clients?: number | undefined;
   /** Node options that override the simulator's own defaults. */
   readonly options?: Partial<NodeOptions> | undefined;
+  /** @internal False for scenarios of the built-in types, whose recorded seeds depend on exact timing. Default true. */
+  readonly hasStrictBuffers?: boolean | undefined;
   /** Called with a line for every event, with times in virtual milliseconds. */
   readonly trace?: ((line: string) => void) | undefined;
 }
@@ -79,6 +89,9 @@ export interface SimulateResult {
  * the same run. Besides your own checks, three things are verified: all replicas agree on every command and its answer,
  * Raft's own properties hold after every step, and once the faults are over the cluster settles with equal states on
  * all nodes.
+ *
+ * For a machine that implements `StateMachine` directly, the buffers of `apply` and `query` are overwritten after each call,
+ * and `restore` receives chunks of a few bytes.
  *
  * @throws ScenarioFailure with the seed in its message; `simulate({ ...options, seed, trace: console.log })` shows the run
  *   TypeError for options that would test less than intended
@@ -132,6 +145,7 @@ const rules: Rules<SimulateOptions> = {
   nodes: wholeNumber(1),
   clients: wholeNumber(1),
   options: object,
+  hasStrictBuffers: flag,
   trace: callback,
 };
 
@@ -172,7 +186,11 @@ function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<Clu
     trace,
     expectedErrors,
   };
-  return new ClusterScenario<I, O>({ ...scenario, options: options.options }).run();
+  return new ClusterScenario<I, O>({
+    ...scenario,
+    hasStrictBuffers: options.hasStrictBuffers ?? true,
+    options: options.options,
+  }).run();
 }
 
 function replicaOf(machine: StateMachine, node: NodeId, index: number): Replica {

@@ -43,6 +43,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   reconfigure: awaited,
   activateFeatures: awaited,
   vacuum: awaited,
+  takeSnapshot: awaited,
   reloadCertificates: awaited,
   transferLeadershipTo: awaited,
   handOver: awaited,

@@ -3,6 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
 import { readRecord } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
+import { offerChunks, borrowChunks } from '../shared/snapshot-chunks.ts';
 
 /**
  * A snapshot of several machines:
@@ -40,14 +41,18 @@ export class CombinedSnapshot implements SnapshotView {
     return this.#sections.reduce((sum, { view }) => sum + (view.bytesAtOnce ?? 0), 0);
   }
 
-  *chunks(): Generator<Uint8Array, void, undefined> {
+  chunks(): Generator<Uint8Array, void, undefined> {
+    return offerChunks(this.#chunks());
+  }
+
+  *#chunks(): Generator<Uint8Array, void, undefined> {
     const out = new ByteWriter(1024);
     writeRecord(out, this.#activated.join('\n'));
     out.u32(this.#sections.length);
     for (const { name, version, view } of this.#sections) {
       writeRecord(out, name);
       out.u32(version);
-      for (const piece of view.chunks()) {
+      for (const piece of borrowChunks(view)) {
         if (piece.length > 0) {
           out.u32(piece.length);
           yield out.buffer.subarray(0, out.position);

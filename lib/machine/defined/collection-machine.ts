@@ -38,6 +38,7 @@ import type {
 import { writePlain } from './plain-values.ts';
 import { readInput } from './read-input.ts';
 import { isInRanges, type LostRange } from '../../bytes/keyed/discard.ts';
+import { offerChunks } from '../shared/snapshot-chunks.ts';
 
 /** The definition of a machine whose state is collections, for `defineMachine`. */
 export interface CollectionMachineDefinition<
@@ -317,17 +318,18 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     const version = Math.max(this.inForce.version, this.oldestVersion);
     const isAhead = version < this.version;
     const saved = [...this.#names.entries()].filter(([index]) => !isAhead || this.#maps[index]!.count > 0);
+    function* chunks(): Generator<Uint8Array, void, undefined> {
+      const out = new ByteWriter(MAX_NAME_BYTES);
+      yield out.u32(FORMAT).u32(saved.length).take();
+      for (const [index, name] of saved) {
+        const text = Buffer.from(name);
+        yield out.u32(text.length).bytes(text).take();
+        yield* writeMap(view.maps[index]!);
+      }
+    }
     return {
       version,
-      *chunks() {
-        const out = new ByteWriter(MAX_NAME_BYTES);
-        yield out.u32(FORMAT).u32(saved.length).take();
-        for (const [index, name] of saved) {
-          const text = Buffer.from(name);
-          yield out.u32(text.length).bytes(text).take();
-          yield* writeMap(view.maps[index]!);
-        }
-      },
+      chunks: () => offerChunks(chunks()),
       release() {
         view.release();
       },

@@ -12,6 +12,7 @@ import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import type { CommandMeta } from './machine-types.ts';
 import { readInput } from './read-input.ts';
 import { assertValuesOnly, decodeState, encodeSaved, encodeState, StateMemory } from './saved-state.ts';
+import { offerChunks } from '../shared/snapshot-chunks.ts';
 
 /**
  * The definition of a machine for `defineMachine`. Commands, queries, results and states can be anything that msgpack
@@ -135,13 +136,14 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
 
   snapshot(): SnapshotView {
     const bytes = this.#save(this.#state, this.#memory);
+    function* chunks(): Generator<Uint8Array, void, undefined> {
+      for (let at = 0; at < bytes.length; at += SNAPSHOT_CHUNK_BYTES) {
+        yield bytes.subarray(at, at + SNAPSHOT_CHUNK_BYTES);
+      }
+    }
     return {
       bytesAtOnce: bytes.length,
-      *chunks() {
-        for (let at = 0; at < bytes.length; at += SNAPSHOT_CHUNK_BYTES) {
-          yield bytes.subarray(at, at + SNAPSHOT_CHUNK_BYTES);
-        }
-      },
+      chunks: () => offerChunks(chunks()),
       release: () => this.#memory.giveBack(bytes),
     };
   }

@@ -59,6 +59,16 @@ export function adapt<Machine extends object>(machine: Machine): Machine {
   return adapted as Machine;
 }
 
+/** For the simulator: replaces members as the engine sees them, without modifying the user's object. */
+export function intercept<Machine extends object>(
+  machine: Machine,
+  membersFor: (inner: Machine) => Partial<Machine>,
+): void {
+  const inner = adapt(machine);
+  const view = viewOf(inner as Members, new Map(), true, membersFor(inner));
+  ADAPTED.set(machine, view).set(view, view);
+}
+
 /** For each key that is not to be read as it is: the name to read in its place, or null to hide it. */
 type Sources = ReadonlyMap<string | symbol, string | null>;
 
@@ -107,7 +117,7 @@ function peek(machine: Members, key: string | symbol): unknown {
   }
 }
 
-function viewOf(machine: Members, sources: Sources, hasSymbols: boolean): object {
+function viewOf(machine: Members, sources: Sources, hasSymbols: boolean, replaced: Members = {}): object {
   const sourceOf = (key: string | symbol): string | symbol | null => {
     const source = sources.get(key);
     if (source !== undefined) return source;
@@ -118,6 +128,7 @@ function viewOf(machine: Members, sources: Sources, hasSymbols: boolean): object
     const source = sourceOf(key);
     const value = source === null ? undefined : machine[source];
     if (typeof value !== 'function') return value;
+    if (Object.hasOwn(replaced, key)) return replaced[key];
     if (!bound.has(value)) bound.set(value, value.bind(machine));
     return bound.get(value);
   };

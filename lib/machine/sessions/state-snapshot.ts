@@ -14,6 +14,7 @@ import type { Session } from './session.ts';
 import { blocksOf, readBlocks, readRecord, writeBlocks } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
 import type { TimerPause } from '../timer-pauses.ts';
+import { borrowChunks } from '../shared/snapshot-chunks.ts';
 
 /**
  * A whole snapshot, which is divided into the blocks described in `snapshot-stream.ts`:
@@ -115,7 +116,7 @@ export class StateSnapshot implements SnapshotView {
       if (out.position >= PIECE_BYTES) yield flush(out);
     }
     if (out.position > 0) yield flush(out);
-    yield* this.#machine.chunks();
+    yield* borrowChunks(this.#machine);
   }
 }
 

@@ -11,6 +11,7 @@ import type { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { FrozenMap, type KeyedReader } from '../../bytes/keyed/frozen-map.ts';
 import type { PartView } from '../read-views.ts';
 import type { SnapshotView } from '../state-machine.ts';
+import { offerChunks } from './snapshot-chunks.ts';
 
 /* What the parts share that keep their data in a `KeyedStore`. */
 
@@ -25,11 +26,12 @@ export function snapshotOf(
 ): SnapshotView {
   const view = store.view();
   const head = header.take();
+  function* chunks(): Generator<Uint8Array, void, undefined> {
+    yield head;
+    for (const map of view.maps.slice(0, mapCount)) yield* writeMap(map);
+  }
   return {
-    *chunks() {
-      yield head;
-      for (const map of view.maps.slice(0, mapCount)) yield* writeMap(map);
-    },
+    chunks: () => offerChunks(chunks()),
     release() {
       view.release();
     },

@@ -3,6 +3,7 @@ import { crc32 } from '../../../protocol/crc.ts';
 import { writeU32 } from '../../../protocol/byte-writer.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { SnapshotView } from '../state-machine.ts';
+import { borrowChunks, pendingRead } from './snapshot-chunks.ts';
 
 /**
  * A snapshot is divided into blocks, so that the checksum of every byte is verified before the byte is used:
@@ -89,6 +90,21 @@ export function hashSnapshot(view: SnapshotView): string {
   const hash = createHash('sha256');
   try {
     for (const chunk of view.chunks()) hash.update(chunk);
+    return hash.digest('hex');
+  } finally {
+    view.release();
+  }
+}
+
+/** Like `hashSnapshot`, but also accepts a view with asynchronous chunks. */
+export async function hashSnapshotAsync(view: SnapshotView): Promise<string> {
+  const hash = createHash('sha256');
+  try {
+    for (const chunk of borrowChunks(view)) {
+      const pending = pendingRead(chunk);
+      if (pending === undefined) hash.update(chunk);
+      else await pending;
+    }
     return hash.digest('hex');
   } finally {
     view.release();

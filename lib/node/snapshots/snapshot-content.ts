@@ -4,12 +4,14 @@ import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { SnapshotReader, SnapshotStore, StoredSnapshot } from '../../log/log-store.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, type Runtime, yieldToIo } from '../../util/runtime.ts';
+import { borrowChunks, pendingRead } from '../../machine/shared/snapshot-chunks.ts';
 
 /** Small, because a machine works on a whole piece at once. */
 const READ_BYTES = 1 << 18;
 /** For so long, a piece that the disk does not deliver is tried again. A restore that breaks off stops the node. */
 const INSIST_MS = 5000;
 const RETRY_MS = 100;
+const CANCEL_CHECK_MS = 250;
 /** Larger syncs are faster, and smaller ones delay the log less. */
 const SYNC_BLOCKS_IN_A_HURRY = 8;
 
@@ -69,6 +71,17 @@ export async function readNewest(
   return latest.meta.index;
 }
 
+/** Waits briefly for an asynchronous chunk, so that the caller can notice a cancellation even if the machine hangs. */
+export function arrivesSoon(pending: Promise<void>, runtime: Runtime): Promise<boolean> {
+  return new Promise((resolve) => {
+    const cancelTimer = runtime.timer(CANCEL_CHECK_MS, () => resolve(false));
+    void pending.then(() => {
+      cancelTimer();
+      resolve(true);
+    });
+  });
+}
+
 /** A snapshot that has been written but does not count yet. It keeps its page files until one of its methods is called. */
 export interface DraftSnapshot {
   readonly index: Index;
@@ -110,11 +123,14 @@ export async function draftSnapshot(
   try {
     const writer = await snapshots.create(meta);
     try {
-      for (const chunk of view.chunks()) {
+      for (const chunk of borrowChunks(view)) {
+        const pending = pendingRead(chunk);
+        if (pending !== undefined) while (isCancelled?.() !== true && !(await arrivesSoon(pending, runtime)));
         if (isCancelled?.() === true) {
           await writer.abort();
           return null;
         }
+        if (pending !== undefined) continue;
         if (chunk.length > 0) await writer.write(chunk);
         if (checkpoint !== undefined)
           await checkpoint.catchUp(pauseMs === undefined ? SYNC_BLOCKS_IN_A_HURRY : 1);

@@ -160,6 +160,11 @@ export class Snapshots {
     return this.#replacedFiles;
   }
 
+  /** The error of the last attempt; undefined if it succeeded. */
+  get lastError(): Error | undefined {
+    return this.#last.failure?.error;
+  }
+
   get hasFailed(): boolean {
     return this.#last.failure !== null;
   }

@@ -7,6 +7,8 @@ import { ViewReader } from '../../bytes/paging/view-reader.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, yieldToIo } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { borrowChunks, pendingRead } from '../../machine/shared/snapshot-chunks.ts';
+import { arrivesSoon } from './snapshot-content.ts';
 
 /** In election timeouts: how long a reader waits for one page. A repair gives up on members that are down after ten. */
 const PATIENCE = 15;
@@ -40,7 +42,7 @@ export async function* viewChunks(
       let step: IteratorResult<Uint8Array>;
       pager.reader = reader;
       try {
-        step = (chunks ??= view.chunks()[Symbol.iterator]()).next();
+        step = (chunks ??= borrowChunks(view)[Symbol.iterator]()).next();
       } finally {
         pager.reader = null;
       }
@@ -51,8 +53,10 @@ export async function* viewChunks(
       }
       if (step.done === true) return;
       if (step.value.length > 0) yield step.value;
+      const pending = pendingRead(step.value);
+      if (pending !== undefined) while (!(await arrivesSoon(pending, runtime))) check();
       const obstacle = reader?.obstacle ?? null;
-      if (obstacle === null) await (fetched ?? yieldToIo(runtime));
+      if (obstacle === null) await (fetched ?? pending ?? yieldToIo(runtime));
       else {
         const { address, file, isCorrupt, pool } = obstacle.page;
         if (

@@ -1,6 +1,7 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
 import type { ApplyMeta, TickMeta } from '../../machine/state-machine.ts';
+import { DIVERGENCE_HINT } from './strict-buffers.ts';
 
 /** For each entry, a digest of each command and its answer, recorded by the first process that applied it. */
 export type AppliedLog = Map<number, number[]>;
@@ -55,7 +56,7 @@ export class AppliedChecker implements ChangeObserver {
     if (place === known.length) known.push(digest);
     else if (known[place] !== digest) {
       throw new Error(
-        `entry ${index}, command ${place}: another replica ran something else or answered otherwise`,
+        `entry ${index}, command ${place}: another replica ran something else or answered otherwise. ${DIVERGENCE_HINT}`,
       );
     }
     this.#events.onApplied(index);

@@ -23,6 +23,8 @@ import {
   pick,
   type ScenarioOptions,
 } from '../scenario.ts';
+import { DIVERGENCE_HINT } from './strict-buffers.ts';
+import { hashSnapshotAsync } from '../../machine/shared/snapshot-stream.ts';
 
 /** A simulated client, with everything it needs for its next step. */
 export interface Actor<I, O> {
@@ -61,6 +63,8 @@ export interface ClusterScenarioOptions<I, O> extends ScenarioOptions {
   readonly nodes?: number | undefined;
   /** How many copies a write needs. Default: a majority, or a number that the seed determines. */
   readonly copies?: number | undefined;
+  /** @internal See `useStrictBuffers`. */
+  readonly hasStrictBuffers?: boolean | undefined;
   readonly clients?: number | undefined;
   readonly options?: Partial<NodeOptions> | undefined;
 }
@@ -115,6 +119,7 @@ export class ClusterScenario<I, O> {
       nodes,
       clockDrift: pick(rng, [0, 0, 0.05]),
       machine: (id) => options.machine(id),
+      hasStrictBuffers: options.hasStrictBuffers,
       observerOf: (id, machine) =>
         new AppliedChecker(applied, {
           onEntry: (index) => this.simulation.node(id)!.applied(index),
@@ -267,12 +272,24 @@ export class ClusterScenario<I, O> {
       void this.#carryOut(() => last(this.#actor('last', { timeoutMs: 5000, addresses })), false);
       await simulation.until('the last client has its answers', () => this.#active === 0, 8000);
     }
-    let digests = new Set<string | null>();
-    const isRead = (): boolean => !(digests = new Set(this.#members().map(hashOf))).has(null);
-    await simulation.until('equal logs and states', () => this.#equal() && isRead(), 8000);
+    const deadlineMs = simulation.nowMs + 8000;
+    let digests: Set<string | null>;
+    for (;;) {
+      await simulation.until(
+        'equal logs and states',
+        () => this.#equal(),
+        Math.round(deadlineMs - simulation.nowMs),
+      );
+      digests = new Set(await Promise.all(this.#members().map(hashOf)));
+      if (!digests.has(null)) break;
+      if (simulation.nowMs >= deadlineMs)
+        throw new Error('no progress: equal logs and states not within 8000 ms');
+      await simulation.run(20);
+    }
     // The state includes sessions and the answers they keep: if replicas differed in them, one might run a repeated
     // command that another recognises.
-    if (digests.size > 1) throw new SafetyViolation('the same entries were applied, the states differ');
+    if (digests.size > 1)
+      throw new SafetyViolation(`the same entries were applied, the states differ. ${DIVERGENCE_HINT}`);
     for (const client of this.#clients) await client.close();
   }
 
@@ -355,10 +372,10 @@ function describe(node: SimNode): string {
 }
 
 /** Returns null while the node is being repaired. Reading all its pages may be what shows it that one is damaged. */
-function hashOf({ raft }: SimNode): string | null {
+async function hashOf({ raft }: SimNode): Promise<string | null> {
   const { core, state } = raft!;
   try {
-    return core.installing ? null : state.hash();
+    return core.installing ? null : await hashSnapshotAsync(state.snapshot());
   } catch (error) {
     if (!(error instanceof UnreadablePage)) throw error;
     return null;

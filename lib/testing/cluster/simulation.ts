@@ -14,6 +14,7 @@ import { SimNode, type SimNodeOptions } from './sim-node.ts';
 import { SimRuntime } from './sim-runtime.ts';
 import type { Conditions } from '../faults.ts';
 import { World, type WorldOptions } from '../world.ts';
+import { useStrictBuffers } from './strict-buffers.ts';
 
 export interface SimulationOptions extends WorldOptions {
   readonly nodes: number;
@@ -30,6 +31,8 @@ export interface SimulationOptions extends WorldOptions {
   readonly options?: Partial<NodeOptions> | undefined;
   /** @internal Returns the features of an earlier release that a node is to start with; undefined for this one. */
   readonly features?: ((node: NodeId) => readonly string[] | undefined) | undefined;
+  /** @internal See `useStrictBuffers`. */
+  readonly hasStrictBuffers?: boolean | undefined;
   /** @internal The memory of each host. Default: a node's own data never fills it. */
   readonly memoryBytes?: number | undefined;
   /** @internal Whether directories have an identity, and nodes watch their files. Those calls would shift the faults of older seeds. */
@@ -83,6 +86,8 @@ export class Simulation extends World<SimNode> {
   /** Called when a process has ended, for any reason. */
   onDown: (node: SimNode) => void = () => undefined;
   readonly #initialMembers: readonly string[];
+  /** Asynchronous work of machines. No event runs until this list is empty. */
+  readonly #machineWork: Promise<void>[] = [];
   #failure: Error | null = null;
   #clients = 0;
   #steps = 0;
@@ -197,6 +202,7 @@ export class Simulation extends World<SimNode> {
         throw new Error('an endless loop of events: virtual time does not advance');
       this.events.step();
       await (settle ?? settled)();
+      while (this.#machineWork.length > 0) await this.#machineWork.shift()!.then(settled);
       // Let timers of the process that runs the simulation fire, too.
       if (settle === undefined && ++this.#steps % 5000 === 0)
         await new Promise((resolve) => setImmediate(resolve));
@@ -233,6 +239,8 @@ export class Simulation extends World<SimNode> {
   /** @internal */
   makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'> {
     const machine = this.#options.machine(id);
+    if (this.#options.hasStrictBuffers === true)
+      useStrictBuffers(machine, id, (work) => void this.#machineWork.push(work));
     return { machine, observer: this.#options.observerOf?.(id, machine) };
   }
 

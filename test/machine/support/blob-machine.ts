@@ -1,4 +1,5 @@
 import { buffer } from 'node:stream/consumers';
+import { setImmediate } from 'node:timers/promises';
 import type { SnapshotView, StateMachine } from '../../../lib/machine/index.ts';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -37,5 +38,27 @@ export class BlobMachine implements StateMachine {
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.content = await buffer(chunks);
+  }
+}
+
+/** Produces its snapshot asynchronously from one reused buffer, and waits for the real event loop as file I/O would. */
+export class StreamingBlobMachine extends BlobMachine {
+  override snapshot(): SnapshotView {
+    const { content } = this;
+    return {
+      async *chunks() {
+        const reused = Buffer.alloc(10_000);
+        for (let at = 0; at < content.length; at += reused.length) {
+          await setImmediate();
+          yield reused.subarray(0, content.copy(reused, 0, at));
+        }
+      },
+      release: () => undefined,
+    };
+  }
+
+  override async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    await super.restore(chunks);
+    await setImmediate();
   }
 }

@@ -177,6 +177,7 @@ export async function lockChaos(seed: number, trace?: (line: string) => void): P
   }
 
   const { simulatedMs } = await simulate<never, never>({
+    hasStrictBuffers: false,
     machine: () => {
       const locks = new SeenLocks(witness);
       return combine({ name: 'locks', parts: [locks, new MapPart({ locks })] });

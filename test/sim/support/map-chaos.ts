@@ -171,6 +171,7 @@ export async function mapChaos(
   const clients = new MapClients();
   const { changesOf } = clients;
   const result = await simulate<Input, Output>({
+    hasStrictBuffers: false,
     machine: () => combine({ name: 'maps', parts: [new ToldMaps(changesOf)] }),
     seed,
     expectedErrors: faultErrors,

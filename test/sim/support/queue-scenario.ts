@@ -137,6 +137,7 @@ export async function queueScenario(
   }
 
   const result = await simulate<Input, Output>({
+    hasStrictBuffers: false,
     machine: () => combine({ name: 'queues', parts: [new CheckedQueues()] }),
     seed,
     // A lease may end while its worker is cut off.

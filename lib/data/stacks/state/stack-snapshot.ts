@@ -13,6 +13,7 @@ import type { LiveView } from '../../../machine/shared/live-views.ts';
 import { msgpackEnd, TRUNCATED } from '../../../bytes/msgpack-in-place.ts';
 import { StackTable } from './stack-table.ts';
 import type { SnapshotView } from '../../../machine/state-machine.ts';
+import { offerChunks } from '../../../machine/shared/snapshot-chunks.ts';
 
 /**
  * The stacks in a snapshot:
@@ -47,7 +48,11 @@ export class StackSnapshot implements SnapshotView {
     this.#slabs = table.pool.capture();
   }
 
-  *chunks(): Generator<Uint8Array, void, undefined> {
+  chunks(): Generator<Uint8Array, void, undefined> {
+    return offerChunks(this.#chunks());
+  }
+
+  *#chunks(): Generator<Uint8Array, void, undefined> {
     const out = new ByteWriter(CHUNK_BYTES);
     out
       .u32(this.#slabs === null ? FORMAT : FORMAT_BY_REFERENCE)
