@@ -15,6 +15,7 @@ import {
   wholeNumber,
 } from '../util/check-options.ts';
 import { onOwnThread } from './stores/file-calls.ts';
+import { copyingStore } from './stores/copying-store.ts';
 
 /** Where and how a cluster keeps its continuous backup (docs/backup.md). Give all nodes the same settings. */
 export interface BackupSettings {
@@ -110,7 +111,9 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
   if (restoreIfEmpty && store !== undefined && store.create === undefined)
     throw badOption('backupTo.restoreIfEmpty', 'needs a store with create()');
   const opened: OpenStore =
-    store === undefined ? openStore(url!, credentials) : { store, shown: 'the backup store' };
+    store === undefined
+      ? openStore(url!, credentials)
+      : { store: copyingStore(store), shown: 'the backup store' };
   if (
     opened.directory !== undefined &&
     `${opened.directory}${path.sep}`.startsWith(path.resolve(dataDir) + path.sep)

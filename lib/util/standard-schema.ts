@@ -1,7 +1,9 @@
+import { isDeepStrictEqual } from 'node:util';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { isPending, validate, warnOfLostTypes } from './schema-types.ts';
 import { warnOnce } from './warn-once.ts';
 import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
+import { copyPlainData } from './capture-value.ts';
 
 export type { SchemaIssue, SchemaResult, StandardSchema };
 
@@ -52,11 +54,15 @@ export async function sendChecked<T>(
   send: (outputs: unknown[]) => Promise<T>,
   isReadBack = true,
 ): Promise<T> {
-  const pending = Array.from(values, (value) => validate(schema, value));
-  const results = pending.some(isPending)
-    ? await Promise.all(pending.map(async (result) => result))
-    : (pending as SchemaResult<unknown>[]);
-  const outputs = results.map((result, i) =>
+  let results = Array.from(values, (value) => validate(schema, value));
+  if (results.some(isPending)) {
+    // An output usually shares memory with its input, which the caller may modify while validation is pending.
+    const copies = copyPlainData(values);
+    results = await Promise.all(results.map(async (result) => result));
+    if (!isDeepStrictEqual(values, copies))
+      results = await Promise.all(Array.from(copies, async (copy) => validate(schema, copy)));
+  }
+  const outputs = (results as SchemaResult<unknown>[]).map((result, i) =>
     outputOf(result, values.length > 1 ? `value ${i}` : 'the value', what),
   );
   for (const output of outputs) warnOfLostTypes(schema, output, what, isReadBack);

@@ -128,7 +128,7 @@ export class ValueWriter {
       if (Number.isNaN(timeMs))
         throw new Misfit(TypeError, 'an invalid Date is not a msgpack value: use null');
       writeTime(out, timeMs);
-    } else if (object instanceof ExtData) {
+    } else if (isExtension(object)) {
       const { type, data } = object;
       writeExtension(out, type, typeof data === 'function' ? data(out.position) : data);
     } else {
@@ -245,4 +245,17 @@ function pathOf(keys: readonly (string | number)[]): string {
       ? steps.join('')
       : `${steps.slice(0, SHOWN_KEYS).join('')}…${steps.slice(-SHOWN_KEYS).join('')}`;
   return path.replace(/^\./, '');
+}
+
+/** Also accepts the `ExtData` of another copy of the library, which would otherwise be stored silently as a map. */
+function isExtension(object: object): object is ExtData {
+  if (object instanceof ExtData) return true;
+  if ((object.constructor as { name?: unknown } | undefined)?.name !== 'ExtData' || isPlainObject(object))
+    return false;
+  const { type, data } = object as ExtData;
+  return (
+    Object.keys(object).length === 2 &&
+    Number.isInteger(type) &&
+    (isBytes(data) || typeof data === 'function')
+  );
 }

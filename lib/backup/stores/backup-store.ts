@@ -1,7 +1,8 @@
 /**
  * Where a continuous backup keeps its objects. A directory and S3 are built in; implement this for anything else. Names
  * consist of ASCII letters, digits, `.`, `-` and `/`. A method that fails is called again later. Its error is logged, so
- * it must hold no secret. `signal` aborts when the call has taken too long, or the node stops.
+ * it must hold no secret. `signal` aborts when the call has taken too long, or the node stops. The store owns the bytes that
+ * it receives, and the node copies those that `get` returns.
  */
 export interface BackupStore {
   /** Stores an object, whole or not at all. When this resolves, the object is durable and `list` shows it. */

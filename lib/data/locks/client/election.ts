@@ -7,6 +7,7 @@ import { leavable, untilLeft } from '../../../client/leavable.ts';
 import { retry } from '../../../client/retry.ts';
 import type { HeldLock } from './held-lock.ts';
 import { type AcquireOptions, acquireLock, heldLock } from './lock.ts';
+import { captureValue } from '../../../util/capture-value.ts';
 
 /** How long a node waits for a new leader before it answers that there is none. */
 const WAIT_MS = 20_000;
@@ -36,7 +37,7 @@ export class Election<Value = unknown> {
    * @throws CordwoodError `CONFLICT` if others lead for longer than `waitMs`; `ABORTED`
    */
   campaign(value: Value, options?: AcquireOptions): Promise<HeldLock> {
-    return acquireLock(this.#calls, this.name, 1, options, Infinity, heldLock, value);
+    return acquireLock(this.#calls, this.name, 1, options, Infinity, heldLock, captureValue(value));
   }
 
   /** Resolves to the leader, or to null if there is none. */

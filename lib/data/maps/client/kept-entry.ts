@@ -4,6 +4,7 @@ import { badOption, MAX_TIMER_MS, wholeNumber } from '../../../util/check-option
 import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { isRetryable } from '../../../client/retry.ts';
+import { copyPlainData } from '../../../util/capture-value.ts';
 
 /** Options of `map.keep`. */
 export interface KeepOptions extends CallOptions {
@@ -43,7 +44,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   private constructor(map: Home<Value>, key: string, value: Value, ttlMs: number) {
     this.#map = map;
     this.key = key;
-    this.#values = [{ value }];
+    this.#values = [{ value: copyPlainData(value) }];
     this.#ttlMs = ttlMs;
   }
 
@@ -79,7 +80,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
     if (((options as KeepOptions | null)?.ttlMs ?? this.#ttlMs) !== this.#ttlMs)
       throw cannotObey('ttlMs', 'release the entry, and keep it again');
     const values = this.#values;
-    const own = { value };
+    const own = { value: copyPlainData(value) };
     values.push(own);
     try {
       await this.#put(options);

@@ -21,6 +21,7 @@ import type { Standing } from './worker/outcomes.ts';
 import { Lease, type LeaseKeeper } from './lease.ts';
 import { wholeMs } from './push-options.ts';
 import type { SharedAcks } from './shared-acks.ts';
+import { captureValue } from '../../../util/capture-value.ts';
 
 /** Below the level `runs`: the delay of a job that `fail` postpones. */
 const POSTPONE_MS = 2000;
@@ -242,7 +243,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Like `ack`, with a result for those who wait for it. It is kept for the job's `keepResultMs`, or else an hour. */
   async finish(result: unknown, options?: CommandOptions): Promise<void> {
-    await this.#report(QueueOp.ack, fieldsOf(result), options);
+    await this.#report(QueueOp.ack, fieldsOf(captureValue(result)), options);
   }
 
   /** Returns the job without counting an attempt; it counts towards `maxRuns`. Another worker gets it after `delayMs`. */

@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { writeValue, decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { assertKnown } from '../../../util/check-options.ts';
@@ -107,7 +107,7 @@ export class QueueInTransaction<Value = unknown> {
     attempt.afterCommit.push(() => job.markSettled());
     // The key may have been used for another job, such as a duplicate of this one, which then is done, too.
     attempt.afterRepeat.push((calls) =>
-      call(calls, Queues.ack, { ...fields, value: result }, undefined)
+      call(calls, Queues.ack, { ...fields, value: value && decodeValue(value) }, undefined)
         .catch(unlessNotFound)
         // If this fails, a worker acknowledges the job when its handler ends.
         .then(

@@ -9,6 +9,7 @@ import type { AnyEvents, RunStartOptions } from '../types.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
 import { type NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
+import { captureValue } from '../../../util/capture-value.ts';
 
 /** The attempts that are steps of runs, with the keys of those steps. */
 export const stepKeys: WeakMap<Attempt, () => string> = new WeakMap();
@@ -31,7 +32,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     checkOptions(options, START_RULES);
     checkStart(options);
     const { schema, label, name, version } = this.#definition;
-    const checked = checkNow(schema, input, label);
+    const checked = captureValue(checkNow(schema, input, label));
     const { id = randomUUID() } = options;
     const edit = new RunEdit(this.#attempt, name, id);
     const nowMs = this.#store.wallNow();
@@ -57,7 +58,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     if (idempotencyKey !== undefined) checkName('the idempotency key of an event', idempotencyKey);
     const definition = this.#definition;
     const schema = definition.eventSchema(event);
-    const checked = checkNow(schema, value, definition.label);
+    const checked = captureValue(checkNow(schema, value, definition.label));
     const message: Message = {
       event,
       value: checked ?? null,

@@ -49,6 +49,7 @@ import { endAllHolds, endHold } from './end-hold.ts';
 import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './run-changes.ts';
 import { awaitEnd, getRun, inspectRun, listHeld, listRuns, resultOf } from './run-reads.ts';
 import { RunStore } from './run-store.ts';
+import { captureValue } from '../../../util/capture-value.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
 const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
@@ -371,8 +372,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     value: unknown,
     send: (checked: unknown) => Promise<T>,
   ): Promise<T> {
-    if (schema === undefined) return send(value);
-    return sendChecked(schema, [value], this.definition.label, ([checked]) => send(checked));
+    if (schema === undefined) return send(captureValue(value));
+    return sendChecked(schema, [value], this.definition.label, ([checked]) => send(captureValue(checked)));
   }
 
   #typed(run: RunInfo | undefined): RunInfo | undefined {

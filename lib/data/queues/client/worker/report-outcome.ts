@@ -6,6 +6,7 @@ import { describeFailure, hasStoppedWaiting, isUnrecoverable, reasonOf } from '.
 import { hasCode, insist } from '../insist.ts';
 import type { JobSource } from '../job-source.ts';
 import type { Job } from '../job.ts';
+import { captureValue } from '../../../../util/capture-value.ts';
 
 export type OnError<Value> = (error: unknown, job: Job<Value>) => void;
 
@@ -41,7 +42,9 @@ export class Reporter<Value> {
   }
 
   /** `mayBeSettled`: an ack of the job has had an unknown outcome. */
-  async ack(job: Job<Value>, result: unknown, mayBeSettled = false): Promise<void> {
+  async ack(job: Job<Value>, returned: unknown, mayBeSettled = false): Promise<void> {
+    // A retry encodes the result again, and by then the handler may have reused its buffer.
+    const result = job.keepsResult ? captureValue(returned) : returned;
     let fault: unknown;
     const send = async (): Promise<void> => {
       try {

@@ -30,6 +30,7 @@ import { Race } from './race.ts';
 import { faultyStep } from '../replay/hold.ts';
 import type { Call, Replay } from '../replay/replay.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
+import { copyPlainData } from '../../../../util/capture-value.ts';
 
 const MAX_EVENTS_OF_WAIT = 100;
 const NO_OPTIONS = {};
@@ -149,13 +150,14 @@ class Run {
     const child = Definition.of(workflow);
     checkOptions(options, CHILD_RULES);
     checkStart(options);
+    const captured = copyPlainData(input);
     return this.#begin({
       kind: 'child',
       name,
       formerly: options.formerly,
       added: options.added,
       outcomeOf: (record) => valueOf(name, record),
-      resume: (step) => awaitChild(this.#execution!, step, child, input, options),
+      resume: (step) => awaitChild(this.#execution!, step, child, captured, options),
     });
   }
 
@@ -201,7 +203,7 @@ class Run {
       throw badArgument(new TypeError('a cancelled run cannot continue as new'));
     const branch = replay.branches.current;
     if ((branch?.defeat ?? branch?.past ?? replay.undoing) === undefined)
-      replay.conclude({ kind: 'continued', input });
+      replay.conclude({ kind: 'continued', input: copyPlainData(input) });
     return new Promise(() => undefined);
   }
 
