@@ -1,0 +1,58 @@
+// examples/sqlite, on the Node.js that TEST_NEW_NODE names, or on this one if it has node:sqlite.
+import { cpSync, writeFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import path from 'node:path';
+import { root } from '../support/root.ts';
+import { start } from '../support/run-program.ts';
+import t, { type Test } from '../support/tap.ts';
+import { documentedOutput } from './support/documented-output.ts';
+import { readDocument } from './support/fences.ts';
+import { Workplace } from './support/workplace.ts';
+
+const named = process.env['TEST_NEW_NODE'] ?? '';
+const node = named === '' ? process.execPath : named;
+const skip = named === '' && !isBuiltin('node:sqlite') && 'needs node:sqlite: set TEST_NEW_NODE';
+const example = readDocument('examples/sqlite/notes.js');
+
+/** Returns a function that runs a program beside the example's files, and resolves to the lines of its output. */
+async function runner(t: Test): Promise<(code: string, status?: number | null) => Promise<string[]>> {
+  const { dir } = await Workplace.open(t);
+  cpSync(path.join(root, 'examples/sqlite'), dir, { recursive: true });
+  return async (code, status = 0) => {
+    writeFileSync(path.join(dir, 'program.mjs'), code);
+    const result = await start(node, ['program.mjs'], { cwd: dir }).finished;
+    t.equal(result.code, status, result.stderr);
+    return result.stdout.trimEnd().split('\n');
+  };
+}
+
+t.test('each replica has each row once after a crash and after a clean restart', { skip }, async (t) => {
+  const run = await runner(t);
+  const beforeClose = (code: string): string => example.replace('await client.close();', `${code}\n$&`);
+  const countAll = `for (const node of nodes) {
+    await node.ready();
+    console.log((await Client.local(node).ask(['count'], { level: 'local' }))[0].notes);
+  }`;
+  const crash = "await client.send(['add', 'x'.repeat(900_000)]); process.kill(process.pid, 'SIGKILL');";
+  t.strictSame(await run(beforeClose(crash), null), documentedOutput(example));
+  t.strictSame((await run(beforeClose(countAll))).slice(3), ['5', '5', '5']);
+  t.strictSame((await run(beforeClose(countAll))).slice(3), ['7', '7', '7']);
+});
+
+t.test('the machine passes a simulation with invalid commands', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${example.slice(0, example.indexOf('const dataDir'))}
+    import { simulate } from 'cordwood/testing';
+    const invalid = [7, ['drop'], ['add'], ['add', {}], ['add', 1, 2], ['add', new Uint8Array(3)]];
+    let starts = 0;
+    const { errors } = await simulate({
+      machine: () => sqliteMachine({ ...sql, workDir: 'work/' + starts++ }),
+      seeds: 3,
+      nodes: 3,
+      clients: 3,
+      options: { snapshotLogBytes: 2048 },
+      step: ({ client, rng }) => client.send(invalid[Math.floor(rng.next() * 18)] ?? ['add', 'note']),
+    });
+    console.log(starts > 9, errors.has('BAD_COMMAND'));`);
+  t.strictSame(output, ['true true']);
+});
