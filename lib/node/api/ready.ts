@@ -73,13 +73,19 @@ function hasLeader({ core, registry }: ReadyDeps): boolean {
   return core.leader !== 0;
 }
 
-function notReady({ view }: ReadyDeps, timeoutMs: number): CordwoodError {
+function notReady({ core, view }: ReadyDeps, timeoutMs: number): CordwoodError {
   const late = `the node is not ready after ${timeoutMs} ms`;
+  const { appliedIndex } = view.status();
+  const replay =
+    appliedIndex < core.commitIndex && !core.installing
+      ? `it is still replaying its log, and has applied ${appliedIndex} of ${core.commitIndex} committed entries. ` +
+        'Call ready() again, or increase timeoutMs'
+      : null;
+  const withReplay = (reason: string): string =>
+    replay === null ? reason : `${replay}. In addition: ${reason}`;
   const why = view.whyNoLeader();
-  if (why !== null) return new CordwoodError('NO_LEADER', `${late}: ${why}`);
+  if (why !== null) return new CordwoodError('NO_LEADER', `${late}: ${withReplay(why)}`);
   const { healthy, summary } = view.explain();
-  return new CordwoodError(
-    'TIMEOUT',
-    healthy ? `${late}: the leader has not confirmed a read` : `${late}: ${summary}`,
-  );
+  const reason = healthy ? (replay ?? 'the leader has not confirmed a read') : withReplay(summary);
+  return new CordwoodError('TIMEOUT', `${late}: ${reason}`);
 }

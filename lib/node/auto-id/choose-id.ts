@@ -39,6 +39,8 @@ export interface Outlook {
 
 /** Lets a replica, which sees other directories than its own, steer the search for its id. */
 export interface SearchGuide {
+  /** The next step if the node could start a new cluster, but no other node answers. */
+  readonly adviceIfAlone?: string | undefined;
   /** Called before the node listens, and again before each further round of questions. May throw to end the search. */
   look(): Promise<Outlook>;
   /** Whether the addresses in the configuration of this member may be used. */
@@ -176,7 +178,11 @@ class IdSearch {
     if (answers.some(({ said }) => typeof said !== 'string' && isFromMember(said)))
       this.#runningSinceMs = Math.min(this.#runningSinceMs, runtime.now());
     if (next.kind === 'initial') return next.id;
-    if (next.kind === 'wait') return `this node has no data, and waits to learn its id: ${next.why}`;
+    if (next.kind === 'wait') {
+      const isAlone = position > 0 && answers.every(({ said }) => typeof said === 'string');
+      const advice = isAlone && guide?.adviceIfAlone !== undefined ? `. ${guide.adviceIfAlone}` : '';
+      return `this node has no data, and waits to learn its id: ${next.why}${advice}`;
+    }
     const waits = 'this node has no data, and waits for an id';
     const members = next.members.filter((member) => guide?.trusts(member) ?? true);
     if (members.length === 0) return `${waits}: the members have moved, and need a leader to record that`;

@@ -192,6 +192,10 @@ class ReplicaStart<Node extends Closable> {
         signal,
         guide: {
           look,
+          adviceIfAlone: placement.hasNames
+            ? `With voters: ${placement.list.length}, a new cluster starts only when that many replicas run with the same ` +
+              'dataDir. Start the others, or use voters: 1 to run a single replica during development'
+            : undefined,
           trusts: (member) => placement.hasNames || knowsAt(member.config, member.nodeId, member.peerAddress),
           hear: ({ waits }) => void (isWanted ||= waits?.peerAddress === peerAddress && !placement.isFixed),
         },

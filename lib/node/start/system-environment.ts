@@ -28,6 +28,7 @@ import { connectPeers } from './connect-peers.ts';
 import { joinCluster } from './join-cluster.ts';
 import { takeOver } from './take-over.ts';
 import { ANSWERS_DIRECTORY, hasJournal, LOG_DIRECTORY } from '../../log/directory-layout.ts';
+import { warnOfBuildOutput } from './build-output.ts';
 
 /**
  * A node stops if its disk takes longer than this for a page. The cluster does not wait that long: a leader that is blocked
@@ -75,6 +76,7 @@ export async function openSystemEnvironment(
       outlastFault(() => DataDirectory.open(wanted), signal),
     );
     undo.unshift(() => directory.close());
+    warnOfBuildOutput(directory.path, logger);
     const { identity, lockRemark } = directory;
     if (lockRemark !== null) logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
     const findings = lockRemark?.level === 'warn' ? [warning('disk', 'SETUP', lockRemark.text)] : [];
