@@ -42,8 +42,8 @@ export function having<Owner, Hook extends keyof Owner>(
 export class HookGroup implements NodeHooks {
   readonly peerFrames: PeerFrames;
   readonly #frameHandlers: ReadonlyMap<number, PeerFrames['handle']>;
-  readonly #turn: readonly Having<NodeHooks, 'turn'>[];
-  readonly #nextTurnMs: readonly Having<NodeHooks, 'nextTurnMs'>[];
+  readonly #turn: readonly ((nowMs: number) => void)[];
+  readonly #nextTurnMs: readonly ((nowMs: number) => number)[];
   readonly #peerUp: readonly Having<NodeHooks, 'peerUp'>[];
   readonly #peerDown: readonly Having<NodeHooks, 'peerDown'>[];
   readonly #findings: readonly Having<NodeHooks, 'findings'>[];
@@ -52,8 +52,9 @@ export class HookGroup implements NodeHooks {
   constructor(membersFor: (hook: keyof NodeHooks) => readonly NodeHooks[]) {
     const ownersOf = <Hook extends keyof NodeHooks>(hook: Hook): Having<NodeHooks, Hook>[] =>
       having(membersFor(hook), hook);
-    this.#turn = ownersOf('turn');
-    this.#nextTurnMs = ownersOf('nextTurnMs');
+    // These two run in every turn. Binding them saves a method lookup that V8 cannot cache across so many classes.
+    this.#turn = ownersOf('turn').map((owner) => owner.turn.bind(owner));
+    this.#nextTurnMs = ownersOf('nextTurnMs').map((owner) => owner.nextTurnMs.bind(owner));
     this.#peerUp = ownersOf('peerUp');
     this.#peerDown = ownersOf('peerDown');
     this.#findings = ownersOf('findings');
@@ -62,12 +63,12 @@ export class HookGroup implements NodeHooks {
   }
 
   turn(nowMs: number): void {
-    for (const member of this.#turn) member.turn(nowMs);
+    for (const turn of this.#turn) turn(nowMs);
   }
 
   nextTurnMs(nowMs: number): number {
     let dueMs = Infinity;
-    for (const member of this.#nextTurnMs) dueMs = Math.min(dueMs, member.nextTurnMs(nowMs));
+    for (const nextTurnMs of this.#nextTurnMs) dueMs = Math.min(dueMs, nextTurnMs(nowMs));
     return dueMs;
   }
 
