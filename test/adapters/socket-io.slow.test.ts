@@ -100,7 +100,7 @@ t.test('a server that is cut off serves its own sockets, and the others go on wi
   await doomed.own.close();
   doomed.server.emit('alone');
   await until('the event', () => doomed.heard.at(-1)?.[0] === 'alone');
-  t.match(doomed.errors, [{ code: 'CLOSED' }]);
+  t.strictSame([...new Set(doomed.errors.map((error) => (error as { code?: string }).code))], ['CLOSED']);
   t.equal((await doomed.server.local.fetchSockets()).length, 1);
   await t.rejects(doomed.server.timeout(10).fetchSockets(), /timeout reached/);
   t.equal((await here.server.fetchSockets()).length, 2);

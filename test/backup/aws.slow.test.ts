@@ -140,7 +140,7 @@ await t.test('throttling is outlasted, and a refusal has the words of the store'
   });
   throttled = 40;
   await t.resolves(repository.names('').next());
-  t.match(told, [/SlowDown.* in 3 s, and for up to 15 more/, / in 10 s, and for up to 14 more/]);
+  t.match(told.slice(0, 2), [/SlowDown.* in 3 s, and for up to 15 more/, / in 10 s, and for up to 14 more/]);
   t.equal(told.length, 6, 'one line a minute');
   throttled = 100;
   await t.rejects(repository.names('').next(), /SlowDown/);

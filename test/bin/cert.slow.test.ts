@@ -26,11 +26,19 @@ t.test('certificates for a cluster and its clients need no openssl', async (t) =
     t.equal(statSync(key).mode & 0o777, 0o600);
   const store = await CertificateStore.open({ certs: fileOf('node3') }, { port: 'peer', settleMs: 5 });
   t.teardown(() => store.close());
-  t.match(store.current.names, { cluster: 'shop', nodeId: 3, hosts: ['fd00::3', 'localhost'] });
+  t.match(store.current.names, {
+    cluster: 'shop',
+    nodeId: 3,
+    hosts: ['fd00::3', 'localhost', '127.0.0.1', '::1'],
+  });
 
   t.equal((await cert('renew', dir)).code, 0);
   t.strictSame(await store.reload(), { changed: true, fault: null });
-  t.match(store.current.names, { cluster: 'shop', nodeId: 3, hosts: ['fd00::3', 'localhost'] });
+  t.match(store.current.names, {
+    cluster: 'shop',
+    nodeId: 3,
+    hosts: ['fd00::3', 'localhost', '127.0.0.1', '::1'],
+  });
   const { stdout: client } = await cert('show', fileOf('client-ci'));
   t.match(client, /for: +client ci of cluster shop/);
 

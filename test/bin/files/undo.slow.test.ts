@@ -160,7 +160,10 @@ await t.test(
     const job = (await queue.take())!;
     await queue.drop();
     await Promise.allSettled([job.ack(), queue.cancel('cancelled')]);
-    t.match(await undo((await deletions('ended'))[0]!), { items: [{ written: 1 }], left: [/ended since/] });
+    t.match(await undo((await deletions('ended'))[0]!), {
+      items: [{ written: 1 }],
+      left: [/job 1, .*ended since/, /job 2, .*ended since/],
+    });
     t.equal((await queue.take())!.value, 'wanted');
     t.match(await restore(to, 'ended', '--queue', 'pay', '--merge'), {
       stdout: /pay: 1 job/,

@@ -347,7 +347,7 @@ t.test(
     worker.on('error', (error) => errors.push(error));
     // Without a pause, the worker would never let this timer run.
     await until('some attempts', () => errors.length >= 3);
-    t.match(errors, [{ code: 'CLOSED' }]);
+    t.strictSame([...new Set(errors.map((error) => (error as { code?: string }).code))], ['CLOSED']);
     t.strictSame(failures(), []);
   },
 );

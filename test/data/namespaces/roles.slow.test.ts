@@ -270,6 +270,6 @@ t.test(
     stop.abort();
     await ended;
     t.equal(runs, 1);
-    t.match(errors, [{ code: 'UNAUTHORIZED', message: /cannot be renewed.*extend/ }]);
+    t.match(errors[0], { code: 'UNAUTHORIZED', message: /cannot be renewed.*extend/ });
   },
 );

@@ -141,7 +141,9 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
     /Shop has a quota, but no user/,
     /shoop has a quota, but no user/,
   ]);
-  t.match(await server.reload(), [{ files: 'identities', warnings: [/differs in case/] }]);
+  t.match(await server.reload(), [
+    { files: 'identities', warnings: [/differs in case/, /Shop has a quota/, /shoop has a quota/] },
+  ]);
   file.namespaces = { shop: { maxBytes: 10_000 } };
   await shared.reload();
   await client.push('large', 'x'.repeat(8500));

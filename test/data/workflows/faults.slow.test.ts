@@ -158,7 +158,10 @@ t.test(
     await flow.result(id);
     t.match(
       [errors, await warned],
-      [[{ message: /give it a fixed one/ }], { message: /onError has thrown/ }],
+      [
+        [{ message: /give it a fixed one/ }, { message: /strict: true would have held/ }],
+        { message: /onError has thrown/ },
+      ],
     );
     await flow.start(null);
     await parked(flow);

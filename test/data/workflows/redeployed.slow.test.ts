@@ -210,7 +210,7 @@ t.test('a continueAsNew at a point that the run has passed', async (t) => {
     const { errors } = working(t, next);
     await next.retry(id);
     t.equal(await next.result(id), 'continued');
-    t.match(errors, [{ message: /finished step "survey"/ }]);
+    t.match(errors, [{ message: /finished step "survey"/ }, { message: /strict: true would have held/ }]);
   });
 });
 

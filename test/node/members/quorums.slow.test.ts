@@ -29,10 +29,10 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   const { healthy, findings } = leader.explain();
   t.ok(healthy);
   // A busy computer adds a finding between these.
-  t.match(
-    findings.filter(({ code }) => code !== 'PROCESS_STALLS'),
-    [{ code: 'LEADS' }, { code: 'NO_SUCCESSOR', message: /that takes 4 votes, and only nodes / }],
-  );
+  t.match(findings.filter(({ code }) => code !== 'PROCESS_STALLS').slice(0, 2), [
+    { code: 'LEADS' },
+    { code: 'NO_SUCCESSOR', message: /that takes 4 votes, and only nodes / },
+  ]);
 
   // Three of five elect nobody, because the two that are down may hold the write.
   for (const id of followers.slice(0, 2)) await cluster.startNode(id);

@@ -179,7 +179,7 @@ t.test('if most nodes have no space, a leader with space accepts no writes, eith
   });
   // A busy computer adds a finding between these.
   const findings = leader.explain().findings.filter(({ code }) => code !== 'PROCESS_STALLS');
-  t.match(findings, [{}, { topic: 'writes', code: 'DISK_LOW' }]);
+  t.match(findings.slice(0, 2), [{ code: 'LEADS' }, { topic: 'writes', code: 'DISK_LOW' }]);
 });
 
 t.test('a voter cannot be removed if writes depend on its disk space', async (t) => {

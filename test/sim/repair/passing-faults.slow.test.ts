@@ -70,7 +70,10 @@ t.test('a discard leaves the pages of a file that may come back', async (t) => {
   for (const path of paths) disk.rename(path, `${path}.away`);
   node.start();
   await t.rejects(cluster.one(client.queue('q').job(id)), { code: 'DATA_LOST' });
-  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 0 }, left: [/cannot open/] });
+  t.match(await cluster.one(client.admin.discardLost()), {
+    discarded: { length: 0 },
+    left: [/list of queues.*cannot open/, /names of queues.*cannot open/, /waiting jobs.*cannot open/],
+  });
   for (const path of paths) disk.rename(`${path}.away`, path);
   await simulation.run(5000);
   t.equal((await cluster.one(client.queue('q').job(id)))?.value, job);

@@ -143,7 +143,7 @@ t.test('a job that is finished after its lease is done, unless its handler may h
   t.equal(await queue.result(await queue.push('works on')), 'finished');
   t.strictSame(errors, []);
   t.equal(await queue.result(await queue.push('watches', { keepResultMs: 60_000 })), 'again');
-  t.match(errors, [{ code: 'CONFLICT' }]);
+  t.strictSame([...new Set(errors.map((error) => (error as { code?: string }).code))], ['CONFLICT']);
 });
 
 t.test('without onError, the errors of a handler are warnings of the process', async (t) => {

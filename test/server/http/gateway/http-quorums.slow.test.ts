@@ -30,7 +30,7 @@ t.test('quorum settings can be set, and are visible on all nodes', async (t) => 
   const before = await quorumText();
   t.match(before, /^a write needs 3 copies, an election 3 of 4 votes/);
   const dry = await set({ members, copies: 2, zones: 2, dryRun: true });
-  t.match(JSON.parse(dry.text), { plan: { steps: [/./, /./] } });
+  t.match(JSON.parse(dry.text), { plan: { steps: [/./, /./] } }, dry.text);
   t.equal(await quorumText(), before, 'a dry run changes nothing');
   t.equal((await set({ members, copies: 2, zones: 2 })).status, 200);
 
