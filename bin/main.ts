@@ -1,5 +1,6 @@
 import { Command, CommanderError } from 'commander';
 import { EXIT_CODE_HELP, ExitCode, describeFailure } from '../lib/command-line/exit-codes.ts';
+import { formatGroupedHelp } from './command-groups.ts';
 import { readEnvironment } from './node/environment.ts';
 import { acceptQuotes, joinLists, readPaths, refuseEmpty } from '../lib/command-line/arguments.ts';
 import { COMMAND_IMPORTS } from '../lib/built-in/command-imports.ts';
@@ -137,9 +138,12 @@ function errorLine(text: string): string {
 function newProgram(): Command {
   const program = new Command('cordwood')
     .configureHelp({
+      formatHelp: formatGroupedHelp,
       argumentTerm: (argument) => (argument.required ? argument.name() : `[${argument.name()}]`),
     })
-    .description('Replicated, fault-tolerant maps, queues, locks and stacks: run a cluster and use it.')
+    .description(
+      'A fault-tolerant server for stacks, maps, queues and locks, replicated with the Raft consensus algorithm.',
+    )
     .version(VERSION, '-V, --version', 'print the version')
     .helpOption('-h, --help', 'print this help')
     .helpCommand('help [command]', 'print help for a command')

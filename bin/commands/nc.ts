@@ -1,3 +1,4 @@
+import { isIPv6 } from 'node:net';
 import type { Command } from 'commander';
 import { Client } from '../../lib/client/index.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
@@ -9,6 +10,7 @@ import {
 } from '../../lib/command-line/cluster-options.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer, time } from '../../lib/command-line/numbers.ts';
+import { printError } from '../../lib/command-line/print.ts';
 import type { LineOptions } from '../nc/line-runner.ts';
 import { converse } from '../nc/converse.ts';
 import { TappedChannel } from '../nc/tapped-channel.ts';
@@ -21,6 +23,8 @@ export function register(program: Command): void {
       'Reads one command per line from stdin and prints one line for each, in the same order. Commands are pipelined.',
     )
     .argument('[host:port]', 'node to connect to (default: --addr, $CORDWOOD_ADDR or the local cluster)')
+    .argument('[port]', 'the port, if the first argument is only a host, as with netcat')
+    .usage('[options] [host:port]')
     .option('--addr <list>', 'nodes to connect to: host:port,…');
   securityOptions(namespaceOption(command))
     .option(
@@ -32,6 +36,7 @@ export function register(program: Command): void {
     .option('--window <n>', 'most commands in flight at a time', integer('--window', 1, 32_768), 4_096)
     .option('--json', 'print replies as JSON')
     .option('--strict', 'exit with 1 if a line gets CONFLICT or NOT_FOUND, as for a lock that another holds')
+    .option('--shell', 'split lines as a shell does, so that short forms take quotes and options too')
     .option('--hex', 'print the frames to stderr in hex')
     .addHelpText(
       'after',
@@ -41,7 +46,8 @@ A line has the words and options of any command for data:
   map put users ann "born in May" --ttl 1h
   merged add likes
 Write a word with spaces as a JSON string. In the short forms below, a value is
-the rest of the line.
+the rest of the line, even if it looks like an option. With --shell, it is one word:
+  push woodpile 'red oak' --key k1
 
 Lines:
   push NAME VALUE   pop NAME   top NAME   size NAME
@@ -51,7 +57,10 @@ Lines:
   add COUNTER [N]   value COUNTER
   enqueue QUEUE VALUE   take QUEUE   jobs QUEUE
   ack QUEUE ID TOKEN   back QUEUE ID TOKEN   fail QUEUE ID TOKEN [REASON]
-  status   help   quit
+  send JSON   ask JSON
+  status   help   quit   exit
+send and ask pass a command or a query to a custom state machine. help COMMAND
+describes one command.
 Lists, and values that are not one line of text, are printed as JSON.
 A command that fails prints ERR CODE message; a value that begins like that is
 printed as a JSON string. Empty lines are skipped.
@@ -59,11 +68,17 @@ For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with 
 
   seq 100000 | sed 's/^/push 1 /' | cordwood nc | tail -1
 
-A line that fails does not stop the others. The exit status is the highest of any line:
+In a terminal, Tab completes commands and options, and Ctrl-C cancels a wait.
+Lines are saved in ~/.cordwood_history, or in $CORDWOOD_HISTORY (empty: nowhere).
+A line is not saved if it begins with a space or appears to contain a secret.
+
+A line that fails does not stop the others, and a pipe ends with a summary of its
+failures on stderr.
+The exit status is the highest of any line:
   0  every line was answered, also with EMPTY, NOT_FOUND or CONFLICT
   1  only with --strict: a line got NOT_FOUND or CONFLICT
   2  a line or an option is invalid
-  3  a line was not carried out, or no node could be reached
+  3  a line was not executed, or no node could be reached
   4  the outcome of a line is unknown: it may have run`,
     )
     .action(runNc);
@@ -73,7 +88,8 @@ interface NcOptions extends ConnectionOptions, LineOptions {
   readonly hex?: boolean;
 }
 
-async function runNc(target: string | undefined, options: NcOptions): Promise<void> {
+async function runNc(host: string | undefined, port: string | undefined, options: NcOptions): Promise<void> {
+  const target = port === undefined ? host : `${isIPv6(host!) ? `[${host}]` : host}:${port}`;
   if (target !== undefined && options.addr !== undefined)
     throw new UsageError('give host:port or --addr, not both');
   const settings = {
@@ -88,7 +104,7 @@ async function runNc(target: string | undefined, options: NcOptions): Promise<vo
     const { stdin, stdout } = process;
     const interactive = stdin.isTTY && stdout.isTTY;
     process.exitCode = await untilStopped(client, (stopping) =>
-      converse(client, stdin, stdout, options, interactive, stopping),
+      converse(client, stdin, stdout, options, interactive, stopping, printError),
     );
   } finally {
     client.warnsOfDropped = false;

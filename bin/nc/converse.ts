@@ -6,6 +6,8 @@ import { Client } from '../../lib/client/index.ts';
 import { GRACE_MS } from '../../lib/command-line/with-client.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { inUtf8 } from '../../lib/command-line/input.ts';
+import { History, MAX_HISTORY_LINES } from './history.ts';
+import { complete } from './line-help.ts';
 import { type LineOptions, LineRunner } from './line-runner.ts';
 
 /** The largest frame a node accepts, with some room for the command's words. */
@@ -14,7 +16,8 @@ const MAX_LINE_BYTES = Limits.maxFrameBytes + 2_048;
 /**
  * Reads lines from `input` until it ends or contains `quit`, and resolves to the exit status once all are answered.
  *
- * @param stopping ends it earlier: no further line is carried out, and it rejects with the reason once all are answered
+ * @param stopping ends it earlier: no further line is executed, and it rejects with the reason once all are answered
+ * @param onSummary called at the end of a pipe in which lines have failed
  */
 export async function converse(
   client: Client,
@@ -23,8 +26,9 @@ export async function converse(
   options: LineOptions,
   interactive: boolean,
   stopping?: AbortSignal,
+  onSummary?: (summary: string) => void,
 ): Promise<number> {
-  const runner = new LineRunner(client, output, options);
+  const runner = new LineRunner(client, output, options, interactive);
   const closed = new Promise<'closed'>((resolve) => {
     output.once('close', () => resolve('closed'));
     output.once('error', () => resolve('closed'));
@@ -38,7 +42,13 @@ export async function converse(
     return client.finish(new CordwoodError('CLOSED', why), GRACE_MS);
   };
   const lines = interactive
-    ? typedLines(runner, input, output, () => void leave('the command was stopped by Ctrl-C'))
+    ? typedLines(
+        runner,
+        input,
+        output,
+        options.shell === true,
+        () => void leave('the command was stopped by Ctrl-C'),
+      )
     : splitLines(inUtf8(input), MAX_LINE_BYTES);
   // If the input fails, the lines before are still answered.
   const served = runner.run(lines).then(
@@ -49,12 +59,13 @@ export async function converse(
   const answered = Promise.race([served, stopped]).then((why) => runner.idle().then(() => why));
   try {
     const failure = await Promise.race([answered, closed]);
-    const { exitCode } = runner;
+    const { exitCode, summary } = runner;
     if (failure === 'closed') {
       // If the output is no longer read, there is nothing left to do; that is not an error.
       await leave('the output was closed');
       await runner.idle();
     } else if (failure !== null) throw failure;
+    if (summary !== null && !interactive) onSummary?.(summary);
     return exitCode;
   } finally {
     input.destroy();
@@ -66,23 +77,41 @@ async function* typedLines(
   runner: LineRunner,
   input: Readable,
   output: Writable,
+  isShellStyle: boolean,
   onInterrupt: () => void,
 ): AsyncGenerator<Buffer[], void, undefined> {
-  const editor = createInterface({ input, output, prompt: 'cordwood> ', terminal: true });
+  const history = new History();
+  const editor = createInterface({
+    input,
+    output,
+    prompt: 'cordwood> ',
+    terminal: true,
+    history: history.load(),
+    historySize: MAX_HISTORY_LINES,
+    completer: (line: string) => complete(line, isShellStyle),
+  });
+  let isCancelling = false;
   let isOpen = true;
   const prompt = (): void => {
+    isCancelling = false;
     if (isOpen) editor.prompt();
   };
   runner.onAnswered = prompt;
   editor.once('close', () => (isOpen = false));
-  editor.once('SIGINT', () => {
-    onInterrupt();
-    editor.close();
+  // Ctrl-C cancels a wait, or else discards what was typed. At an empty prompt, or if the cancellation hangs, it ends the tool.
+  editor.on('SIGINT', () => {
+    if (!isCancelling && runner.cancel()) isCancelling = true;
+    else if (editor.line !== '') for (const name of ['e', 'u']) editor.write(null, { ctrl: true, name });
+    else {
+      onInterrupt();
+      editor.close();
+    }
   });
   editor.prompt();
   try {
     for await (const line of editor) {
       if (line.trim() === '') prompt();
+      history.add(line);
       yield [Buffer.from(line)];
     }
   } finally {

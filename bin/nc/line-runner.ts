@@ -1,18 +1,22 @@
+import { setMaxListeners } from 'node:events';
 import { nextTick } from 'node:process';
 import type { Writable } from 'node:stream';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { counted, oneLine } from '../../lib/util/text.ts';
+import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
+import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
-import { malformed, type OperationRequest } from '../../lib/operations/operation-request.ts';
+import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
 import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
-import { firstWordOf, usageOf } from '../../lib/operations/words.ts';
+import { firstWordOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { TO_UTF8 } from '../../lib/command-line/input.ts';
 import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
+import { ALL_LINES, helpOn } from './line-help.ts';
 
 export interface LineOptions {
   readonly timeout: number;
@@ -21,6 +25,8 @@ export interface LineOptions {
   readonly json?: boolean;
   /** Whether a negative answer, such as `CONFLICT`, counts as a failure. */
   readonly strict?: boolean;
+  /** Whether lines are split as a shell would split them. */
+  readonly shell?: boolean;
 }
 
 /**
@@ -31,13 +37,6 @@ const MAX_UNDER_WAY_BYTES = 16 << 20;
 /** Replies that arrive together are written together, up to this size. */
 const WRITE_BYTES = 64 << 10;
 
-const ALL_LINES = [
-  ...VOCABULARY.shortLines,
-  ...VOCABULARY.commands.filter(
-    ({ words }) => !VOCABULARY.shortLines.some((short) => short.words[0] === words[0]),
-  ),
-];
-const HELP = [...ALL_LINES.map(usageOf), 'status', 'help', 'quit'].join(' | ');
 /** Lines that end with only a carriage return look like one line: the commands after the first would be taken for text. */
 const LOST_LINE = new RegExp(
   `\\r *(?:${ALL_LINES.map(({ words }) => words[0]).join('|')}|status|quit)(?=[ \\r]|$)`,
@@ -58,7 +57,7 @@ interface Reply {
 }
 
 /**
- * Carries out many lines at a time and writes their replies in the order of the lines.
+ * Executes many lines at a time and writes their replies in the order of the lines.
  *
  * Lines also take effect in their order. A client's writes always do, so they are pipelined. But a read may be answered
  * from the state before a write that is still in progress, or after a later one. So reads and writes are never in
@@ -82,10 +81,18 @@ export class LineRunner {
   #isStopped = false;
   #hasTaken = false;
   #hasWarned = false;
+  #hasWarnedOfOption = false;
+  /** Cancels the waits in progress. Null in a pipe, where nobody can cancel, and a signal would slow down every line. */
+  #cancel: AbortController | null = null;
+  /** The number of lines that were started, and of those that raised the exit status. */
+  #started = 0;
+  #failed = 0;
+  #firstFailure: { readonly number: number; readonly text: string } | null = null;
   /** Called when replies have been written, the output has capacity again, or the runner is stopped. */
   #waiters: (() => void)[] = [];
 
-  constructor(client: Client, output: Writable, options: LineOptions) {
+  constructor(client: Client, output: Writable, options: LineOptions, isInteractive = false) {
+    if (isInteractive) this.#renewSignal();
     this.#client = client;
     this.#output = output;
     this.#options = options;
@@ -105,14 +112,36 @@ export class LineRunner {
         const line = this.#understand(bytes, ++number);
         while (line !== null && !this.#isStopped && !this.#hasCapacityFor(line)) await this.#change();
         if (this.#isStopped) return;
-        if (line !== null) this.#start(line, bytes);
+        if (line !== null) this.#start(line, bytes, number);
       }
   }
 
-  /** Carries out no further lines. */
+  /** Executes no further lines. */
   stop(): void {
     this.#isStopped = true;
     this.#wake();
+  }
+
+  /** Cancels the waits in progress. Returns false if no line is in progress. */
+  cancel(): boolean {
+    this.#cancel?.abort(new CordwoodError('ABORTED', 'cancelled by Ctrl-C'));
+    this.#renewSignal();
+    return this.#due.length > 0;
+  }
+
+  #renewSignal(): void {
+    this.#cancel = new AbortController();
+    // Pasted lines are in progress together.
+    setMaxListeners(0, this.#cancel.signal);
+  }
+
+  /** Says how many lines have failed; null if none has. */
+  get summary(): string | null {
+    const first = this.#firstFailure;
+    return (
+      first &&
+      `${this.#failed} of ${counted(this.#started, 'line')} failed. The first was line ${first.number}: ${first.text}`
+    );
   }
 
   /** Resolves when every line has its reply and the output has taken it. */
@@ -135,7 +164,8 @@ export class LineRunner {
     return length === 0 || right === this.#right;
   }
 
-  #start(line: Line, typed: Buffer): void {
+  #start(line: Line, typed: Buffer, number: number): void {
+    this.#started++;
     const bytes = typed.length;
     const due = { bytes, reply: null as Reply | null };
     this.#due.push(due);
@@ -152,6 +182,7 @@ export class LineRunner {
         settle(
           this.#failure(
             error,
+            number,
             CordwoodError.is(error) && error.code === 'NOT_FOUND' ? hintOfInvisible(typed) : '',
           ),
         ),
@@ -197,20 +228,22 @@ export class LineRunner {
     try {
       return this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line, number);
     } catch (error) {
-      return { run: async () => this.#failure(error, hintOfInvisible(line)) };
+      return { run: async () => this.#failure(error, number, hintOfInvisible(line)) };
     }
   }
 
   /** Returns null for a line that has no reply. Throws `MALFORMED`. */
   #parse(line: Buffer, number: number): Line | null {
     const client = this.#client;
-    const { timeout: timeoutMs, json = false } = this.#options;
-    const [word] = firstWordOf(line);
+    const { timeout: timeoutMs, json = false, shell = false } = this.#options;
+    const [word, rest] = firstWordOf(line);
     if (word === '') return null;
     if (line.includes(0x0d) && LOST_LINE.test(line.toString('latin1')))
       throw malformed("the lines end with carriage returns only: convert them, with tr '\\r' '\\n'");
-    const request = VOCABULARY.parseLine(line);
+    if (word === 'send' || word === 'ask') return this.#machineLine(word, rest);
+    const request = shell ? VOCABULARY.parseShellLine(line) : VOCABULARY.parseLine(line);
     if (request !== undefined) {
+      if (!shell && !this.#hasWarnedOfOption) this.#warnOfOption(line, number);
       const value = request.fields['value'] as Uint8Array | undefined;
       if (value !== undefined && !this.#hasWarned && isBinary(value)) {
         this.#hasWarned = true;
@@ -220,7 +253,12 @@ export class LineRunner {
       }
       return {
         right: request.operation.right,
-        run: async () => replyOf(request, await runWhole(client, request, { timeoutMs }), json),
+        run: async () =>
+          replyOf(
+            request,
+            await runWhole(client, request, { timeoutMs, signal: this.#cancel?.signal }),
+            json,
+          ),
       };
     }
     if (word === 'status')
@@ -228,20 +266,52 @@ export class LineRunner {
         right: 'read',
         run: async () => ({ text: JSON.stringify(await client.status({ timeoutMs })) }),
       };
-    if (word === 'help') return { run: async () => ({ text: json ? JSON.stringify({ help: HELP }) : HELP }) };
-    if (word !== 'quit') throw malformed(`unknown command ${JSON.stringify(word)}; try help`);
+    if (word === 'help') {
+      const topic = rest.toString('utf8', 0, 100).trim().toLowerCase().replace(/ +/g, ' ');
+      const help = helpOn(topic, this.#cancel !== null && !json);
+      return { run: async () => ({ text: json ? JSON.stringify({ help }) : help }) };
+    }
+    if (word !== 'quit' && word !== 'exit')
+      throw malformed(`unknown command ${JSON.stringify(word)}; try help`);
     this.#isStopped = true;
     return null;
   }
 
-  #failure(error: unknown, hint = ''): Reply {
+  /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
+  #machineLine(word: 'send' | 'ask', rest: Buffer): Line {
+    const request = parseJson(rest, `the argument of ${word}`);
+    const run = async (): Promise<Reply> => {
+      const options = { timeoutMs: this.#options.timeout, signal: this.#cancel?.signal };
+      const { status, body } = await this.#client[word === 'send' ? 'command' : 'query'](request, options);
+      if (status !== Status.ok) throw machineError(status, body, 0, body.length);
+      const result = body.length === 0 ? 'null' : jsonOf(body);
+      return { text: this.#options.json === true ? `{"result":${result}}` : result };
+    };
+    return { right: word === 'send' ? 'write' : 'read', run };
+  }
+
+  /** A person is warned each time, and a pipe once. */
+  #warnOfOption(line: Buffer, number: number): void {
+    const flag = VOCABULARY.optionInValue(line);
+    if (flag === undefined) return;
+    this.#hasWarnedOfOption = this.#cancel === null;
+    printError(
+      `warning: in line ${number}, ${flag} is stored as part of the value. To use it as an option, run cordwood nc --shell`,
+    );
+  }
+
+  #failure(error: unknown, number: number, hint: string): Reply {
     const { exitCode } = describeFailure(error);
-    // "There is no such stack" and "another holds the lock" are ordinary answers, unless the script asks otherwise.
-    if (exitCode !== ExitCode.negative || this.#options.strict === true)
-      this.exitCode = Math.max(this.exitCode, exitCode);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
     const message = oneLine(messageOf(error)) + hint;
+    // "There is no such stack" and "another holds the lock" are ordinary answers, unless the script asks otherwise.
+    if (exitCode !== ExitCode.negative || this.#options.strict === true) {
+      this.exitCode = Math.max(this.exitCode, exitCode);
+      this.#failed++;
+      if (number < (this.#firstFailure?.number ?? Infinity))
+        this.#firstFailure = { number, text: `${code} ${message}` };
+    }
     if (this.#options.json === true) return { text: JSON.stringify({ error: { code, message, outcome } }) };
     return { text: `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}` };
   }

@@ -12,6 +12,7 @@ import {
   parseKey,
   requestOf,
 } from './operation-request.ts';
+import { shellWords } from './shell-words.ts';
 
 /* Operations as words: `map put users ann 5 --ttl 30s`. The command line, `cordwood nc` and RESP have the same ones. */
 
@@ -94,6 +95,36 @@ export class Vocabulary {
     const syntax = this.find([first, firstWordOf(rest)[0]]);
     return syntax && parseWords(syntax, [first, ...splitWords(rest, Infinity)]);
   }
+
+  /** Like `parseLine`, with the quoting of a shell. Short forms then take options, and no argument is the rest of the line. */
+  parseShellLine(line: Buffer): OperationRequest | undefined {
+    const words = shellWords(line);
+    const short = this.#shortLines.get(lowerCase(words[0]));
+    const syntax = short === undefined || isRestOfLine(short) ? (this.find(words) ?? short) : short;
+    if (syntax === undefined || !isRestOfLine(syntax)) return syntax && parseWords(syntax, words);
+    return parseWords({ ...syntax, args: syntax.args.map((arg) => ({ ...arg, isRest: false })) }, words);
+  }
+
+  /** Returns an option of this line's command that `parseLine` takes for a part of its value. */
+  optionInValue(line: Buffer): string | undefined {
+    if (!line.includes(' --')) return undefined;
+    const short = this.#shortLines.get(firstWordOf(line)[0]);
+    if (short === undefined || !isRestOfLine(short)) return undefined;
+    const text = `${line.toString('latin1')} `;
+    return flagsOf(short).find((flag) => text.includes(` ${flag} `) || text.includes(` ${flag}=`));
+  }
+}
+
+/** Whether this is a short form whose last argument is the rest of the line, so that it takes no options. */
+export function isRestOfLine({ api, args }: Syntax): boolean {
+  return api === 'line' && args.some(({ isRest }) => isRest);
+}
+
+/** Returns all options that `parseWords` accepts for a command. */
+export function flagsOf({ operation, options }: Syntax): string[] {
+  const keys = operation.right === 'write' ? KEY_FLAGS : [];
+  const json = operation.takes.some(({ type }) => type === 'value') ? ['--json-value'] : [];
+  return [...new Set([...options.keys(), ...keys, ...json])];
 }
 
 /** What a field is called among words: `ifRevision` is `if-revision`, and `ttlMs` is `ttl`. */

@@ -32,6 +32,11 @@ export interface ServerLimits {
   /** Time from connecting to the end of the preamble (or of the first bytes of an HTTP request). Default 5,000. */
   readonly handshakeTimeoutMs: number;
   /**
+   * Additional time for the first byte of an unencrypted connection from this host, which may be a person with netcat. Default 600,000,
+   * or none if `handshakeTimeoutMs` is given.
+   */
+  readonly loopbackSilenceMs?: number | undefined;
+  /**
    * Bytes held for incomplete frames on all binary connections. Above the limit, the server closes the connections that
    * have held the most for the longest. Default 256 MiB.
    */
@@ -102,6 +107,7 @@ export const defaultLimits: ServerLimits = {
   requestsPerSecondPerAddress: Infinity,
   bytesPerSecondPerAddress: Infinity,
   handshakeTimeoutMs: 5_000,
+  loopbackSilenceMs: 600_000,
   maxTotalInputBytes: 256 << 20,
   maxUnansweredRequests: 65_536,
   pauseOutputBytes: 8 << 20,
@@ -134,5 +140,6 @@ const RULES = {
  */
 export function resolveLimits(given: GivenLimits = {}): ServerLimits {
   checkOptions<GivenLimits>(given, RULES, 'limits.');
-  return { ...defaultLimits, ...givenOf(given) };
+  const withoutSilence = given.handshakeTimeoutMs !== undefined && { loopbackSilenceMs: undefined };
+  return { ...defaultLimits, ...withoutSilence, ...givenOf(given) };
 }

@@ -34,7 +34,7 @@ async function pages(words: readonly string[] = []): Promise<Page[]> {
   const { stdout, code, stderr } = await host.run([...words, '--help']);
   if (code !== 0) throw new Error(`cordwood ${words.join(' ')} --help: ${stderr}`);
   const help = stdout.trimEnd();
-  const below = /\nCommands:\n((?: .*\n?)+)/.exec(`${help}\n`)?.[1] ?? '';
+  const below = /\nCommands:\n((?: .*\n*)+)/.exec(`${help}\n`)?.[1] ?? '';
   const names = [...below.matchAll(/^ {2}([a-z-]+)/gm)].map(([, name]) => name!);
   const children: Page[] = [];
   for (const name of names) if (name !== 'help') children.push(...(await pages([...words, name])));

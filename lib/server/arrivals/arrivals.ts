@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { isLoopback } from '../../../protocol/address.ts';
 import { PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { readFirst } from '../../transport/read-buffer.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
@@ -144,13 +145,28 @@ export class Arrivals {
       stopWaiting();
       this.#silent.delete(socket);
     };
-    const stopWaiting = inputDeadline(timeoutMs, () => decide(undecided));
+    let stopWaiting = inputDeadline(timeoutMs, () => {
+      const { loopbackSilenceMs } = this.#server.limits;
+      if (head !== null || loopbackSilenceMs === undefined || !this.#mayBePerson(socket)) decide(undecided);
+      else stopWaiting = inputDeadline(loopbackSilenceMs, () => decide(undecided));
+    });
     const stopReading = isEncrypted(socket) ? null : readFirst(socket, FIRST_BYTES, onData);
     if (stopReading === null) socket.on('data', onData);
     else socket.resume();
     socket.on('end', onEnd);
     socket.on('close', onClose);
     this.#silent.add(socket);
+  }
+
+  /** Whether a silent connection may belong to somebody on this host who is still typing a first line. */
+  #mayBePerson(socket: Socket): boolean {
+    const server = this.#server;
+    return (
+      isLoopback(socket.remoteAddress ?? '') &&
+      !isEncrypted(socket) &&
+      !server.isProxy(socket) &&
+      !server.mustEncrypt(socket)
+    );
   }
 
   #refuse(socket: Socket, protocol: Protocol, hasSent: boolean): void {

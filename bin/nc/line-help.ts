@@ -1,0 +1,75 @@
+import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
+import { flagsOf, isRestOfLine, type Syntax, usageOf } from '../../lib/operations/words.ts';
+
+/** Every line for data. A short form hides the command that begins with the same word. */
+export const ALL_LINES: readonly Syntax[] = [
+  ...VOCABULARY.shortLines,
+  ...VOCABULARY.commands.filter(
+    ({ words }) => !VOCABULARY.shortLines.some((short) => short.words[0] === words[0]),
+  ),
+];
+
+/** The lines that `nc` implements itself, by their usage. */
+const OWN_LINES: Readonly<Record<string, string>> = {
+  'send JSON': 'send a command to a custom state machine',
+  'ask JSON': 'send a query to a custom state machine',
+  status: 'print the status of the connected node',
+  help: 'list the commands, or describe one: help pop',
+  quit: 'leave; exit and Ctrl-D do the same',
+};
+const OWN_WORDS = [...Object.keys(OWN_LINES).map((usage) => usage.split(' ')[0]!), 'exit'];
+const GROUPS = [...new Set(ALL_LINES.flatMap(({ words }) => (words.length > 1 ? words[0]! : [])))];
+
+export const FIRST_WORDS: readonly string[] = [
+  ...new Set([...ALL_LINES.map(({ words }) => words[0]!), ...OWN_WORDS]),
+];
+
+/** Describes all lines, or those that begin with `topic` if there are any. A pipe gets one line, as for any other command. */
+export function helpOn(topic: string, isInteractive: boolean): string {
+  const matches = (usage: string): boolean =>
+    topic === '' || `${usage} `.startsWith(`${topic === 'exit' ? 'quit' : topic} `);
+  const lines = ALL_LINES.filter((syntax) => matches(usageOf(syntax)));
+  const own = Object.entries(OWN_LINES).filter(([usage]) => matches(usage));
+  if (lines.length + own.length === 0) return helpOn('', isInteractive);
+  if (lines.length === 1) return detailsOf(lines[0]!).join(isInteractive ? '\n' : ' |');
+  if (!isInteractive) return [...lines.map(usageOf), ...own.map(([usage]) => usage)].join(' | ');
+  const listed = lines.filter(({ words }) => topic !== '' || words.length === 1);
+  const rows = columns([...listed.map((one) => [usageOf(one), one.operation.summary] as const), ...own]);
+  if (topic === '')
+    rows.push(
+      '',
+      `More commands: help ${GROUPS.join(' | ')}`,
+      'Tab completes commands and options. Ctrl-C cancels a wait.',
+    );
+  return rows.join('\n');
+}
+
+function detailsOf(syntax: Syntax): string[] {
+  const options = flagsOf(syntax).map((flag) => [flag, syntax.options.get(flag)?.help ?? ''] as const);
+  const note = isRestOfLine(syntax)
+    ? ['  The last argument is the rest of the line. Options need cordwood nc --shell.']
+    : [];
+  return [usageOf(syntax), `  ${syntax.operation.summary}`, ...note, ...columns(options)];
+}
+
+function columns(rows: readonly (readonly [string, string | undefined])[]): string[] {
+  const width = Math.max(...rows.map(([left]) => left.length));
+  return rows.map(([left, right = '']) => `  ${left.padEnd(width)}  ${right}`.trimEnd());
+}
+
+/** A completer for `readline`: returns the candidates for the last word of a line, and that word. */
+export function complete(line: string, isShellStyle: boolean): [candidates: string[], word: string] {
+  const words = line
+    .trimStart()
+    .replace(/^help +/, '')
+    .split(/ +/);
+  const last = words.pop()!;
+  const syntax = ALL_LINES.find((one) => one.words.every((word, i) => word === words[i]));
+  let candidates: readonly string[] = [];
+  if (words.length === 0) candidates = FIRST_WORDS;
+  else if (syntax === undefined && words.length === 1)
+    candidates = ALL_LINES.flatMap((one) => (one.words[0] === words[0] ? one.words[1]! : []));
+  else if (syntax !== undefined && last.startsWith('-') && (isShellStyle || !isRestOfLine(syntax)))
+    candidates = flagsOf(syntax);
+  return [candidates.filter((one) => one.startsWith(last)).map((one) => `${one} `), last];
+}

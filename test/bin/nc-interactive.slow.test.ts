@@ -1,0 +1,114 @@
+// What `cordwood nc` does for a person: help, completion, history, Ctrl-C, and warnings about lines.
+import { once } from 'node:events';
+import { readFileSync, statSync } from 'node:fs';
+import { connect } from 'node:net';
+import { PassThrough } from 'node:stream';
+import { converse } from '../../bin/nc/converse.ts';
+import { complete, helpOn } from '../../bin/nc/line-help.ts';
+import { Client, defineMachine } from '../../lib/index.ts';
+import { shellWords } from '../../lib/operations/shell-words.ts';
+import { startServer } from '../../lib/server/index.ts';
+import { startTestNode } from '../../lib/testing/test-node.ts';
+import t from '../support/tap.ts';
+import { testDir } from '../support/test-dir.ts';
+import { until } from '../support/until.ts';
+import { run } from './support/run-command.ts';
+
+const { client, node, close } = await startTestNode();
+const limits = { handshakeTimeoutMs: 1000, loopbackSilenceMs: 600_000 };
+const server = await startServer({ node, listen: { port: 0 }, limits });
+t.teardown(() => server.close().then(close));
+const [host, port] = server.address.split(':') as [string, string];
+
+t.test('Ctrl-C cancels a wait, and the next session has the history without secrets', async (t) => {
+  const file = (process.env['CORDWOOD_HISTORY'] = `${testDir(t)}/history`);
+  const open = () => {
+    const [input, output] = [new PassThrough(), new PassThrough()];
+    let shown = '';
+    output.on('data', (chunk: Buffer) => (shown += chunk.toString()));
+    const own = Client.local(node);
+    t.teardown(() => own.close());
+    const ended = converse(own, input, output, { timeout: 60_000, window: 16 }, true);
+    return { input, ended, shows: (text: RegExp) => until(`the output has ${text}`, () => text.test(shown)) };
+  };
+  const first = open();
+  first.input.write('pop waiting --wait 1h\r');
+  await until('it waits', () => node.metrics().takers === 1);
+  first.input.write('\x03');
+  await first.shows(/ERR (ABORTED|EMPTY)/);
+  first.input.write(
+    'discarded\x03push waiting oak\rauth hunter2\r put m k hidden\rput m password hunter2\rtop waiting\r',
+  );
+  await first.shows(/oak\n/);
+  first.input.write('\x03');
+  await first.ended;
+  t.equal(readFileSync(file, 'utf8'), 'pop waiting --wait 1h\npush waiting oak\ntop waiting\n');
+  if (process.platform !== 'win32') t.equal(statSync(file).mode & 0o777, 0o600);
+  const second = open();
+  second.input.write('\x1b[A\rexit\r');
+  t.equal(await second.ended, 0);
+  await second.shows(/oak\n/);
+});
+
+t.test('completion and help', async (t) => {
+  t.strictSame(complete('pu', false), [['push ', 'put '], 'pu']);
+  t.strictSame(complete('help map pu', false), [['put '], 'pu']);
+  t.strictSame(complete('pop pile --w', false), [['--wait '], '--w']);
+  t.strictSame(
+    [false, true].map((shell) => complete('push pile oak --k', shell)[0]),
+    [[], ['--key ']],
+  );
+  t.ok(
+    helpOn('', true)
+      .split('\n')
+      .every((line) => line.length <= 100),
+  );
+  t.match(helpOn('pop', true), /^pop NAME\n.*--wait/s);
+  for (const topic of ['', 'pop', 'queue', 'exit']) t.notMatch(helpOn(topic, false), /\n/);
+});
+
+t.test('an option in a value is stored with a warning, and --shell applies it', async (t) => {
+  const plain = await run(['nc', host, port], { input: 'push plain oak --key k1\n'.repeat(2) });
+  t.match(plain.stderr, /^cordwood: warning: in line 1, --key is stored .*--shell\n$/);
+  t.strictSame(await client.stack('plain').popMany(5), ['oak --key k1', 'oak --key k1']);
+  const input = `${"push pile 'red oak' --key k1\n".repeat(2)}put codes ann "1 2" --ttl 1h\n\nput codes bob 1 2\nwrong\n`;
+  const { code, stderr } = await run(['nc', '--shell', server.address], { input });
+  t.strictSame(
+    [code, await client.stack('pile').popMany(5), await client.map('codes').get('ann')],
+    [2, ['red oak'], '1 2'],
+  );
+  t.match(stderr, /^cordwood: 2 of 5 lines failed\. The first was line 5: MALFORMED usage: put .*\n$/);
+});
+
+t.test('words are split as in a shell', async (t) => {
+  const line = String.raw` a\ b '' "c \"d\" \n"'$e\'  f`;
+  t.strictSame(shellWords(Buffer.from(line)).map(String), ['a b', '', 'c "d" \\n$e\\', 'f']);
+  for (const bad of ["it's", 'a\\']) t.throws(() => shellWords(Buffer.from(bad)), { code: 'MALFORMED' });
+});
+
+t.test('send and ask reach a custom state machine', async (t) => {
+  const machine = defineMachine({
+    name: 'sum',
+    version: 1,
+    initial: () => ({ total: 0 }),
+    apply: (state, { by }: { by: number }) => (state.total += by),
+    query: (state) => state,
+  });
+  const own = await startTestNode({ machine, after: (close) => t.teardown(close) });
+  await using ownServer = await startServer({ node: own.node, listen: { port: 0 } });
+  const { stdout } = await run(['nc', ownServer.address], {
+    input: 'send {"by": 2}\nsend {"by": 3}\nask null\nsend {\n',
+  });
+  t.match(stdout, /^2\n5\n\{"total":5\}\nERR MALFORMED .*\n$/);
+});
+
+t.test('a silent connection on loopback outlasts the handshake timeout', async (t) => {
+  const person = connect(Number(port), host);
+  await once(person, 'connect');
+  // This later connection is closed at its handshake timeout, because it has sent half of a preamble.
+  const stalled = connect(Number(port), host).resume();
+  stalled.write(Uint8Array.of(0xf5));
+  await once(stalled, 'close');
+  person.end('push typed oak\n');
+  t.equal((await person.toArray()).join(''), ':1\r\n');
+});
