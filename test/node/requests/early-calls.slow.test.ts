@@ -209,5 +209,5 @@ t.test('idle workers, pops, watchers and other waits are not checked when a queu
   await done((await done(slow.take()))!.finish('done'));
   t.strictSame(new Set(await done(Promise.all(results))), new Set(['done']));
   await done(Promise.all([client.push('s', 1), client.map('m').put('k', 2), lock.release()]));
-  t.hasStrict(await done(Promise.all(others)), [1, { value: { value: 2 } }]);
+  t.hasStrict(await done(Promise.all(others)), [1, { value: { value: 2 } }, true]);
 });

@@ -11,6 +11,9 @@ import { ask, errorOf, type HttpAnswer } from '../../support/http.ts';
 const cluster = await TestCluster.start(t, { nodes: 4 });
 const host = new CommandHost();
 t.teardown(() => host.close());
+await cluster.leader();
+// The leader rejects a change of the quorum until it has heard from every member.
+await cluster.converged();
 const leader = await cluster.leader();
 const [asked, ...far] = cluster.nodes.filter((node) => node !== leader);
 const { clientPort: port, address } = asked!;
@@ -30,7 +33,8 @@ t.test('quorum settings can be set, and are visible on all nodes', async (t) => 
   const before = await quorumText();
   t.match(before, /^a write needs 3 copies, an election 3 of 4 votes/);
   const dry = await set({ members, copies: 2, zones: 2, dryRun: true });
-  t.match(JSON.parse(dry.text), { plan: { steps: [/./, /./] } }, dry.text);
+  const steps = [...members.map(({ id, zone }) => `node ${id} is in zone ${zone}`), /from 3 to 2/, /^verify/];
+  t.match(JSON.parse(dry.text), { plan: { steps } }, dry.text);
   t.equal(await quorumText(), before, 'a dry run changes nothing');
   t.equal((await set({ members, copies: 2, zones: 2 })).status, 200);
 
