@@ -181,13 +181,34 @@ const withoutPiscina = () => ({
   resolveId: { filter: { id: /^piscina$/ }, handler: () => '\0piscina' },
 });
 
+const MSGPACK = '@msgpack/msgpack';
+
+/**
+ * Programs create and test msgpack extensions with the installed package's `ExtData`, so the bundled copy must use that
+ * class. Loading only its file saves 16 others; the fallback covers a version of the package with another layout.
+ */
+function sharedExtData(at) {
+  writeFileSync(
+    at('lib/parts/ext-data.cjs'),
+    `try {
+  exports.ExtData = require('${MSGPACK}/dist.cjs/ExtData.cjs').ExtData;
+} catch {
+  exports.ExtData = require('${MSGPACK}').ExtData;
+}\n`,
+  );
+  return {
+    ...replaceModule(/ExtData\.mjs$/, () => "export const { ExtData } = require('./ext-data.cjs');"),
+    resolveId: { filter: { id: /ext-data\.cjs$/ }, handler: (id) => ({ id, external: true }) },
+  };
+}
+
 /** Writes the ES modules for bundlers. They share only the largest text with the CommonJS chunks. */
 async function writeModules(at, log) {
   await link(
     {
       input: Object.fromEntries(ENTRIES.map((entry) => [entry, entryFor(at(entry))])),
       cwd: at('.'),
-      external: (id) => id !== 'piscina' && isExternal(id),
+      external: (id) => id === MSGPACK || (id !== 'piscina' && isExternal(id)),
       preserveEntrySignatures: 'strict',
       makeAbsoluteExternalsRelative: false,
       transform: { define: { 'import.meta.url': 'undefined' } },
@@ -248,6 +269,7 @@ export async function bundleLibrary(directory) {
         programs(`name === 'log-worker' ? require('./log-program.cjs')() : require('./node-program.cjs')()`),
         page(`require('./dashboard-program.cjs')`),
         ...embedded(at),
+        sharedExtData(at),
         ...[withConstantImports, withPlainExports, withLateBuiltIns].map(rewrite),
         ...latePiscina(),
         ...[withModuleUrl, withRealTimers, withPortableBuiltIns].map(rewrite),
