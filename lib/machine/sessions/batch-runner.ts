@@ -25,6 +25,14 @@ import {
  */
 const MAX_RUN_ANSWER_BYTES = 64 << 20;
 
+/** Measures the execution of write frames. It has no influence on their results. */
+export interface CommandTimer {
+  /** Returns for how many of the batch's first frames `executed` is to be called. */
+  beginBatch(): number;
+  executed(bytes: Uint8Array, start: number, end: number): void;
+  endBatch(frames: number): void;
+}
+
 /** Runs the write frames of a batch in order, and writes each answer straight to the buffer of its reader. */
 export class BatchRunner {
   /** See `ReplicatedState.answersHash`. */
@@ -35,6 +43,7 @@ export class BatchRunner {
   failedOffset = -1;
   /** For the replay of `recover`: returns whether to refuse a further frame. It is asked only in entries that have a list. */
   screen: ((frame: Uint8Array, offset: number) => boolean) | null = null;
+  timer: CommandTimer | null = null;
   readonly #machine: StateMachine;
   readonly #runner: CommandRunner;
   readonly #changes: MachineChanges;
@@ -84,6 +93,8 @@ export class BatchRunner {
     let header = 0;
     let answering = -1;
     let frames = 0;
+    const { timer } = this;
+    const timedFrames = timer?.beginBatch() ?? 0;
     try {
       while (at < end) {
         if (at >= lookedUpTo) lookedUpTo = this.#lookahead.look(bytes, view, at, end);
@@ -122,6 +133,7 @@ export class BatchRunner {
           if (out.position > MAX_RUN_ANSWER_BYTES) status = withhold(out, header);
           finishResponse(out, header, status, view.getUint32(at + 8, true));
         }
+        if (frames < timedFrames) timer!.executed(bytes, at, frameEnd);
         at = frameEnd;
         frames++;
       }
@@ -137,6 +149,7 @@ export class BatchRunner {
     }
     this.answersHash = hash >>> 0;
     this.frames += frames;
+    timer?.endBatch(frames);
   }
 }
 

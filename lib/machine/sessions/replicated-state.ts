@@ -31,7 +31,7 @@ import {
   unpagedBytesOf,
 } from '../state-machine.ts';
 import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
-import { BatchRunner } from './batch-runner.ts';
+import { BatchRunner, type CommandTimer } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
 import { RefusalLists } from './refusal-lists.ts';
@@ -113,6 +113,11 @@ export class ReplicatedState {
   /** @internal See `BatchRunner.screen`. */
   screenWith(screen: BatchRunner['screen']): void {
     this.#batches.screen = screen;
+  }
+
+  /** @internal Lets `timer` measure commands from now on. */
+  timeWith(timer: CommandTimer): void {
+    this.#batches.timer = timer;
   }
 
   /** @internal About the entry that is being applied, or has failed. */

@@ -1,4 +1,4 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -149,6 +149,10 @@ export class WallTimer {
     admission.submit(run, 0, run.length, {
       out,
       flush: () => {
+        // The commands may be spread over several entries.
+        let answers = 0;
+        for (let at = 0; at < out.position; at += 4 + readU32(out.buffer, at)) answers++;
+        if (answers < commands.length) return;
         if (out.buffer[STATUS_AT] !== Status.ok) this.#pausedUntilMs = now + REFUSED_MS;
         if (this.#sentTerm === term) this.#sentTerm = 0;
       },

@@ -25,7 +25,7 @@ import type { Replies } from './replies.ts';
  * V8 has not compiled their code yet.
  */
 const MAX_TURN_BYTES = 1 << 20;
-const MAX_TURN_MS = 5;
+export const MAX_TURN_MS = 5;
 /** Small enough that applying can begin soon: while one piece is applied, the next is read. */
 const READ_BYTES = 1 << 20;
 /** Memory for one piece, including what lies between the entries. */
@@ -48,6 +48,8 @@ export interface ApplierDeps {
   readonly answerRecorder: AnswerRecorder | null;
   /** Bytes of log that were applied while the node started. */
   readonly replayedBytes?: number;
+  /** How long that took. */
+  readonly opened?: { readonly replayedMs: number };
   readonly wake: () => void;
   readonly failed: (error: Error) => void;
 }
@@ -55,7 +57,7 @@ export interface ApplierDeps {
 /** Applies committed entries in order, from memory if they are there and otherwise from disk. */
 export class Applier {
   /** How long applying has taken since the node started, and how often it has waited for a page. */
-  busyMs = 0;
+  busyMs: number;
   reads = 0;
   readonly #deps: ApplierDeps;
   #applied: Index;
@@ -78,6 +80,7 @@ export class Applier {
     // The replay of the start may have ended at a bad page. If that entry counted, peers would supply the page as it left it.
     this.#applied = deps.state.appliedIndex - (deps.state.pager.lost ? 1 : 0);
     this.#appliedBytes = deps.replayedBytes ?? 0;
+    this.busyMs = deps.opened?.replayedMs ?? 0;
   }
 
   /** Unlike the state's own index, this follows a leader's snapshot only once the core has installed it, too. */

@@ -1,6 +1,7 @@
 import { copyBytes, readU32, type ByteWriter } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { recordBytes } from '../../../protocol/record.ts';
+import type { CommandCosts } from './command-costs.ts';
 import { recipientOf, type Recipient, type Sink } from './replies.ts';
 import type { ArenaSlab, SlabArena } from './slab-arena.ts';
 
@@ -45,6 +46,9 @@ export class Batcher {
   readonly #size: BatchSize;
   #open: Batch | null = null;
   #full: Batch[] = [];
+  /** How much of the first full batch has been sealed: bytes of its body, and whole runs. Both are 0 unless it was split. */
+  #sealedBytes = 0;
+  #sealedRuns = 0;
   #queuedBytes = 0;
   #queuedCommands = 0;
 
@@ -73,7 +77,12 @@ export class Batcher {
     return this.#full.length > 0;
   }
 
-  /** Adds whole frames to the open batch. Their bytes are copied only here on their way into the log. */
+  /** Whether the batch that was sealed last was limited by its execution time, and the remaining commands are waiting. */
+  get isSplitting(): boolean {
+    return this.#sealedBytes > 0;
+  }
+
+  /** Adds whole frames to the open batch. Unless the batch is split, this is the only copy on their way into the log. */
   add(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const length = end - start;
     let batch = this.#open;
@@ -97,11 +106,18 @@ export class Batcher {
   /**
    * Returns the next batch to propose, at its final place in the slab. The caller writes the header, and must add the
    * record to the cache (or release the slab) before it takes another batch.
+   *
+   * With `costs`, a batch that would take too long to apply is split. This is decided as late as possible, so that
+   * the first entries of a burst correct the estimate for the others.
    */
-  seal(): Batch | null {
+  seal(costs?: Pick<CommandCosts, 'entryEnd'>): Batch | null {
     if (this.#full.length === 0 && this.#open !== null) this.#close(this.#open);
-    const batch = this.#full.shift();
-    if (batch === undefined) return null;
+    const first = this.#full[0];
+    if (first === undefined) return null;
+    const body = first.offset + RECORD_HEADER_BYTES;
+    const bodyEnd = body + first.bodyBytes;
+    const end = costs?.entryEnd(first.slab.bytes, body + this.#sealedBytes, bodyEnd) ?? bodyEnd;
+    const batch = end === bodyEnd && !this.isSplitting ? this.#full.shift()! : this.#split(first, end - body);
     this.#queuedBytes -= batch.bodyBytes;
     this.#queuedCommands -= batch.commands;
     return batch;
@@ -110,6 +126,33 @@ export class Batcher {
   /** Releases the batcher's hold on the slab of a taken batch, which is in the cache by now or never will be. */
   done(batch: Batch): void {
     this.#arena.release(batch.slab);
+  }
+
+  /** Copies the unsealed commands of the first full batch, up to the offset `to` of its body, into a batch of their own. */
+  #split(source: Batch, to: number): Batch {
+    // The open batch can only grow while it is the last thing in its slab.
+    if (this.#open !== null) this.#close(this.#open);
+    const { bytes } = source.slab;
+    const body = source.offset + RECORD_HEADER_BYTES;
+    const from = this.#sealedBytes;
+    const part = this.#begin(to - from);
+    copyBytes(bytes, body + from, body + to, part.slab.bytes, part.offset + RECORD_HEADER_BYTES);
+    part.bodyBytes = to - from;
+    part.commands = countFrames(bytes, body + from, body + to);
+    for (let at = from; at < to; ) {
+      const { end, recipient } = source.runs[this.#sealedRuns]!;
+      part.runs.push(new Run(Math.min(end, to) - from, recipient));
+      if (end <= to) this.#sealedRuns++;
+      else recipient.sink?.answerTogether?.(bytes, body + at, body + end);
+      at = end;
+    }
+    this.#finish(part);
+    this.#sealedBytes = to;
+    if (to === source.bodyBytes) {
+      this.#sealedBytes = this.#sealedRuns = 0;
+      this.done(this.#full.shift()!);
+    }
+    return part;
   }
 
   #begin(length: number): Batch {
@@ -140,10 +183,14 @@ export class Batcher {
   }
 
   #close(batch: Batch): void {
+    this.#finish(batch);
+    this.#full.push(batch);
+  }
+
+  #finish(batch: Batch): void {
     const size = recordBytes(batch.bodyBytes);
     batch.slab.bytes.fill(0, batch.offset + RECORD_HEADER_BYTES + batch.bodyBytes, batch.offset + size);
     batch.slab.used = batch.offset + size;
-    this.#full.push(batch);
     this.#open = null;
   }
 }

@@ -4,6 +4,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index } from '../../core/types.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { type Batch, Batcher, type BatchSize, type Run } from './batcher.ts';
+import type { CommandCosts } from './command-costs.ts';
 import { Latency } from './latency.ts';
 import type { RecordBuffer } from './record-buffer.ts';
 import type { Replies, Sink } from './replies.ts';
@@ -22,6 +23,7 @@ export interface PipelineDeps {
   readonly records: RecordBuffer;
   readonly batchSize: BatchSize;
   readonly reclaimer: { readonly isHolding: boolean };
+  readonly opened: { readonly commandCosts: Pick<CommandCosts, 'entryEnd'> };
 }
 
 /** Passes on a run of frames that no longer has a place in this pipeline. */
@@ -75,9 +77,9 @@ export class Pipeline {
 
   /** Proposes the waiting batches, as far as there is capacity. */
   propose(now: number): void {
-    const { core, records } = this.#deps;
+    const { core, opened, records } = this.#deps;
     while (this.isReady(now)) {
-      const batch = this.batcher.seal();
+      const batch = this.batcher.seal(this.isExiting ? undefined : opened.commandCosts);
       this.#deferred = 0;
       if (batch === null) return;
       records.layCreated(core.takeCreated());
@@ -90,6 +92,8 @@ export class Pipeline {
       records.seal(batch, index, core.term);
       this.batcher.done(batch);
       this.proposals.add(index, batch, now);
+      // A turn applies only one such entry. Committing them faster would make every read wait for the whole burst.
+      if (this.batcher.isSplitting && this.proposals.unapplied >= MAX_PIPELINE) return;
     }
   }
 
@@ -245,6 +249,11 @@ export class Proposals {
   /** Number of batches that are proposed and not committed. */
   get inFlight(): number {
     return this.#inFlight.length;
+  }
+
+  /** Number of batches that are proposed and not applied. */
+  get unapplied(): number {
+    return this.#waiting.length;
   }
 
   get inFlightBytes(): number {

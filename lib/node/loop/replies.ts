@@ -33,7 +33,7 @@ export interface Sink {
   readonly peer?: number;
   /** @internal Told when a query begins to wait for a change (1), and when that ends (−1), unless the sink is detached. */
   countWaiting?(more: number): void;
-  /** Told of a run of which some requests are refused at once, while the others may be answered later. */
+  /** Told of a run whose requests may be answered in different turns: some are refused at once, or it spans several entries. */
   answerTogether?(bytes: Uint8Array, start: number, end: number): void;
   /** Set if the sink was written to in this turn. This mark belongs to the node; other code must not set it. */
   awaitsFlush?: boolean;

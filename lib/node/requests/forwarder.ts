@@ -152,6 +152,9 @@ export class RemoteSink implements Sink {
   readonly #token: number;
   /** The ids of the requests, if their answers are not written in one turn. */
   #awaited: number[] | null = null;
+  /** The number and size of the answers in `out` at the last flush that found some missing. */
+  #answers = 0;
+  #answerBytes = 0;
 
   constructor(transport: Transport, peer: NodeId, token: number) {
     this.#transport = transport;
@@ -186,8 +189,11 @@ export class RemoteSink implements Sink {
 
   /** Returns false if answers are still missing. */
   #putInOrder(requestIds: readonly number[]): boolean {
-    const answers = framesOf(copyOf(this.out.buffer, 0, this.out.position), 0, this.out.position);
-    if (answers.length < requestIds.length) return false;
+    const { buffer, position } = this.out;
+    for (; this.#answerBytes < position; this.#answers++) this.#answerBytes += 4 + readU32(buffer, this.#answerBytes);
+    if (this.#answers < requestIds.length) return false;
+    this.#answers = this.#answerBytes = 0;
+    const answers = framesOf(copyOf(buffer, 0, position), 0, position);
     const places = new Map(requestIds.map((id, at) => [id, at]));
     const placeOf = (answer: Uint8Array): number => places.get(frameRequestId(answer, 0))!;
     this.out.clear();

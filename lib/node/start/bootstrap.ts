@@ -31,6 +31,7 @@ import { movedAddress } from '../peers/cluster-list.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { mustKnowFeatures, type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 import { AnswerRecorder } from '../loop/answer-recorder.ts';
+import { CommandCosts } from '../loop/command-costs.ts';
 import { logGuesses } from '../repair/log/log-repair.ts';
 import { replayChecked } from './checked-replay.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
@@ -108,6 +109,9 @@ export interface OpenedNode {
   readonly answerRecorder: AnswerRecorder | null;
   /** Bytes of log that have been applied already. */
   readonly replayedBytes: number;
+  /** How long applying them took. */
+  readonly replayedMs: number;
+  readonly commandCosts: CommandCosts;
 }
 
 /** Recovers the state of a node and connects its parts. If that fails, everything that was opened is closed again. */
@@ -203,9 +207,11 @@ async function assemble(
   const isRecorded = effects !== null && files !== undefined;
   // Code that lacks a feature would fail in the replay, for a reason that is harder to understand.
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
-  const { bytes: replayedBytes, ...replayed } = isRecorded
+  const commandCosts = new CommandCosts(runtime);
+  state.timeWith(commandCosts);
+  const { bytes: replayedBytes, busyMs: replayedMs, ...replayed } = isRecorded
     ? await replayChecked(state, effects, log, files, runtime, resolved.backup?.restoreIfEmpty)
-    : { bytes: 0, divergence: null };
+    : { bytes: 0, busyMs: 0, divergence: null };
   const answerRecorder = isRecorded
     ? new AnswerRecorder({ files, effects, log, logger, state, ...replayed })
     : null;
@@ -270,6 +276,8 @@ async function assemble(
     quarantine,
     answerRecorder,
     replayedBytes,
+    replayedMs,
+    commandCosts,
   };
 }
 

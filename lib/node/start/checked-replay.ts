@@ -9,7 +9,7 @@ import { type Runtime, yieldToIo } from '../../util/runtime.ts';
 import { advice } from '../answers/divergence.ts';
 import type { Unchecked } from '../loop/answer-recorder.ts';
 import { compare, MAX_RECALLED } from '../loop/answer-records.ts';
-import { applyRecord } from '../loop/applier.ts';
+import { applyRecord, MAX_TURN_MS } from '../loop/applier.ts';
 import { refusedBy } from '../repair/loss/amendments.ts';
 
 const READ_BYTES = 1 << 18;
@@ -19,6 +19,8 @@ const SPARE_FILES = 1.5;
 export interface Replayed {
   /** Bytes of log that were applied. */
   readonly bytes: number;
+  /** How long applying them took. */
+  readonly busyMs: number;
   /** Set if the state is known to be wrong, so that it must be fetched from another node. */
   readonly divergence: Divergence | null;
   /** Set if entries are left for the running node to check. */
@@ -49,7 +51,7 @@ export async function replayChecked(
   const leaveRest = (): Replayed => {
     let through = 0;
     for (const { index } of files.read()) through = Math.max(through, index);
-    return { bytes: 0, divergence, unchecked: { through, nextStep } };
+    return { bytes: 0, busyMs: 0, divergence, unchecked: { through, nextStep } };
   };
   // Some may not be committed, but then the node has not applied the entries that they name.
   state.refusals.amended = refusedBy(log.recovery.configs);
@@ -61,8 +63,8 @@ export async function replayChecked(
       if (!(await replay.check(files, Infinity, () => isShortOfSpace(state)))) return leaveRest();
     } else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
     else if (await replay.reachesSum(divergence)) files.endDivergence(0);
-    else return { bytes: replay.bytes, divergence };
-    return { bytes: replay.bytes, divergence: null };
+    else return { bytes: replay.bytes, busyMs: replay.busyMs, divergence };
+    return { bytes: replay.bytes, busyMs: replay.busyMs, divergence: null };
   } catch (error) {
     // Only a node that has started can fetch a page from its peers.
     if (state.pager.lost === null) throw error;
@@ -74,6 +76,9 @@ export async function replayChecked(
 
 class Replay {
   bytes = 0;
+  busyMs = 0;
+  /** The value of `busyMs` from which the event loop gets its next turn. */
+  #yieldAtMs = MAX_TURN_MS;
   readonly #state: ReplicatedState;
   readonly #effects: Effects;
   readonly #log: LogStore;
@@ -150,9 +155,15 @@ class Replay {
         this.#slice = (await log.read(index, log.recovery.lastIndex, READ_BYTES)).bytes;
         this.#at = 0;
       }
+      if (this.busyMs >= this.#yieldAtMs) {
+        this.#yieldAtMs = this.busyMs + MAX_TURN_MS;
+        await yieldToIo(this.#runtime);
+      }
+      const startedMs = this.#runtime.now();
       const apply = (): void => applyRecord(state, index, this.#slice, this.#at, []);
       if (index === last) applyLast(apply);
       else apply();
+      this.busyMs += this.#runtime.now() - startedMs;
       const bytes = recordBytes(recordBodyBytes(this.#slice, this.#at));
       this.#at += bytes;
       this.bytes += bytes;

@@ -25,6 +25,7 @@ function pipelineAt(busyShare: number) {
     runtime,
     reclaimer: { isHolding: false },
     batchSize: new BatchSize(MAX_BATCH_BYTES),
+    opened: { commandCosts: { entryEnd: (_bytes, _start, end) => end } },
   });
   const sink = { out: new ByteWriter(64), flush: () => undefined };
   return {
