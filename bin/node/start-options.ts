@@ -218,6 +218,11 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     unit: MIB,
     sets: 'node.snapshotLogBytes',
   },
+  '--snapshot-replay-ms <ms>': {
+    help: 'take a snapshot when a restart would replay the log for this long (default: 200, unless --snapshot-log-mb is set)',
+    time: [1, 86_400_000],
+    sets: 'node.snapshotReplayMs',
+  },
   '--max-memory-mb <n>': {
     help: 'MiB of memory that the process may use; data beyond that is kept on disk (default: the limit of the container or host)',
     integer: [128, 16_777_216],

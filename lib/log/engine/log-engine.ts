@@ -231,7 +231,11 @@ export class LogEngine {
   compact(through: Index): boolean {
     return this.#run(() => {
       const { segments, current, lastIndex } = this.image;
-      if (this.#damage !== null || !this.image.canDrop(Math.min(through, lastIndex))) return false;
+      if (this.#damage !== null) return false;
+      if (!this.image.canDrop(Math.min(through, lastIndex))) {
+        this.#preallocation.compacted(current);
+        return false;
+      }
       const mayKeep = segments[0]!.header.sequence >= this.#firstFresh;
       if (!this.#preallocation.recycle(segments[0]!, current, mayKeep)) return false;
       this.image.drop();

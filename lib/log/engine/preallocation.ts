@@ -16,6 +16,10 @@ import type { LogSizes } from '../log-store.ts';
 
 /** No segment takes up more than this fraction of a disk, because a log shrinks only by whole segments. */
 const DISK_SHARE = 16;
+/** Segments up to this size are read so quickly that their growth does not depend on compaction. */
+const QUICK_SEGMENT_BYTES = 8 << 20;
+/** A segment that has seen this many compactions is followed by a smaller one. */
+const SHRINKING_COMPACTIONS = 6;
 /** How far zeros are kept ahead of the log while it is idle, in pieces of `fillBytes`, unless more is configured. */
 const FILL_AHEAD = 4;
 /** The space prepared ahead is divided into at least this many segments. */
@@ -41,6 +45,8 @@ export class Preallocation {
   #isScarce = false;
   /** How much the log may write before the next check. */
   #bytesUntilCheck = 0;
+  /** The segment that was being written at the last compaction, and the number of compactions during that segment. */
+  #compactions = { sequence: -Infinity, count: 0 };
 
   /** `wait` waits a while for space on a full disk and returns false if there is no point in waiting any longer. */
   constructor(
@@ -142,9 +148,15 @@ export class Preallocation {
     return this.spares.recycle(dropped.path, dropped.fileBytes, wantedBytes);
   }
 
+  /** Called when a compaction has removed all the segments that it could. */
+  compacted({ header: { sequence } }: Segment): void {
+    const before = this.#compactions;
+    this.#compactions = { sequence, count: before.sequence === sequence ? before.count + 1 : 1 };
+  }
+
   /**
    * Returns the capacity for the next segment: twice that of a full one, as long as the disk has space for many of that
-   * size.
+   * size. A start reads whole segments, so they do not grow far beyond the amount of log between two compactions.
    */
   capacityAfter(current: Segment | undefined): number {
     const share = this.#space === null ? Infinity : Math.floor(this.#space.totalBytes / DISK_SHARE);
@@ -152,9 +164,15 @@ export class Preallocation {
     const aheadBytes = Math.min(maxSegmentBytes, Math.floor(this.#sizes.aheadBytes / AHEAD_SEGMENTS));
     const minSegmentBytes = Math.max(this.#sizes.minSegmentBytes, aheadBytes);
     if (current === undefined) return minSegmentBytes;
-    const { capacityBytes } = current.header;
-    const filled = current.writeOffset * 2 > capacityBytes;
-    return Math.max(minSegmentBytes, Math.min(maxSegmentBytes, filled ? capacityBytes * 2 : capacityBytes));
+    return Math.max(minSegmentBytes, Math.min(maxSegmentBytes, this.#wantedAfter(current)));
+  }
+
+  #wantedAfter({ header: { capacityBytes, sequence }, writeOffset }: Segment): number {
+    const compactions = this.#compactions;
+    if (capacityBytes < QUICK_SEGMENT_BYTES || compactions.sequence < sequence - 1)
+      return writeOffset * 2 > capacityBytes ? capacityBytes * 2 : capacityBytes;
+    const shrinks = compactions.sequence === sequence && compactions.count >= SHRINKING_COMPACTIONS;
+    return shrinks ? Math.max(QUICK_SEGMENT_BYTES, Math.floor(capacityBytes / 2)) : capacityBytes;
   }
 
   /** Whether there is enough space to create a spare: the disk must not count as nearly full because of it. */

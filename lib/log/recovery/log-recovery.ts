@@ -322,8 +322,8 @@ export function recoverFromSnapshot(
 }
 
 /**
- * Reads the log from the segment before the one in which `snapshot` ends, which keeps some entries for followers. The
- * earlier ones are left out, as compaction would have removed them. Returns null if there are none, or the rest does not
+ * Reads the log from `keepBytes` before the segment in which `snapshot` ends, for followers and the continuous backup.
+ * Earlier segments are left out, as compaction would have removed them. Returns null if there are none, or the rest does not
  * continue the log after the snapshot.
  */
 export function recoverTail(
@@ -331,10 +331,18 @@ export function recoverTail(
   directory: string,
   owner: number,
   snapshot: SnapshotMeta,
+  keepBytes: number,
 ): RecoveredLog | null {
   const last = lastSegmentAfter(disk, directory, owner, snapshot.index);
-  if (last === undefined || segmentsIn(disk, directory)[0]!.sequence >= last - 1) return null;
-  const rest = recoverLog(disk, directory, owner, last - 1);
+  if (last === undefined) return null;
+  const earlier = segmentsIn(disk, directory).filter(({ sequence }) => sequence < last);
+  let from = last;
+  for (let keptBytes = 0; keptBytes < keepBytes && earlier.length > 0; from--) {
+    const header = readSegmentHeader(disk, earlier.pop()!.path);
+    keptBytes += typeof header === 'string' ? Infinity : header.capacityBytes;
+  }
+  if (earlier.length === 0) return null;
+  const rest = recoverLog(disk, directory, owner, from);
   return rest !== null && followsOn(rest.image, snapshot) ? rest : null;
 }
 

@@ -49,7 +49,7 @@ export interface ApplierDeps {
   /** Bytes of log that were applied while the node started. */
   readonly replayedBytes?: number;
   /** How long that took. */
-  readonly opened?: { readonly replayedMs: number };
+  readonly opened: { readonly replayedMs: number };
   readonly wake: () => void;
   readonly failed: (error: Error) => void;
 }
@@ -80,7 +80,7 @@ export class Applier {
     // The replay of the start may have ended at a bad page. If that entry counted, peers would supply the page as it left it.
     this.#applied = deps.state.appliedIndex - (deps.state.pager.lost ? 1 : 0);
     this.#appliedBytes = deps.replayedBytes ?? 0;
-    this.busyMs = deps.opened?.replayedMs ?? 0;
+    this.busyMs = deps.opened.replayedMs;
   }
 
   /** Unlike the state's own index, this follows a leader's snapshot only once the core has installed it, too. */

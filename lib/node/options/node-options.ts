@@ -179,9 +179,16 @@ export interface NodeOptions {
   readonly maxUncommittedBytes?: number | undefined;
   /**
    * Log bytes after which a snapshot is due (or twice what a snapshot has to write again, if that is more). Each node adds
-   * up to half as much again, so that the nodes do not all write at once. Default 256 MiB.
+   * up to half as much again, so that the nodes do not all write at once. Default 256 MiB. Setting this option
+   * disables the default of `snapshotReplayMs`.
    */
   readonly snapshotLogBytes?: number | undefined;
+  /**
+   * Limits the startup time: a snapshot is due when replaying the log since the last one would take this long, or ten times
+   * as long as the snapshot, if that is more. Each node adds up to half as much again. Default 200, unless
+   * `snapshotLogBytes` is set.
+   */
+  readonly snapshotReplayMs?: number | undefined;
   /**
    * Disk space that the log prepares while it is idle, so that it overwrites instead of growing under load: a fifth
    * more throughput with many calls in flight. Once the log has been compacted, it overwrites its own files anyway. The

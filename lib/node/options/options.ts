@@ -69,6 +69,8 @@ export interface ResolvedOptions {
   readonly maxBatchBytes: number;
   readonly maxUncommittedBytes: number;
   readonly snapshotLogBytes: number;
+  /** `Infinity` if the program has chosen snapshots by the size of the log. */
+  readonly snapshotReplayMs: number;
   readonly logAheadBytes: number;
   /** 0 if the size of the disk determines it. */
   readonly minFreeBytes: number;
@@ -122,6 +124,7 @@ const RULES: Rules<NodeOptions> = {
   maxBatchBytes: positiveUpTo(MAX_BATCH_BYTES),
   maxUncommittedBytes: positive,
   snapshotLogBytes: positive,
+  snapshotReplayMs: timeMs,
   logAheadBytes: notNegative,
   minFreeBytes: positive,
   maxMemoryBytes: positive,
@@ -232,6 +235,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     maxBatchBytes: options.maxBatchBytes ?? 1 << 20,
     maxUncommittedBytes: options.maxUncommittedBytes ?? 32 << 20,
     snapshotLogBytes: options.snapshotLogBytes ?? 256 << 20,
+    snapshotReplayMs: options.snapshotReplayMs ?? (options.snapshotLogBytes === undefined ? 200 : Infinity),
     logAheadBytes: options.logAheadBytes ?? 0,
     minFreeBytes: options.minFreeBytes ?? 0,
     maxMemoryBytes: options.maxMemoryBytes,

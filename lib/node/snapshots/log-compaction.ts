@@ -9,6 +9,11 @@ import type { SnapshotTransfers } from './snapshot-transfers.ts';
 
 /** For a member that lacks it, log of up to this share of the page files is kept: a transfer of all data would cost more. */
 const KEPT_DATA_SHARE = 1 / 2;
+/**
+ * Every start reads the log that is kept. So if startup time is limited, and no member is known to need more, only as much is
+ * kept as a transfer of the snapshot would cost, but at least this much.
+ */
+const MIN_KEPT_BYTES = 4 << 20;
 /** The continuous backup may fall behind by this much log, or by `snapshotLogBytes` if that is more. */
 const BACKUP_BYTES = 256 << 20;
 /** Each entry in the log takes memory. */
@@ -79,10 +84,12 @@ export class LogCompaction {
     const roomForLog = space.low ? space.freeBytes / 2 : this.#schedule.roomForLog;
     const keepBytes = isAll ? 0 : Math.min(options.snapshotLogBytes, roomForLog) / 4;
     this.#keepBytes = keepBytes;
-    while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
+    const transferBytes = Math.max(MIN_KEPT_BYTES, snapshot.sizeBytes + pageBytesOf(snapshot));
+    const usualBytes = options.snapshotReplayMs < Infinity ? Math.min(keepBytes, transferBytes) : keepBytes;
+    while (through > core.prevIndex && kept < usualBytes) kept += core.sizeAt(through--);
     const usual = through;
     const worthBytes = isAll || space.low ? 0 : KEPT_DATA_SHARE * pageBytesOf(snapshot);
-    const mostBytes = Math.min(awaitsCopy ? Infinity : worthBytes, roomForLog / 2);
+    const mostBytes = Math.max(keepBytes, Math.min(awaitsCopy ? Infinity : worthBytes, roomForLog / 2));
     const lowest = Math.max(core.prevIndex, this.#sharedIndex(), through - MAX_KEPT_ENTRIES);
     while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
     this.#keepsForAbsent = through < usual;

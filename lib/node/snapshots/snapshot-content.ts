@@ -14,6 +14,8 @@ const RETRY_MS = 100;
 const CANCEL_CHECK_MS = 250;
 /** Larger syncs are faster, and smaller ones delay the log less. */
 const SYNC_BLOCKS_IN_A_HURRY = 8;
+/** The CPU time for passing one chunk to the snapshot thread, however small it is. */
+const CHUNK_MS = 0.05;
 
 /**
  * Yields the content of a snapshot, piece by piece, and lets the node do other work after each. It is not enough to
@@ -85,6 +87,8 @@ export function arrivesSoon(pending: Promise<void>, runtime: Runtime): Promise<b
 /** A snapshot that has been written but does not count yet. It keeps its page files until one of its methods is called. */
 export interface DraftSnapshot {
   readonly index: Index;
+  /** How long it took to produce the chunks and pass them on, without waiting for the disk or for other work. */
+  readonly encodingMs: number;
   commit(): Promise<unknown>;
   abort(): Promise<void>;
 }
@@ -122,6 +126,8 @@ export async function draftSnapshot(
   let draft: DraftSnapshot | null = null;
   try {
     const writer = await snapshots.create(meta);
+    let encodingMs = 0;
+    let resumedMs = runtime.now();
     try {
       for (const chunk of borrowChunks(view)) {
         const pending = pendingRead(chunk);
@@ -131,11 +137,13 @@ export async function draftSnapshot(
           return null;
         }
         if (pending !== undefined) continue;
+        encodingMs += runtime.now() - resumedMs + CHUNK_MS;
         if (chunk.length > 0) await writer.write(chunk);
         if (checkpoint !== undefined)
           await checkpoint.catchUp(pauseMs === undefined ? SYNC_BLOCKS_IN_A_HURRY : 1);
         const forMs = pauseMs?.(checkpoint?.savedBytes ?? 0) ?? 0;
         await (forMs > 0 ? pause(runtime, forMs) : yieldToIo(runtime));
+        resumedMs = runtime.now();
       }
       if (after !== undefined) await after;
       const pages = checkpoint && (await checkpoint.finish());
@@ -149,7 +157,7 @@ export async function draftSnapshot(
           await abort();
           throw error;
         });
-      return (draft = { index: meta.index, commit, abort });
+      return (draft = { index: meta.index, encodingMs, commit, abort });
     } catch (error) {
       await writer.abort();
       throw error;

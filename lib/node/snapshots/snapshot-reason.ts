@@ -24,12 +24,14 @@ export type RequestReason =
 export type SnapshotReason =
   | RenewalReason
   | RequestReason
-  /** The next start would take long, although the log may be short. */
+  /** The data exceeds the cache, and the next start would take long, although the log may be short. */
   | 'slow start'
   /** Without a snapshot to go back to, a command that meets a bad page would stop the node. */
   | 'first page files'
-  /** The usual reason. */
+  /** The log has grown by `snapshotLogBytes`. */
   | 'long log'
+  /** Replaying the log would take longer than `snapshotReplayMs`. */
+  | 'long replay'
   /** Only the last snapshot still needs many of the page files. */
   | 'unused page files'
   /** Other members take one at this entry, or have a newer one. See `SnapshotRounds`. */
@@ -51,6 +53,8 @@ export interface SnapshotFacts {
   readonly request: RequestReason | null;
   /** Whether commands read page files, and there is no snapshot yet. */
   readonly lacksBase?: boolean;
+  /** See `SnapshotSchedule.isReplayLong`. False while a snapshot should only be taken out of necessity. */
+  readonly isReplayLong?: boolean;
   /** See `SnapshotRounds.isDue`. */
   readonly isDueForPeers?: boolean;
   /** See `SnapshotSchedule`. */
@@ -74,6 +78,7 @@ export function snapshotReason(facts: SnapshotFacts): SnapshotReason | null {
   if (hasNewEntries(facts) && costs.isStartSlow) return 'slow start';
   if (hasNewEntries(facts) && costs.isGrown) return 'long log';
   if (!facts.hasFailed && freesPages(facts) && costs.freesMuch) return 'unused page files';
+  if (hasNewEntries(facts) && facts.isReplayLong === true) return 'long replay';
   if (facts.isDueForPeers === true && index > storedIndex) return 'with other nodes';
   return null;
 }

@@ -3,6 +3,7 @@ import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
+import { ReplayTime } from './replay-time.ts';
 
 /**
  * A snapshot writes some data again: all of it, or by reference its tables and the pages that have changed. Because it is
@@ -13,9 +14,17 @@ const SNAPSHOT_RATIO = 2;
 const MIN_LOG_BYTES = 1 << 20;
 /** Replicas apply the same entries, so without a spread all of them would copy their states at the same moment. */
 const SPREAD = 0.5;
+/** A snapshot must save this multiple of its own CPU time, so that snapshots add at most a tenth to the cost of applying. */
+const REPLAY_PER_COST = 10;
+/** The CPU time for checksums, parity, writing and verifying. */
+const COST_MS_PER_BYTE = 5 / 2 ** 20;
+/** A shutdown replaces a replay of this share of `snapshotReplayMs`. A shorter one is cheaper than a snapshot thread. */
+const SHUTDOWN_SHARE = 1 / 2;
+/** For less log than this, the time measured for built-in commands is mostly that of V8's compiler. */
+const MEASURABLE_LOG_BYTES = 256 << 10;
 /**
- * A start must repeat the work since the last snapshot, and a short log can hold minutes of it if commands wait for the
- * disk. So a snapshot by reference is also due after this many reads, or one for each KiB of its tables, or this much time.
+ * If the data exceeds the cache, replay waits for the disk, and changed pages have to be written anyway. A snapshot is then
+ * due regardless of its cost: after this many reads, or one for each KiB of its tables, or this much time.
  */
 const REPLAY_READS = 30_000;
 const TABLE_BYTES_PER_READ = 1024;
@@ -28,31 +37,38 @@ const SAVED_PER_LOG_BYTE = 1.5;
 const PAUSE_MS = 15;
 /** It does not once no entry has come for this long. */
 const QUIET_MS = 100;
-/** The log grows by this much between two looks, unless data is paged or files could be freed. */
+/** The rules are evaluated after this much log or applying, and in every turn if data is paged or files could be freed. */
 const LOOK_BYTES = 64 << 10;
+const LOOK_MS = 10;
 
 export interface ScheduleDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
   readonly applier: Pick<Applier, 'applied' | 'appliedBytes' | 'busyMs' | 'reads' | 'resetAtBytes'>;
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
 }
 
-/** Says when a snapshot is worth its cost. */
+/** Decides when a snapshot is worth its cost. */
 export class SnapshotSchedule {
   readonly #deps: ScheduleDeps;
   /** The applier's totals, and the size of the data, when the last snapshot was begun. */
-  #last = { appliedBytes: 0, busyMs: 0, reads: 0, slabBytes: 0, wasByReference: false };
+  #last = { appliedBytes: 0, busyMs: 0, replayMs: 0, reads: 0, slabBytes: 0, wasByReference: false };
+  readonly #replayTime: ReplayTime;
+  /** How long the machine took to produce the last snapshot, apart from saving pages; 0 before the first one. */
+  #encodingMs = 0;
   /** By how much the data had grown then, and how much that snapshot had to save besides. */
   #grownBytes = 0;
   #rewrittenBytes = 0;
-  /** The applier's total at the last one that was written. */
+  /** The applier's totals at the last snapshot that was completed. */
   #writtenAtBytes = 0;
+  #writtenAtMs = 0;
   #spread: number;
   #lookAtBytes = 0;
+  #lookAtMs = 0;
   /** What `freedBytes` has found, and for which snapshot and retained files. */
   #freed: { latest: StoredSnapshot | null; retainedBytes: number; bytes: number } | null = null;
 
   constructor(deps: ScheduleDeps) {
     this.#deps = deps;
+    this.#replayTime = new ReplayTime(deps.applier, deps.options.runtime);
     this.#spread = this.#drawSpread();
     this.#last.slabBytes = deps.state.pager.slabBytes;
   }
@@ -71,7 +87,27 @@ export class SnapshotSchedule {
     return applier.appliedBytes - this.#last.appliedBytes >= due * this.#factor;
   }
 
-  /** Whether a start would take long, although the log may be short. */
+  /** Whether replaying the log would take longer than `snapshotReplayMs`, and much longer than a snapshot. */
+  get isReplayLong(): boolean {
+    const { log, options, state } = this.#deps;
+    // The first snapshot by reference starts two threads and runs uncompiled code, on all nodes at once. It delays
+    // commits least while there is little data, and later snapshots reuse its pages.
+    const isFirstByReference =
+      state.savesByReference && !this.#last.wasByReference && log.snapshots.latest?.pages === undefined;
+    const worthMs = isFirstByReference ? 0 : REPLAY_PER_COST * this.#costMs;
+    return this.#replayMs >= Math.max(options.snapshotReplayMs, worthMs) * this.#factor;
+  }
+
+  /** Whether a snapshot at shutdown would save the next start more time than it takes. */
+  get shortensRestart(): boolean {
+    const { applier, options, state } = this.#deps;
+    const isMeasurable = state.effects !== null || applier.appliedBytes >= MEASURABLE_LOG_BYTES;
+    // This uses the total of the process: after a restart, even a short replay has to compile the same code again.
+    const hasWorked = this.#replayTime.totalMs >= (isMeasurable ? SHUTDOWN_SHARE : 1) * options.snapshotReplayMs;
+    return hasWorked && applier.busyMs - this.#writtenAtMs > this.#costMs;
+  }
+
+  /** Whether a start would take long because the data exceeds the cache, although the log may be short. */
   get isStartSlow(): boolean {
     const { applier, log, state } = this.#deps;
     if (!state.pager.isBeyondCache || !state.savesByReference) return false;
@@ -137,12 +173,13 @@ export class SnapshotSchedule {
     return afterBytes < room.cleaningBytes && afterBytes < this.rewoundBytes;
   }
 
-  /** Whether enough has happened since the last time that this was true to be worth a look. Each turn asks. */
+  /** Called in each turn. Returns whether enough has happened to evaluate the rules again. */
   hasChanged(): boolean {
     const { applier, options, state } = this.#deps;
-    const { appliedBytes } = applier;
-    if (appliedBytes < this.#lookAtBytes && state.pager.retainedBytes === 0 && !state.pager.isBeyondCache)
-      return false;
+    const { appliedBytes, busyMs } = applier;
+    const hasApplied = appliedBytes >= this.#lookAtBytes || (busyMs >= this.#lookAtMs && options.snapshotReplayMs < Infinity);
+    if (!hasApplied && state.pager.retainedBytes === 0 && !state.pager.isBeyondCache) return false;
+    this.#lookAtMs = busyMs + LOOK_MS;
     this.#lookAtBytes = appliedBytes + Math.min(LOOK_BYTES, options.snapshotLogBytes / 1024);
     return true;
   }
@@ -153,7 +190,8 @@ export class SnapshotSchedule {
     const { appliedBytes, busyMs, reads } = applier;
     const { slabBytes } = state.pager;
     this.#grownBytes = Math.max(0, slabBytes - this.#last.slabBytes);
-    this.#last = { appliedBytes, busyMs, reads, slabBytes, wasByReference: state.savesByReference };
+    const replayMs = this.#replayTime.totalMs;
+    this.#last = { appliedBytes, busyMs, replayMs, reads, slabBytes, wasByReference: state.savesByReference };
     this.#spread = this.#drawSpread();
   }
 
@@ -175,10 +213,26 @@ export class SnapshotSchedule {
     };
   }
 
-  /** Called when it is complete, with the size of the slabs that it has written to page files. */
-  written(savedBytes: number): void {
+  /** Called when a snapshot is complete, with the size of the slabs that it wrote to page files, and the machine's time. */
+  written(savedBytes: number, encodingMs: number = 0): void {
+    // Saving pages is charged by the byte, because the next snapshot may have far fewer to save.
+    this.#encodingMs = Math.max(0, encodingMs - COST_MS_PER_BYTE * savedBytes);
+    this.#writtenAtMs = this.#last.busyMs;
     this.#writtenAtBytes = this.#last.appliedBytes;
     this.#rewrittenBytes = Math.max(0, savedBytes - this.#grownBytes);
+  }
+
+  get #replayMs(): number {
+    return this.#replayTime.totalMs - this.#last.replayMs;
+  }
+
+  /** The estimated CPU time of the next snapshot. */
+  get #costMs(): number {
+    const { log, state } = this.#deps;
+    const lastBytes = log.snapshots.latest?.sizeBytes ?? 0;
+    const { slabBytes, unsavedBytes } = state.pager;
+    const bytes = state.savesByReference ? unsavedBytes + lastBytes : Math.max(slabBytes, lastBytes);
+    return this.#encodingMs + COST_MS_PER_BYTE * bytes;
   }
 
   /** Snapshots by reference are taken in rounds, where the lowest draw of all nodes would count. */

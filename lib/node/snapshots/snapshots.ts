@@ -42,7 +42,7 @@ const LARGE_STATE_BYTES = 10_000_000;
 /** The pause after a failure grows with so many failures in a row. */
 const MAX_PAUSES = 20;
 /** These leave the disk to commits. */
-const UNHURRIED: readonly SnapshotReason[] = ['first page files', 'long log', 'with other nodes'];
+const UNHURRIED: readonly SnapshotReason[] = ['first page files', 'long log', 'long replay', 'with other nodes'];
 
 export interface SnapshotCounts {
   readonly taken: number;
@@ -269,13 +269,14 @@ export class Snapshots {
 
   /**
    * Takes a snapshot after `close`, so that the next start has nothing to replay: if a user's code has run since the last
-   * one, because that start may have other code, and if the snapshot is by reference, because that is quicker. With
-   * `replacesFiles`, the state in memory may be the only copy.
+   * one, because that start may have other code, and if the snapshot is quicker than the replay, as one by reference
+   * always is. With `replacesFiles`, the state in memory may be the only copy.
    */
   async takeLast(replacesFiles = false): Promise<void> {
     const { applier, core, log, options, state } = this.#deps;
     const { appliedIndex: index, effects } = state;
-    const hasNews = (state.savesByReference ? index : (effects?.changedIndex ?? 0)) > this.#storedIndex;
+    const isQuicker = state.savesByReference || this.#schedule.shortensRestart;
+    const hasNews = (isQuicker ? index : (effects?.changedIndex ?? 0)) > this.#storedIndex;
     if (replacesFiles ? index === 0 : !hasNews) return;
     if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
     if (!replacesFiles && (this.#preventsRollback || this.#schedule.isWasteful)) return;
@@ -314,6 +315,13 @@ export class Snapshots {
     return options.runtime.now() >= this.retryMs && !this.#preventsRollback;
   }
 
+  /** Such a snapshot only saves time, so it must not prevent a rollback, or replace the log of a state that is in doubt. */
+  get #isReplayLong(): boolean {
+    const { answers, options, space } = this.#deps;
+    if (!this.#schedule.isReplayLong || space.low || options.runtime.now() < this.retryMs) return false;
+    return !answers.isInDoubt && !this.#preventsRollback;
+  }
+
   get #storedIndex(): Index {
     return this.#deps.log.snapshots.latest?.meta.index ?? 0;
   }
@@ -330,6 +338,7 @@ export class Snapshots {
       renewal: due !== null && isHeldUp ? { ...due, through: index } : due,
       request: this.#request,
       lacksBase: this.#lacksBase,
+      isReplayLong: this.#isReplayLong,
       isDueForPeers: this.#deps.rounds.isDue,
       costs: this.#schedule,
     };
@@ -394,12 +403,13 @@ export class Snapshots {
     const [view, missed] = bad.watch(() =>
       checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint),
     );
+    const viewMs = runtime.now() - startedMs;
     // Locks get past a bad page only with a format that earlier releases cannot read, and this one may be back in a moment.
     const isPremature = missed?.missing === null && bad.has(missed);
     const { bytesAtOnce: bytes = 0 } = view;
     if (bytes >= this.#reportFromBytes) {
       this.#reportFromBytes = 2 * bytes;
-      const forMs = Math.round(runtime.now() - startedMs);
+      const forMs = Math.round(viewMs);
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
     const isCancelled = (): boolean =>
@@ -422,7 +432,7 @@ export class Snapshots {
         return draft.abort().then(() => false);
     }
     await draft.commit();
-    this.#schedule.written(checkpoint?.savedBytes ?? 0);
+    this.#schedule.written(checkpoint?.savedBytes ?? 0, viewMs + draft.encodingMs);
     return true;
   }
 
@@ -450,7 +460,8 @@ export class Snapshots {
     this.#last = { ...this.#last, failure: null };
     this.#counts.taken++;
     this.#counts.lastDurationMs = this.#last.tookMs;
-    logger.info({ index, reason }, 'snapshot taken');
+    // A busy node with a small state takes one every second.
+    logger[reason === 'long replay' ? 'debug' : 'info']({ index, reason }, 'snapshot taken');
     if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
     this.#compaction.compact(this.#renewal.begunFor !== null && this.#renewal.replacesLog ? 'all' : 'old');
     this.#renewal.succeeded(index);

@@ -42,6 +42,7 @@ function fromDisk() {
     replies: {} as unknown as Replies,
     runtime,
     batchSize,
+    opened: { replayedMs: 0 },
   };
   const applier = new Applier({
     ...parts,
@@ -132,6 +133,7 @@ t.test('two blocks of memory are enough to apply any number of entries from disk
     replies: {} as unknown as Replies,
     runtime,
     batchSize,
+    opened: { replayedMs: 0 },
   };
   let isMore = true;
   const applier = new Applier({
@@ -176,6 +178,7 @@ t.test('a turn ends when applying has taken long, however small the entries are'
     replies: {} as unknown as Replies,
     runtime: { now: () => nowMs },
     batchSize,
+    opened: { replayedMs: 0 },
     ...unobserved,
     wake: () => turns++,
     failed: (error) => t.fail(error.message),
