@@ -117,6 +117,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'one node killed, beside a program that only reads its files',
     short: '--items=1000 --entries=10 --rounds=1',
   },
+  'restart aged': {
+    program: 'apps/aging/startup',
+    measures: 'startup CPU time after millions of jobs, against a new node',
+    short: '--jobs=100 --kills=1',
+  },
   scale: {
     program: 'scale',
     measures: '1 to 7 nodes, longer logs, more stacks and sessions',
@@ -126,6 +131,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     program: 'endurance',
     measures: 'memory, files and disk during twenty million calls',
     short: '--calls=2000 --conc=8 --stacks=4 --nodes=1',
+  },
+  'endurance app': {
+    program: 'apps/aging/endurance',
+    measures: 'heap, disk and startup time of three embedded replicas during a million jobs',
+    short: '--jobs=30 --runs=3 --workers=3 --rows=1',
   },
   'large-state': {
     program: 'large-state/main',
@@ -142,6 +152,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     program: 'pauses/collections',
     measures: 'how long commands, a snapshot and a restart block a large machine of your own',
     short: '--mb=1 --conc=1 --secs=1 --limit=60000',
+  },
+  'pauses burst': {
+    program: 'pauses/burst',
+    measures: 'how long a burst of slow commands blocks the event loop',
+    short: '--commands=20',
   },
   'pauses snapshots': {
     program: 'pauses/snapshots',

@@ -3,11 +3,11 @@
  * open files and memory must not grow with the number of calls, nor with the number of stacks that existed for a short
  * time.
  */
-import { readdirSync, statSync } from 'node:fs';
-import path from 'node:path';
+import { readdirSync } from 'node:fs';
 import { Client } from '../lib/client/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, type ClusterNode } from './support/cluster.ts';
+import { directoryBytes } from './support/probes/directory-bytes.ts';
 import { usageOf } from './support/probes/process-usage.ts';
 import { Progress } from './support/report/progress.ts';
 import { grouped, hardware, table } from './support/report/report.ts';
@@ -28,6 +28,8 @@ npm run bench -- endurance [options]
 
 Ends with status 1 if a call failed, if a stack does not hold what it should at the end, or if the nodes held
 more in the last quarter than 1.25 times the most they held in the half before it.
+
+"endurance app" checks an application with embedded nodes, jobs and workflows.
 `;
 
 const args = new Arguments(USAGE, {
@@ -101,7 +103,7 @@ function look(done: number, perSecond: number): Row {
   return {
     calls: done,
     calls_per_s: Math.round(perSecond),
-    directory_mb: Math.round(most(({ directory }) => sizeOf(directory)) / 2 ** 20),
+    directory_mb: Math.round(most(({ directory }) => directoryBytes(directory)) / 2 ** 20),
     open_files: most(({ pid }) => openFiles(pid)),
     rss_mb: Math.round(Math.max(...usageOf(cluster.pids).map(({ rssBytes }) => rssBytes)) / 2 ** 20),
   };
@@ -128,15 +130,4 @@ function report(): void {
 
 function openFiles(pid: number): number {
   return process.platform === 'linux' ? readdirSync(`/proc/${pid}/fd`).length : 0;
-}
-
-function sizeOf(directory: string): number {
-  return readdirSync(directory, { recursive: true, withFileTypes: true }).reduce(
-    (sum, entry) =>
-      sum +
-      (entry.isFile()
-        ? (statSync(path.join(entry.parentPath, entry.name), { throwIfNoEntry: false })?.size ?? 0)
-        : 0),
-    0,
-  );
 }

@@ -18,7 +18,7 @@ if (given[0] === '--help') {
   process.exit(0);
 }
 const words = (given[0] ?? '-').startsWith('-') ? ['throughput', ...given] : given;
-const length = Object.hasOwn(BENCHMARKS, words[0]!) ? 1 : 2;
+const length = Object.hasOwn(BENCHMARKS, words.slice(0, 2).join(' ')) ? 2 : 1;
 const name = words.slice(0, length).join(' ');
 if (!Object.hasOwn(BENCHMARKS, name)) {
   process.stderr.write(`There is no benchmark "${words[0]}".\n\n${USAGE}`);
