@@ -1,5 +1,6 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { LinkedSignal } from '../../../client/calls/linked-signal.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { warnOfFault } from '../../../util/warn-once.ts';
@@ -104,7 +105,7 @@ export async function startCron(
     running.delete(name);
     throw error;
   });
-  const stopped = new AbortController();
+  const stopped = new LinkedSignal(signal);
   const stopChecks = watchSchedule(queue, { maxIdleMs, nextMs }, setSchedule, () => {
     const message =
       `the cron job ${JSON.stringify(name)} no longer runs: its schedule, its queue or its namespace was removed. ` +
@@ -117,12 +118,13 @@ export async function startCron(
       closeGraceMs,
       onError,
       onFailed: options.onFailed,
-      signal: AbortSignal.any([stopped.signal, ...(signal ? [signal] : [])]),
+      signal: stopped.signal,
     })
     .catch((error: unknown) => {
       if (!CordwoodError.is(error) || error.code !== 'CLOSED') onError(error);
     })
     .finally(() => {
+      stopped.unlink();
       stopChecks();
       running.delete(name);
     });

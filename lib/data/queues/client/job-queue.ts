@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation, Result as Row } from '../../../../protocol/operations/operation.ts';
+import { LinkedSignal, TIME_UP } from '../../../client/calls/linked-signal.ts';
 import { QueueLevel } from '../levels.ts';
 import { DEFAULT_KEEP_RESULT_MS, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { jobFailed, QUEUE_SETTINGS, QueueOp, Queues, resultLost } from '../operations.ts';
@@ -190,10 +191,10 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   /** `isNew`: the job was just pushed, so the wait can begin without a look at it. */
   async #result(id: number, options: ResultOptions, isNew: boolean): Promise<Result> {
     const { onProgress, timeoutMs = Infinity } = options;
-    const timeUp = new AbortController();
+    const stop = new LinkedSignal(options.signal);
     const cancelTimer =
-      timeoutMs > MAX_TIMER_MS ? null : runningTimer(this.#calls.runtime, timeoutMs, () => timeUp.abort());
-    const signal = AbortSignal.any([options.signal ?? [], timeUp.signal].flat());
+      timeoutMs > MAX_TIMER_MS ? null : runningTimer(this.#calls.runtime, timeoutMs, () => stop.abort(TIME_UP));
+    const { signal } = stop;
     type Found = JobInfo<Value, Result>;
     const read = (): Promise<Found> => this.#call(Queues.job, { id }, { signal });
     // The node that answers may be behind, so only "done" is believed: a failed job may have been retried since.
@@ -215,9 +216,10 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
         done = await awaitDone(onProgress && job.version);
       }
     } catch (error) {
-      if (!timeUp.signal.aborted || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
+      if (signal.reason !== TIME_UP || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
       throw jobTimeout(`job ${id} was not done within ${timeoutMs} ms; it may still finish`, 'unknown');
     } finally {
+      stop.unlink();
       cancelTimer?.();
     }
   }

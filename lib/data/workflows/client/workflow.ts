@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { LinkedSignal, TIME_UP } from '../../../client/calls/linked-signal.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import type { PinningCalls } from '../../../client/part-calls.ts';
@@ -345,13 +346,14 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     { signal, timeoutMs = Infinity }: RunCallOptions,
     tooLate: () => CordwoodError,
   ): Promise<T> {
-    const timeUp = timeoutMs > MAX_TIMER_MS ? null : new AbortController();
-    const cancelTimer = timeUp && runningTimer(this.#store.calls.runtime, timeoutMs, () => timeUp.abort());
+    const stop = timeoutMs > MAX_TIMER_MS ? null : new LinkedSignal(signal);
+    const cancelTimer = stop && runningTimer(this.#store.calls.runtime, timeoutMs, () => stop.abort(TIME_UP));
     try {
-      return await wait(timeUp ? AbortSignal.any([signal ?? [], timeUp.signal].flat()) : signal);
+      return await wait(stop?.signal ?? signal);
     } catch (error) {
-      throw timeUp?.signal.aborted === true && hasCode(error, 'ABORTED') ? tooLate() : error;
+      throw stop?.signal.reason === TIME_UP && hasCode(error, 'ABORTED') ? tooLate() : error;
     } finally {
+      stop?.unlink();
       cancelTimer?.();
     }
   }

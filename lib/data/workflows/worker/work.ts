@@ -1,3 +1,4 @@
+import { LinkedSignal } from '../../../client/calls/linked-signal.ts';
 import {
   callback,
   checkOptions,
@@ -58,8 +59,8 @@ export async function workOnRuns(
     onError = warner(store.workflow),
     onFailed,
   } = options;
-  const stop = new AbortController();
-  const signal = AbortSignal.any([stop.signal, options.signal ?? []].flat());
+  const stop = new LinkedSignal(options.signal);
+  const { signal } = stop;
   let failure: { readonly error: unknown } | undefined;
   const fail = (error: unknown): void => {
     failure ??= { error };
@@ -141,6 +142,7 @@ export async function workOnRuns(
       ),
     ).catch(fail),
   ]);
+  stop.unlink();
   await leave();
   removeHook?.();
   if (failure !== undefined) throw failure.error;

@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../../protocol/errors.ts';
+import { LinkedSignal } from '../../../../client/calls/linked-signal.ts';
 import { assertOptions } from '../../../../client/calls/check-call.ts';
 import { type ClosableWorker, CLOSE_GRACE_MS, Shutdown } from '../../../../client/shutdown.ts';
 import { atExit } from '../../../../util/at-exit.ts';
@@ -39,7 +40,7 @@ export class JobFeed<Value> {
   readonly #slots: FreeSlots<Value>;
   readonly #listener: SlotListener<Value>;
   readonly #shutdown: Shutdown;
-  readonly #stop = new AbortController();
+  readonly #stop: LinkedSignal;
   /** The jobs of each answer, as long as one of them is not over. */
   readonly #answers = new Set<{ jobs: readonly Job[] }>();
   #isDone = false;
@@ -51,7 +52,8 @@ export class JobFeed<Value> {
     checkWhole('concurrency', concurrency, 1);
     checkWhole('closeGraceMs', closeGraceMs, 0, MAX_TIMER_MS);
     this.concurrency = concurrency;
-    this.stopped = signal === undefined ? this.#stop.signal : AbortSignal.any([signal, this.#stop.signal]);
+    this.#stop = new LinkedSignal(signal);
+    this.stopped = this.#stop.signal;
     // Each slot that rests listens to it.
     setMaxListeners(0, this.stopped);
     this.suspects = suspectsOf(source.calls);
