@@ -9,18 +9,19 @@ const ENTRY_MS = 8;
 const TIMED_COMMANDS = 16;
 /** An average covers approximately this many recent commands. */
 const WINDOW = 64;
+/** An execution counts for at most this multiple of the average, unless the previous one was slow too. */
+const OUTLIER_FACTOR = 16;
 /** An average is used once it rests on this much execution time. The first executions mostly measure V8's compiler. */
 const EVIDENCE_MS = 10;
 /** A kind of command that has not reached `EVIDENCE_MS` after this many executions is cheap. */
 const EVIDENCE_COMMANDS = 16;
 
-/** The moving average of execution times, without isolated outliers such as a garbage collection. */
+/** The moving average of execution times, without isolated outliers such as a garbage collection or a wait for a core. */
 class AverageCost {
   #count = 0;
   #totalMs = 0;
   #meanMs = 0;
-  /** The longest recent execution. No sample counts for more, so a long execution counts only if it recurs. */
-  #peakMs = 0;
+  #previousMs = 0;
 
   get isKnown(): boolean {
     return this.#totalMs >= EVIDENCE_MS || this.#count >= EVIDENCE_COMMANDS;
@@ -31,8 +32,8 @@ class AverageCost {
   }
 
   add(tookMs: number): void {
-    const sampleMs = Math.min(tookMs, this.#peakMs);
-    this.#peakMs = Math.max(tookMs, this.#peakMs * (1 - 1 / WINDOW));
+    const sampleMs = Math.min(tookMs, Math.max(this.#previousMs, OUTLIER_FACTOR * this.#meanMs));
+    this.#previousMs = tookMs;
     this.#count = Math.min(this.#count + 1, WINDOW);
     this.#totalMs += sampleMs;
     this.#meanMs += (sampleMs - this.#meanMs) / this.#count;

@@ -93,7 +93,7 @@ export class Pipeline {
       this.batcher.done(batch);
       this.proposals.add(index, batch, now);
       // A turn applies only one such entry. Committing them faster would make every read wait for the whole burst.
-      if (this.batcher.isSplitting && this.proposals.unapplied >= MAX_PIPELINE) return;
+      if (this.batcher.isSplitting && this.proposals.hasBacklog) return;
     }
   }
 
@@ -251,9 +251,9 @@ export class Proposals {
     return this.#inFlight.length;
   }
 
-  /** Number of batches that are proposed and not applied. */
-  get unapplied(): number {
-    return this.#waiting.length;
+  /** Whether committed batches are waiting to be applied. */
+  get hasBacklog(): boolean {
+    return this.#waiting.length > this.#inFlight.length;
   }
 
   get inFlightBytes(): number {

@@ -22,7 +22,7 @@ class Rig {
     log: { snapshots: { latest: this.latest } },
     state: { pager: this.pager, savesByReference: true },
     space: { known: false },
-    options: { runtime: this.runtime, snapshotLogBytes: 256 * MIB },
+    options: { runtime: this.runtime, snapshotLogBytes: 256 * MIB, snapshotReplayMs: 200 },
   } as unknown as ScheduleDeps);
 }
 
@@ -82,4 +82,22 @@ t.test('a snapshot pauses while it is ahead of the log, and clients write', asyn
   t.ok(pauseMs(2 * MIB) > 0);
   runtime.advance(200);
   t.equal(pauseMs(3 * MIB), 0);
+});
+
+t.test('replay time is weighed against the cost of the snapshot', async (t) => {
+  const { applier, pager, schedule } = new Rig();
+  pager.isBeyondCache = false;
+  applier.busyMs = 220;
+  t.strictSame([schedule.hasChanged(), schedule.hasChanged(), schedule.isReplayLong], [true, false, false]);
+  applier.busyMs = 250;
+  t.ok(schedule.hasChanged() && schedule.isReplayLong, 'although the log has not grown, as with ticks');
+  pager.unsavedBytes = 100 * MIB;
+  t.notOk(schedule.isReplayLong || schedule.shortensRestart, 'many bytes to write');
+  pager.unsavedBytes = 0;
+  schedule.begun();
+  schedule.written(0, 95);
+  applier.busyMs += 1200;
+  t.strictSame([schedule.isReplayLong, schedule.shortensRestart], [false, true], 'a slow snapshot');
+  applier.busyMs += 50;
+  t.ok(schedule.isReplayLong);
 });
