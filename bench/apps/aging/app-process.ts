@@ -10,7 +10,9 @@ export class AppProcess {
   readonly #exited: Promise<unknown>;
 
   private constructor(dataDir: string, voters: number) {
-    this.#child = fork(new URL('replica.js', import.meta.url), [dataDir, String(voters)], { execArgv: ['--expose-gc'] });
+    this.#child = fork(new URL('replica.js', import.meta.url), [dataDir, String(voters)], {
+      execArgv: ['--expose-gc'],
+    });
     this.#exited = once(this.#child, 'exit');
   }
 

@@ -23,10 +23,21 @@ With at least 8 rows, it ends with status 1 if the maximum of the last quarter e
 the heap by 5 %, or the directory or the startup time by 50 %. Those two vary with the time since the last snapshot.
 `;
 
-const args = new Arguments(USAGE, { jobs: '1000000', runs: '20000', workers: '3000', rows: '12', data: '', json: '' });
+const args = new Arguments(USAGE, {
+  jobs: '1000000',
+  runs: '20000',
+  workers: '3000',
+  rows: '12',
+  data: '',
+  json: '',
+});
 const REPLICAS = 3;
 const MIN_JUDGED_ROWS = 8;
-const MAX_GROWTH = [['heap_kb', 1.05], ['directory_mb', 1.5], ['startup_cpu_ms', 1.5]] as const;
+const MAX_GROWTH = [
+  ['heap_kb', 1.05],
+  ['directory_mb', 1.5],
+  ['startup_cpu_ms', 1.5],
+] as const;
 
 type Row = Readonly<Record<'jobs' | (typeof MAX_GROWTH)[number][0], number>>;
 

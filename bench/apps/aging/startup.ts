@@ -38,7 +38,11 @@ await app.kill();
 progress.end();
 
 const figures = { new: median(newMs), closed: closedMs, killed: Math.max(...killedMs) };
-const cells = Object.entries(figures).map(([name, ms]) => [name, grouped(Math.round(ms)), (ms / figures.new).toFixed(2)]);
+const cells = Object.entries(figures).map(([name, ms]) => [
+  name,
+  grouped(Math.round(ms)),
+  (ms / figures.new).toFixed(2),
+]);
 process.stdout.write(
   args.flag('json')
     ? `${JSON.stringify({ jobs, cpu_ms: figures })}\n`

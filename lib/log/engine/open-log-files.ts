@@ -95,7 +95,9 @@ export function openLogFiles(
       () =>
         latest?.pages === undefined || mayBeMixed || disk.exists(`${path}/${DAMAGE_FILE}`)
           ? null
-          : ifWhole(recoverTail(disk, logDirectory, options.owner, latest.meta, options.sizes.maxSegmentBytes)),
+          : ifWhole(
+              recoverTail(disk, logDirectory, options.owner, latest.meta, options.sizes.maxSegmentBytes),
+            ),
     );
   const damageOf = ({ engine, recovered }: ReturnType<typeof readLog>): LogDamage | null =>
     recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes);

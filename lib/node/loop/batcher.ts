@@ -139,7 +139,7 @@ export class Batcher {
     copyBytes(bytes, body + from, body + to, part.slab.bytes, part.offset + RECORD_HEADER_BYTES);
     part.bodyBytes = to - from;
     part.commands = countFrames(bytes, body + from, body + to);
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const { end, recipient } = source.runs[this.#sealedRuns]!;
       part.runs.push(new Run(Math.min(end, to) - from, recipient));
       if (end <= to) this.#sealedRuns++;

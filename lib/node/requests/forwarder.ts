@@ -190,7 +190,8 @@ export class RemoteSink implements Sink {
   /** Returns false if answers are still missing. */
   #putInOrder(requestIds: readonly number[]): boolean {
     const { buffer, position } = this.out;
-    for (; this.#answerBytes < position; this.#answers++) this.#answerBytes += 4 + readU32(buffer, this.#answerBytes);
+    for (; this.#answerBytes < position; this.#answers++)
+      this.#answerBytes += 4 + readU32(buffer, this.#answerBytes);
     if (this.#answers < requestIds.length) return false;
     this.#answers = this.#answerBytes = 0;
     const answers = framesOf(copyOf(buffer, 0, position), 0, position);

@@ -103,7 +103,8 @@ export class SnapshotSchedule {
     const { applier, options, state } = this.#deps;
     const isMeasurable = state.effects !== null || applier.appliedBytes >= MEASURABLE_LOG_BYTES;
     // This uses the total of the process: after a restart, even a short replay has to compile the same code again.
-    const hasWorked = this.#replayTime.totalMs >= (isMeasurable ? SHUTDOWN_SHARE : 1) * options.snapshotReplayMs;
+    const hasWorked =
+      this.#replayTime.totalMs >= (isMeasurable ? SHUTDOWN_SHARE : 1) * options.snapshotReplayMs;
     return hasWorked && applier.busyMs - this.#writtenAtMs > this.#costMs;
   }
 
@@ -177,7 +178,8 @@ export class SnapshotSchedule {
   hasChanged(): boolean {
     const { applier, options, state } = this.#deps;
     const { appliedBytes, busyMs } = applier;
-    const hasApplied = appliedBytes >= this.#lookAtBytes || (busyMs >= this.#lookAtMs && options.snapshotReplayMs < Infinity);
+    const hasApplied =
+      appliedBytes >= this.#lookAtBytes || (busyMs >= this.#lookAtMs && options.snapshotReplayMs < Infinity);
     if (!hasApplied && state.pager.retainedBytes === 0 && !state.pager.isBeyondCache) return false;
     this.#lookAtMs = busyMs + LOOK_MS;
     this.#lookAtBytes = appliedBytes + Math.min(LOOK_BYTES, options.snapshotLogBytes / 1024);

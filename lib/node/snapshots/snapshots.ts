@@ -42,7 +42,12 @@ const LARGE_STATE_BYTES = 10_000_000;
 /** The pause after a failure grows with so many failures in a row. */
 const MAX_PAUSES = 20;
 /** These leave the disk to commits. */
-const UNHURRIED: readonly SnapshotReason[] = ['first page files', 'long log', 'long replay', 'with other nodes'];
+const UNHURRIED: readonly SnapshotReason[] = [
+  'first page files',
+  'long log',
+  'long replay',
+  'with other nodes',
+];
 
 export interface SnapshotCounts {
   readonly taken: number;

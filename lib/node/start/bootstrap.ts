@@ -209,7 +209,11 @@ async function assemble(
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
   const commandCosts = new CommandCosts(runtime);
   state.timeWith(commandCosts);
-  const { bytes: replayedBytes, busyMs: replayedMs, ...replayed } = isRecorded
+  const {
+    bytes: replayedBytes,
+    busyMs: replayedMs,
+    ...replayed
+  } = isRecorded
     ? await replayChecked(state, effects, log, files, runtime, resolved.backup?.restoreIfEmpty)
     : { bytes: 0, busyMs: 0, divergence: null };
   const answerRecorder = isRecorded

@@ -9,6 +9,7 @@ import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { Restoration } from '../../../lib/machine/sessions/restoration.ts';
 import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
@@ -225,3 +226,36 @@ await t.test('a restore says so if the answers were lost before they were shippe
   await old.shipped();
   t.match(await restore(store, `${dir}/new`), [/lacks the answers to \d+ of its entries/]);
 });
+
+await t.test(
+  'frequent snapshots ship no further base, and an entry before them can still be restored',
+  async (t) => {
+    const { dir, ships, store } = places(t);
+    let workMs = 0;
+    const slowFee = (): number => {
+      workMs += 400;
+      return 1;
+    };
+    const runtime = { ...systemRuntime, now: () => systemRuntime.now() + workMs, waitedMs: () => 0 };
+    const old = await start(t, `${dir}/old`, shop(slowFee), { ...ships, runtime });
+    await old.shipped();
+    const { baseMs, history } = old.node.metrics().backup!;
+    await old.order('before');
+    const index = old.node.status().commitIndex;
+    await until('three snapshots', async () => {
+      await old.order('after');
+      return old.node.metrics().snapshots.taken >= 3;
+    });
+    await old.shipped();
+    t.hasStrict(old.node.metrics().backup, { baseMs, history });
+    await old.close();
+
+    t.strictSame(await restore(store, `${dir}/new`, index), []);
+    const restored = await start(
+      t,
+      `${dir}/new`,
+      shop(() => 1),
+    );
+    t.strictSame([await restored.cents('before'), (await restored.cents('after')) ?? null], [101, null]);
+  },
+);

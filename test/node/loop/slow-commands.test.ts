@@ -83,7 +83,12 @@ t.test('a burst yields to the event loop, and each client gets its answers in or
       },
     });
     const runtime = { ...systemRuntime, now: () => systemRuntime.now() + workMs };
-    await cluster.startNode(id, { cluster: [cluster.address(1), cluster.address(2)], machine, runtime, electionTimeoutMs: 2000 });
+    await cluster.startNode(id, {
+      cluster: [cluster.address(1), cluster.address(2)],
+      machine,
+      runtime,
+      electionTimeoutMs: 2000,
+    });
   }
   await cluster.leader();
   await using one = Client.local(cluster.node(1), { timeoutMs: 60_000 });
@@ -91,7 +96,8 @@ t.test('a burst yields to the event loop, and each client gets its answers in or
   for (let i = 0; i < 10; i++) for (const client of [one, two]) await client.send(['count', 'first']);
   const framesBefore = (await cluster.leader()).state.frames;
   const expected = Array.from({ length: 101 }, (_, i) => i + 1);
-  const burst = (client: Client, key: string): Promise<unknown[]> => Promise.all(expected.map(() => client.send(['count', key])));
+  const burst = (client: Client, key: string): Promise<unknown[]> =>
+    Promise.all(expected.map(() => client.send(['count', key])));
   t.strictSame(await Promise.all([burst(one, 'a'), burst(two, 'b')]), [expected, expected]);
   t.ok(mostInTurn <= 6, `${mostInTurn} commands in one turn`);
   t.equal((await cluster.leader()).state.frames - framesBefore, 202, 'no command was retried');

@@ -7,7 +7,11 @@ import t, { type Test } from '../../support/tap.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 
 /** Starts a node whose clock jumps by `commandMs` in each command. */
-async function startSlowNode(t: Test, commandMs: number, options: Partial<NodeOptions>): Promise<NodeCluster> {
+async function startSlowNode(
+  t: Test,
+  commandMs: number,
+  options: Partial<NodeOptions>,
+): Promise<NodeCluster> {
   let workMs = 0;
   const machine = new StackMachine();
   const apply = machine.apply.bind(machine);

@@ -367,3 +367,16 @@ t.test('a snapshot that found no space is taken when there is some', async (t) =
   await failWith('MACHINE_FAILED');
   t.notOk(pass(100), 'room does not help here');
 });
+
+t.test('behind a small snapshot, a long log is kept only for an absent member, or on request', async (t) => {
+  const keptMiB = (snapshotReplayMs: number, connected: readonly number[]): number => {
+    const { parts, compacted, receive } = nodeThatTakesASnapshot(RECEIVED.index);
+    Object.assign(parts, { applier: { applied: RECEIVED.index }, connected: new Set(connected) });
+    Object.assign(parts.options, { snapshotLogBytes: 256 << 20, snapshotReplayMs });
+    Object.assign(parts.core, { sizeAt: () => 1 << 20, config: { members: [{ id: 2 }, { id: 3 }] } });
+    receive();
+    new LogCompaction(parts, { roomForLog: Infinity }).compact('old');
+    return RECEIVED.index - compacted[0]!;
+  };
+  t.strictSame([keptMiB(200, [2, 3]), keptMiB(200, [2]), keptMiB(Infinity, [2, 3])], [4, 64, 64]);
+});

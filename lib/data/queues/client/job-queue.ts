@@ -193,7 +193,9 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     const { onProgress, timeoutMs = Infinity } = options;
     const stop = new LinkedSignal(options.signal);
     const cancelTimer =
-      timeoutMs > MAX_TIMER_MS ? null : runningTimer(this.#calls.runtime, timeoutMs, () => stop.abort(TIME_UP));
+      timeoutMs > MAX_TIMER_MS
+        ? null
+        : runningTimer(this.#calls.runtime, timeoutMs, () => stop.abort(TIME_UP));
     const { signal } = stop;
     type Found = JobInfo<Value, Result>;
     const read = (): Promise<Found> => this.#call(Queues.job, { id }, { signal });

@@ -13,7 +13,8 @@ type Start = (client: Client, handler: () => void, signal: AbortSignal) => Promi
 
 const WORKERS: Record<string, Start> = {
   queue: (client, handler, signal) => client.queue('q').work(handler, { signal }),
-  workflow: (client, onError, signal) => client.workflow('w', { strict: true }, () => 1).work({ onError, signal }),
+  workflow: (client, onError, signal) =>
+    client.workflow('w', { strict: true }, () => 1).work({ onError, signal }),
   cron: (client, handler, signal) => client.cron('0 0 1 1 *', { signal }, handler),
 };
 

@@ -202,8 +202,18 @@ t.test('damaged segments are skipped only if a snapshot covers them', async (t) 
 
 t.test('the tail begins one segment before the end of the snapshot', async (t) => {
   const disk = diskWith({}, {}, {});
-  t.match(recoverTail(disk, 'log', OWNER, snapshotAt(2)), { obsolete: [pathOf(1)], image: { prevIndex: 1 } });
-  t.equal(recoverTail(disk, 'log', OWNER, snapshotAt(1)), null, 'nothing to skip');
-  t.equal(recoverTail(disk, 'log', OWNER, snapshotAt(2, 2)), null, 'another history');
-  t.equal(recoverTail(diskWith(), 'log', OWNER, snapshotAt(2)), null);
+  t.match(recoverTail(disk, 'log', OWNER, snapshotAt(2), 1), {
+    obsolete: [pathOf(1)],
+    image: { prevIndex: 1 },
+  });
+  t.equal(recoverTail(disk, 'log', OWNER, snapshotAt(1), 1), null, 'nothing to skip');
+  const longer = diskWith({}, {}, {}, {});
+  const { capacityBytes } = recoverTail(longer, 'log', OWNER, snapshotAt(3), 1)!.image.current.header;
+  const skipped = (keepBytes: number): unknown =>
+    recoverTail(longer, 'log', OWNER, snapshotAt(3), keepBytes)?.obsolete;
+  t.strictSame(skipped(capacityBytes), [pathOf(1), pathOf(2)]);
+  t.strictSame(skipped(capacityBytes + 1), [pathOf(1)], 'or earlier, if the segments are small');
+  t.equal(skipped(Infinity), undefined);
+  t.equal(recoverTail(disk, 'log', OWNER, snapshotAt(2, 2), 1), null, 'another history');
+  t.equal(recoverTail(diskWith(), 'log', OWNER, snapshotAt(2), 1), null);
 });

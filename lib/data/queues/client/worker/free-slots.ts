@@ -1,4 +1,4 @@
-import { setTimeout } from 'node:timers';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
 import { DEFERRABLE_LEVEL } from '../../../../machine/engine-levels.ts';
@@ -92,6 +92,8 @@ export class FreeSlots<Value> {
   #sinceMs: number | null = null;
   /** When takes began to fail for lost data; negative: the last one did not. */
   #lostMs = -1;
+  /** Runs only while a stopped worker has unanswered takes, because it keeps the whole worker in memory. */
+  #giveUpTimer: NodeJS.Timeout | undefined;
 
   constructor(deps: FreeSlotsDeps<Value>) {
     const { options, stopped } = deps;
@@ -105,7 +107,7 @@ export class FreeSlots<Value> {
     };
     stopped.addEventListener('abort', () => {
       this.#leaving.abort();
-      if (this.takes > 0) setTimeout(giveUp, options.timeoutMs ?? LAST_ANSWER_MS).unref();
+      if (this.takes > 0) this.#giveUpTimer = setTimeout(giveUp, options.timeoutMs ?? LAST_ANSWER_MS).unref();
     });
   }
 
@@ -189,7 +191,7 @@ export class FreeSlots<Value> {
   }
 
   async #take(slots: number, occasion: Occasion): Promise<void> {
-    const { source, batchSize, taker, onJobs, onLateJobs, onAnswer, onStopped, stopped } = this.#deps;
+    const { source, batchSize, taker, onJobs, onLateJobs, onStopped, stopped } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
     const isInAdvance = occasion === 'advance';
     if (isInAdvance) this.#advanceTakes++;
@@ -201,8 +203,7 @@ export class FreeSlots<Value> {
       jobs = await source.take(count, isInAdvance ? this.#advanceOptions : this.#takeOptions, true, taker);
     } catch (error) {
       if (isInAdvance) this.#advanceTakes--;
-      this.takes--;
-      onAnswer();
+      this.#endTake();
       return this.#stopAsking(slots) ? this.#recover(slots, error) : undefined;
     }
     this.#lostMs = -1;
@@ -212,8 +213,7 @@ export class FreeSlots<Value> {
     if (!wasAsking || (isInAdvance && stopped.aborted)) {
       onLateJobs(jobs);
       if (wasAsking) onStopped(slots);
-      this.takes--;
-      onAnswer();
+      this.#endTake();
       return;
     }
     const filled = Math.ceil(jobs.length / (batchSize ?? 1));
@@ -225,13 +225,17 @@ export class FreeSlots<Value> {
       this.#wasLastTry = jobs[0]!.isLastTry;
       onJobs(jobs, filled);
     }
-    this.takes--;
-    onAnswer();
+    this.#endTake();
     // The call may have been for a job that a take in advance must leave.
     if (isInAdvance && filled === 0 && this.#streamCalls !== streamCalls) {
       this.#isStream = this.#owesTake = false;
       this.#takeFor(this.#removeIdle(Infinity));
     } else this.#placeIdle(occasion === 'freed' && filled === 0);
+  }
+
+  #endTake(): void {
+    if (--this.takes === 0) clearTimeout(this.#giveUpTimer);
+    this.#deps.onAnswer();
   }
 
   /** Called after the answer to a take. `hasRunDry`: the worker has finished a job, and found no other. */
