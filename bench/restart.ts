@@ -95,6 +95,8 @@ async function prepare(): Promise<void> {
 async function restart(): Promise<number> {
   const startedMs = performance.now();
   const flags = ['start', '--id=1', `--cluster=${cluster[0]!}`, `--port=${clientPort}`, `--data=${dataDir}`];
+  // Otherwise the first restart would take a snapshot, and the others would have nothing to replay.
+  flags.push('--snapshot-log-mb=65536');
   const child = spawn(process.execPath, [COMMAND, ...flags, '--log-level=error'], {
     stdio: 'ignore',
     env: withHugePages(process.env),

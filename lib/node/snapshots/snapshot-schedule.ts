@@ -20,6 +20,8 @@ const REPLAY_PER_COST = 10;
 const COST_MS_PER_BYTE = 5 / 2 ** 20;
 /** A shutdown replaces a replay of this share of `snapshotReplayMs`. A shorter one is cheaper than a snapshot thread. */
 const SHUTDOWN_SHARE = 1 / 2;
+/** A short replay takes a new process this many times as long, because V8 has not compiled the code yet. */
+const COLD_FACTOR = 5;
 /** For less log than this, the time measured for built-in commands is mostly that of V8's compiler. */
 const MEASURABLE_LOG_BYTES = 256 << 10;
 /**
@@ -105,7 +107,7 @@ export class SnapshotSchedule {
     // This uses the total of the process: after a restart, even a short replay has to compile the same code again.
     const hasWorked =
       this.#replayTime.totalMs >= (isMeasurable ? SHUTDOWN_SHARE : 1) * options.snapshotReplayMs;
-    return hasWorked && applier.busyMs - this.#writtenAtMs > this.#costMs;
+    return hasWorked && COLD_FACTOR * (applier.busyMs - this.#writtenAtMs) > this.#costMs;
   }
 
   /** Whether a start would take long because the data exceeds the cache, although the log may be short. */

@@ -91,7 +91,7 @@ t.test('replay time is weighed against the cost of the snapshot', async (t) => {
   t.strictSame([schedule.hasChanged(), schedule.hasChanged(), schedule.isReplayLong], [true, false, false]);
   applier.busyMs = 250;
   t.ok(schedule.hasChanged() && schedule.isReplayLong, 'although the log has not grown, as with ticks');
-  pager.unsavedBytes = 100 * MIB;
+  pager.unsavedBytes = 300 * MIB;
   t.notOk(schedule.isReplayLong || schedule.shortensRestart, 'many bytes to write');
   pager.unsavedBytes = 0;
   schedule.begun();

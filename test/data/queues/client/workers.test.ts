@@ -190,8 +190,12 @@ t.test('an ack shares its entry with the next take, and free slots share one com
   // In the bundled tests, a frame has no file name of its own.
   const now = performance.now.bind(performance);
   const callerOf = ({ stack }: Error): string => stack!.split('\n')[2]!;
-  performance.now = () =>
-    /start-queue|StartQueue|#startUpTo|#endRound/.test(callerOf(new Error('now'))) ? 0 : now();
+  performance.now = () => {
+    const here = new Error('now');
+    // Commands would seem slow too, and be spread over several entries.
+    if (/\.(?:beginBatch|executed|endBatch) /.test(here.stack!)) return 0;
+    return /start-queue|StartQueue|#startUpTo|#endRound/.test(callerOf(here)) ? 0 : now();
+  };
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
   for (const concurrency of [1, 20]) {
     const queue = client.queue(`busy ${concurrency}`);
