@@ -27,7 +27,7 @@ async function listen(client: Client, name: string, options = DIRECT): Promise<L
     .topic(name, options)
     .subscribe((message) => events.push(message), { onMissed: () => events.push(GAP) });
   const upTo = async (last: unknown): Promise<unknown[]> => {
-    await until(`${String(last)} on ${name}`, () => events.at(-1) === last, 20_000);
+    await until(`${String(last)} on ${name}`, () => events.at(-1) === last);
     return events.splice(0);
   };
   return { ...subscription, upTo };
@@ -170,10 +170,24 @@ t.test('invalid options and messages are refused', async (t) => {
   await t.rejects(topic.publish(Buffer.alloc(5 << 20)), { code: 'TOO_LARGE', outcome: 'not_applied' });
 });
 
+t.test('an orderly shutdown is no gap, neither on that node nor on the others', async (t) => {
+  const node = await cluster.leader();
+  const listeners = await Promise.all(nodes.map((one) => listen(Client.local(one), 'farewell')));
+  await Client.local(node).topic('farewell', DIRECT).publish(1);
+  for (const listener of listeners) t.strictSame(await listener.upTo(1), [1]);
+  await node.close();
+  // The first frame of a new run shows whether the previous one had announced its end.
+  const restarted = await cluster.boot(node.id);
+  await Client.local(restarted).topic('farewell', DIRECT).publish(2);
+  for (const [i, listener] of listeners.entries())
+    t.strictSame(await listener.upTo(nodes[i] === node ? undefined : 2), nodes[i] === node ? [] : [2]);
+});
+
 t.test('publishing and subscribing work without a majority', async (t) => {
-  for (const node of [nodes[2]!, leader]) await node.close({ transfer: false });
-  await using listener = await listen(here, 'alone');
-  await here.topic('alone', DIRECT).publish(1);
+  for (const id of [2, 3]) await cluster.nodes.get(id)!.close({ transfer: false });
+  const client = Client.local(cluster.nodes.get(1)!);
+  await using listener = await listen(client, 'alone');
+  await client.topic('alone', DIRECT).publish(1);
   t.strictSame(await listener.upTo(1), [1]);
 });
 

@@ -48,16 +48,20 @@ type TopicEvent = readonly [topic: string, content: Envelope | number];
 export class Receiver {
   readonly #service: ClientCore['serviceCalls'];
   readonly #runtime: Runtime;
+  readonly #closeHooks: ClientCore['closeHooks'];
   readonly #topics = new Map<string, Registration>();
   /** Increases with each new connection. */
   #epoch = 0;
   /** The epoch whose receive loop is running; null if none is. */
   #receivingEpoch: number | null = null;
 
-  constructor(client: Pick<ClientCore, 'serviceCalls' | 'on'>, runtime: Runtime) {
+  constructor(client: Pick<ClientCore, 'serviceCalls' | 'closeHooks' | 'on'>, runtime: Runtime) {
     this.#service = client.serviceCalls;
     this.#runtime = runtime;
+    this.#closeHooks = client.closeHooks;
     client.on('connect', () => {
+      // An embedded node that is closing makes its clients reconnect. Their subscriptions are about to end anyway.
+      if (client.closeHooks.isNodeClosing) return;
       this.#epoch++;
       for (const topic of this.#topics.values()) if (topic.wasRegistered) void this.#renew(topic);
     });
@@ -127,6 +131,7 @@ export class Receiver {
     } catch (error) {
       if (CordwoodError.is(error) && error.code === 'CLOSED') return;
       await pause(this.#runtime, RETRY_PAUSE_MS);
+      if (this.#closeHooks.isNodeClosing) return;
       // The answer may have contained messages. A successful renewal restarts this loop.
       if (epoch === this.#epoch) for (const topic of this.#topics.values()) void this.#renew(topic);
     }
