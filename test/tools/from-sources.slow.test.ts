@@ -31,7 +31,7 @@ t.test('node runs a test file without a build', { skip }, async (t) => {
 });
 
 t.test('tap runs a test file', { skip }, async (t) => {
-  t.match(await run(newNode!, TAP, '--disable-coverage', UNIT_TEST), PASSED);
+  t.match(await run(newNode!, TAP, UNIT_TEST), PASSED);
 });
 
 t.test('on an older Node, tap says what to run', { skip: runsTypeScript && 'needs Node 20' }, async (t) => {
