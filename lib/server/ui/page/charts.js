@@ -30,7 +30,7 @@ const CHARTS = [
     about: 'whole cluster',
     write: perSecond,
     least: 10,
-    lines: [{ figure: 'writes', name: 'carried out' }],
+    lines: [{ figure: 'writes', name: 'applied' }],
   },
   {
     title: 'Requests',
@@ -49,7 +49,7 @@ const CHARTS = [
     least: 5,
     lines: [
       { figure: 'commitMs', name: 'median' },
-      { figure: 'commitMostMs', name: '99 of 100', isPeak: true },
+      { figure: 'commitMostMs', name: 'p99', isPeak: true },
     ],
   },
   {
@@ -59,7 +59,7 @@ const CHARTS = [
     least: 5,
     lines: [
       { figure: 'syncMs', name: 'median' },
-      { figure: 'syncMostMs', name: '99 of 100', isPeak: true },
+      { figure: 'syncMostMs', name: 'p99', isPeak: true },
     ],
   },
   {
