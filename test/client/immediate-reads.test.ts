@@ -4,7 +4,7 @@ import { builtInMachine, Client, type QueryOptions } from '../../lib/index.ts';
 import { ReadBudget } from '../../lib/node/requests/read-budget.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 import t from '../support/tap.ts';
-import { pause } from '../support/until.ts';
+import { pause, until } from '../support/until.ts';
 
 const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
 const leader = await cluster.leader();
@@ -32,6 +32,25 @@ for (const options of LEVELS) {
     await written;
   });
 }
+
+t.test('linearizable reads skip maintenance, but do not keep it from running', async (t) => {
+  const map = Client.local(follower).map('m');
+  const { pager } = follower.state;
+  const maintenance = t.capture(pager, 'work', pager.work.bind(pager));
+  await until('a read without maintenance', async () => {
+    maintenance();
+    await map.get('k');
+    return maintenance().length === 0;
+  });
+  // Reads at the leader postpone its periodic heartbeat, so the follower receives only those that confirm reads.
+  const atLeader = Client.local(leader).map('m');
+  let runs = 0;
+  for (let i = 0; i < 100_000 && runs < 3; i++) {
+    await atLeader.get('k');
+    runs += maintenance().length;
+  }
+  t.ok(runs >= 3);
+});
 
 t.test('slow callers exhaust the budget by time', async (t) => {
   let nowMs = 0;

@@ -1,5 +1,10 @@
-import { encodeResponse, frameKind, frameRequestId } from '../../../protocol/client/client-codec.ts';
-import { Kind, Status } from '../../../protocol/constants.ts';
+import {
+  encodeResponse,
+  frameFlags,
+  frameKind,
+  frameRequestId,
+} from '../../../protocol/client/client-codec.ts';
+import { Kind, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
@@ -82,6 +87,11 @@ export class ClientRequests {
         if (kind !== Kind.query && this.#deps.services.handleClientFrame(kind, bytes, start, end, sink))
           return;
         this.#read(bytes, start, end, sink);
+        // Reads of other levels can wait for a change or belong to a transaction, which sets deadlines.
+        if (frameFlags(bytes, start) === ReadLevel.linearizable && !this.#closing) {
+          loop.wakeForReads();
+          return;
+        }
     }
     loop.wake();
     if (this.#closing) replies.flush();

@@ -28,6 +28,13 @@ const disconnectChannel = eventChannel('cordwood:peer:disconnect');
  * How far a leader exceeds its own limit for forwarded requests, because their senders cannot be held back otherwise.
  */
 const FORWARD_SLACK = 2;
+/** The messages that confirm linearizable reads. */
+const READ_MESSAGES: ReadonlySet<Message['kind']> = new Set([
+  'readRequest',
+  'readResponse',
+  'heartbeat',
+  'heartbeatAck',
+]);
 
 /** Reacts to what happens on the connections with the other members, and hands their frames to the parts they are for. */
 export class PeerEvents implements TransportEvents {
@@ -173,7 +180,8 @@ export class PeerEvents implements TransportEvents {
   #receive(from: NodeId, message: Message, bytes: Uint8Array, recordsAt: number): void {
     if (message.kind === 'appendAck' && this.#changesNothing(from, message)) return;
     const { catchUp, core, lastEntries, log, loop, options, records, roleWatcher, space } = this.#driver;
-    loop.wake();
+    if (READ_MESSAGES.has(message.kind)) loop.wakeForReads();
+    else loop.wake();
     // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
     // lost.
     if (message.kind === 'refetch') log.poll();

@@ -25,6 +25,8 @@ export class Turn implements TurnSteps {
   readonly #storage: Pick<HookGroup, 'turn'>;
   readonly #guards: Pick<HookGroup, 'turn'>;
   #sweepDueMs = 0;
+  /** What the last full turn saw. `dueMs` is the earliest deadline outside the core. */
+  readonly #last = { atMs: -Infinity, dueMs: -Infinity, term: 0, leader: 0 };
 
   constructor(driver: Driver) {
     this.#driver = driver;
@@ -41,8 +43,13 @@ export class Turn implements TurnSteps {
     );
   }
 
-  run(): void {
+  run(isForReads: boolean): void {
     const { now } = this.#driver.loop;
+    if (isForReads && this.#isSteady(now)) this.#runForReads(now);
+    else this.#runFully(now);
+  }
+
+  #runFully(now: number): void {
     this.#advanceClock(now);
     this.#propose(now);
     const effects = this.#driver.core.drain();
@@ -52,6 +59,33 @@ export class Turn implements TurnSteps {
     const unserved = this.#reply();
     this.#maintain(now);
     this.#scheduleNext(effects, unserved, now);
+  }
+
+  /** A linearizable read causes three or more turns in the cluster, and the other steps would be most of their cost. */
+  #runForReads(now: number): void {
+    const { applier, core, loop, reads, state } = this.#driver;
+    const diskReads = state.pager.reads;
+    core.clock(now);
+    this.#requestReadIndex();
+    const effects = core.drain();
+    this.#persist(effects);
+    this.#send(effects, now);
+    const unserved = reads.serve(state, applier.applied);
+    this.#flush();
+    if (unserved !== 'nothing' || effects.persist !== null || state.pager.reads !== diskReads) loop.wake();
+    this.#timer.arm(Math.min(effects.nextDeadlineMs, this.#last.dueMs));
+  }
+
+  /**
+   * Whether a full turn ran moments ago, and nothing has changed or become due since. The time limit is shorter than a
+   * heartbeat, so maintenance keeps running under a load that consists only of reads.
+   */
+  #isSteady(now: number): boolean {
+    const { admission, applier, core, holds, loop, options } = this.#driver;
+    const last = this.#last;
+    if (now >= last.atMs + options.heartbeatMs / 2 || this.#timer.lateMs(now) >= 0) return false;
+    if (core.term !== last.term || core.leader !== last.leader || core.quiescent) return false;
+    return applier.applied >= core.commitIndex && !loop.watched && !admission.awaited && !holds.stopsReads;
   }
 
   /** Called when there are no more turns. */
@@ -70,7 +104,7 @@ export class Turn implements TurnSteps {
 
   /** Proposes the waiting writes, and requests a read index for the waiting reads. */
   #propose(now: number): void {
-    const { activation, admission, core, earlyCalls, machineTimer, pipeline, reads } = this.#driver;
+    const { activation, admission, core, earlyCalls, machineTimer, pipeline } = this.#driver;
     admission.deferred.review(now);
     if (core.role === 'leader') {
       activation.turn();
@@ -79,6 +113,11 @@ export class Turn implements TurnSteps {
     }
     machineTimer.turn();
     this.#driver.commitInterest.turn(now);
+    this.#requestReadIndex();
+  }
+
+  #requestReadIndex(): void {
+    const { core, reads } = this.#driver;
     const token = reads.ask();
     if (token !== 0) core.readIndex(token);
   }
@@ -197,8 +236,13 @@ export class Turn implements TurnSteps {
     if (unserved === 'more') loop.wake();
     const readsDueMs = unserved === 'stalled' ? now + STALLED_READS_MS : Infinity;
     log.announce(core.awaitsDisk || admission.awaited);
+    const last = this.#last;
+    last.atMs = now;
+    last.dueMs = Math.min(readsDueMs, components.nextTurnMs(now));
+    last.term = core.term;
+    last.leader = core.leader;
     // No turn is needed for the sweep alone: heartbeats cause turns, and without heartbeats, the election timeout does.
-    this.#timer.arm(Math.min(nextDeadlineMs, readsDueMs, components.nextTurnMs(now)));
+    this.#timer.arm(Math.min(nextDeadlineMs, last.dueMs));
   }
 
   /** Handles cases that no event reports: answers that were lost on the way, and transfers without progress. */

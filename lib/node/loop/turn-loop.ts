@@ -8,7 +8,8 @@ export const STOPPING = 'the node is stopping';
 
 /** The steps of a turn. */
 export interface TurnSteps {
-  run(): void;
+  /** `isForReads`: nothing but `wakeForReads` has asked for this turn. */
+  run(isForReads: boolean): void;
   /** Called when no turn follows. */
   cancel(): void;
 }
@@ -33,6 +34,8 @@ export class TurnLoop {
   #steps: TurnSteps | null = null;
   #turns = 0;
   #due = false;
+  /** True from a call of `wake` until the turn that follows it. */
+  #needsFullTurn = false;
   #isInTurn = false;
   #stopped = false;
 
@@ -77,6 +80,12 @@ export class TurnLoop {
 
   /** Called when something has happened: a turn follows when the I/O that is ready has been read. */
   wake(): void {
+    this.#needsFullTurn = true;
+    this.wakeForReads();
+  }
+
+  /** Like `wake`, for an event that normally only advances linearizable reads. The turn may then skip its other steps. */
+  wakeForReads(): void {
     if (this.#due || this.#stopped) return;
     this.#due = true;
     this.#deps.core.clock(this.now);
@@ -114,6 +123,7 @@ export class TurnLoop {
   /** Takes a turn without the event loop. Returns false if the caller is inside a turn, as a listener of the node is. */
   turnNow(): boolean {
     if (this.#isInTurn) return false;
+    this.#needsFullTurn = true;
     this.#takeTurn();
     return true;
   }
@@ -122,10 +132,11 @@ export class TurnLoop {
     this.#turns++;
     this.#isInTurn = true;
     this.pollLog();
-    this.#due = false;
+    const isForReads = !this.#needsFullTurn;
+    this.#due = this.#needsFullTurn = false;
     if (this.#stopped) return;
     try {
-      this.#steps?.run();
+      this.#steps?.run(isForReads);
     } catch (error) {
       this.#deps.failed(error as Error);
     }

@@ -31,6 +31,18 @@ t.test('events before a turn share it, and the log is read first', async (t) => 
   t.equal(loop.turns, 2);
 });
 
+t.test('a turn is for reads only if no other event shares it', async (t) => {
+  const { loop } = rig();
+  const turns: boolean[] = [];
+  loop.open({ run: (isForReads) => turns.push(isForReads), cancel: () => undefined });
+  for (const events of [['wakeForReads', 'wake'], ['wake', 'wakeForReads'], ['wakeForReads']] as const) {
+    for (const event of events) loop[event]();
+    await settle();
+  }
+  loop.turnNow();
+  t.strictSame(turns, [false, false, true, false]);
+});
+
 t.test('an error in a turn is reported, and not thrown into the event loop', async (t) => {
   const { loop, said } = rig();
   const run = (): void => {
