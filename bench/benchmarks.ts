@@ -32,6 +32,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'calls inside the leader, beside Raft in C and in Go',
     short: `${MOMENT} --conc=8 --nodes=1 --heat=0 --log-ahead=0 --beside=none`,
   },
+  web: {
+    program: 'web',
+    measures: 'requests and Socket.IO broadcasts of a web app with embedded nodes, beside Redis',
+    short: '--wirings=recommended --secs=0.1 --rounds=1 --heat=0',
+  },
   thread: {
     program: 'apps/thread/main',
     measures: 'event loop delay and jobs of an embedded node, with and without `thread: true`',

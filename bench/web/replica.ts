@@ -1,0 +1,75 @@
+/** One replica of the benchmark's app. A request passes a rate limit, reads its session, and has three cache hits. */
+import type { AddressInfo } from 'node:net';
+import express from 'express';
+import { rateLimit, type Store } from 'express-rate-limit';
+import session from 'express-session';
+import { Keyv, type KeyvStoreAdapter } from 'keyv';
+import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
+import { SessionStore } from '../../lib/adapters/express-session.ts';
+import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
+import { Client, RaftNode } from '../../lib/index.ts';
+import { requirePeer } from '../peers/npm-peer.ts';
+
+export type Wiring = 'redis' | 'default' | 'recommended' | 'stale-sessions' | 'memory';
+
+interface Stores {
+  readonly hits?: Store;
+  readonly sessions?: session.Store;
+  readonly cache: KeyvStoreAdapter | Map<string, unknown>;
+}
+
+const KEYS = ['user', 'settings', 'prices'];
+const VALUE = 'x'.repeat(500);
+/** `location` is the URL of Redis, or the data directory. */
+const [wiring, location] = process.argv.slice(2) as [Wiring, string];
+
+async function onRedis(): Promise<Stores> {
+  type Connection = { connect(): Promise<void>; sendCommand(words: string[]): Promise<unknown> };
+  type Class<Made> = new (options: unknown) => Made;
+  const redis = requirePeer('redis') as { createClient(options: object): Connection };
+  const Hits = (requirePeer('rate-limit-redis') as { RedisStore: Class<Store> }).RedisStore;
+  const Sessions = (requirePeer('connect-redis') as { RedisStore: Class<session.Store> }).RedisStore;
+  const Cache = (requirePeer('@keyv/redis') as { default: Class<KeyvStoreAdapter> }).default;
+  const client = redis.createClient({ url: location });
+  await client.connect();
+  return {
+    hits: new Hits({ sendCommand: (...words: string[]) => client.sendCommand(words) }),
+    sessions: new Sessions({ client }),
+    cache: new Cache(location),
+  };
+}
+
+async function onCordwood(): Promise<Stores> {
+  const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: location });
+  await node.ready();
+  const client = Client.local(node);
+  const isDefault = wiring === 'default';
+  return {
+    hits: new RateLimitStore({ client, syncMs: isDefault ? 0 : 100 }),
+    sessions: new SessionStore({ client, maxStalenessMs: wiring === 'stale-sessions' ? 1000 : 0 }),
+    cache: new KeyvCordwood(client, isDefault ? {} : { maxStalenessMs: 1000, maxBytes: 100_000_000 }),
+  };
+}
+
+process.on('disconnect', () => process.exit());
+const { hits, sessions, cache }: Stores =
+  wiring === 'memory' ? { cache: new Map() } : await (wiring === 'redis' ? onRedis() : onCordwood());
+const keyv = new Keyv<string>({ store: cache });
+for (const key of KEYS) await keyv.set(key, VALUE, 3_600_000);
+
+const userOf = (request: express.Request): string => request.headers['user'] as string;
+const server = express()
+  .use(rateLimit({ windowMs: 60_000, limit: 1e9, keyGenerator: userOf, ...(hits && { store: hits }) }))
+  .use(session({ secret: 'bench', resave: false, saveUninitialized: false, store: sessions }))
+  .get('/login', (request, response) => {
+    Object.assign(request.session, { user: userOf(request) });
+    response.end();
+  })
+  .get('/', async (request, response) => {
+    let isCorrect = (request.session as { user?: string }).user === userOf(request);
+    for (const key of KEYS) isCorrect &&= (await keyv.get(key)) === VALUE;
+    response.status(isCorrect ? 200 : 500).end();
+  })
+  .listen(0, '127.0.0.1', () => process.send!((server.address() as AddressInfo).port));
+// Connections stay open while the other wirings are measured.
+server.keepAliveTimeout = 0;

@@ -1,0 +1,88 @@
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import http from 'node:http';
+import path from 'node:path';
+import { median } from '../support/report/medians.ts';
+import type { Wiring } from './replica.ts';
+
+const REPLICA = path.join(import.meta.dirname, `replica${path.extname(import.meta.filename)}`);
+const USERS = 300;
+
+interface User {
+  readonly port: number;
+  readonly headers: Record<string, string>;
+}
+
+export interface LoadResult {
+  readonly requestsPerS: number;
+  readonly p50Ms: number;
+}
+
+/** Three replicas of the app with one wiring, and the users who are logged in to them. */
+export class WebApp {
+  readonly wiring: Wiring;
+  readonly #replicas: readonly ChildProcess[];
+  readonly #agent = new http.Agent({ keepAlive: true });
+  readonly #users: User[] = [];
+
+  constructor(wiring: Wiring, location: string, execArgv: string[]) {
+    this.wiring = wiring;
+    this.#replicas = [1, 2, 3].map(() => fork(REPLICA, [wiring, location], { execArgv }));
+  }
+
+  /** Waits for the replicas to listen, and logs the users in. Call it immediately after the constructor. */
+  async logIn(): Promise<void> {
+    const ports = await Promise.all(this.#replicas.map(portOf));
+    for (let i = 0; i < USERS; i++)
+      this.#users.push({ port: ports[i % ports.length]!, headers: { user: `u${i}` } });
+    await Promise.all(
+      this.#users.map(async (user) => {
+        user.headers['cookie'] = (await this.#get(user, '/login')).headers['set-cookie']![0]!.split(';')[0]!;
+      }),
+    );
+  }
+
+  async load(concurrency: number, seconds: number): Promise<LoadResult> {
+    const latenciesMs: number[] = [];
+    const startMs = performance.now();
+    let next = 0;
+    const loop = async (): Promise<void> => {
+      do {
+        const sentMs = performance.now();
+        await this.#get(this.#users[next++ % USERS]!, '/');
+        latenciesMs.push(performance.now() - sentMs);
+      } while (performance.now() < startMs + seconds * 1000);
+    };
+    await Promise.all(Array.from({ length: concurrency }, loop));
+    return {
+      requestsPerS: (1000 * latenciesMs.length) / (performance.now() - startMs),
+      p50Ms: median(latenciesMs),
+    };
+  }
+
+  async stop(): Promise<void> {
+    this.#agent.destroy();
+    const running = this.#replicas.filter((replica) => replica.connected);
+    for (const replica of running) replica.disconnect();
+    await Promise.all(running.map((replica) => once(replica, 'exit')));
+  }
+
+  #get({ port, headers }: User, target: string): Promise<http.IncomingMessage> {
+    return new Promise((resolve, reject) => {
+      const options = { host: '127.0.0.1', port, path: target, headers, agent: this.#agent };
+      http
+        .get(options, (response) => {
+          if (response.statusCode !== 200) reject(new Error(`${this.wiring}: status ${response.statusCode}`));
+          response.resume().on('end', () => resolve(response));
+        })
+        .on('error', reject);
+    });
+  }
+}
+
+function portOf(replica: ChildProcess): Promise<number> {
+  return new Promise((resolve, reject) => {
+    replica.once('message', (port) => resolve(port as number));
+    replica.once('exit', (code) => reject(new Error(`a replica exited with status ${code}`)));
+  });
+}
