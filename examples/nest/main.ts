@@ -1,4 +1,4 @@
-// A NestJS app with BullMQ, sessions, a cache, a rate limit and Socket.IO. Only wiring.ts knows where their data is.
+// A NestJS app with BullMQ, sessions, a cache, rate limits and Socket.IO. Only wiring.ts knows where their data is.
 /* eslint-disable @typescript-eslint/no-extraneous-class -- a module of NestJS is an empty class */
 import { BullModule, InjectQueue, Processor, WorkerHost } from '@nestjs/bullmq';
 import { Cache, CACHE_MANAGER, CacheModule } from '@nestjs/cache-manager';
@@ -68,7 +68,7 @@ class Shop {
 }
 
 async function main() {
-  const { connection, cache, sessions, hits, sockets, close } = await connect();
+  const { connection, cache, sessions, hits, logins, sockets, close } = await connect();
 
   @Module({
     imports: [
@@ -88,7 +88,8 @@ async function main() {
   }
 
   const app = await NestFactory.create(App);
-  app.use('/login', rateLimit({ windowMs: 600_000, limit: 5, store: hits }));
+  app.use(rateLimit({ windowMs: 60_000, limit: 100_000, store: hits }));
+  app.use('/login', rateLimit({ windowMs: 600_000, limit: 5, store: logins }));
   app.use(session({ store: sessions, secret: process.env.SECRET!, resave: false, saveUninitialized: false }));
   app.useWebSocketAdapter(new SharedSockets(app));
   process.once('SIGTERM', () => app.close().then(close));

@@ -15,7 +15,8 @@ export async function connect() {
     connection: { url },
     cache,
     sessions: new SessionStore({ client }),
-    hits: new RateLimitStore({ sendCommand: (...words) => client.sendCommand(words) }),
+    hits: new RateLimitStore({ prefix: 'hits:', sendCommand: (...words) => client.sendCommand(words) }),
+    logins: new RateLimitStore({ sendCommand: (...words) => client.sendCommand(words) }),
     sockets: createAdapter(client, subscriber),
     close: () => Promise.all([client.close(), subscriber.close(), cache.disconnect()]),
   };

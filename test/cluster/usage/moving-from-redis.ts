@@ -9,7 +9,7 @@ import { startTestNode } from '../../../lib/testing/index.ts';
 import { hasRedis, startRedis } from '../../data/bullmq/support/redis.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';
-import { until } from '../../support/until.ts';
+import { pause, until } from '../../support/until.ts';
 import { install, modules, open, scratch } from './support/example-project.ts';
 
 const NEST =
@@ -17,6 +17,8 @@ const NEST =
   @nestjs/bullmq@11 @nestjs/cache-manager@3 cache-manager@7 keyv@5 reflect-metadata@0 rxjs@7 bullmq@6 express-session@1
   express-rate-limit@8 typescript@5 @types/express@5 @types/express-session@1 @types/node@20
   ioredis@5 redis@5 connect-redis@9 rate-limit-redis@4 @keyv/redis@5 @socket.io/redis-adapter@8`.split(/\s+/);
+/** A built checkout of an earlier release, from which the app is upgraded. */
+const EARLIER = process.env['EARLIER_CHECKOUT'];
 const LONG = { timeout: 600_000 };
 
 t.setTimeout(1_800_000);
@@ -24,20 +26,34 @@ t.test('NestJS on Redis', { ...LONG, skip: !hasRedis && 'needs redis-server' }, 
   checkNest(t, 'wiring.redis.ts', { REDIS_URL: `redis://127.0.0.1:${(await startRedis(t)).port}` }),
 );
 t.test('NestJS on three replicas', { ...LONG }, (t) => checkNest(t, 'wiring.ts', {}));
+t.test('NestJS through a rolling upgrade', { ...LONG, skip: !EARLIER && 'needs EARLIER_CHECKOUT' }, (t) =>
+  checkNest(t, 'wiring.ts', {}, EARLIER),
+);
 
-/** Runs three copies of the app. Each is killed in turn, so the leader is among them. */
-async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv): Promise<void> {
+/**
+ * Runs three copies of the app. Each is killed in turn, so the leader is among them. With `earlier`, they start with that
+ * checkout's app and library, and are replaced by the current ones.
+ */
+async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv, earlier?: string): Promise<void> {
   install(...NEST);
   const { dir, node } = open('nest');
+  const compiler = path.join(modules, 'typescript/bin/tsc');
   fs.renameSync(path.join(dir, wiring), path.join(dir, 'wiring.ts'));
-  t.equal((await node(path.join(modules, 'typescript/bin/tsc'))).stdout, '');
+  t.equal((await node(compiler)).stdout, '');
+  if (earlier !== undefined) {
+    const copy = (from: string, to: string): void =>
+      fs.cpSync(path.join(earlier, from), path.join(dir, 'earlier', to), { recursive: true });
+    copy('examples/nest', '.');
+    for (const name of ['package.json', 'dist']) copy(name, `node_modules/cordwood/${name}`);
+    t.equal((await node(compiler, '--project', 'earlier', '--noCheck')).stdout, '');
+  }
   const ports = await freePorts(3);
-  const boot = (port: number): ReturnType<typeof start> =>
-    start(process.execPath, ['out/main.js'], {
+  const boot = (port: number, isEarlier = false): ReturnType<typeof start> =>
+    start(process.execPath, [isEarlier ? 'earlier/out/main.js' : 'out/main.js'], {
       cwd: dir,
       env: { ...process.env, ...env, SECRET: 's', PORT: String(port) },
     });
-  const apps = ports.map(boot);
+  const apps = ports.map((port) => boot(port, earlier !== undefined));
   const heard = ports.map(() => new Set<string>());
   const sockets = ports.map((port, at) =>
     io(`http://127.0.0.1:${port}`, { transports: ['websocket'], reconnectionDelayMax: 500 }).on(
@@ -68,6 +84,8 @@ async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv): Promi
   await login.text();
   cookie = login.headers.get('set-cookie')!.split(';')[0]!;
   const price = await text(0, 'prices/pear');
+  // Until then, a replica whose copy is up to `maxStalenessMs` old may miss, and store a different price.
+  await pause(1000);
   const logins: number[] = [];
   for (const killed of [0, 1, 2]) {
     const ids: string[] = [];
@@ -75,7 +93,8 @@ async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv): Promi
       while (ids.length < 30) ids.push(await text(killed + 1, 'mails/bob', 'POST'));
     })();
     await until('the first mails', () => ids.length >= 5);
-    apps[killed]!.child.kill('SIGKILL');
+    // An upgrade stops its replicas gracefully, but one crashes while the versions are mixed.
+    apps[killed]!.child.kill(earlier === undefined || killed === 1 ? 'SIGKILL' : 'SIGTERM');
     await Promise.all([sending, apps[killed]!.finished]);
     t.equal(new Set(ids.filter((id) => /^\d+$/.test(id))).size, 30, 'each request has added a job');
     for (const id of ids)
@@ -91,6 +110,14 @@ async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv): Promi
     }
     apps[killed] = boot(ports[killed]!);
     await allUp();
+    t.strictSame([await text(killed, 'me'), await text(killed, 'online')], ['ann', '3']);
+    const fresh = await text(killed, `prices/new-${killed}`);
+    for (const at of [0, 1, 2]) {
+      t.equal(await text(at, 'prices/pear'), price);
+      await text(at, `mails/back-${killed}-${at}`, 'POST');
+      await until('the event at every replica', () => heard.every((to) => to.has(`back-${killed}-${at}`)));
+    }
+    t.equal(await text(killed, `prices/new-${killed}`), fresh, 'the new replica can write to the cache');
   }
   t.strictSame(logins, [201, 201, 201, 201, 429, 429]);
   for (const socket of sockets) socket.close();
