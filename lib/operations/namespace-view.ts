@@ -17,8 +17,8 @@ import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { dropsNamespace, isAboutNamespaces } from '../bytes/namespace-reader.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
-import { judge, type Shortage } from '../node/shortage/policy.ts';
-import { quotaShortage } from '../node/shortage/shortages.ts';
+import { type CacheLimit, judge, judgeCacheWrite, type Shortage } from '../node/shortage/policy.ts';
+import { quotaCacheLimit, quotaShortage } from '../node/shortage/shortages.ts';
 import { givenOf } from '../util/check-options.ts';
 import type { Permissions } from './permissions.ts';
 import { READ_ONLY } from './roles.ts';
@@ -33,6 +33,11 @@ export interface Refusal extends ErrorBody {
 
 /** Is told of each frame that is refused, and of each write that is not. The bytes are as the caller has sent them. */
 export type ViewObserver = (bytes: Uint8Array, start: number, end: number, refusal: Refusal | null) => void;
+
+interface QuotaState {
+  readonly full: Shortage | null;
+  readonly cacheLimit: CacheLimit;
+}
 
 const OTHER_SESSION: Refusal = {
   status: Status.sessionExpired,
@@ -93,13 +98,13 @@ export class NamespaceView {
   /** See `Requests.submit`. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const owners = this.#ownersFor(sink);
-    const full = this.#shortage();
+    const quota = this.#quota();
     const out = spare ?? new ByteWriter(4096);
     spare = null;
     let hasRefused = false;
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);
-      const refusal = this.#write(bytes, at, next, out, owners, full);
+      const refusal = this.#write(bytes, at, next, out, owners, quota);
       this.#observer?.(bytes, at, next, refusal);
       if (refusal === null) continue;
       encodeErrorResponse(sink.out, frameRequestId(bytes, at), refusal.status, refusal.code, refusal.message);
@@ -162,10 +167,15 @@ export class NamespaceView {
     return owners;
   }
 
-  #shortage(): Shortage | null {
+  #quota(): QuotaState | null {
     const { maxBytes, namespace } = this.scope;
     const machine = maxBytes === Infinity ? undefined : this.#node.replica?.machine;
-    return machine === undefined ? null : quotaShortage(machine, namespace, maxBytes);
+    return machine === undefined
+      ? null
+      : {
+          full: quotaShortage(machine, namespace, maxBytes),
+          cacheLimit: quotaCacheLimit(machine, namespace, maxBytes),
+        };
   }
 
   /** Adds the write frame `bytes[at, end)` to `out`, unless it is refused. */
@@ -175,7 +185,7 @@ export class NamespaceView {
     end: number,
     out: ByteWriter,
     owners: SessionOwners | null,
-    full: Shortage | null,
+    quota: QuotaState | null,
   ): Refusal | null {
     const kind = frameKind(bytes, at);
     const verdict = owners?.check(frameSession(bytes, at)) ?? Status.ok;
@@ -201,7 +211,8 @@ export class NamespaceView {
     const wrapped = out.position;
     this.#wrap(bytes, command, end, out);
     endFrame(out, frame);
-    if (full === null) return null;
+    if (quota === null || out.position <= quota.cacheLimit.roomBytes) return null;
+    const { full, cacheLimit } = quota;
     const replica = this.#node.replica!;
     // A repeat only fetches its first answer.
     if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return null;
@@ -213,7 +224,8 @@ export class NamespaceView {
       isGiveBack: false,
       inFlightBytes: frame,
     };
-    const ofQuota = judge(full, replica.machine, write);
+    const ofQuota =
+      (full && judge(full, replica.machine, write)) ?? judgeCacheWrite(cacheLimit, replica.machine, write);
     if (ofQuota !== null) out.position = frame;
     return ofQuota;
   }

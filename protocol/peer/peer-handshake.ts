@@ -28,6 +28,8 @@ export const PeerFeature = {
   probes: 'probes',
   /** The node understands the flag of a `report` which says that the sender's memory is full. */
   memory: 'memory',
+  /** The node understands the long form of a `report`, with the sender's volume and its room for caches. */
+  room: 'room',
   /** The node answers `mergedClose` with `mergedClosed`, and understands that answer. */
   closed: 'closed',
   /** The node answers `repairQuestion`, and understands `repairNotice`. */

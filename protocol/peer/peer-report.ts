@@ -5,6 +5,14 @@ import { beginPeerFrame, checkPeerFrame, peerError, readField, sealPeerFrame } f
 /** `finishing`: workers have stopped taking jobs, and still have to acknowledge some. */
 export type WorkPhase = 'running' | 'finishing';
 
+/** What the long form of a report adds. */
+export interface PeerRoom {
+  /** A 32-bit hash that is equal for nodes that share their free disk space; 0 if it is unknown. */
+  readonly volumeId: number;
+  readonly diskRefusesCaches: boolean;
+  readonly memoryRefusesCaches: boolean;
+}
+
 /** A node's regular report to its peers: free space on its disk, its health, and a checksum of its answers. */
 export interface PeerReport {
   /** Its disk is nearly full, so it should not lead. */
@@ -23,6 +31,8 @@ export interface PeerReport {
   readonly memoryFull?: boolean | undefined;
   /** What the workers in its process do, if it has any. Only for peers with the feature `workers`. */
   readonly work?: WorkPhase | undefined;
+  /** Only for peers with the feature `room`. */
+  readonly room?: PeerRoom | undefined;
   readonly freeBytes: number;
   /** Index of the entry after which `answersHash` was computed; 0: not computed yet. */
   readonly checkIndex: number;
@@ -33,12 +43,15 @@ export interface PeerReport {
 }
 
 const REPORT_BYTES = PEER_HEADER_BYTES + 24;
+const LONG_REPORT_BYTES = REPORT_BYTES + 8;
 const LOW = 1;
 const UNWELL = 2;
 const QUARANTINED = 4;
 const MEMORY_FULL = 8;
 const WORKERS = 16;
 const FINISHING = 32;
+const DISK_REFUSES_CACHES = 1;
+const MEMORY_REFUSES_CACHES = 2;
 
 export function encodeReport(out: ByteWriter, report: PeerReport): void {
   const flags =
@@ -50,12 +63,21 @@ export function encodeReport(out: ByteWriter, report: PeerReport): void {
     (report.work === 'finishing' ? FINISHING : 0);
   const start = beginPeerFrame(out, PeerKind.report, flags, report.identities ?? 0);
   out.u64(report.freeBytes).u64(report.checkIndex).u64(report.answersHash);
+  const { room } = report;
+  if (room !== undefined)
+    out
+      .u32(room.volumeId)
+      .u32(
+        (room.diskRefusesCaches ? DISK_REFUSES_CACHES : 0) |
+          (room.memoryRefusesCaches ? MEMORY_REFUSES_CACHES : 0),
+      );
   sealPeerFrame(out, start);
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeReport(bytes: Uint8Array, start: number, end: number): PeerReport {
-  if (end - start !== REPORT_BYTES) throw peerError('a report has another length');
+  const isLong = end - start === LONG_REPORT_BYTES;
+  if (end - start !== REPORT_BYTES && !isLong) throw peerError('a report has another length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
   if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL | WORKERS | FINISHING)) !== 0)
@@ -75,6 +97,16 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
     checkIndex: readField(bytes, at + 8),
     answersHash,
     ...(identities === 0 ? {} : { identities }),
+    ...(isLong ? { room: readRoom(bytes, start + REPORT_BYTES) } : {}),
+  };
+}
+
+function readRoom(bytes: Uint8Array, at: number): PeerRoom {
+  const flags = readU32(bytes, at + 4);
+  return {
+    volumeId: readU32(bytes, at),
+    diskRefusesCaches: (flags & DISK_REFUSES_CACHES) !== 0,
+    memoryRefusesCaches: (flags & MEMORY_REFUSES_CACHES) !== 0,
   };
 }
 

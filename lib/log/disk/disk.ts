@@ -175,7 +175,7 @@ export function fullMark(lowBytes: number): number {
 }
 
 /** Whether so little is free that any change may decide whether the node accepts writes. */
-export function isNearLowMark(space: DiskSpace, configuredBytes: number): boolean {
+function isNearLowMark(space: DiskSpace, configuredBytes: number): boolean {
   return space.freeBytes < 2 * lowMark(space, configuredBytes);
 }
 

@@ -3,7 +3,6 @@ import { attempt, isDiskFull, isOutOfReach, mayOpenLater, unlessDeleted } from '
 import {
   type Disk,
   type DiskSpace,
-  isNearLowMark,
   lowMark,
   removeForRoom,
   sizeOfFile,
@@ -92,15 +91,14 @@ export class Preallocation {
   }
 
   /**
-   * Counts bytes that were written. Returns the free space if they have made a check due, and it is near the low mark.
+   * Counts bytes that were written. Returns the free space if they have made a check due.
    * Checks at intervals are not enough: within one, a fast log can use up all the space below the mark, which the node
    * needs for the commands that would free some.
    */
   checkAfter(writtenBytes: number): DiskSpace | null {
     this.#bytesUntilCheck -= writtenBytes;
     if (this.#bytesUntilCheck > 0 || this.#sizes.spaceIntervalMs === 0) return null;
-    const space = this.check();
-    return space !== null && isNearLowMark(space, this.#sizes.lowSpaceBytes) ? space : null;
+    return this.check();
   }
 
   /**

@@ -172,7 +172,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   // The other nodes, and what guards this one.
   readonly connected: ReadonlySet<NodeId> = this.registry.connected;
-  readonly reports: PeerReports = new PeerReports();
+  readonly reports: PeerReports = new PeerReports(this.environment.volumeId);
   readonly deadConnections: DeadConnectionDetector = new DeadConnectionDetector(
     this.transport,
     this.electionTimeoutMs,

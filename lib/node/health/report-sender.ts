@@ -20,8 +20,8 @@ export interface ReportSenderDeps extends Pick<
   CommonDeps,
   'core' | 'transport' | 'options' | 'registry' | 'reports' | 'connected'
 > {
-  readonly space: Pick<SpaceGuard, 'low' | 'freeBytes'>;
-  readonly memory: Pick<MemoryGuard, 'full'>;
+  readonly space: Pick<SpaceGuard, 'low' | 'freeBytes' | 'refusesCaches'>;
+  readonly memory: Pick<MemoryGuard, 'full' | 'refusesCaches'>;
   readonly health: Pick<Health, 'unwell'>;
   readonly answers: Pick<AnswerCheck, 'lastIndex' | 'lastSum' | 'isOfUser'>;
 }
@@ -42,6 +42,7 @@ export class ReportSender {
     answersHash: 0,
     identities: 0,
     memoryFull: false,
+    room: { volumeId: 0, diskRefusesCaches: false, memoryRefusesCaches: false },
   };
   #toldMs = -Infinity;
   /** The term of the entry whose sum was reported. */
@@ -64,18 +65,20 @@ export class ReportSender {
   /**
    * Whether the others must hear something at once: this node went into quarantine or left it, and a change of members
    * would count on its vote, or be refused for lack of it; or the server has read its file of identities, which the
-   * others would take for a node without one; or its memory is full, or no longer; or its workers begin or end. A user's code may differ
+   * others would take for a node without one; or its memory or its room for caches is full, or no longer; or its workers begin or end. A user's code may differ
    * between nodes without a new version, so its sums leave with the heartbeats, and at once when a new leader begins: a
    * difference should be found before another node answers, or is restarted.
    */
   get isUrgent(): boolean {
-    const { answers, core, memory, options, reports } = this.#deps;
+    const { answers, core, memory, options, reports, space } = this.#deps;
     const isNewSum = answers.lastIndex !== this.#told.checkIndex;
     return (
       (isNewSum &&
         answers.isOfUser &&
         (options.runtime.now() - this.#toldMs >= options.heartbeatMs || this.#termOfSum > this.#toldTerm)) ||
       memory.full !== this.#told.memoryFull ||
+      space.refusesCaches !== this.#told.room!.diskRefusesCaches ||
+      memory.refusesCaches !== this.#told.room!.memoryRefusesCaches ||
       core.quarantined !== this.#told.quarantined ||
       reports.ownWork !== this.#told.work ||
       reports.ownIdentities !== this.#told.identities
@@ -121,12 +124,20 @@ export class ReportSender {
       identities: reports.ownIdentities,
       memoryFull: memory.full,
       work: reports.ownWork,
+      room: {
+        volumeId: reports.ownVolumeId,
+        diskRefusesCaches: space.refusesCaches,
+        memoryRefusesCaches: memory.refusesCaches,
+      },
     };
     for (const { id } of core.config.members) {
       if (id === options.id) continue;
       const memoryFull = memory.full && registry.supports(id, PeerFeature.memory);
       const work = registry.supports(id, PeerFeature.workers) ? reports.ownWork : undefined;
-      if (transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull, work })))
+      const room = registry.supports(id, PeerFeature.room) ? this.#told.room : undefined;
+      if (
+        transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull, work, room }))
+      )
         continue;
       // The peer's queue is full, so the next check tries again. A node that is not connected gets a report when it
       // connects.

@@ -7,9 +7,16 @@ export class PeerReports {
   ownIdentities = 0;
   /** See `PeerReport.work`. */
   ownWork: WorkPhase | undefined;
+  /** See `PeerRoom.volumeId`. */
+  readonly ownVolumeId: number;
   readonly #reports = new Map<NodeId, PeerReport>();
   #someLow = false;
+  #someRefuseCaches = false;
   #fullOfData: readonly NodeId[] = [];
+
+  constructor(ownVolumeId = 0) {
+    this.ownVolumeId = ownVolumeId;
+  }
 
   of(id: NodeId): PeerReport | undefined {
     return this.#reports.get(id);
@@ -29,9 +36,25 @@ export class PeerReports {
     return this.#fullOfData;
   }
 
+  /** Whether any node has reported that it has no disk space or memory for caches. */
+  get someRefuseCaches(): boolean {
+    return this.#someRefuseCaches;
+  }
+
+  /** Counts the other members on this node's volume. A member that is down counts too, because it has to catch up. */
+  countOnOwnVolume(members: readonly { readonly id: NodeId }[]): number {
+    if (this.ownVolumeId === 0) return 0;
+    let count = 0;
+    for (const { id } of members) if (this.of(id)?.room?.volumeId === this.ownVolumeId) count++;
+    return count;
+  }
+
   record(from: NodeId, report: PeerReport): void {
     this.#reports.set(from, report);
     this.#someLow = [...this.#reports.values()].some((r) => r.low);
+    this.#someRefuseCaches = [...this.#reports.values()].some(
+      ({ room }) => room !== undefined && (room.diskRefusesCaches || room.memoryRefusesCaches),
+    );
     this.#fullOfData = [...this.#reports.keys()].filter((id) => this.of(id)!.memoryFull === true);
   }
 }

@@ -13,7 +13,7 @@ import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { commandStart } from '../loop/command-start.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
-import { judge } from '../shortage/policy.ts';
+import { judge, judgeCacheWrite } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
 import { DeferredWrites } from './deferred-writes.ts';
 import type { Forwarder } from './forwarder.ts';
@@ -48,7 +48,7 @@ export interface AdmissionDeps extends Pick<
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
   readonly reads: PendingReads;
-  readonly shortage: Pick<NodeShortage, 'current'>;
+  readonly shortage: Pick<NodeShortage, 'current' | 'cacheLimit'>;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
   readonly waiters: Pick<Waiters, 'waitsOf'>;
@@ -190,10 +190,10 @@ export class Admission {
       this.#refuse(bytes, start, end, sink, proposalRefusal);
       return;
     }
-    const full = shortage.current;
+    const { current: full, cacheLimit } = shortage;
     const { isGated } = activation;
     const { commandCheck } = holds;
-    if (full === null && commandCheck === null && !isGated) {
+    if (full === null && cacheLimit === null && commandCheck === null && !isGated) {
       this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
@@ -202,10 +202,12 @@ export class Admission {
     let from = start;
     const objectionTo = (at: number, next: number): RequestRefusal | null => {
       const command = commandStart(bytes, at, next);
-      if (full !== null) {
+      if (full !== null || cacheLimit !== null) {
         const inFlightBytes = pipeline.bytes + at - from;
         const write = { bytes, start: command, end: next, isGiveBack: isGiveBack(bytes, at), inFlightBytes };
-        const refusal = judge(full, machine, write);
+        const refusal =
+          (full && judge(full, machine, write)) ??
+          (cacheLimit && judgeCacheWrite(cacheLimit, machine, write));
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;

@@ -11,6 +11,9 @@ export { processMemory, type ProcessMemory } from './process-memory.ts';
 const MIB = 1 << 20;
 /** Once the memory is full, growth is refused until it is below this. */
 const ROOMY_FILL = 0.97;
+/** From this fill on, cache writes are refused, until it is below `CACHE_RESUME_FILL`. */
+const CACHE_FILL = 0.9;
+const CACHE_RESUME_FILL = 0.87;
 /** Up to here, commands that make room may also add some data, such as the result of a job. */
 const RESERVE_FILL = 1.05;
 /** Less growth may be no data, but code that V8 has compiled meanwhile. */
@@ -40,6 +43,8 @@ type MemoryGuardDeps = MemoryGaugeDeps &
  * again at every start. Instead, commands that add data are refused, like those for a full disk.
  */
 export class MemoryGuard {
+  /** Whether this node has no memory for cache writes. */
+  refusesCaches = false;
   readonly #deps: MemoryGuardDeps;
   readonly #memory: ProcessMemory | undefined;
   readonly #gauge: MemoryGauge | undefined;
@@ -67,6 +72,16 @@ export class MemoryGuard {
   /** Whether this node's memory is nearly full, or a voter's is full. */
   get isShort(): boolean {
     return (this.#status?.fill ?? 0) >= LOW_FILL || this.#fullVoter() !== undefined;
+  }
+
+  /** Whether this node or a connected voter has no memory for caches. */
+  get lacksCacheRoom(): boolean {
+    const { connected, core, reports } = this.#deps;
+    if (this.refusesCaches) return true;
+    return (
+      reports.someRefuseCaches &&
+      core.config.voters.some((id) => connected.has(id) && reports.of(id)?.room?.memoryRefusesCaches === true)
+    );
   }
 
   /** Whether this node can still take a little more data, although it may be full. */
@@ -148,6 +163,7 @@ export class MemoryGuard {
     const { limitBytes } = gauge;
     if (this.#deps.state.pager.memory.hasClosing) this.#deps.wake();
     const full = fill >= fullFrom;
+    this.refusesCaches = fill >= (this.refusesCaches ? CACHE_RESUME_FILL : CACHE_FILL);
     if (full && !this.full)
       logger.error({ limitBytes }, 'the memory is full: commands that add data are refused');
     if (!full && this.full) logger.info({ limitBytes }, 'there is enough memory again');

@@ -1,6 +1,7 @@
 import { Status } from '../../../protocol/constants.ts';
 import { spaceUseOf } from '../../machine/questions.ts';
-import type { Askable } from '../../machine/router.ts';
+import { IS_DISPOSABLE } from '../../machine/abilities.ts';
+import { ask, type Askable } from '../../machine/router.ts';
 import type { Reserve } from './reserve.ts';
 
 /*
@@ -15,6 +16,8 @@ import type { Reserve } from './reserve.ts';
  * | `supports` | draws on the reserve | draws on the reserve |
  * | `adds` | is refused | is refused |
  * | is not classified | passes until its kind has added data | likewise |
+ *
+ * Before anything is full, a `CacheLimit` refuses cache writes, except short ones that add no data.
  */
 
 /** Something that is full. */
@@ -27,6 +30,12 @@ export interface Shortage {
   readonly reserve: Reserve;
   /** See `GrowthDetector`. */
   readonly admitsUnclassified: (bytes: Uint8Array, start: number, end: number) => boolean;
+}
+
+/** The resource that caches are about to exhaust, or have exhausted, their share of. */
+export interface CacheLimit extends Pick<Shortage, 'of' | 'what'> {
+  /** Cache writes are admitted while all writes in flight fit into this. */
+  readonly roomBytes: number;
 }
 
 /** A write frame, as far as the policy looks at it. */
@@ -56,6 +65,7 @@ const REASONS = {
   addedData: 'and commands of this kind have added data, while others are accepted',
   noReserve: 'and the reserve for results, logs and settings is used up',
   narrowMargin: 'and what is left is kept for short commands that remove data',
+  cacheWrite: 'so cache writes are refused, and the remaining space is kept for other data',
   noMargin: 'so all commands are refused',
 };
 type Reason = keyof typeof REASONS;
@@ -70,6 +80,16 @@ const REMEDIES = {
 export function judge(shortage: Shortage, machine: Askable, write: Write): ShortageRefusal | null {
   const reason = reasonToRefuse(shortage, machine, write);
   return reason === null ? null : refusalFor(shortage, reason);
+}
+
+/** Returns why a write is refused to keep space for data other than caches; null if it passes. */
+export function judgeCacheWrite(limit: CacheLimit, machine: Askable, write: Write): ShortageRefusal | null {
+  const { bytes, start, end, inFlightBytes } = write;
+  if (start < 0 || inFlightBytes + end - start <= limit.roomBytes) return null;
+  if (ask(machine, IS_DISPOSABLE, bytes, start, end) !== true) return null;
+  if (end - start <= SHORT_BYTES && spaceUseOf(machine, bytes, start, end) !== 'adds') return null;
+  const refusal = refusalFor(limit, 'cacheWrite');
+  return { ...refusal, message: `${refusal.message}. The option maxBytes limits the size of a cache` };
 }
 
 function reasonToRefuse(shortage: Shortage, machine: Askable, write: Write): Reason | null {

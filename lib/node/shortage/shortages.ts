@@ -5,10 +5,14 @@ import type { Askable } from '../../machine/router.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { MemoryGuard } from './memory-guard.ts';
 import type { SpaceGuard } from './space-guard.ts';
-import type { Shortage } from './policy.ts';
+import type { CacheLimit, Shortage } from './policy.ts';
 import { Reserve } from './reserve.ts';
 
+/** Cache writes are refused when a namespace has used this share of its quota. */
+const CACHE_QUOTA_SHARE = 0.8;
+
 export interface NodeShortageDeps {
+  readonly options: { readonly maxUncommittedBytes: number };
   readonly machine: StateMachine;
   readonly state: { readonly appliedIndex: number };
   readonly space: SpaceGuard;
@@ -42,6 +46,18 @@ export class NodeShortage {
     return { of: 'disk', what, margin, reserve, admitsUnclassified: space.admitsUnknown.bind(space) };
   }
 
+  /** Null if even a burst of cache writes would leave enough room for other data. */
+  get cacheLimit(): CacheLimit | null {
+    const { memory, options, space } = this.#deps;
+    if (memory.lacksCacheRoom)
+      return { of: 'memory', what: 'the memory of a node is nearly full', roomBytes: 0 };
+    // A value takes disk space twice: in the log, and in the next snapshot.
+    const roomBytes = space.lacksCacheRoom ? 0 : space.cacheRoomBytes / 2;
+    return roomBytes > 2 * options.maxUncommittedBytes
+      ? null
+      : { of: 'disk', what: 'disk space is running low', roomBytes };
+  }
+
   /** Measures once for each entry, and not for each of its thousands of commands: it visits every namespace. */
   #heldBytes(): number {
     const { machine, state } = this.#deps;
@@ -67,6 +83,12 @@ export function quotaShortage(machine: StateMachine, namespace: string, maxBytes
     reserves.set(namespace, (reserve = new Reserve(() => bytesOf(machine, namespace))));
   const what = `the namespace ${namespace} has reached its quota of ${maxBytes} bytes`;
   return { of: 'quota', what, margin: 'wide', reserve, admitsUnclassified: () => false };
+}
+
+/** Returns how much more the caches of a namespace may use of its quota. */
+export function quotaCacheLimit(machine: StateMachine, namespace: string, maxBytes: number): CacheLimit {
+  const what = `the namespace ${namespace} is close to its quota of ${maxBytes} bytes`;
+  return { of: 'quota', what, roomBytes: CACHE_QUOTA_SHARE * maxBytes - bytesOf(machine, namespace) };
 }
 
 function bytesOf(machine: StateMachine, namespace: string): number {

@@ -17,6 +17,10 @@ const SLACK_FILES = 3;
 /** The next snapshot may be this much larger than the last: pages that have moved make its tables longer. */
 const SNAPSHOT_GROWTH = 1.25;
 
+/** Caches leave this many low marks free above the low mark, but no more than this share of the disk. */
+const CACHE_HEADROOM_MARKS = 2;
+const CACHE_HEADROOM_SHARE = 0.15;
+
 export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'reports' | 'state'>;
 
 /**
@@ -24,10 +28,19 @@ export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'repo
  * that has space (`HandOver`). There is still space for votes, configurations, compaction and commands that free space.
  * Below the second mark, a follower accepts no more batches either, and the leader continues with the others. When
  * there is space again, the node accepts everything again.
+ *
+ * Cache writes are refused well above the first mark. Members on one volume store the same data, so each plans with an
+ * equal share of the free space: `spareBytes`, `markBytes` and `cacheRoomBytes` refer to that share.
  */
 export class SpaceGuard {
   /** The free space that would be left after a snapshot by reference, as of the last `review`. */
   spareBytes: number = Infinity;
+  /** How much of the spare space caches may still use, as of the last `review`. It can be negative. */
+  cacheRoomBytes: number = Infinity;
+  /** Whether this node has no disk space for cache writes. */
+  refusesCaches = false;
+  /** The number of members that use this node's volume, including this node. */
+  sharers = 1;
   /** Set by `SpaceReclaimer`: how much of the used space is about to be freed, and whether batches must wait for that. */
   returningBytes = 0;
   isBacklogged = false;
@@ -72,7 +85,7 @@ export class SpaceGuard {
     this.#free = space;
     const mark = fullMark(lowMark(space, options.minFreeBytes));
     this.#full = space.freeBytes < mark * (this.#full ? HYSTERESIS : 1);
-    state.pager.room.freeBytes = space.freeBytes;
+    state.pager.room.freeBytes = space.freeBytes / this.sharers;
     return this.review();
   }
 
@@ -82,12 +95,15 @@ export class SpaceGuard {
    */
   review(): boolean {
     if (this.#free === null) return false;
-    const { log, options, state } = this.#deps;
+    const { core, log, options, reports, state } = this.#deps;
     const { logger, minFreeBytes } = options;
     const { room } = state.pager;
-    const { freeBytes } = this.#free;
-    let mark = lowMark(this.#free, minFreeBytes);
-    this.spareBytes = freeBytes;
+    const { freeBytes, totalBytes } = this.#free;
+    const sharers = 1 + reports.countOnOwnVolume(core.config.members);
+    if (sharers !== this.sharers) room.freeBytes = freeBytes / sharers;
+    this.sharers = sharers;
+    let mark = Math.floor(lowMark(this.#free, minFreeBytes) / sharers);
+    this.spareBytes = freeBytes / sharers;
     if (state.savesByReference) {
       const { liveBytes, maxFileBytes } = state.pager.files!;
       const { latest } = log.snapshots;
@@ -96,6 +112,14 @@ export class SpaceGuard {
       this.spareBytes = room.spareBytes;
     }
     room.markBytes = mark;
+    const headroomBytes = Math.min(
+      CACHE_HEADROOM_MARKS * mark,
+      (CACHE_HEADROOM_SHARE * totalBytes) / sharers,
+    );
+    // A snapshot that is not by reference writes all data again.
+    const snapshotBytes = state.savesByReference ? 0 : state.pager.slabBytes;
+    this.cacheRoomBytes = this.spareBytes - snapshotBytes - mark - headroomBytes;
+    this.refusesCaches = this.cacheRoomBytes < (this.refusesCaches ? headroomBytes / 16 : 0);
     const low = this.spareBytes < mark * (this.#low ? HYSTERESIS : 1);
     // Cleaning begins before the mark, so that garbage alone refuses no write.
     room.level = this.#full ? 'full' : this.spareBytes < AMPLE * mark ? 'low' : 'ample';
@@ -119,6 +143,16 @@ export class SpaceGuard {
     return null;
   }
 
+  /** Whether the leader, or too many other voters for a write, have no disk space for caches. */
+  get lacksCacheRoom(): boolean {
+    const { core, reports } = this.#deps;
+    if (this.refusesCaches) return true;
+    return (
+      reports.someRefuseCaches &&
+      !canWrite({ ...core.config, outgoing: [] }, (id) => reports.of(id)?.room?.diskRefusesCaches !== true)
+    );
+  }
+
   /**
    * Whether there is still space for commands that add no data, while others are refused. The space above the second
    * mark is reserved for them. This node's second mark is also used for the other nodes, because their reports do not
@@ -128,7 +162,7 @@ export class SpaceGuard {
     if (this.#free === null) return false;
     const { core, options, reports } = this.#deps;
     const full = fullMark(lowMark(this.#free, options.minFreeBytes)) * HYSTERESIS;
-    if (this.#full && this.#free.freeBytes + this.returningBytes < full) return false;
+    if (this.#full && this.#free.freeBytes + this.sharers * this.returningBytes < full) return false;
     return canWrite({ ...core.config, outgoing: [] }, (id) => {
       const report = reports.of(id);
       return report?.low !== true || report.freeBytes > full;
@@ -139,7 +173,7 @@ export class SpaceGuard {
   get hasHalfReserve(): boolean {
     if (this.#free === null) return false;
     const low = lowMark(this.#free, this.#deps.options.minFreeBytes);
-    return this.#free.freeBytes + this.returningBytes >= (low + fullMark(low)) / 2;
+    return this.#free.freeBytes + this.sharers * this.returningBytes >= (low + fullMark(low)) / 2;
   }
 
   /** Whether the machine tells the size of all its data, so that commands can be judged by what they do. */

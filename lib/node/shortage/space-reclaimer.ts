@@ -2,6 +2,7 @@ import { MAX_PACKED_BYTES } from '../../bytes/keyed/tree-packer.ts';
 import { poolsOf, type SlabPool } from '../../bytes/slab-pool.ts';
 import type { Index } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { EarlyReclaim } from './early-reclaim.ts';
 import { Overdraft, type OverdraftDeps } from './overdraft.ts';
 import { HYSTERESIS, type SpaceGuard } from './space-guard.ts';
 
@@ -35,7 +36,7 @@ export interface SpaceReclaimerDeps extends Pick<
   'connected' | 'core' | 'holds' | 'log' | 'options' | 'reports' | 'state' | 'wake'
 > {
   readonly batchSize: { limitBytes: number };
-  readonly applier: { readonly applied: Index };
+  readonly applier: { readonly applied: Index; readonly appliedBytes: number };
   readonly space: SpaceGuard;
   readonly pageRepair: OverdraftDeps['pageRepair'] & {
     readonly awaitsEntries: boolean;
@@ -73,6 +74,7 @@ export class SpaceReclaimer {
   #asked = { after: -1, untilMs: 0 };
   #awaitedSinceMs = Infinity;
   readonly #overdraft: Overdraft;
+  readonly #early: EarlyReclaim;
   /** After a rewind, the old state's files take a moment to go. */
   #settledMs = 0;
   /** The pools that may have something to pack, as of an entry. */
@@ -81,6 +83,7 @@ export class SpaceReclaimer {
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
     this.#overdraft = new Overdraft(deps);
+    this.#early = new EarlyReclaim(deps);
     deps.holds.register({
       name: 'disk space',
       why: () => 'the disk is nearly full, until a snapshot or an operator has made room',
@@ -114,10 +117,8 @@ export class SpaceReclaimer {
     }
     this.#applied = applier.applied;
     const isPaged = space.known && state.savesByReference;
-    if (isPaged) {
-      this.#keepLogAway();
-      this.#limitBatches();
-    }
+    if (space.known) this.#keepLogAway(isPaged, this.#early.turn(now));
+    if (isPaged) this.#limitBatches();
     if (!isPaged || space.spareBytes >= CAREFUL * space.markBytes) {
       if (limit === Infinity) return;
       this.#limit = this.#awaitedSinceMs = Infinity;
@@ -158,10 +159,11 @@ export class SpaceReclaimer {
   }
 
   /** Spare segments would take the space that the next snapshot needs. */
-  #keepLogAway(): void {
+  #keepLogAway(isPaged: boolean, releasesSpares: boolean): void {
     const { log, space, state } = this.#deps;
-    const neededBytes = state.pager.room.freeBytes - space.spareBytes + space.markBytes / 2;
-    if (Math.abs(neededBytes - this.#neededBytes) < space.markBytes / 4) return;
+    const snapshotBytes = isPaged ? state.pager.room.freeBytes - space.spareBytes + space.markBytes / 2 : 0;
+    const neededBytes = releasesSpares ? Number.MAX_SAFE_INTEGER : space.sharers * snapshotBytes;
+    if (Math.abs(neededBytes - this.#neededBytes) <= space.markBytes / 4) return;
     log.checkSpace((this.#neededBytes = neededBytes));
   }
 

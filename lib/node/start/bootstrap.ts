@@ -53,6 +53,8 @@ export interface Environment {
   readonly parent?: string | undefined;
   /** Tells this data directory from a copy of its files, as far as the file system can. */
   readonly place?: number | undefined;
+  /** See `volumeIdOf`. Absent if the node shares its disk with no other. */
+  readonly volumeId?: number | undefined;
   /** The configuration in force if neither snapshot nor log has one. Absent: the one in the options. */
   readonly bootstrap?: Config;
   /** The record of the data directories that this node has met. */

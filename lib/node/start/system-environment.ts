@@ -14,6 +14,7 @@ import { PageThread } from '../../log/thread/page-thread.ts';
 import { openLogStore, openJournalStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { warning } from '../../util/finding.ts';
+import { volumeIdOf } from '../../log/disk/volume-id.ts';
 import { processMemory, shareMemory } from '../shortage/process-memory.ts';
 import { everyStep } from '../../util/every-step.ts';
 import type { NodeOptions } from '../options/node-options.ts';
@@ -128,6 +129,7 @@ export async function openSystemEnvironment(
       parent: identity.parent,
       parentHistory: identity.parentHistory,
       place: crc32(String(ino)),
+      volumeId: volumeIdOf(directory.path),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,
       checkDirectory: async () => {

@@ -150,7 +150,8 @@ t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async
     import * as test from 'vitest';
     const { node } = await startTestNode({ after: test.afterAll });
     const client = await Client.connect({ addresses: [(await startServer({ node, listen: { port: 0 } })).address] });
-    for (const run of [suite, keyvIteratorTests]) run(test, Keyv, () => new KeyvCordwood(client));
+    for (const options of [{}, { maxStalenessMs: 1000, maxBytes: 1_000_000 }])
+      for (const run of [suite, keyvIteratorTests]) run(test, Keyv, () => new KeyvCordwood(client, options));
     test.it('Fastify', async () => {
       const dashboard = await createDashboard({ node, path: '/admin' });
       const requireAdmin = async ({ session }, reply) => (session.visits ? undefined : reply.code(401).send());
@@ -174,7 +175,7 @@ t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async
     '--testTimeout=60000',
   );
   t.equal(code, 0, stderr);
-  t.match(stdout, /Tests +4\d passed/);
+  t.match(stdout, /Tests +[89]\d passed/);
 });
 
 t.test(

@@ -148,6 +148,10 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
   await shared.reload();
   await client.push('large', 'x'.repeat(8500));
   t.match(await findings(/^QUOTA/), [/^QUOTA_LOW the namespace shop has used 8\d %/]);
+  await t.rejects(client.cache('pages', { ttlMs: 1_000 }).set('home', 1), {
+    code: 'MEMORY_FULL',
+    message: /close to its quota/,
+  });
   await client.push('large', 'x'.repeat(2000));
   t.match(await findings(/^QUOTA/), [/^QUOTA_FULL the namespace shop is full/]);
   await t.rejects(client.push('large', 1), { code: 'MEMORY_FULL' });

@@ -54,6 +54,41 @@ const cache: Workload = {
   },
 };
 
+/** A crawl stays within its budget, keeps its newest page, and evicts nothing from the map beside it. */
+const budget: Workload = {
+  name: 'cache with a budget',
+  create() {
+    const options = { ttlMs: 3_600_000, maxBytes: 5500 };
+    const pageOf = (key: string): string => key.padEnd(1200);
+    const kept: string[] = [];
+    return {
+      async main(program) {
+        const client = await program.connect();
+        const pages = client.cache<string>('b', options);
+        await program.insist(() => client.map('cache:b2').put(program.name, 1));
+        kept.push(program.name);
+        await program.repeat(async () => {
+          const key = program.unique();
+          if ((await program.attempt(() => pages.set(key, pageOf(key)))).outcome !== 'applied') return;
+          assert([pageOf(key), undefined].includes(await program.insist(() => pages.get(key))));
+          program.progress();
+        });
+      },
+      async verify(program) {
+        const client = await program.connect();
+        // The budget must not have finalized an upgrade, so it takes effect only now.
+        if (program.costs.release !== undefined) await program.insist(() => client.admin.activateFeatures());
+        for (const key of 'abcde') await client.cache('b', options).set(key, pageOf(key));
+        const keys: string[] = [];
+        for await (const { key } of client.map('cache:b').list()) keys.push(key);
+        assert.deepEqual(keys, ['b', 'c', 'd', 'e']);
+        for (const name of kept) assert.equal(await client.map('cache:b2').get(name), 1);
+        for (const name of ['cache:b', 'cache:b2']) await client.map(name).clear();
+      },
+    };
+  },
+};
+
 const RULE = { limit: 5, perMs: 700 };
 
 /** No window allows more than the limit, or ends early. */
@@ -193,4 +228,4 @@ const directMessages: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [cache, limiter, topics, directMessages];
+export const workloads: readonly Workload[] = [cache, budget, limiter, topics, directMessages];

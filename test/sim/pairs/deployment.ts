@@ -117,6 +117,8 @@ export class Deployment {
       if (options?.code === 'CORDWOOD_RATE_LIMIT_SYNC') return;
       // A program in the process of a node that is stopped goes on making calls until the end.
       if (options?.code === 'CORDWOOD_CALLS_DROPPED' && this.#stopped.size > 0) return;
+      // A cache reports that its budget waits for the upgrade to be finalized.
+      if (options?.code === 'CORDWOOD_CACHE_BUDGET' && String(warning).includes('cordwood activate')) return;
       // That is how a cache says that it works on without storing.
       if (options?.code !== 'CORDWOOD_CACHE_FULL') fail(new Error(String(warning)));
     };

@@ -1,0 +1,53 @@
+// @shares-process
+import { Keyv } from 'keyv';
+import t from '../support/tap.ts';
+import { KeyvCordwood, type KeyvCordwoodOptions } from '../../lib/adapters/keyv.ts';
+import { startTestNode } from '../../lib/testing/index.ts';
+
+const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+const PAGE = 'x'.repeat(1000);
+
+/** Keyv 6 does not run on Node 20, so this does what it does to a store before the first call. */
+function underKeyv6(options?: KeyvCordwoodOptions): KeyvCordwood {
+  const store = new KeyvCordwood(client, options);
+  Reflect.get(store, 'capabilities');
+  return store;
+}
+
+for (const maxStalenessMs of [0, 60_000])
+  t.test(`reads see writes that were not awaited, with maxStalenessMs ${maxStalenessMs}`, async (t) => {
+    const store = new KeyvCordwood(client, { maxStalenessMs });
+    const many = Array.from({ length: 1500 }, (_, i) => `other ${i}`);
+    for (const remove of [
+      () => store.delete('a'),
+      () => store.clear(),
+      () => store.deleteMany([...many, 'a']),
+    ]) {
+      void store.set('a', 1);
+      t.equal(await store.get('a'), 1);
+      void remove();
+      t.equal(await store.get('a'), undefined);
+    }
+  });
+
+t.test('maxBytes applies to one namespace', async (t) => {
+  const [pages, users] = ['pages', 'users'].map(
+    (namespace) => new Keyv(new KeyvCordwood(client, { maxBytes: 2500 }), { namespace }),
+  );
+  await users!.set('a', PAGE);
+  for (const key of 'abc') await pages!.set(key, PAGE);
+  t.strictSame([await pages!.has(['a', 'b', 'c']), await users!.has('a')], [[false, true, true], true]);
+  t.throws(() => new KeyvCordwood(client, { maxBytes: -1 }), { code: 'BAD_OPTION' });
+});
+
+t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the others', async (t) => {
+  const [plain, limited] = [underKeyv6(), underKeyv6({ maxBytes: 1500 })];
+  const others = ['users::ann', `users::${PAGE}`];
+  for (const key of ['own', ...others]) await plain.set(key, 1);
+  for (const key of 'abc') await limited.set(key, PAGE);
+  await limited.clear();
+  await plain.clear();
+  t.equal((await plain.iterator().next()).done, true);
+  t.strictSame(await plain.deleteMany(['own', ...others]), [false, true, true]);
+  t.strictSame(['has' in plain, 'has' in limited], [false, true]);
+});

@@ -1,0 +1,77 @@
+import t from '../../support/tap.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import type { CordwoodError } from '../../../protocol/errors.ts';
+
+const MIB = 1 << 20;
+const PAGE = 'x'.repeat(5000);
+
+async function start() {
+  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
+  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const client = simulation.client();
+  /** Resolves to the result of a call, or to the code of its error. */
+  const outcome = async (call: Promise<unknown>): Promise<unknown> => {
+    let hasEnded = false;
+    const result = call
+      .catch((error: unknown) => (error as CordwoodError).code)
+      .finally(() => (hasEnded = true));
+    await simulation.until('an answer', () => hasEnded, 20_000);
+    return result;
+  };
+  return { simulation, client, outcome, cache: client.cache('c', { ttlMs: 600_000 }) };
+}
+
+function setFree({ storage }: SimNode, freeBytes: number): void {
+  storage.disk.space = () => ({ freeBytes, totalBytes: 100_000 * MIB });
+}
+
+const SHORTAGES: Record<string, (node: SimNode, isShort: boolean) => void> = {
+  DISK_FULL: (node, isShort) => setFree(node, (isShort ? 600 : 50_000) * MIB),
+  MEMORY_FULL: (node, isShort) => (node.memory.imposedFill = isShort ? 0.92 : 0),
+};
+
+for (const [code, setShort] of Object.entries(SHORTAGES))
+  for (const place of ['leader', 'followers'])
+    t.test(`before ${code} on the ${place}, only cache writes are refused`, async (t) => {
+      const { simulation, client, outcome, cache } = await start();
+      await outcome(Promise.all([cache.set('price', 9), cache.set('stock', 1)]));
+      const nodes = simulation.nodes.filter((node) => (node === simulation.leader) === (place === 'leader'));
+      for (const node of nodes) setShort(node, true);
+      await simulation.run(3000);
+
+      t.equal(await outcome(cache.set('price', PAGE)), code);
+      t.equal(await outcome(client.map('cache:c').get('price')), undefined, 'the old value is gone');
+      t.equal(await outcome(client.map('keyv:k').put('new', 1)), code);
+      await outcome(Promise.allSettled([cache.set('stock', PAGE), cache.set('stock', 2)]));
+      t.equal(await outcome(cache.get('stock')), 2, 'a refusal does not delete a later write');
+      t.type(await outcome(client.map('session:s').put('ann', PAGE)), 'number');
+      await outcome(
+        client
+          .queue('mail')
+          .push(PAGE)
+          .then(() => t.pass('a job is accepted'), t.error),
+      );
+      const changes = ['cache:c', 'orders'].map((map) => ({ map, key: 'k', value: PAGE }));
+      t.type(await outcome(client.map('orders').transact({ changes })), 'number');
+
+      for (const node of nodes) setShort(node, false);
+      await simulation.run(3000);
+      await outcome(cache.set('price', 10));
+      t.equal(await outcome(cache.get('price')), 10);
+    });
+
+t.test('an outdated value is not served even if its deletion is refused', async (t) => {
+  const { simulation, client, outcome, cache } = await start();
+  await outcome(cache.set('price', 9));
+  for (const node of simulation.nodes) setFree(node, MIB);
+  await simulation.run(3000);
+  t.equal(await outcome(cache.set('price', 10)), 'DISK_FULL');
+  t.equal(await outcome(client.map('cache:c').get('price')), 9);
+  t.equal(await outcome(cache.get('price')), undefined);
+  for (const node of simulation.nodes) setFree(node, 50_000 * MIB);
+  await simulation.run(3000);
+  t.equal(await outcome(cache.get('price')), undefined);
+  t.equal(await outcome(client.map('cache:c').get('price')), undefined);
+});
