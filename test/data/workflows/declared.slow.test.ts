@@ -7,6 +7,7 @@ import {
   type WorkflowOptions,
   type WorkflowRun,
 } from '../../../lib/index.ts';
+import { RunKeys } from '../../../lib/data/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { aborted, all, DAY_MS, parked, type Working, working } from './support/rig.ts';
@@ -34,7 +35,7 @@ async function started(t: Test) {
     await parked(flow);
     return (await flow.get('r'))!.held?.reason;
   };
-  return { flow, effects, define, deploy };
+  return { flow, effects, define, deploy, stop: () => worker!.stop() };
 }
 
 const original: Code = (run, step) => step('charge').then(() => run.waitFor('end'));
@@ -130,6 +131,48 @@ t.test('a step that a retry begins again is no addition', async (t) => {
   await t.rejects(flow.result('r'), { code: 'RUN_FAILED' });
   await flow.retry('r');
   t.equal(await flow.result('r', { timeoutMs: 60_000 }), 'shipped');
+});
+
+t.test('a retry does not execute a step that was added before the failed one', async (t) => {
+  const { flow, effects, deploy } = await started(t);
+  await deploy((run) => run.step('ship', () => Promise.reject(new UnrecoverableError('no van'))));
+  await deploy((_, step) => step('new').then(() => step('ship')));
+  await flow.retry('r');
+  await parked(flow);
+  t.strictSame([(await flow.get('r'))!.held?.step, effects], ['ship', []]);
+  await flow.resume('r');
+  await flow.result('r');
+  t.strictSame(effects, ['new', 'ship']);
+});
+
+t.test('resume does not cancel a run without the refund that a new step hides', async (t) => {
+  const { flow, effects, define, deploy, stop } = await started(t);
+  const saga =
+    (...names: string[]): Code =>
+    async (run, step) => {
+      for (const name of names) await step(name);
+      run.onCancel(() => step('refund'));
+      return run.waitFor('end');
+    };
+  await deploy(saga('charge'), { undoOnCancel: true });
+  await deploy(saga('charge', 'new'), { undoOnCancel: true });
+  await flow.cancel('r');
+  await parked(flow);
+  await flow.resume('r');
+  await parked(flow);
+  t.match((await flow.get('r'))!.held?.reason, /"new".*onCancel/);
+  await stop();
+  working(t, define(saga('charge'), { undoOnCancel: true }));
+  await t.rejects(flow.result('r'), { code: 'RUN_CANCELLED' });
+  t.strictSame(effects, ['charge', 'refund']);
+});
+
+t.test('a journal without a frontier holds a parallel addition too', async (t) => {
+  const { effects, deploy } = await started(t);
+  await deploy(original, { strict: true });
+  t.ok(await client.map(`workflow:${t.name}`).delete(new RunKeys('r').frontier));
+  t.match(await deploy((run, step) => Promise.all([step('new'), original(run, step)])), /"new"/);
+  t.strictSame(effects, ['charge']);
 });
 
 for (const maxRuns of [undefined, 1])

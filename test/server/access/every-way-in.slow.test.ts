@@ -251,9 +251,10 @@ t.test('cordwood nc, without a login', async (t) => {
     const server = await startServer({ node, listen: { port: 0 }, auth: open.path });
     t.teardown(() => server.close());
     const { stdout, stderr } = await cordwood(['nc', server.address], 'size none\npush none 1\nsize none\n');
-    const lines = `${stdout}${stderr}`.trimEnd().split('\n');
+    const lines = stdout.trimEnd().split('\n');
     t.equal(lines.filter((line) => line.includes('UNAUTH')).length, 1, `only the push is refused: ${stdout}`);
     t.equal(lines.length, 3);
+    t.match(stderr, /^cordwood: 1 of 3 lines failed\. The first was line 2: UNAUTH.*\n$/);
   }
 });
 

@@ -42,7 +42,12 @@ export async function prepare(
     return 'changed';
   }
   const isGuarded = definition.isStrict || (head.version ?? 0) > definition.version;
+  const findHold = async (): Promise<Hold | undefined> =>
+    (await journal.insist(() => verdictOn(context, id)))?.hold;
   if (head.retryFrom !== undefined || head.retrySteps !== undefined) {
+    // The retry deletes the records of failed steps, and with them the evidence that a new step was added before them.
+    const found = definition.requiresDeclarations && !journal.isResumed ? await findHold() : undefined;
+    if (found?.missed !== undefined) return { ...found, retryFrom: head.retryFrom };
     if (isGuarded) await waive(journal, followersOf(journal, head.retrySteps));
     await resetFailed(journal, head);
     return change({ retryFrom: undefined, retrySteps: undefined, checksCourse: undefined });
@@ -52,8 +57,6 @@ export async function prepare(
     await journal.commit((edit) => edit.deletePart(keys.inbox + CANCEL_PLACE));
     return change({ undoFrom: 1 + (await collectDoneChildren(journal)) });
   }
-  const findHold = async (): Promise<Hold | undefined> =>
-    (await journal.insist(() => verdictOn(context, id)))?.hold;
   if (head.isResumed === true) {
     // During a rollout, this worker may lack other steps than the operator has seen.
     const found = head.resumedAt === undefined ? undefined : await findHold();

@@ -81,6 +81,14 @@ export function undeclaredAdditions(places: readonly string[]): Hold {
   return { kind: 'held', reason, step: parsePlace(places[0]!).name };
 }
 
+/** It has no `missed` places, so `resume` does not release it. */
+export function hidesUndoing(step: string): Hold {
+  const reason =
+    `the run is cancelled, so its code stops at the new step ${JSON.stringify(step)}, and would miss any onCancel after that step. ` +
+    'Roll the code back, or raise version and keep the old path for old runs. To end the run without undoing anything, cancel it with force';
+  return { kind: 'held', reason, step };
+}
+
 export function changedWait(place: string): Hold {
   const reason = `the code changes the events of ${describePlace(place)}, or adds or removes its timeout, while the run is waiting there. ${HOW_TO_DECLARE}`;
   return { kind: 'held', reason, step: parsePlace(place).name };

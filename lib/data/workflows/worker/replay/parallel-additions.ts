@@ -11,9 +11,17 @@ import type { Deferred } from './replay.ts';
  */
 export function parallelAdditions(deferred: readonly Deferred[], frontier: number): string[] {
   const withoutSteps = new Set(deferred.flatMap(({ step }) => (step.record?.isAlone ? step.after : [])));
+  // A retry waives the records behind the step that it repeats, and these then say nothing about earlier points.
+  const lastAlone = deferred.reduce(
+    (last, { step: { record, after } }) =>
+      record?.isAlone && !record.isWaived ? Math.max(last, after) : last,
+    -1,
+  );
   return deferred.flatMap(({ step, call }) => {
     const isNew = step.record === undefined && call.added !== true && call.kind !== 'race' && !hasLost(step);
-    const isPassed = step.after <= frontier || (withoutSteps.has(step.after) && hasEffect(step.place));
+    const isPassed =
+      step.after <= frontier ||
+      ((withoutSteps.has(step.after) || step.after < lastAlone) && hasEffect(step.place));
     return isNew && isPassed ? step.place : [];
   });
 }

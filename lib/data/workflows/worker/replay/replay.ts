@@ -14,6 +14,7 @@ import { Course, describePlace, hasEffect } from './course.ts';
 import {
   changedWait,
   divergence,
+  hidesUndoing,
   type Hold,
   isBug,
   isIntended,
@@ -85,6 +86,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   readonly #timeouts: Step[] = [];
   /** The last step that the code has begun since it got a result. */
   #latest: string | undefined;
+  /** In a cancelled run: the new steps at which the code has stopped, each with the order of the result before it. */
+  readonly #stoppedAtNew = new Map<number, string>();
   #onEnd!: (ending: Ending) => void;
   #lastPlace: string | undefined;
   /** The order of the last result that the code has got, and of the last one before it asked for another step. */
@@ -245,6 +248,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   /** Leaves the code of a cancelled run at a step that has no result. */
   #stay<Result>({ name }: Call<Result>, record: StepRecord | undefined): Promise<Result> {
     if (record !== undefined) this.#added.noteAsked(record);
+    else this.#stoppedAtNew.set(this.#lastOrder, name);
     this.#latest = name;
     this.planTurn();
     return new Promise(() => undefined);
@@ -452,12 +456,14 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
 
   /** Code that has not come as far as the run would undo too little. */
   #undo(undoing: Undoing): void {
+    const hiding = this.definition.requiresDeclarations ? this.#stepThatHidesRecords() : undefined;
     if (!this.definition.undoesOnCancel)
       this.end({
         kind: 'held',
         reason:
           'it is to be undone, but the code lacks undoOnCancel. To end it as it is, cancel it with force',
       });
+    else if (hiding !== undefined) this.end(hidesUndoing(hiding));
     else if (!this.course.isAtFront || !this.fits([]))
       this.end(divergence('would undo the run', this.course.missed));
     else {
@@ -471,6 +477,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
           (error: unknown) => this.fail(error),
         );
     }
+  }
+
+  /** Returns the name of a new step that stands where the journal has a record which the code has not reached. */
+  #stepThatHidesRecords(): string | undefined {
+    const missed = this.course.missed.map((place) => this.journal.records.get(place)!.after ?? 0);
+    return missed.map((after) => this.#stoppedAtNew.get(after)).find((name) => name !== undefined);
   }
 
   #nextTurn(): Turn | undefined {
