@@ -167,6 +167,23 @@ t.test('resume does not cancel a run without the refund that a new step hides', 
   t.strictSame(effects, ['charge', 'refund']);
 });
 
+t.test('nor without the refund behind an added wait that is pending', async (t) => {
+  const { flow, deploy } = await started(t);
+  const saga =
+    (hasWait: boolean): Code =>
+    async (run, step) => {
+      if (hasWait) await run.waitFor('new', { added: true });
+      run.onCancel(() => step('refund'));
+      return original(run, step);
+    };
+  for (const hasWait of [false, true]) await deploy(saga(hasWait), { undoOnCancel: true });
+  await flow.cancel('r');
+  await parked(flow);
+  await flow.resume('r');
+  await parked(flow);
+  t.match((await flow.get('r'))!.held?.reason, /"new".*onCancel/);
+});
+
 t.test('a journal without a frontier holds a parallel addition too', async (t) => {
   const { effects, deploy } = await started(t);
   await deploy(original, { strict: true });

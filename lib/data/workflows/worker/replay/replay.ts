@@ -86,8 +86,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   readonly #timeouts: Step[] = [];
   /** The last step that the code has begun since it got a result. */
   #latest: string | undefined;
-  /** In a cancelled run: the new steps at which the code has stopped, each with the order of the result before it. */
-  readonly #stoppedAtNew = new Map<number, string>();
+  /** In a cancelled run: the name of a new or added step at which the code has stopped. */
+  #stoppedAtNew: string | undefined;
   #onEnd!: (ending: Ending) => void;
   #lastPlace: string | undefined;
   /** The order of the last result that the code has got, and of the last one before it asked for another step. */
@@ -246,9 +246,9 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   }
 
   /** Leaves the code of a cancelled run at a step that has no result. */
-  #stay<Result>({ name }: Call<Result>, record: StepRecord | undefined): Promise<Result> {
+  #stay<Result>({ name, added }: Call<Result>, record: StepRecord | undefined): Promise<Result> {
     if (record !== undefined) this.#added.noteAsked(record);
-    else this.#stoppedAtNew.set(this.#lastOrder, name);
+    if (record === undefined || record.since !== undefined || added === true) this.#stoppedAtNew ??= name;
     this.#latest = name;
     this.planTurn();
     return new Promise(() => undefined);
@@ -456,7 +456,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
 
   /** Code that has not come as far as the run would undo too little. */
   #undo(undoing: Undoing): void {
-    const hiding = this.definition.requiresDeclarations ? this.#stepThatHidesRecords() : undefined;
+    const hiding =
+      this.definition.requiresDeclarations && !this.course.isComplete ? this.#stoppedAtNew : undefined;
     if (!this.definition.undoesOnCancel)
       this.end({
         kind: 'held',
@@ -477,12 +478,6 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
           (error: unknown) => this.fail(error),
         );
     }
-  }
-
-  /** Returns the name of a new step that stands where the journal has a record which the code has not reached. */
-  #stepThatHidesRecords(): string | undefined {
-    const missed = this.course.missed.map((place) => this.journal.records.get(place)!.after ?? 0);
-    return missed.map((after) => this.#stoppedAtNew.get(after)).find((name) => name !== undefined);
   }
 
   #nextTurn(): Turn | undefined {
