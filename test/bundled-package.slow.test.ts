@@ -107,6 +107,8 @@ for (const conditions of [['module'], ['module', 'node']])
       outfile: path.join(base, 'client.mjs'),
       bundle: true,
       platform: 'neutral',
+      // The default of Rollup's resolver. The package of msgpack has no `exports`.
+      mainFields: ['module', 'main'],
       conditions,
       external: ['node:*'],
       metafile: true,
