@@ -31,6 +31,8 @@ async function withNode(dataDir: string, use: Use, machine: StateMachine = built
     cluster: [ADDRESS],
     peerListen: '127.0.0.1:0',
     electionTimeoutMs: 200,
+    // On a slow host, a snapshot by replay time would save the commands that must be only in the log.
+    snapshotLogBytes: 256 << 20,
     dataDir,
     machine,
   });
