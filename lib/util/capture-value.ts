@@ -34,6 +34,17 @@ export function copyPlainData<Value>(value: Value, copies: Map<unknown, unknown>
   return copies.get(value) as Value;
 }
 
+/** Whether `copyPlainData` would copy a buffer. */
+export function containsBytes(value: unknown): boolean {
+  const reached = new Set([value]);
+  for (const each of reached) {
+    if (isBytes(each)) return true;
+    if (Array.isArray(each) || isPlainObject(each))
+      for (const inner of Object.values(each)) reached.add(inner);
+  }
+  return false;
+}
+
 function withPrototypeOf<Value>(original: Value, copy: object): Value {
   return Object.setPrototypeOf(copy, Object.getPrototypeOf(original) as object | null) as Value;
 }

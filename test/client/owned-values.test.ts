@@ -110,6 +110,19 @@ for (const [name, roundTrip] of Object.entries(ROUND_TRIPS))
     t.strictSame(Buffer.from((received as Value).bytes), Buffer.from(fresh().bytes));
   });
 
+t.test('the renewal of a kept entry without buffers stores the current content of its value', async (t) => {
+  const status = { load: 0 };
+  const kept = await map.keep('status', status, { ttlMs: 1000 });
+  status.load = 5;
+  const { revision } = (await map.entry('status')) ?? {};
+  for await (const event of map.watch('status', { after: revision })) {
+    if (event.type !== 'put') continue;
+    t.strictSame(event.value, { load: 5 });
+    break;
+  }
+  await kept.release();
+});
+
 t.test('raw commands and queries', async (t) => {
   const bodies = [encodeValue(['set', fresh()]), encodeValue(['echo', fresh()])] as const;
   const pending = [client.command(bodies[0]), client.query(bodies[1])];

@@ -4,7 +4,7 @@ import { badOption, MAX_TIMER_MS, wholeNumber } from '../../../util/check-option
 import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { isRetryable } from '../../../client/retry.ts';
-import { copyPlainData } from '../../../util/capture-value.ts';
+import { containsBytes, copyPlainData } from '../../../util/capture-value.ts';
 
 /** Options of `map.keep`. */
 export interface KeepOptions extends CallOptions {
@@ -22,6 +22,11 @@ const RENEWALS = 3;
 interface Home<Value> {
   put(key: string, value: Value, options: CallOptions & { readonly ttlMs: number }): Promise<number>;
   delete(key: string, options: CallOptions & { readonly ifRevision: number }): Promise<boolean>;
+}
+
+/** A caller may reuse its buffers. Other values remain shared, because programs rely on renewals to publish their changes. */
+function valueToRenew<Value>(value: Value): Value {
+  return containsBytes(value) ? copyPlainData(value) : value;
 }
 
 /**
@@ -44,7 +49,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   private constructor(map: Home<Value>, key: string, value: Value, ttlMs: number) {
     this.#map = map;
     this.key = key;
-    this.#values = [{ value: copyPlainData(value) }];
+    this.#values = [{ value: valueToRenew(value) }];
     this.#ttlMs = ttlMs;
   }
 
@@ -80,7 +85,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
     if (((options as KeepOptions | null)?.ttlMs ?? this.#ttlMs) !== this.#ttlMs)
       throw cannotObey('ttlMs', 'release the entry, and keep it again');
     const values = this.#values;
-    const own = { value: copyPlainData(value) };
+    const own = { value: valueToRenew(value) };
     values.push(own);
     try {
       await this.#put(options);

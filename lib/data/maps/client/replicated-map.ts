@@ -144,7 +144,8 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
 
   /**
    * Puts an entry that lasts as long as this program. The client renews it, and the cluster deletes it `ttlMs` after it
-   * has last heard from this client. Give each program a key of its own.
+   * has last heard from this client. Give each program a key of its own. A value that contains a buffer is copied; for any
+   * other, each renewal stores its current content.
    *
    * @example
    * await using self = await client.map('services').keep('web-1', '10.0.0.5:80');
