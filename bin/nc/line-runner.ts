@@ -47,7 +47,9 @@ const LOST_LINE = new RegExp(
 interface Line {
   /** Undefined for a line that does not reach the cluster. */
   readonly right?: 'read' | 'write';
-  run(): Promise<Reply>;
+  /** True for a read or a wait. Any other write must get its answer, which may be the only copy of a popped value. */
+  readonly isCancellable?: boolean;
+  run(signal: AbortSignal | undefined): Promise<Reply>;
 }
 
 interface Reply {
@@ -72,7 +74,8 @@ export class LineRunner {
   readonly #output: Writable;
   readonly #options: LineOptions;
   /** The lines whose replies have not been written, in order, and their total size. */
-  readonly #due: { readonly bytes: number; reply: Reply | null }[] = [];
+  readonly #due: { readonly bytes: number; readonly signal: AbortSignal | undefined; reply: Reply | null }[] =
+    [];
   #dueBytes = 0;
   /** What those of them do that reach the cluster. */
   #right: Line['right'];
@@ -122,11 +125,11 @@ export class LineRunner {
     this.#wake();
   }
 
-  /** Cancels the waits in progress. Returns false if no line is in progress. */
+  /** Cancels the reads and waits in progress. Returns false if there are none. */
   cancel(): boolean {
     this.#cancel?.abort(new CordwoodError('ABORTED', 'cancelled by Ctrl-C'));
     this.#renewSignal();
-    return this.#due.length > 0;
+    return this.#due.some(({ signal, reply }) => signal !== undefined && reply === null);
   }
 
   #renewSignal(): void {
@@ -167,7 +170,8 @@ export class LineRunner {
   #start(line: Line, typed: Buffer, number: number): void {
     this.#started++;
     const bytes = typed.length;
-    const due = { bytes, reply: null as Reply | null };
+    const signal = line.isCancellable === true ? this.#cancel?.signal : undefined;
+    const due = { bytes, signal, reply: null as Reply | null };
     this.#due.push(due);
     this.#dueBytes += bytes;
     this.#right = line.right ?? this.#right;
@@ -177,7 +181,7 @@ export class LineRunner {
       if (this.#due[0] === due) nextTick(() => this.#writeReplies());
     };
     line
-      .run()
+      .run(signal)
       .then(settle, (error: unknown) =>
         settle(
           this.#failure(
@@ -253,12 +257,8 @@ export class LineRunner {
       }
       return {
         right: request.operation.right,
-        run: async () =>
-          replyOf(
-            request,
-            await runWhole(client, request, { timeoutMs, signal: this.#cancel?.signal }),
-            json,
-          ),
+        isCancellable: request.operation.right === 'read' || Number(request.fields['waitMs']) > 0,
+        run: async (signal) => replyOf(request, await runWhole(client, request, { timeoutMs, signal }), json),
       };
     }
     if (word === 'status')
@@ -280,14 +280,14 @@ export class LineRunner {
   /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
   #machineLine(word: 'send' | 'ask', rest: Buffer): Line {
     const request = parseJson(rest, `the argument of ${word}`);
-    const run = async (): Promise<Reply> => {
-      const options = { timeoutMs: this.#options.timeout, signal: this.#cancel?.signal };
+    const run: Line['run'] = async (signal) => {
+      const options = { timeoutMs: this.#options.timeout, signal };
       const { status, body } = await this.#client[word === 'send' ? 'command' : 'query'](request, options);
       if (status !== Status.ok) throw machineError(status, body, 0, body.length);
       const result = body.length === 0 ? 'null' : jsonOf(body);
       return { text: this.#options.json === true ? `{"result":${result}}` : result };
     };
-    return { right: word === 'send' ? 'write' : 'read', run };
+    return { right: word === 'send' ? 'write' : 'read', isCancellable: word === 'ask', run };
   }
 
   /** A person is warned each time, and a pipe once. */

@@ -14,6 +14,8 @@ import { HoldingNode } from '../server/support/holding-node.ts';
 import { PROGRAM } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 
+process.env['CORDWOOD_HISTORY'] = '';
+
 const holding = await HoldingNode.start(t);
 const server = await startServer({ node: holding.node, listen: { port: 0 } });
 const local = Client.local(holding.real);
@@ -199,6 +201,31 @@ t.test('Ctrl-C at the prompt of nc ends a line that waits', async (t) => {
   input.write('pop prompt --wait 60\r');
   await until('it to wait', () => holding.real.metrics().takers === before + 1);
   input.write('\u0003');
+  input.write('quit\r');
   t.equal(await done, 3);
-  t.match(String(output.read()), /ERR CLOSED the command was stopped by Ctrl-C\n/);
+  t.match(String(output.read()), /ERR ABORTED /);
 });
+
+for (const line of [
+  'pop NAME',
+  'pop NAME --wait 60',
+  'pop NAME --count 5',
+  'take NAME',
+  'take NAME --wait 60',
+])
+  t.test(`Ctrl-C at the prompt of nc does not lose what "${line}" has taken`, async (t) => {
+    const name = line.replace(/\W/g, '');
+    await local.push(name, 'only copy');
+    await local.queue(name).push('only copy');
+    await using client = await Client.connect({ addresses: [server.address] });
+    const [input, output] = [new PassThrough(), new PassThrough()];
+    const done = converse(client, input, output, { timeout: 60_000, window: 16 }, true);
+    holding.hold();
+    input.write(`${line.replace('NAME', name)}\r`);
+    await holding.untilHeld(1);
+    input.end('\u0003quit\r');
+    await until('the input has been read', () => input.readableLength === 0);
+    holding.release();
+    t.equal(await done, 0);
+    t.match(String(output.read()), 'only copy');
+  });
