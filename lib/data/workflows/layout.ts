@@ -128,6 +128,8 @@ export function parsePostponedKey(key: string): { id: string; step: string } {
  * received a result with a higher `order` has a record. Whoever deletes a record must therefore delete the frontier too.
  */
 export interface Frontier {
+  /** The nonce of its run. Version 0.4.0 leaves this key when it deletes a run, and a later run may have the same ID. */
+  readonly nonce: string;
   readonly round: number;
   readonly order: number;
 }

@@ -192,6 +192,35 @@ t.test('a journal without a frontier holds a parallel addition too', async (t) =
   t.strictSame(effects, ['charge']);
 });
 
+t.test('a deleted run leaves no key behind', async (t) => {
+  const { flow, deploy } = await started(t);
+  await deploy(original);
+  await flow.delete('r');
+  t.equal(await client.map(`workflow:${t.name}`).count(new RunKeys('r').range), 0);
+});
+
+t.test('a run ignores the frontier of an earlier run with its ID', async (t) => {
+  const { flow, effects, define, deploy, stop } = await started(t);
+  const [map, key] = [client.map(`workflow:${t.name}`), new RunKeys('r').frontier];
+  await deploy(original);
+  const frontier = await map.get(key);
+  await flow.delete('r');
+  // Version 0.4.0 does not know this key, and leaves it when it deletes a run.
+  await map.put(key, frontier);
+  await stop();
+  await flow.start(null, { id: 'r' });
+  // This worker stops during the first step, so the next one continues with a step that has no record.
+  const code: Code = async (run, step) => {
+    await run.step('reserve', () => void first.stop());
+    return step('ship');
+  };
+  const first: Working = working(t, define(code));
+  await until('the first step is stored', async () => (await flow.inspect('r'))!.steps.length > 0);
+  await first.stop();
+  t.equal(await deploy(code), undefined);
+  t.strictSame(effects, ['charge', 'ship']);
+});
+
 for (const maxRuns of [undefined, 1])
   t.test(`a step beside a wait loses its worker, with maxRuns ${maxRuns}`, async (t) => {
     const { flow, deploy } = await started(t);

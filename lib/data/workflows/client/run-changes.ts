@@ -299,6 +299,7 @@ export async function removeRun(
         edit.cancelJobs(head);
         edit.map.put(edit.keys.head, rest);
         edit.map.delete(edit.keys.input);
+        edit.map.delete(edit.keys.frontier);
         edit.unlist(head);
         // If the caller dies, a worker does the rest.
         if (hasRoom) edit.plan('expire', TAKE_OVER_MS);

@@ -56,7 +56,11 @@ export async function conclude(
         for (const [place, record] of abandoned)
           edit.putPart(head, keys.steps + place, { ...record, state: 'abandoned' });
         if (ending.frontier !== undefined && ending.frontier > journal.frontier)
-          edit.map.put(keys.frontier, { round: head.round ?? 0, order: ending.frontier } satisfies Frontier);
+          edit.map.put(keys.frontier, {
+            nonce: head.nonce,
+            round: head.round ?? 0,
+            order: ending.frontier,
+          } satisfies Frontier);
         edit.park(job, head, runAt);
       });
     }

@@ -83,7 +83,10 @@ export class StoredRun {
     for (const { child, order } of records.values())
       if (child !== undefined && order === undefined) this.openChildren++;
     this.missing = this.head && missingPart(keys, this.head, range);
-    this.frontier = frontier?.round === (this.head?.round ?? 0) ? frontier.order : -1;
+    this.frontier =
+      frontier?.round === (this.head?.round ?? 0) && frontier.nonce === this.head?.nonce
+        ? frontier.order
+        : -1;
     this.revision = revision;
     this.steps = records.size;
     this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
