@@ -2,7 +2,7 @@ import { messageOf } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import { isCommandList } from '../../machine/features.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, warning } from '../../util/finding.ts';
 import { VERSION } from '../../version.ts';
 import { isChanging, shownConfig } from '../members/config-change.ts';
 import { quorumNow } from '../members/quorum-view.ts';
@@ -160,7 +160,8 @@ export class NodeView {
   /** The findings of a running node. With `onlyCheap`, those that require reading its data are left out. */
   currentFindings(onlyCheap: boolean): readonly Finding[] {
     if (this.#node.failure !== null || this.#node.loop.stopped) return [];
-    return explain(this.#node, this.#added, onlyCheap).findings;
+    const added = (): Finding[] => [...this.#sources].flatMap(findingsOrFailure);
+    return explain(this.#node, added, onlyCheap).findings;
   }
 
   readonly #added = (): Finding[] => [...this.#sources].flatMap((source) => source());
@@ -182,5 +183,14 @@ function countsOf(machine: StateMachine): Pick<NodeMetrics, 'machine' | 'machine
     return { machine: machine.counts?.() ?? {} };
   } catch (error) {
     return { machine: {}, machineError: messageOf(error) };
+  }
+}
+
+/** The periodic check runs in a timer and in `close`, where an error of the program's function would crash it or keep the node open. */
+function findingsOrFailure(source: () => readonly Finding[]): readonly Finding[] {
+  try {
+    return source();
+  } catch (error) {
+    return [warning('node', 'SETUP', `a function passed to addFindings has failed: ${messageOf(error)}`)];
   }
 }

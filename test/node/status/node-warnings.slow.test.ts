@@ -158,6 +158,20 @@ t.test(
   },
 );
 
+t.test('a source of findings that throws fails only explain, and hides no other finding', async (t) => {
+  const codes: unknown[] = [];
+  const logger = loggerTo((_, fields) => codes.push((fields as Finding).code));
+  const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: testDir(t), logger });
+  const remove = node.addFindings(() => {
+    throw new Error('the database is closed');
+  });
+  t.teardown(() => (remove(), node.close()));
+  node.addFindings(() => [warning('backup', 'BACKUP_FAILING', 'denied')]);
+  t.throws(() => node.explain(), /the database is closed/);
+  await node.close();
+  t.ok(codes.includes('BACKUP_FAILING'));
+});
+
 t.test('repeats of an error in the log are rate-limited', async (t) => {
   const told = listen(t);
   const { logger } = withClock().warnings;
