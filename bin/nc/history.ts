@@ -13,10 +13,11 @@ const MAY_HAVE_SECRET = /passw|secret|token|credential|api.?key|bearer|:\/\/[^/ 
 /** The lines of earlier interactive sessions, in a file that only its owner can read. */
 export class History {
   /** Empty if history is turned off, or once the file has proved unusable. */
-  #file: string;
+  #file = '.cordwood_history';
 
-  constructor(file: string = process.env['CORDWOOD_HISTORY'] ?? path.join(homedir(), '.cordwood_history')) {
-    this.#file = file;
+  constructor() {
+    // A user without a home directory, as in some containers, makes `homedir` throw.
+    this.#use(() => (this.#file = process.env['CORDWOOD_HISTORY'] ?? path.join(homedir(), this.#file)));
   }
 
   /** Returns the saved lines, the newest first. */

@@ -107,7 +107,6 @@ export const defaultLimits: ServerLimits = {
   requestsPerSecondPerAddress: Infinity,
   bytesPerSecondPerAddress: Infinity,
   handshakeTimeoutMs: 5_000,
-  loopbackSilenceMs: 600_000,
   maxTotalInputBytes: 256 << 20,
   maxUnansweredRequests: 65_536,
   pauseOutputBytes: 8 << 20,
@@ -128,7 +127,7 @@ export const defaultLimits: ServerLimits = {
 /** A time must suit a timer. Other limits may be infinite, except for one that Node's HTTP parser gets. */
 const RULES = {
   ...Object.fromEntries(
-    Object.keys(defaultLimits).map((name) => [name, name.endsWith('Ms') ? timeMs : positiveOrInfinite]),
+    [...Object.keys(defaultLimits), 'loopbackSilenceMs'].map((name) => [name, name.endsWith('Ms') ? timeMs : positiveOrInfinite]),
   ),
   maxHeaderBytes: positive,
 } as Rules<ServerLimits>;
@@ -140,6 +139,7 @@ const RULES = {
  */
 export function resolveLimits(given: GivenLimits = {}): ServerLimits {
   checkOptions<GivenLimits>(given, RULES, 'limits.');
-  const withoutSilence = given.handshakeTimeoutMs !== undefined && { loopbackSilenceMs: undefined };
-  return { ...defaultLimits, ...withoutSilence, ...givenOf(given) };
+  // Not in `defaultLimits`: a program that copies those and sets its own handshake timeout must get just that timeout.
+  const silence = given.handshakeTimeoutMs === undefined && { loopbackSilenceMs: 600_000 };
+  return { ...defaultLimits, ...silence, ...givenOf(given) };
 }
