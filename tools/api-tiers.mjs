@@ -3,7 +3,7 @@
 /** What an application uses. */
 export const RECOMMENDED = `
   RaftNode NodeOptions ReplicaOptions NodeTlsOptions NodeEvents NodeFailure NodeStatus ReadyOptions CloseOptions
-  TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
+  SnapshotOptions SnapshotResult TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
   MapOptions createDashboard Dashboard DashboardOptions KeyvCordwood SessionStore SessionStoreOptions RateLimitStore
@@ -20,7 +20,7 @@ export const RECOMMENDED = `
   ReplicatedMap MapEntry MapEvent MapInfo MapPage MapListOptions PutOptions DeleteOptions WatchOptions KeepOptions
   KeptEntry Lock HeldLock Election AcquireOptions LockHolder LockInfo LockState LockWaiter
   Counter AddOptions CounterInfo ExpiringCount Stack StackInfo Merged MergedCounter MergedMap MergedSet MergedInfo
-  Cache CacheOptions RateLimiter RateLimit Allowance Topic SubscribeOptions Subscription
+  Cache CacheOptions RateLimiter RateLimit Allowance Topic TopicOptions SubscribeOptions Subscription
   builtInMachine BuiltInMachineOptions defineMachine CollectionMachineDefinition collection Collection EntryRange
   ReadonlyCollection CommandError CommandMeta MachineClient
   startServer Server ServerOptions ServerTlsOptions
