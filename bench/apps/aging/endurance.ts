@@ -60,6 +60,7 @@ try {
       directory_mb: Math.round(directoryBytes(directory) / REPLICAS / 2 ** 20),
       startup_cpu_ms: Math.round(apps.at(-1)!.startupMs),
     });
+    if (args.flag('json')) process.stdout.write(`${JSON.stringify(rows.at(-1))}\n`);
   }
 } finally {
   await Promise.all(apps.map((app) => app.kill()));
@@ -74,8 +75,7 @@ async function startReplica(): Promise<AppProcess> {
 }
 
 function report(): void {
-  if (args.flag('json')) for (const row of rows) process.stdout.write(`${JSON.stringify(row)}\n`);
-  else {
+  if (!args.flag('json')) {
     const cells = rows.map((row) => Object.values(row).map(grouped));
     const head = ['jobs', 'heap KiB', 'directory MiB', 'startup CPU ms'];
     process.stdout.write(`${table(head, cells, 0)}\n\nFor one replica. ${hardware()}\n`);
