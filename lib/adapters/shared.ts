@@ -49,9 +49,19 @@ export function originalKey({
   return value[1] === undefined ? key : (JSON.parse(value[1]) as string);
 }
 
+/** A put, linked to the next put of the same key that was sent while any was pending. */
+interface Put {
+  readonly result: Promise<unknown>;
+  next?: Put;
+}
+
+/** By map handle and stored key. A key has an entry only while `count` calls of `putOrForget` are pending. */
+const pendingPuts = new WeakMap<object, Map<string, { count: number; last: Put }>>();
+
 /**
  * Stores a value. One that is too large is refused, and the key is deleted: the libraries hardly report a failed write, so
- * the program would go on reading the value that this one was to replace.
+ * the program would go on reading the value that this one was to replace. The deletion is sent after the refusal, so it is
+ * omitted if a later put through the same handle succeeds.
  */
 export async function putOrForget<Value>(
   map: ReplicatedMap<Stored<Value>>,
@@ -59,13 +69,26 @@ export async function putOrForget<Value>(
   value: Value,
   options: Pick<PutOptions, 'ifRevision' | 'ttlMs'>,
 ): Promise<void> {
+  const stored = storedKey(key);
+  const put: Put = { result: map.put(stored, withKey(key, value), options) };
+  if (!pendingPuts.has(map)) pendingPuts.set(map, new Map());
+  const byKey = pendingPuts.get(map)!;
+  const pending = byKey.get(stored) ?? { count: 0, last: put };
+  if (pending.count++ === 0) byKey.set(stored, pending);
+  else pending.last.next = put;
+  pending.last = put;
   try {
-    await map.put(storedKey(key), withKey(key, value), options);
+    await put.result;
   } catch (error) {
     if (!CordwoodError.is(error) || error.code !== 'TOO_LARGE') throw error;
-    await map.delete(storedKey(key), { ifRevision: options.ifRevision });
+    let later = put.next;
+    while (later !== undefined && (await Promise.allSettled([later.result]))[0].status === 'rejected')
+      later = later.next;
+    if (later === undefined) await map.delete(stored, { ifRevision: options.ifRevision });
     const message = `a value for ${map.name} was not stored, and the old one was deleted: ${error.message}. Keep large data elsewhere`;
     throw new CordwoodError('TOO_LARGE', message, { cause: error });
+  } finally {
+    if (--pending.count === 0) byKey.delete(stored);
   }
 }
 

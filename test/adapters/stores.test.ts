@@ -153,6 +153,33 @@ t.test('a session that is too large is refused, and leaves no stale one', async 
   }
 });
 
+t.test('a value that is too large does not delete the value of a later write', async (t) => {
+  const sessions = new SessionStore({ client, prefix: 'overlap' });
+  const cache = new KeyvCordwood(client);
+  cache.namespace = 'overlap';
+  const large = 'x'.repeat(5_000_000);
+  const save = (text: string): Promise<void>[] => [
+    cache.set('k', text),
+    sessions.set('k', Object.assign(lasting(600_000), { text })),
+  ];
+  for (const texts of [
+    [large, 'new'],
+    [large, large, 'new'],
+    [large, 'new', large],
+    [large, large],
+  ]) {
+    await Promise.all(save('old'));
+    const results = await Promise.allSettled(texts.flatMap(save));
+    t.strictSame(
+      results.map(({ status }) => status === 'rejected'),
+      texts.flatMap((text) => [text === large, text === large]),
+    );
+    const expected = texts.at(-1) === large ? undefined : 'new';
+    t.equal(await cache.get('k'), expected);
+    t.equal(((await sessions.get('k')) as { text?: string } | null)?.text, expected);
+  }
+});
+
 t.test('Keyv takes any key, value and lifetime', async (t) => {
   const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'n'.repeat(300), useKeyPrefix: false });
   const other = new Keyv(new KeyvCordwood(client));
