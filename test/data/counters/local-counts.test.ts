@@ -84,6 +84,18 @@ t.test('the overshoot is at most (replicas − 1) × min(limit, burst)', async (
   t.equal(highestShare, 1, 'the bound is reached');
 });
 
+t.test('at a low rate, the overshoot is one hit for each other replica', async (t) => {
+  const model = new Model();
+  const replicas = [model.replica(), model.replica(), model.replica()];
+  const limit = 5;
+  let allowed = 0;
+  for (let i = 0; i < 12; i++) {
+    if ((await model.hit(replicas[i % replicas.length]!)) <= limit) allowed++;
+    await model.advance(3 * SYNC_MS);
+  }
+  t.equal(allowed, limit + replicas.length - 1);
+});
+
 t.test('rejected hits are retried with backoff, and reported once', async (t) => {
   const model = new Model();
   const counts = model.replica();
