@@ -20,6 +20,8 @@ export class OwnWrites {
   readonly #pending = new Map<string, Promise<void>>();
   /** The same for writes to all keys. */
   #pendingClear: Promise<void> | undefined;
+  /** The number of writes that are delayed by a `writeAll`. It stays above 0 briefly after that has settled. */
+  #delayed = 0;
   /** When the latest write to any key of a slot settled. Empty if all reads are linearizable. */
   readonly #settledMs: Float64Array;
 
@@ -32,13 +34,23 @@ export class OwnWrites {
   /** Executes a write to one key: immediately, unless a pending `writeAll` could otherwise undo it. */
   write<T>(key: string | number, execute: () => Promise<T>): Promise<T> {
     const name = String(key);
-    const result = this.#pendingClear?.then(execute) ?? execute();
+    const result =
+      this.#pendingClear === undefined && this.#delayed === 0 ? execute() : this.#afterClear(execute);
     const settled = Promise.allSettled([this.#pending.get(name), result]).then(() => {
       if (this.#maxStalenessMs > 0) this.#settledMs[slotOf(name)] = systemRuntime.now();
       if (this.#pending.get(name) === settled) this.#pending.delete(name);
     });
     this.#pending.set(name, settled);
     return result;
+  }
+
+  /** Starts a call once the pending writes to its key have settled. Such calls start in the order in which they are made. */
+  startAfterWrites<T>(key: string, execute: () => Promise<T>): Promise<T> {
+    const pending = this.#pending.get(key);
+    if (pending === undefined) return execute();
+    // The wrapper lets later calls wait for the start of this one, rather than for its result.
+    const started = this.write(key, () => pending.then(() => ({ result: execute() })));
+    return started.then(({ result }) => result);
   }
 
   /** Executes a write that can change any key, such as `clear`, after all earlier writes. */
@@ -64,6 +76,13 @@ export class OwnWrites {
   /** Resolves when all writes made so far have settled. Await it before listing keys. It never rejects. */
   async settled(): Promise<void> {
     await Promise.all([this.#pendingClear, ...this.#pending.values()]);
+  }
+
+  async #afterClear<T>(execute: () => Promise<T>): Promise<T> {
+    this.#delayed++;
+    await this.#pendingClear;
+    this.#delayed--;
+    return execute();
   }
 
   #levelFor(key: string): QueryOptions | undefined {

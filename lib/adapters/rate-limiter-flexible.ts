@@ -98,7 +98,7 @@ export class RateLimiterCordwood extends StoreLimiter {
   }
 
   #write<T>(name: string, execute: () => Promise<T>): Promise<T> {
-    return this.#writes.write(name, () => this.#transactions.read(name, execute));
+    return this.#writes.write(name, () => this.#transactions.startAfterWrites(name, execute));
   }
 
   #overwrite(name: string): Merge {

@@ -2,6 +2,7 @@
 import session, { type SessionData } from 'express-session';
 import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { SessionStore } from '../../lib/adapters/express-session.ts';
+import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
 import { builtInMachine, Client, type QueryOptions } from '../../lib/index.ts';
 import { MemoryCluster, replacing } from '../node/support/memory-cluster.ts';
@@ -86,3 +87,21 @@ for (const syncMs of [0, 5])
     void limiter.delete('a');
     t.equal(await limiter.get('a'), null);
   });
+
+t.test('a write does not overtake one that has waited for a clear', async (t) => {
+  const store = new KeyvCordwood(client);
+  const cleared = store.clear();
+  void store.set('a', 'old');
+  await cleared;
+  await store.set('a', 'new');
+  t.equal(await store.get('a'), 'new');
+});
+
+t.test('a write does not overtake one that has waited for a block', async (t) => {
+  const limiter = new RateLimiterCordwood({ storeClient: client, points: 5, duration: 600 });
+  const blocked = limiter.block('b', 600);
+  void limiter.penalty('b');
+  await blocked;
+  await limiter.delete('b');
+  t.equal(await limiter.get('b'), null);
+});
