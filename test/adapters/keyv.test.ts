@@ -51,3 +51,18 @@ t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the
   t.strictSame(await plain.deleteMany(['own', ...others]), [false, true, true]);
   t.strictSame(['has' in plain, 'has' in limited], [false, true]);
 });
+
+t.test('the budget of the default namespace of Keyv 5 evicts nothing from those of Keyv 6', async (t) => {
+  const others = underKeyv6();
+  const limited = new KeyvCordwood(client, { maxBytes: 2500 });
+  for (const key of ['users::ann', `users::${PAGE}`]) await others.set(key, 1);
+  await new KeyvCordwood(client).set('existing', PAGE);
+  await limited.set('own::a', PAGE);
+  await others.set('users::bob', 1);
+  const own = [PAGE, 'b', 'own::c', 'd'];
+  for (const key of own) await limited.set(key, PAGE);
+  t.strictSame(await others.deleteMany(['users::ann', `users::${PAGE}`, 'users::bob']), [true, true, true]);
+  const left: string[] = [];
+  for await (const [key] of limited.iterator()) left.push(key);
+  t.strictSame(left, ['d', 'own::c']);
+});

@@ -44,6 +44,8 @@ for (const [code, setShort] of Object.entries(SHORTAGES))
       t.equal(await outcome(cache.set('price', PAGE)), code);
       t.equal(await outcome(client.map('cache:c').get('price')), undefined, 'the old value is gone');
       t.equal(await outcome(client.map('keyv:k').put('new', 1)), code);
+      t.equal(await outcome(client.map('cache:c').put('stock', PAGE)), code);
+      t.equal(await outcome(client.map('cache:c').get('stock')), 1, 'a refused put of a map deletes nothing');
       await outcome(Promise.allSettled([cache.set('stock', PAGE), cache.set('stock', 2)]));
       t.equal(await outcome(cache.get('stock')), 2, 'a refusal does not delete a later write');
       t.type(await outcome(client.map('session:s').put('ann', PAGE)), 'number');

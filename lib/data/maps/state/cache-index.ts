@@ -8,6 +8,7 @@ import { type EntryKey, TIME_BYTES } from './entry-key.ts';
 const NOTHING = new Uint8Array(0);
 const REVISION_BYTES = 8;
 const TOTAL_BYTES = 8;
+const SHARED_MAP = Buffer.from('keyv:keyv');
 const orderKey = Buffer.alloc(MAX_KEY_BYTES);
 
 /**
@@ -19,8 +20,19 @@ function costOf({ keyBytes, valueBytes }: KeyedEntry): number {
 }
 
 /**
+ * Whether an entry may belong to another cache. The default namespace of Keyv 5 shares its map with the namespaces of
+ * Keyv 6, whose keys contain `::` or are hashed. This rule affects replicated results, so it must never change.
+ */
+function mayBeForeign({ bytes, nameEnd, end }: EntryKey): boolean {
+  if (SHARED_MAP.compare(bytes, TIME_BYTES, nameEnd) !== 0) return false;
+  const key = bytes.toString('latin1', nameEnd + 1, end);
+  return key.includes('::') || key.startsWith('sha256:');
+}
+
+/**
  * The size and the eviction order of each cache that has a budget. A map is indexed from its first `trim` until its last
  * key is deleted. The index is derived from the entries, so it can be discarded, and later trims rebuild it.
+ * Only claims are lost then: those entries are not evicted until they have been written again.
  *
  * Each method concerns the map of its `key` argument.
  */
@@ -59,8 +71,22 @@ export class CacheIndex {
     return this.#entries.find(bytes, TIME_BYTES, end) ? costOf(this.#entries.entry) : 0;
   }
 
-  /** Adds an entry to the index of a covered map, unless it is indexed already. */
+  /** Adds an entry to the index of a covered map, unless it is indexed already or needs a `claim`. */
   add(key: EntryKey, entry: KeyedEntry): void {
+    if (!mayBeForeign(key)) this.#insert(key, entry);
+  }
+
+  /** Indexes an entry that `add` omits, because a writer with a budget has named it as its own. */
+  claim(key: EntryKey): void {
+    const { bytes, nameEnd } = key;
+    if (!mayBeForeign(key) || this.costOf(key) === 0) return;
+    // `build` has yet to visit the whole map.
+    if (!this.covers(key)) this.totals.set(bytes, TIME_BYTES, nameEnd, bytes, TIME_BYTES, nameEnd + 1);
+    this.#entries.find(bytes, TIME_BYTES, key.end);
+    this.#insert(key, this.#entries.entry);
+  }
+
+  #insert(key: EntryKey, entry: KeyedEntry): void {
     const cost = costOf(entry);
     const end = writeOrderKey(key, getU64(entry.page, entry.headAt));
     if (this.order.set(orderKey, 0, end, NOTHING, 0, 0)) this.#addToTotal(key, cost);

@@ -563,6 +563,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     };
     // An entry that can never fit would otherwise displace all the others first.
     if (keyInMap.isGiven && caches.costOf(key) > maxBytes) evict();
+    else if (keyInMap.isGiven) caches.claim(key);
     const isIndexed = this.#entries.keysOf(key) === 0 || caches.build(key, limit);
     if (isIndexed) caches.eachVictim(key, maxBytes, limit, evict);
     writeArrayHeader(out, 2);

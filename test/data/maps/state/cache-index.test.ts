@@ -1,5 +1,8 @@
 // @shares-process
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
 import { encode } from '@msgpack/msgpack';
+import { root } from '../../../support/root.ts';
 import t from '../../../support/tap.ts';
 import { MapLevel, MapOp } from '../../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../../lib/data/maps/state/map-part.ts';
@@ -76,3 +79,21 @@ t.test('below its level, trim is unknown and snapshots keep their format', async
   t.strictSame(maps.run(MapOp.trim, 'cache:a', 1, 1), [Status.badCommand, 'Unknown operation.']);
   t.equal(collect(part.snapshot())[0], 1);
 });
+
+t.test(
+  'a stored snapshot of format 2 keeps the eviction order, claims and a partly built index',
+  async (t) => {
+    const { part, maps } = start();
+    const stored = readFileSync(path.join(root, 'test/fixtures/maps-0.5.0.bin'));
+    t.equal(stored[0], 2);
+    await part.restore(chunked(stored, 50));
+    maps.revision = 100;
+    // The keys were written in the order c, a, d, b. In `keyv:keyv`, a trim has claimed the key `own::k`.
+    for (const name of ['cache:whole', 'cache:partial']) {
+      t.strictSame(maps.run(MapOp.trim, name, 300, 16), [Status.ok, [2, false]]);
+      t.strictSame(keysOf(maps, name), ['b', 'd']);
+    }
+    t.strictSame(maps.run(MapOp.trim, 'keyv:keyv', 1, 16), [Status.ok, [1, false]]);
+    t.strictSame(keysOf(maps, 'keyv:keyv'), ['users::k']);
+  },
+);
