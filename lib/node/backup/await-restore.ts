@@ -22,6 +22,8 @@ import { findStoredData } from './stored-data.ts';
 
 const POLL_MS = 500;
 const LONGEST_PAUSE_MS = 60_000;
+/** A replica that has asked for a restore delays joining, so that a script that restores each replica in turn finds its slot empty. */
+const JOIN_DELAY_MS = 10_000;
 
 export interface EmptyStart extends Pick<
   NodeOptions,
@@ -47,6 +49,7 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
   if (settings.restoreIfEmpty) return;
   const repository = new Repository({ ...settings, signal });
   let told = '';
+  let joinMs: number | undefined;
   for (let lookMs = 0, pauseMs = POLL_MS, round = 0; ; round++) {
     if (round > 0) await pause(systemRuntime, POLL_MS, signal);
     throwIfAborted(signal, 'the start was given up');
@@ -58,9 +61,14 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
     if (identified.some((directory) => !isRestoredForPeer(directory, layout))) return;
     const peers = await askPeers(start, layout);
     if (peers === 'joinable') return;
+    if (peers !== 'noMajority' && layout.isReplica) {
+      joinMs ??= systemRuntime.now() + JOIN_DELAY_MS;
+      if (told === '' || systemRuntime.now() >= joinMs) return;
+      continue;
+    }
     if (peers === 'noMajority' && systemRuntime.now() < lookMs) continue;
     const reason =
-      peers === 'noMajority' ? await whyWait(repository, layout) : describeMissing(peers.missingId, layout);
+      peers === 'noMajority' ? await whyWait(repository, layout) : describeMissing(peers, layout, start);
     // Other replicas of a new cluster may have begun, and shipped, meanwhile.
     if (reason === null || (told === '' && findStoredData(settings.dataDir).identified.length > 0)) return;
     const why =
@@ -115,8 +123,14 @@ function isRestoredForPeer(directory: string, { cluster, dataDir, ownIds }: Rest
   return position > 0 && !ownIds.includes(position);
 }
 
-/** `missingId`: a restored cluster is running, and its member with this node's address has never started. */
-type PeerState = 'noMajority' | 'joinable' | { readonly missingId: number };
+/** A restored cluster is running, and its member with this node's address has never started. */
+interface MissingMember {
+  readonly id: number;
+  /** Those of the running members. */
+  readonly clientAddresses: readonly string[];
+}
+
+type PeerState = 'noMajority' | 'joinable' | MissingMember;
 
 async function askPeers(
   { clusterId, clusterName, peerAddress, tls }: EmptyStart,
@@ -134,7 +148,8 @@ async function askPeers(
     const members = answers.filter((answer) => answer !== null).filter(isFromMember);
     if (members.length === 0) return 'noMajority';
     const newest = newestOf(members);
-    // A restored cluster has an ID that no list yields. Joining it as a new node would leave this member missing permanently.
+    // A restored cluster has an ID that no list yields. Joining it as a new node would leave this member missing permanently,
+    // unless autopilot replaces it.
     const isMissing =
       newest.clusterId !== (clusterId ?? clusterIdOfList(cluster, clusterName)) &&
       members.every(({ hasMet }) => hasMet === false) &&
@@ -144,7 +159,13 @@ async function askPeers(
     // The list may name only some of the members.
     const isMajority = (count: number): boolean =>
       2 * count > Math.min(cluster.length, newest.config.voters.length);
-    if (isMissing && isMajority(members.length)) return { missingId: ownId! };
+    if (isMissing && isMajority(members.length))
+      return {
+        id: ownId!,
+        clientAddresses: members
+          .map(({ clientAddress }) => clientAddress)
+          .filter((address) => address !== ''),
+      };
     const own = members.filter((member) => member.clusterId === (clusterId ?? member.clusterId));
     return isMajority(own.length) ? 'joinable' : 'noMajority';
   } finally {
@@ -153,10 +174,19 @@ async function askPeers(
 }
 
 /** The options of the other nodes' restore are not known here, and any others would create a different cluster. */
-function describeMissing(id: number, layout: RestoreLayout): string {
+function describeMissing(
+  { clientAddresses, id }: MissingMember,
+  layout: RestoreLayout,
+  { clusterId }: EmptyStart,
+): string {
+  const addr = clientAddresses.length === 0 ? [] : ['--addr', clientAddresses.join()];
+  // A node with a fixed ID cannot join under a new one.
+  const alternative =
+    clusterId === undefined
+      ? `. To add this node as a new member instead, first run: ${shellCommand('cordwood', 'member', 'remove', id, ...addr)}`
+      : '';
   return (
     `the other nodes have been restored, but node ${id} has not. Repeat their restore here, with the --history and --to ` +
-    `that it printed, and with ${shellCommand(...memberOptions(layout, id))}. To add this node as a new member instead, ` +
-    `first run: cordwood member remove ${id}`
+    `that it printed, and with ${shellCommand(...memberOptions(layout, id))}${alternative}`
   );
 }

@@ -63,6 +63,9 @@ export function describeRestore(
       : `${instruction}: ${commands.join('. Or, for the next history: ')}`,
     ...(keyId !== null && layout.keyFile === undefined ? ['FILE must contain the key of the backup'] : []),
     ...(isPerNode ? ['Restore every node with the same options, except for its own --id and --data'] : []),
+    ...(isPerNode && layout.isReplica
+      ? ['Once a majority is running, the remaining replicas join automatically and need no restore']
+      : []),
     "If that data is not wanted here, give this cluster's backup another path",
   ].join('. ');
 }

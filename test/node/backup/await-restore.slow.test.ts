@@ -7,6 +7,7 @@ import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { cpSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
+import { startServer } from '../../../lib/server/index.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 
 const dir = testDir(t);
@@ -107,22 +108,73 @@ for (const layout of ['own-volumes', 'shared-volume', 'one-host'])
       const commands = await Promise.all(
         logs.map(({ lines }) => until('the warning', () => suggestedIn(lines.join()))),
       );
-      for (const [i, command] of commands.slice(0, layout === 'one-host' ? 1 : 3).entries()) {
-        if (i === 2)
-          await until('the third to notice the majority', () =>
-            logs[2]!.lines.join().includes('node 3 has not'),
-          );
+      // The third replica joins the restored majority by itself, under a new ID.
+      for (const command of commands.slice(0, layout === 'one-host' ? 1 : 2))
         t.match(await run(command), { code: 0 });
-      }
       const nodes = await Promise.all(starts);
       t.strictSame(
         nodes.map(({ id }) => id).sort((a, b) => a - b),
-        [1, 2, 3],
+        [1, 2, layout === 'one-host' ? 3 : 4],
       );
       await using client = Client.local(nodes[2]!, { timeoutMs: 60_000 });
       t.equal(await client.map('orders').get('a'), 7);
     },
   );
+
+for (const way of ['restore', 'member remove'])
+  await t.test(`the third server waits beside a restored majority until: ${way}`, async (t) => {
+    const folder = `${dir}/third-${way.replace(' ', '-')}`;
+    const { url } = await ship(folder, 7);
+    const [ownPort, ...ports] = await freePorts(6);
+    const addresses = ports.map((each) => `127.0.0.1:${each}`);
+    const list = addresses.slice(2);
+    const place = (id: number): string[] => ['--cluster', list.join(), '--data', `${folder}-${id}`];
+    const restore = async (id: number): Promise<void> =>
+      void t.match(await run(['restore', url, ...place(id), '--id', String(id)]), { code: 0 });
+    await Promise.all(
+      [1, 2].map(async (id) => {
+        await restore(id);
+        const node = await RaftNode.start({
+          id,
+          cluster: list,
+          dataDir: `${folder}-${id}`,
+          clientAddress: addresses[id - 1]!,
+          logger: recorder().logger,
+        });
+        const server = await startServer({ node, listen: { port: ports[id - 1]! } });
+        t.teardown(() => server.close().then(() => node.close()));
+      }),
+    );
+    const flags = ['--id', 'auto', '--peer-address', list[2]!, '--backup-to', url, '--wait-for-restore'];
+    const third = spawn(process.execPath, [
+      PROGRAM,
+      'start',
+      ...place(3),
+      '--port',
+      String(ownPort),
+      ...flags,
+    ]);
+    t.teardown(() => third.kill('SIGKILL') && once(third, 'close'));
+    let log = '';
+    for (const stream of [third.stdout, third.stderr]) stream.on('data', (text) => (log += String(text)));
+    const suggested = (verb: string): Promise<string[]> =>
+      until(
+        () => `member ${verb} in: ${log}`,
+        () => new RegExp(` (member ${verb} .*?--addr [\\d.:,]+\\d)`).exec(log)?.[1]!.split(' '),
+      );
+    const removal = await suggested('remove');
+    if (way === 'restore') await restore(3);
+    else {
+      t.match(await run(removal), { code: 0 });
+      t.match(await run(await suggested('add')), { code: 0 });
+    }
+    await until('the third to be ready', () =>
+      fetch(`http://127.0.0.1:${ownPort}/readyz`).then(
+        ({ ok }) => ok,
+        () => false,
+      ),
+    );
+  });
 
 await t.test(
   'a directory that cannot be read, or lacks only its identity, is not called empty',
