@@ -44,6 +44,13 @@ export function connectionOptions(command: Command): Command {
   );
 }
 
+/** Returns the options with which a suggested command connects to the same cluster as this one. */
+export function connectionFlags({ addr, ca, certs, tokenFile }: ConnectionOptions): string[] {
+  return Object.entries({ '--addr': addr, '--ca': ca, '--certs': certs, '--token-file': tokenFile }).flatMap(
+    ([flag, value]) => (value === undefined ? [] : [flag, value]),
+  );
+}
+
 /** Adds the options for encrypted connections and logins. */
 export function securityOptions(command: Command): Command {
   return command

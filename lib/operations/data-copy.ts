@@ -25,11 +25,18 @@ export interface CopySource {
 /** What the names of the counters begin with in which restores note their progress. */
 export const PROGRESS_PREFIX = 'cordwood:restore:';
 
+/** Where a suggested command must be directed. */
+export interface Destination {
+  readonly namespace: string;
+  /** The command-line options that select the cluster and log in to it. */
+  readonly connection: readonly string[];
+}
+
 export interface CopyOptions {
   /** Of the running cluster. What that has under the name is newer than the backup, and stays. */
   readonly client: Client;
-  /** The namespace of `client`. */
-  readonly namespace: string;
+  /** The cluster and namespace of `client`. */
+  readonly destination: Destination;
   /** The name in the running cluster. */
   readonly as: string;
   /** Whether the cluster, the namespace and the name are those of the backup, so that it may still have the very same data. */
@@ -49,7 +56,10 @@ export interface CopyOptions {
   readonly jobs?: JobChoice | undefined;
 }
 
-export interface PreviewOptions extends Pick<CopyOptions, 'as' | 'client' | 'jobs' | 'keepsIds'> {
+export interface PreviewOptions extends Pick<
+  CopyOptions,
+  'as' | 'client' | 'destination' | 'jobs' | 'keepsIds'
+> {
   /** Whether the running queue will be deleted before the copy. */
   readonly replaces?: boolean;
 }
@@ -258,10 +268,14 @@ export async function tryOn(client: Client, operation: Operation, fields: Fields
 }
 
 /** Returns a `cordwood` command for data in a namespace, quoted so that it can be pasted from a message. */
-export function commandIn(namespace: string, ...words: readonly (string | number)[]): string {
+export function commandIn(
+  { connection, namespace }: Destination,
+  ...words: readonly (string | number)[]
+): string {
   return shellCommand(
     'cordwood',
     ...words,
     ...(namespace === DEFAULT_NAMESPACE ? [] : ['--namespace', namespace]),
+    ...connection,
   );
 }

@@ -77,7 +77,7 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
     for await (const group of live === undefined ? [] : groupsOn(client, as))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
-    const howToResume = `To let it run: ${commandIn(options.namespace, 'queue', 'resume', as)}`;
+    const howToResume = `To let it run: ${commandIn(options.destination, 'queue', 'resume', as)}`;
     if (isPaused || details['paused'] === true) {
       if (details['paused'] !== true && !(await isPausedOn(client, as)))
         yield { body: pauseNote('queue', as), items: 0, isNote: true };

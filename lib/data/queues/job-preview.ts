@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { type PreviewOptions, tryOn } from '../../operations/data-copy.ts';
-import { counted } from '../../util/text.ts';
+import { counted, shellCommand } from '../../util/text.ts';
 import { QueueLevel } from './levels.ts';
 import { Queues } from './operations.ts';
 import type { PastJob } from './state/queries/past-job.ts';
@@ -13,7 +13,7 @@ const NO_DEDUPLICATION = 'so an idempotency key that is derived from job.id will
 /** See `JobTracking.preview`. */
 export async function previewJobs(
   past: Iterable<PastJob>,
-  { as: name, client, jobs, keepsIds, replaces }: PreviewOptions,
+  { as: name, client, destination, jobs, keepsIds, replaces }: PreviewOptions,
 ): Promise<string[]> {
   const mayCollide = keepsIds && replaces !== true && (await tryOn(client, Queues.info, { name })) !== null;
   const counts = { restored: 0, reported: 0, unconfirmed: 0, colliding: 0 };
@@ -45,7 +45,7 @@ export async function previewJobs(
     warn(
       counts.restored,
       `will get new ids and lose the record of earlier attempts${repeats}, because the cluster has not activated version 0.5.0. ` +
-        'To restore the same jobs, first upgrade all nodes and run: cordwood activate',
+        `To restore the same jobs, first upgrade all nodes and run: ${shellCommand('cordwood', 'activate', ...destination.connection)}`,
     );
   } else if (keepsIds)
     warn(

@@ -49,13 +49,13 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
  */
 const runs: DataCopy = {
   ...mapCopy,
-  async *steps(source, name, { as, client, isPaused, namespace, onGap, onLeft, onNote }) {
+  async *steps(source, name, { as, client, destination, isPaused, onGap, onLeft, onNote }) {
     if (isPaused && !(await isPausedOn(client, as)))
       yield { body: pauseNote('queue', as), items: 0, isNote: true };
     // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
     if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
     if (isPaused || (await isPausedOn(client, as)))
-      onNote(`the queue ${as} is paused. To let it run: ${commandIn(namespace, 'queue', 'resume', as)}`);
+      onNote(`the queue ${as} is paused. To let it run: ${commandIn(destination, 'queue', 'resume', as)}`);
     const ignore = (): void => undefined;
     let last = { range: '', isWhole: true };
     /** Without its input or a step, a run would do something else than it has done. */

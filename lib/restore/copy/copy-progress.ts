@@ -3,7 +3,7 @@ import { writeArrayHeader } from '../../bytes/msgpack-in-place.ts';
 import type { Client } from '../../client/client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
-import { commandIn, encoded, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
+import { commandIn, type Destination, encoded, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
@@ -38,11 +38,11 @@ export class CopyProgress {
 
   /**
    * Resolves to the number of steps that an interrupted restore has done; to null if there was none.
-   * `namespace` is that of the client.
+   * `destination` is that of the client.
    *
    * @throws CordwoodError `CONFLICT` if that was of another state
    */
-  async find(namespace: string): Promise<number | null> {
+  async find(destination: Destination): Promise<number | null> {
     const [name] = await this.#names();
     if (name === undefined) return null;
     if (name === this.name)
@@ -50,7 +50,7 @@ export class CopyProgress {
     throw new CordwoodError(
       'CONFLICT',
       `a restore of this data from entry ${name.split(':').at(-1)!} was interrupted, and nothing was changed now: ` +
-        `restore that entry again (--to) to complete it, or give it up with: ${commandIn(namespace, 'counter', 'delete', name)}`,
+        `restore that entry again (--to) to complete it, or give it up with: ${commandIn(destination, 'counter', 'delete', name)}`,
     );
   }
 

@@ -7,7 +7,7 @@ import { findRestorePoint } from '../../backup/restore-point.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { PART_OPTIONS } from '../../built-in/copy-imports.ts';
 import type { Client } from '../../client/client.ts';
-import type { ClusterOptions } from '../../command-line/cluster-options.ts';
+import { type ClusterOptions, connectionFlags } from '../../command-line/cluster-options.ts';
 import { connectOptions } from '../../command-line/connect-options.ts';
 import { ExitCode, UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
@@ -112,6 +112,7 @@ async function restorePart(
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
   const machine =
     options.machine === undefined ? undefined : await importMachine(options.machine, { anyVersion: true });
+  const destination = { namespace: to, connection: connectionFlags(options) };
   // Connected first, so that a wrong address is not found out after an hour of reading.
   return whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
@@ -136,7 +137,7 @@ async function restorePart(
       const progress = new CopyProgress(client, target, origin);
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
       if (options.replace === true) await progress.forget();
-      const done = await progress.find(to);
+      const done = await progress.find(destination);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
       const isOwn = origin.clusterId === client.clusterId && !isBeside;
       const isContinued = origin.clusterId === client.clusterId || origin.isInherited === true;
@@ -147,6 +148,7 @@ async function restorePart(
           for (const text of (await copy.jobs?.preview?.(source, name, {
             as,
             client,
+            destination,
             jobs,
             keepsIds: isInPlace,
             replaces,
@@ -160,7 +162,14 @@ async function restorePart(
         origin,
         from,
         items,
-        shellCommand('cordwood', 'undo', given, origin.index + 1, ...sourceFlags(options)),
+        shellCommand(
+          'cordwood',
+          'undo',
+          given,
+          origin.index + 1,
+          ...sourceFlags(options),
+          ...destination.connection,
+        ),
       );
       const receipts = (await mayKeepNotes(client))
         ? new Receipts(client, origin.clusterId, from, isContinued ? past.revision : 0)
@@ -187,7 +196,7 @@ async function restorePart(
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
       const copying = {
         client,
-        namespace: to,
+        destination,
         isInPlace,
         keepsIds: isInPlace,
         isPaused: options.paused === true,
@@ -202,7 +211,7 @@ async function restorePart(
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
         toStderr(
-          `${messageOf(error)}. All was restored, but do this: ${commandIn(to, 'counter', 'delete', progress.name)}`,
+          `${messageOf(error)}. All was restored, but do this: ${commandIn(destination, 'counter', 'delete', progress.name)}`,
         );
       });
       report(origin.text, to, items, lost, options.json === true);

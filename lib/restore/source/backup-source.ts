@@ -170,9 +170,14 @@ export async function isContinuedBy(
 }
 
 /** Returns the options with which a suggested command reads the same history as this one. */
-export function sourceFlags({ backupKeyFile, history }: SourceOptions): string[] {
+export function sourceFlags({
+  backupKeyFile,
+  history,
+  machine,
+}: SourceOptions & { readonly machine?: string }): string[] {
   return [
     ...(history === undefined ? [] : ['--history', history]),
     ...(backupKeyFile === undefined ? [] : ['--backup-key-file', backupKeyFile]),
+    ...(machine === undefined ? [] : ['--machine', machine]),
   ];
 }

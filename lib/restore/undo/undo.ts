@@ -5,7 +5,7 @@ import type { Repository } from '../../backup/repository.ts';
 import { findRestorePoint, type RestorePoint } from '../../backup/restore-point.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import type { Client } from '../../client/client.ts';
-import type { ClusterOptions } from '../../command-line/cluster-options.ts';
+import { type ClusterOptions, connectionFlags } from '../../command-line/cluster-options.ts';
 import { confirm } from '../../command-line/confirm.ts';
 import { ExitCode, UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
@@ -13,7 +13,14 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { workflowCopy } from '../../data/workflows/copy.ts';
-import { commandIn, type CopySource, type DataCopy, itemsIn, tryOn } from '../../operations/data-copy.ts';
+import {
+  commandIn,
+  type CopySource,
+  type DataCopy,
+  type Destination,
+  itemsIn,
+  tryOn,
+} from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { counted, oneLine } from '../../util/text.ts';
 import { EntryKind } from '../../core/types.ts';
@@ -150,6 +157,7 @@ class Undo {
   readonly #mistake: Mistake;
   readonly #options: UndoOptions;
   readonly #host: UndoHost;
+  readonly #destination: Destination;
   readonly #left: string[] = [];
   #leftCount = 0;
   readonly #warnings: string[] = [];
@@ -160,6 +168,7 @@ class Undo {
 
   constructor(client: Client, mistake: Mistake, options: UndoOptions, host: UndoHost) {
     this.#host = host;
+    this.#destination = { namespace: mistake.namespace, connection: connectionFlags(options) };
     this.#client = client;
     this.#mistake = mistake;
     this.#options = options;
@@ -327,7 +336,13 @@ class Undo {
     const { capture } = replay;
     await this.#skipRestoredJobs(this.#receipts(replay));
     for (const { as, copy, jobs, name } of this.#items) {
-      const options = { as, client: this.#client, jobs, keepsIds: this.#isContinued };
+      const options = {
+        as,
+        client: this.#client,
+        destination: this.#destination,
+        jobs,
+        keepsIds: this.#isContinued,
+      };
       const warnings = await (capture === undefined
         ? copy.jobs?.preview?.(source, name, options)
         : capture.preview?.(options));
@@ -342,10 +357,10 @@ class Undo {
 
   async #copy(source: CopySource, replay: DeletionReplay): Promise<number> {
     const [client, items] = [this.#client, this.#items];
-    const { before, deletion, index, key, namespace } = this.#mistake;
+    const { before, deletion, index, key } = this.#mistake;
     const { clusterId } = before.base.about;
     const progress = new CopyProgress(client, [key], { clusterId, index });
-    const done = await progress.find(namespace);
+    const done = await progress.find(this.#destination);
     if (done === null) await progress.begin();
     // Somebody else may have undone it while this command was reading, or waiting for its answer.
     if (await this.#isUndone()) {
@@ -360,7 +375,7 @@ class Undo {
       items,
       {
         client,
-        namespace,
+        destination: this.#destination,
         isInPlace: false,
         keepsIds: this.#isContinued,
         isPaused: false,
@@ -403,9 +418,9 @@ class Undo {
 
   /** Returns the command that restores a part of the state before the deletion. */
   #restoreCommand(...part: readonly string[]): string {
-    const { index, namespace, repository } = this.#mistake;
+    const { index, repository } = this.#mistake;
     return commandIn(
-      namespace,
+      this.#destination,
       'restore',
       repository.url,
       ...sourceFlags(this.#options),

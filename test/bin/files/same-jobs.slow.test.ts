@@ -6,6 +6,8 @@ import type { Client } from '../../../lib/index.ts';
 import { tryOn } from '../../../lib/operations/data-copy.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { storeName, upkeepName } from '../../../lib/data/workflows/layout.ts';
+import { until } from '../../support/until.ts';
 import { mistakes } from './mistakes.ts';
 import { digestOf, newToken } from '../../../lib/server/access/identities.ts';
 
@@ -51,6 +53,38 @@ for (const mistake of ['discard', 'drop', 'namespace', 'restore'])
     );
   });
 
+for (const mistake of ['run', 'namespace'])
+  await t.test(`the failure of a run is not reported again after its ${mistake} is restored`, async (t) => {
+    const namespace = `failed-${mistake}`;
+    const client = clientOf(namespace);
+    const workflow = client.workflow('order', (run) =>
+      run.step('pay', () => Promise.reject(new Error('declined')), { maxTries: 1 }),
+    );
+    const reported: string[] = [];
+    const workUntilIdle = async (failedJobs: number): Promise<void> => {
+      const stop = new AbortController();
+      const working = workflow.work({
+        signal: stop.signal,
+        onError: () => undefined,
+        onFailed: ({ id }) => reported.push(id),
+      });
+      await until('the failed job, and its report', async () => {
+        if ((await client.queue(storeName('order')).status())?.failed !== failedJobs) return false;
+        const { taken, waiting } = (await client.queue(upkeepName('order')).status())!;
+        return taken + waiting === 0;
+      }).finally(() => stop.abort());
+      await working;
+    };
+    await workflow.start(null, { id: 'a' });
+    await workUntilIdle(1);
+    await (mistake === 'run' ? workflow.delete('a') : cordwood('namespace', 'drop', namespace));
+    await undo((await deletions(mistake === 'run' ? namespace : 'default')).at(-1)!);
+    // Undoing the deletion of a single run does not restore its failed job.
+    await workUntilIdle(mistake === 'run' ? 0 : 1);
+    t.match(await workflow.get('a'), { state: 'failed' });
+    t.strictSame(reported, ['a']);
+  });
+
 await t.test('a stored result keeps its ID, and the restore says so', async (t) => {
   const queue = clientOf('result').queue('pay');
   const id = await queue.push(1, { keepResultMs: 600_000 });
@@ -94,7 +128,9 @@ for (const kinds of [['counters'], ['counters', 'maps']])
       tokenFile,
     );
     t.match(result, { code: 0, stderr: kinds.includes('maps') ? /^$/ : /^.*is not recorded.*\n$/ });
-    t.match(await cordwood(.../cordwood (queue resume .*)/.exec(result.stdout)![1]!.split(' ')), { code: 0 });
+    const resume = /cordwood (queue resume .*)/.exec(result.stdout)![1]!;
+    t.equal(resume, `queue resume pay --namespace ${namespace} --addr ${address} --token-file ${tokenFile}`);
+    t.match(await cordwood(...resume.split(' ')), { code: 0 });
     t.strictSame(
       (await queue.takeMany(9)).map(({ id }) => id),
       ids.slice(1),

@@ -64,7 +64,14 @@ t.test('the level before refuses the field, and the preview names the consequenc
   t.throws(() => restore(q, past));
   const client = { partCalls: { level: () => QueueLevel.runs } } as unknown as Client;
   const reported = { ...past, original: { ...past.original!, isReported: true } };
-  t.match(await previewJobs([past, reported], { as: 'q', client, keepsIds: true, replaces: true }), [
-    /^2 jobs .* new ids .* onFailed will be called again for 1 .*cordwood activate$/,
-  ]);
+  t.match(
+    await previewJobs([past, reported], {
+      as: 'q',
+      client,
+      destination: { namespace: 'default', connection: ['--addr', 'db:1'] },
+      keepsIds: true,
+      replaces: true,
+    }),
+    [/^2 jobs .* new ids .* onFailed will be called again for 1 .*cordwood activate --addr db:1$/],
+  );
 });
