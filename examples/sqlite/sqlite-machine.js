@@ -6,8 +6,9 @@ import { DatabaseSync } from 'node:sqlite';
 import { Status } from 'cordwood';
 import { decodeValue, writeValue } from 'cordwood/protocol';
 
-// TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on the command and the data, so all replicas agree on them.
-const REJECTIONS = [18, 19, 20, 25];
+// ERROR (such as malformed JSON or a repeated migration), TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on the
+// command and the data, provided that every replica's SQLite supports the statements.
+const REJECTIONS = [1, 18, 19, 20, 25];
 const isParameter = (value) =>
   value === null || value instanceof Uint8Array || ['string', 'number'].includes(typeof value);
 

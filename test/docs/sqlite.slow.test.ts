@@ -39,6 +39,14 @@ t.test('each replica has each row once after a crash and after a clean restart',
   t.strictSame((await run(beforeClose(countAll))).slice(3), ['7', '7', '7']);
 });
 
+t.test('a parameter that a SQL function rejects stops no replica', { skip }, async (t) => {
+  const run = await runner(t);
+  const program = example
+    .replace('commands: {', "$& addJson: 'INSERT INTO notes (text) VALUES (json(?))',")
+    .replace("['add', null]", "['addJson', '{malformed']");
+  t.strictSame(await run(program), documentedOutput(example));
+});
+
 t.test('the machine passes a simulation with invalid commands', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${example.slice(0, example.indexOf('const dataDir'))}
