@@ -104,6 +104,33 @@ t.test('takeSnapshot reports failures, and a stalled stream does not block close
   t.equal(open, 0, 'every view has been released');
 });
 
+t.test('an invalid or stalled snapshot never replaces the log, and the node still closes', async (t) => {
+  const dataDir = testDir(t);
+  let chunks: unknown;
+  const snapshot = (): SnapshotView => ({ chunks: () => chunks, release: ignore }) as SnapshotView;
+  const blob = new BlobMachine();
+  const [node, client] = await start(t, dataDir, wrapMachine(blob, { snapshot }));
+  // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- User code may reject with any value.
+  const rejectsWithoutReason = { next: () => Promise.reject() };
+  const cases: [unknown, RegExp][] = [
+    [Buffer.of(1, 2), /not Number/],
+    [[new ArrayBuffer(8)], /not ArrayBuffer/],
+    [[Float64Array.of(0.5)], /not Float64Array/],
+    [Readable.from(['text']), /not String/],
+    [{ [Symbol.asyncIterator]: () => rejectsWithoutReason }, /failed: undefined/],
+  ];
+  for (const [invalid, message] of cases) {
+    chunks = invalid;
+    await client.send(message.source);
+    await t.rejects(node.takeSnapshot(), { code: 'MACHINE_FAILED', message });
+  }
+  chunks = new Readable({ read: ignore });
+  await node.close();
+  const restored = new BlobMachine();
+  await start(t, dataDir, restored);
+  t.ok(restored.content.length > 0 && restored.content.equals(blob.content));
+});
+
 t.test('a synchronous reader of asynchronous chunks fails instead of saving a partial state', async (t) => {
   const machine = combined(new StreamingBlobMachine(patternOf(8)));
   machine.activate!(new MapPart().name);

@@ -1,5 +1,6 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { isBytes } from '../../../protocol/msgpack/encodable.ts';
 import type { SnapshotChunks, SnapshotView } from '../state-machine.ts';
 
 /*
@@ -25,8 +26,8 @@ export function pendingRead(chunk: Uint8Array): Promise<void> | undefined {
 export function borrowChunks(view: Pick<SnapshotView, 'chunks'>): Iterable<Uint8Array> {
   const chunks = Object(view.chunks()) as SnapshotChunks<boolean> & { [BORROWED]?: Chunks };
   if (chunks[BORROWED] !== undefined) return chunks[BORROWED];
-  if (Symbol.iterator in chunks) return chunks;
-  if (Symbol.asyncIterator in chunks) return withPlaceholders(chunks[Symbol.asyncIterator]());
+  if (Symbol.iterator in chunks) return checked(chunks);
+  if (Symbol.asyncIterator in chunks) return checked(withPlaceholders(chunks[Symbol.asyncIterator]()));
   throw new TypeError('chunks() of a snapshot must return an iterable or an async iterable of Uint8Array');
 }
 
@@ -46,6 +47,18 @@ export function offerChunks(borrowed: Chunks): Chunks {
     }
   }
   return Object.assign(copies(), { [BORROWED]: borrowed, [Symbol.asyncIterator]: awaitedCopies });
+}
+
+/** A chunk of another type would be skipped or truncated, and the incomplete snapshot would then replace the log. */
+function* checked(chunks: Iterable<unknown>): Chunks {
+  for (const chunk of chunks) {
+    if (!isBytes(chunk)) {
+      const type = Object.prototype.toString.call(chunk).slice('[object '.length, -1);
+      const hint = typeof chunk === 'number' ? ' (return a single buffer as [buffer])' : '';
+      throw new TypeError(`each chunk of a snapshot must be a Uint8Array or a Buffer, not ${type}${hint}`);
+    }
+    yield chunk;
+  }
 }
 
 function* withPlaceholders(source: AsyncIterator<Uint8Array>): Chunks {

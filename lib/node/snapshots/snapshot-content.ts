@@ -97,6 +97,8 @@ interface Writing {
   readonly runtime: Runtime;
   /** Asked before each piece. */
   readonly isCancelled?: () => boolean;
+  /** The snapshot fails if one asynchronous chunk takes longer than this. Default: no limit. */
+  readonly chunkTimeoutMs?: number | undefined;
   /** The snapshot must not count before this resolves. */
   readonly after?: Promise<void>;
   /** For a view that refers to page files. */
@@ -120,7 +122,7 @@ export async function draftSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
-  { runtime, isCancelled, after, checkpoint, pauseMs }: Writing,
+  { runtime, isCancelled, chunkTimeoutMs = Infinity, after, checkpoint, pauseMs }: Writing,
 ): Promise<DraftSnapshot | null> {
   const unpin = (): void => checkpoint?.release();
   let draft: DraftSnapshot | null = null;
@@ -131,7 +133,9 @@ export async function draftSnapshot(
     try {
       for (const chunk of borrowChunks(view)) {
         const pending = pendingRead(chunk);
-        if (pending !== undefined) while (isCancelled?.() !== true && !(await arrivesSoon(pending, runtime)));
+        while (pending !== undefined && isCancelled?.() !== true && !(await arrivesSoon(pending, runtime)))
+          if (runtime.now() - resumedMs > chunkTimeoutMs)
+            throw new Error(`the state machine produced no snapshot chunk for ${chunkTimeoutMs} ms`);
         if (isCancelled?.() === true) {
           await writer.abort();
           return null;

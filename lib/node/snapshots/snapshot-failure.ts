@@ -1,4 +1,4 @@
-import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, messageOf } from '../../../protocol/errors.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 
 /** The next step after a failed snapshot, by the code of the error. */
@@ -8,6 +8,11 @@ const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
   ['SNAPSHOT_DAMAGED', 'look at the disk of this node: a file on it is damaged'],
   ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
 ]);
+
+/** A state machine may throw any value, including the `undefined` of a bare `reject()`. */
+export function asError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(messageOf(thrown), { cause: thrown });
+}
 
 /** An error without a code comes from the state machine. */
 export function codeOf(failure: Error): ErrorCode {

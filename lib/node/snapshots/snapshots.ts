@@ -20,7 +20,7 @@ import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
 import { ParityWatch } from './parity-watch.ts';
 import { Renewal } from './renewal.ts';
 import { type DraftSnapshot, draftSnapshot } from './snapshot-content.ts';
-import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
+import { asError, codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
 import {
   freesPages,
   hasNewEntries,
@@ -41,6 +41,8 @@ const CERTAIN_SHARE = 0.9;
 const LARGE_STATE_BYTES = 10_000_000;
 /** The pause after a failure grows with so many failures in a row. */
 const MAX_PAUSES = 20;
+/** A stalled snapshot stream delays a shutdown by this long. The next start then replays the log. */
+const SHUTDOWN_CHUNK_TIMEOUT_MS = 10_000;
 /** These leave the disk to commits. */
 const UNHURRIED: readonly SnapshotReason[] = [
   'first page files',
@@ -296,7 +298,12 @@ export class Snapshots {
     }
     const meta = core.snapshotMetaAt(index);
     try {
-      await this.#write(meta, runtime.now(), 'shutdown');
+      await this.#write(
+        meta,
+        runtime.now(),
+        'shutdown',
+        replacesFiles ? Infinity : SHUTDOWN_CHUNK_TIMEOUT_MS,
+      );
       this.#compaction.compact(this.#renewal.replacesLog ? 'all' : 'old');
     } catch (error) {
       options.logger.warn(
@@ -381,7 +388,7 @@ export class Snapshots {
     this.#running = this.#write(meta, startedMs, reason).then(
       (isWritten) =>
         end(isWritten, () => (isWritten ? this.#onWritten(meta, reason) : this.#onPutOff(reason))),
-      (error: unknown) => end(false, () => this.#onFailed(error as Error, reason)),
+      (error: unknown) => end(false, () => this.#onFailed(asError(error), reason)),
     );
   }
 
@@ -398,7 +405,12 @@ export class Snapshots {
     this.#evacuation.end(isInForce);
   }
 
-  async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
+  async #write(
+    meta: SnapshotMeta,
+    startedMs: number,
+    reason: SnapshotReason,
+    chunkTimeoutMs?: number,
+  ): Promise<boolean> {
     const { log, pageRepair, rounds, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#checkRoom();
@@ -427,6 +439,7 @@ export class Snapshots {
       checkpoint,
       pauseMs: pace && ((savedBytes) => (rounds.isAwaited ? 0 : pace(savedBytes))),
       isCancelled,
+      chunkTimeoutMs,
     });
     if (draft === null) return false;
     if (checkpoint !== undefined && reason !== 'shutdown') {
