@@ -54,8 +54,11 @@ export class SnapshotSchedule {
   /** The applier's totals, and the size of the data, when the last snapshot was begun. */
   #last = { appliedBytes: 0, busyMs: 0, replayMs: 0, reads: 0, slabBytes: 0, wasByReference: false };
   readonly #replayTime: ReplayTime;
-  /** How long the machine took to produce the last snapshot, apart from saving pages; 0 before the first one. */
-  #encodingMs = 0;
+  /**
+   * How long the machine took to produce the last two snapshots, apart from saving pages. The shorter time counts, because
+   * the first snapshot runs uncompiled code, and any other may have been interrupted.
+   */
+  #encodingMs: readonly [number, number] = [0, 0];
   /** By how much the data had grown then, and how much that snapshot had to save besides. */
   #grownBytes = 0;
   #rewrittenBytes = 0;
@@ -220,7 +223,7 @@ export class SnapshotSchedule {
   /** Called when a snapshot is complete, with the size of the slabs that it wrote to page files, and the machine's time. */
   written(savedBytes: number, encodingMs: number = 0): void {
     // Saving pages is charged by the byte, because the next snapshot may have far fewer to save.
-    this.#encodingMs = Math.max(0, encodingMs - COST_MS_PER_BYTE * savedBytes);
+    this.#encodingMs = [this.#encodingMs[1], Math.max(0, encodingMs - COST_MS_PER_BYTE * savedBytes)];
     this.#writtenAtMs = this.#last.busyMs;
     this.#writtenAtBytes = this.#last.appliedBytes;
     this.#rewrittenBytes = Math.max(0, savedBytes - this.#grownBytes);
@@ -236,7 +239,7 @@ export class SnapshotSchedule {
     const lastBytes = log.snapshots.latest?.sizeBytes ?? 0;
     const { slabBytes, unsavedBytes } = state.pager;
     const bytes = state.savesByReference ? unsavedBytes + lastBytes : Math.max(slabBytes, lastBytes);
-    return this.#encodingMs + COST_MS_PER_BYTE * bytes;
+    return Math.min(...this.#encodingMs) + COST_MS_PER_BYTE * bytes;
   }
 
   /** Snapshots by reference are taken in rounds, where the lowest draw of all nodes would count. */

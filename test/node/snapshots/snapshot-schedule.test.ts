@@ -96,6 +96,10 @@ t.test('replay time is weighed against the cost of the snapshot', async (t) => {
   pager.unsavedBytes = 0;
   schedule.begun();
   schedule.written(0, 95);
+  applier.busyMs += 250;
+  t.ok(schedule.isReplayLong, 'a single slow snapshot may be an outlier');
+  schedule.begun();
+  schedule.written(0, 95);
   applier.busyMs += 1200;
   t.strictSame([schedule.isReplayLong, schedule.shortensRestart], [false, true], 'a slow snapshot');
   applier.busyMs += 50;
