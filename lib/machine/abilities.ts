@@ -143,8 +143,27 @@ export interface NamespaceAbilities {
   readonly [IDS]?: CountedIds;
 }
 
+export const RECENT: unique symbol = Symbol.for('cordwood.recent');
+
+/** Recent changes that a part keeps in memory for its clients. They are not replicated, and no snapshot contains them. */
+export interface RecentHistory {
+  /** Encodes the changes after `revision` in pieces that are valid until the next change. Empty if there are none. */
+  save(revision: number): readonly Uint8Array[];
+  /**
+   * Receives the concatenated pieces directly after `restore`. They were saved from the restored state or a later one, so
+   * the part must omit the changes that the node will replay.
+   */
+  load(saved: Uint8Array): void;
+}
+
+export interface RestartAbilities {
+  /** @internal Saved at a clean shutdown if possible. The part must also work if `load` is not called. */
+  readonly [RECENT]?: RecentHistory;
+}
+
 export interface Abilities
   extends
+    RestartAbilities,
     NamespaceAbilities,
     BackupAbilities,
     UpgradeAbilities,

@@ -52,6 +52,8 @@ export class Topics {
   scope = 0;
   /** How often a machine has asked that all waiting queries be checked, whatever their topics are. */
   recalls = 0;
+  /** The revision of the latest snapshot that this process has begun. Replay cannot rebuild the changes up to it. */
+  snapshotRevision = 0;
   /** A bit for the length of each prefix that has had a topic, modulo 32. */
   #prefixLengths = 0;
   readonly #subscribers = new Map<number, Set<Subscriber>>();
@@ -83,6 +85,13 @@ export class Topics {
       hash = mix(hash, bytes[at++]!);
       if ((lengths & (1 << ((at - start) & 31))) !== 0) this.touchTopic(hash >>> 2);
     }
+  }
+
+  /** Has all waiting queries checked, because a snapshot of `revision` begins. Returns whether any may be waiting. */
+  announceSnapshot(revision: number): boolean {
+    this.snapshotRevision = revision;
+    this.recalls++;
+    return this.#subscribers.size > 0;
   }
 
   /** Called when anything may have changed. */

@@ -366,6 +366,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       () => this.#takeLastSnapshot(),
       ...(checksFiles ? [() => this.#checkLastFiles()] : []),
       () => this.answerRecorder?.close(),
+      () => this.#saveRecentChanges(),
       // Release the directory only when nothing here can write to it any more.
       () =>
         this.log
@@ -402,6 +403,11 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   async #takeLastSnapshot(): Promise<void> {
     if (this.failure === null && !this.holds.stopsLastSnapshot)
       await this.snapshots.takeLast(this.fileWatch.needsSnapshot);
+  }
+
+  #saveRecentChanges(): void {
+    const isTrusted = this.failure === null && !this.holds.stopsLastSnapshot && !this.core.installing;
+    if (isTrusted && !this.space.low) this.environment.recentChanges?.save(this.state);
   }
 
   /** The stop does not fail, because programs may delete a directory that they no longer need before they close its node. */

@@ -368,7 +368,7 @@ export class Snapshots {
   }
 
   #begin(reason: SnapshotReason): void {
-    const { core, applier, options } = this.#deps;
+    const { core, applier, options, state } = this.#deps;
     if (reason === this.#renewal.due?.reason) this.#renewal.begun(reason);
     else if (reason === this.#request) this.#request = null;
     const index = applier.applied;
@@ -376,6 +376,7 @@ export class Snapshots {
     this.#triedIndex = index;
     this.#schedule.begun();
     this.#deps.rounds.begun(index);
+    if (state.topics.announceSnapshot(state.revision)) this.#deps.wake();
     const startedMs = options.runtime.now();
     const end = (isWritten: boolean, report: () => void): void => {
       const endedMs = options.runtime.now();

@@ -34,6 +34,7 @@ import { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { CommandCosts } from '../loop/command-costs.ts';
 import { logGuesses } from '../repair/log/log-repair.ts';
 import { replayChecked } from './checked-replay.ts';
+import type { RecentChanges } from '../snapshots/recent-changes.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
 import type { EarlyEvents } from './early-events.ts';
 import { startFailure } from './start-failure.ts';
@@ -79,6 +80,7 @@ export interface Environment {
   /** Where the node records what a user's machine has answered. Absent if it does not. */
   readonly answers?: AnswerFiles;
   readonly lagFile?: LagFile;
+  readonly recentChanges?: RecentChanges;
   readonly savedStates?: SavedStates;
   /** Ends the start, during which the node's own thread waits for a disk that fails. Throws if it has waited in vain. */
   started?(): void;
@@ -204,6 +206,7 @@ async function assemble(
     throw error;
   });
   const { state } = restoration;
+  environment.recentChanges?.load(state);
   const { effects } = state;
   const files = environment.answers;
   const isRecorded = effects !== null && files !== undefined;

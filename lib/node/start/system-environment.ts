@@ -2,6 +2,9 @@ import { readdirSync, statSync } from 'node:fs';
 import { crc32 } from '../../../protocol/crc.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
+import { RecentFile } from '../../log/directory/recent-file.ts';
+import { NodeDisk } from '../../log/disk/node-disk.ts';
+import { RecentChanges } from '../snapshots/recent-changes.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal, journalGap } from '../../log/directory/journal-files.ts';
@@ -161,6 +164,12 @@ export async function openSystemEnvironment(
       answers: new AnswerFiles(disk, `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
       savedStates: new SavedStates(disk, directory.path, directory.owner),
       lagFile: new LagFile(disk, directory.path),
+      // This file is optional, so its errors must not delay or fail the start as those of `disk` do.
+      recentChanges: new RecentChanges(
+        new RecentFile(new NodeDisk(), directory.path, identity),
+        log.snapshots,
+        logger,
+      ),
       repairedFiles: () => repairedFiles,
       findings: () => [
         ...findings,

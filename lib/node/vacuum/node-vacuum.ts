@@ -33,7 +33,10 @@ export interface NodeVacuumDeps extends Pick<
   'core' | 'electionTimeoutMs' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'
 > {
   readonly admission: { submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
-  readonly environment: { readonly savedStates?: { removeAll(): void } };
+  readonly environment: {
+    readonly savedStates?: { removeAll(): void };
+    readonly recentChanges?: { vacuum(revision: number): void };
+  };
   readonly pageRepair: { readonly isIdle: boolean };
   readonly receiver: { readonly isReceiving: boolean };
   readonly services: { vacuum(): Promise<void> };
@@ -111,7 +114,7 @@ export class NodeVacuum {
     );
     this.#isDue = false;
     this.#changes = pager.bad.changes;
-    const index = state.appliedIndex;
+    const { appliedIndex: index, revision } = state;
 
     const through = (await log.vacuum(true)) ?? 0;
     const firstFile = await this.#rewritePages();
@@ -125,6 +128,7 @@ export class NodeVacuum {
     while (pager.files?.hasBelow(firstFile) === true || log.snapshots.keepsOlder || receiver.isReceiving)
       await this.#wait('its old files are still being sent or removed');
     await this.#insist(() => log.snapshots.removeLeftovers(firstFile));
+    await this.#insist(() => this.#deps.environment.recentChanges?.vacuum(revision));
     await this.#insist(() => services.vacuum());
     this.#check();
     // Only now is it certain that no data is lost, of which they might have the last copy.

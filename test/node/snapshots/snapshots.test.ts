@@ -2,6 +2,7 @@
 import t from '../../support/tap.ts';
 
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
+import { Topics } from '../../../lib/machine/topics.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import { LogCompaction } from '../../../lib/node/snapshots/log-compaction.ts';
@@ -68,6 +69,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     state: {
       versionIndex: 0,
       pager: new Pager(),
+      topics: new Topics(),
       snapshot: () => ({ chunks: () => [new Uint8Array(8)], release: () => undefined }),
     },
     applier: { applied: OWN.index, appliedBytes: 1 << 20 },

@@ -28,6 +28,8 @@ import {
   IS_DISPOSABLE,
   OPEN_VIEW,
   PREFETCH,
+  RECENT,
+  type RecentHistory,
   type SpaceUse,
   TOPIC_OF,
   LOSS,
@@ -356,6 +358,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const { topics } = (this.#context = context);
     this.#changes.topics = topics;
   }
+
+  /** @internal */
+  readonly [RECENT]: RecentHistory = {
+    save: (revision) => this.#changes.save(revision),
+    load: (saved) => this.#changes.load(saved),
+  };
 
   /** @internal */
   [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {

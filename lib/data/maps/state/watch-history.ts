@@ -1,4 +1,4 @@
-import { type ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/byte-writer.ts';
+import { ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/byte-writer.ts';
 import {
   patchWideArrayHeader,
   writeArrayHeader,
@@ -33,6 +33,10 @@ const MAX_ANSWER_BYTES = 1 << 20;
 const MAX_PASSED = 2000;
 /** The histories of all namespaces together may have this many times the size of one. */
 const TOGETHER = 2;
+
+/** A saved history is `| format u32 | since u64 |`, followed by `| bytes u32 | changes … |` for each block. */
+const SAVED_FORMAT = 1;
+const SAVED_HEADER_BYTES = 12;
 
 const values = new LastView();
 
@@ -102,6 +106,40 @@ export class WatchHistory implements History {
     this.#since = this.#last = revision;
   }
 
+  /** See `RecentHistory.save`. */
+  save(revision: number): Uint8Array[] {
+    const since = Math.max(this.#since, revision);
+    if (since >= this.#last) return [];
+    const pieces: Uint8Array[] = [new ByteWriter(SAVED_HEADER_BYTES).u32(SAVED_FORMAT).u64(since).take()];
+    for (const { bytes, view, end } of this.#after(since)) {
+      let at = 0;
+      while (getU64(view, at + 8) <= since) at += view.getUint32(at, true);
+      pieces.push(new ByteWriter(4).u32(end - at).take(), bytes.subarray(at, end));
+    }
+    return pieces;
+  }
+
+  /** See `RecentHistory.load`. The changes are used only if they include the last change of the restored state. */
+  load(saved: Uint8Array): void {
+    const view = viewOf(saved);
+    if (view.getUint32(0, true) !== SAVED_FORMAT) return;
+    const restored = this.#last;
+    this.restart(getU64(view, 4));
+    for (let end = SAVED_HEADER_BYTES; end < saved.length;) {
+      const start = end + 4;
+      end = start + view.getUint32(end, true);
+      let at = start;
+      for (; at < end && getU64(view, at + 8) <= restored; at += view.getUint32(at, true))
+        this.#last = getU64(view, at + 8);
+      if (at === start) break;
+      const block = this.#begin(at - start);
+      block.bytes.set(saved.subarray(start, at));
+      block.end = at - start;
+      block.lastRevision = this.#last;
+    }
+    if (this.#last !== restored) this.restart(restored);
+  }
+
   /** Adds a change: the entry of `key` got the value `source[start, end)`, or was deleted if `end` is −1. */
   add(
     revision: number,
@@ -140,9 +178,10 @@ export class WatchHistory implements History {
 
   /**
    * Whether a watcher at `revision` needs a newer position now, because the changes after its present one will soon be
-   * dropped.
+   * dropped, or would be lost in a crash because a snapshot covers them.
    */
   isOld(revision: number): boolean {
+    if (revision < Math.min(this.#last, this.topics?.snapshotRevision ?? 0)) return true;
     const blocks = this.#blocks;
     return this.#bytes > this.#sureBytes / 2 && blocks[blocks.length >>> 1]!.lastRevision > revision;
   }

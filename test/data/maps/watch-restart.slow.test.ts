@@ -1,0 +1,136 @@
+// @shares-process
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import t, { type Test } from '../../support/tap.ts';
+import { Client, RaftNode } from '../../../lib/index.ts';
+
+const COMPACTED = { code: 'COMPACTED' };
+
+async function startNode(t: Test) {
+  const dataDir = fs.mkdtempSync(`${tmpdir()}/cordwood-watch-`);
+  const warnings: string[] = [];
+  const ignore = (): void => undefined;
+  const warn = (_: object, text: string): void => void warnings.push(text);
+  const logger = { debug: ignore, info: ignore, warn, error: warn };
+  const start = () => RaftNode.start({ autopilot: true, voters: 1, dataDir, logger });
+  let node = await start();
+  t.teardown(async () => {
+    await node.close();
+    fs.rmSync(dataDir, { recursive: true });
+  });
+  const client = (namespace = 'default') => Client.local(node, { namespace });
+  const map = (namespace?: string) => client(namespace).map<string>('config');
+  return {
+    file: `${dataDir}/1/recent`,
+    warnings,
+    map,
+    node: () => node,
+    snapshot: () => node.takeSnapshot(),
+    async restart(whileStopped = ignore): Promise<void> {
+      await node.close();
+      whileStopped();
+      node = await start();
+      // A read waits for the election.
+      await map().get('a');
+    },
+    /** Returns the values of all changes after a revision, with null for a deletion. */
+    async changes(after: number, namespace?: string): Promise<(string | null)[]> {
+      const end = await map(namespace).put('end', '');
+      const values = [];
+      for await (const event of map(namespace).watch('', { after })) {
+        if (event.revision === end) break;
+        if (event.key !== 'end') values.push(event.type === 'put' ? event.value : null);
+      }
+      return values;
+    },
+  };
+}
+
+t.test('watches report each change once across clean restarts, in each namespace', async (t) => {
+  const one = await startNode(t);
+  const expected = new Map<string, (string | null)[]>();
+  for (const namespace of ['default', 'shop']) {
+    // The values fill several blocks, and some are larger than a block.
+    const values = Array.from({ length: 20 }, (_, i) => namespace.repeat(1 + 300 * i));
+    const map = one.map(namespace);
+    for (const value of values) await map.put('a', value);
+    await map.delete('a');
+    expected.set(namespace, [...values, null, 'replayed']);
+  }
+  await one.snapshot();
+  for (const namespace of expected.keys()) await one.map(namespace).put('b', 'replayed');
+  for (let round = 0; round < 2; round++) {
+    await one.restart();
+    for (const [namespace, values] of expected) t.strictSame(await one.changes(0, namespace), values);
+    await one.snapshot();
+  }
+});
+
+t.test('a damaged, truncated or outdated file is removed, and the watch fails', async (t) => {
+  const one = await startNode(t);
+  let previous = '';
+  const faults = [
+    (text: string) => text.replace('second', 'sekond'),
+    (text: string) => text.slice(0, -10),
+    () => previous,
+    () => '',
+  ];
+  for (const fault of faults) {
+    const after = await one.map().put('a', 'first');
+    await one.map().put('a', 'second');
+    await one.snapshot();
+    await one.restart(() => {
+      const text = fs.readFileSync(one.file, 'latin1');
+      fs.writeFileSync(one.file, fault(text), 'latin1');
+      previous = text;
+    });
+    await t.rejects(one.changes(after), COMPACTED);
+    t.notOk(fs.existsSync(one.file));
+  }
+});
+
+t.test('a vacuum removes the file, and deleted values are not saved again', async (t) => {
+  const one = await startNode(t);
+  await one.map().put('a', 'a secret');
+  await one.map().delete('a');
+  await one.snapshot();
+  await one.restart();
+  t.ok(fs.readFileSync(one.file).includes('a secret'));
+  await one.node().vacuum();
+  t.notOk(fs.existsSync(one.file));
+  const after = await one.map().put('a', 'first');
+  await one.map().put('a', 'second');
+  await one.snapshot();
+  await one.restart();
+  t.notOk(fs.readFileSync(one.file).includes('a secret'));
+  t.strictSame(await one.changes(after), ['second']);
+  await t.rejects(one.changes(0), COMPACTED);
+});
+
+t.test('a file that cannot be written fails neither the shutdown nor the start', async (t) => {
+  const one = await startNode(t);
+  await one.map().put('a', 'first');
+  await one.snapshot();
+  fs.mkdirSync(one.file);
+  await one.restart();
+  t.match(one.warnings.join(), /recent changes could not be saved/);
+  await t.rejects(one.changes(0), COMPACTED);
+});
+
+t.test('a snapshot advances an idle watch, so that it continues without the file', async (t) => {
+  const one = await startNode(t);
+  const map = one.map();
+  const watch = map.watch('idle', { after: await map.put('a', 'first'), progress: true });
+  let position = 0;
+  const next = watch.next().then(({ value }) => (position = value!.revision));
+  await map.put('a', 'second');
+  const last = await map.put('a', 'third');
+  t.equal(position, 0);
+  await one.snapshot();
+  await map.put('idle', 'awake');
+  await next;
+  await watch.return();
+  t.equal(position, last);
+  await one.restart(() => fs.rmSync(one.file));
+  t.strictSame(await one.changes(position), ['awake']);
+});
