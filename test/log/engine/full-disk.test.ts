@@ -162,7 +162,8 @@ t.test('a log that writes fast reports the low mark before the room below it is 
   const lowSpaceBytes = 16_000;
   const made = rig(() => undefined, { lowSpaceBytes, spaceIntervalMs: 1000 });
   filled(made, 8, 3 * lowSpaceBytes);
-  t.strictSame(made.reported, [], 'nothing is said far from the mark');
+  // Cache writes are refused far above the mark, so the node needs these reports too.
+  t.equal(made.reported.length, 3, 'far from the mark, each check is reported, but not each write');
   for (let index = 9; (made.reported.at(-1) ?? Infinity) >= lowSpaceBytes && made.waits() === 0; index++) {
     made.append(index);
     made.run();

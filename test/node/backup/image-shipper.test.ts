@@ -17,7 +17,7 @@ t.test('a base that is due while the log is empty waits for an entry, and does n
       }),
     node: {
       state,
-      answers: {},
+      holds: { stopsSending: () => false },
       services: { isBackupPartial: () => false },
       loop: {
         now: 0,

@@ -9,6 +9,7 @@ import {
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
 import { GIVE_BACK_KEY_PREFIX, Status } from '../../../protocol/constants.ts';
+import { IS_DISPOSABLE } from '../../../lib/machine/abilities.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { RequestRefusal } from '../../../lib/node/holds/node-hold.ts';
 import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
@@ -42,7 +43,7 @@ class Rig {
   readonly reads = { bytes: 0 };
   readonly quiescence = { end: () => undefined };
   readonly giveWay = { end: () => undefined };
-  readonly shortage = { current: null as object | null };
+  readonly shortage = { current: null as object | null, cacheLimit: null as object | null };
   readonly activation = { isGated: false, activateFor: refuseBad };
   readonly state = {
     holds: { isEmpty: true },
@@ -159,6 +160,14 @@ t.test('a shortage refuses new data, but not a value that is given back', async 
     'diskFull: 1',
     'diskFull: 2',
   ]);
+});
+
+t.test('a cache limit refuses only disposable writes', async (t) => {
+  const rig = new Rig();
+  rig.shortage.cacheLimit = { of: 'disk', roomBytes: 0 };
+  t.strictSame(rig.submit(GOOD), ['batch: 1']);
+  Object.assign(rig.machine, { [IS_DISPOSABLE]: () => true, makesRoom: () => false });
+  t.strictSame(rig.submit(GOOD), ['diskFull: 2']);
 });
 
 t.test('a keyed command that has already run gets its first answer instead of a refusal', async (t) => {
