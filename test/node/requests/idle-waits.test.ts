@@ -18,7 +18,8 @@ async function start(t: Test, newMachine: () => StateMachine = builtInMachine) {
     counted.waitMs = (...query) => (checks++, waitMs(...query));
     return counted;
   };
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine });
+  // A snapshot also sends idle watchers their position, which would hide whether the history does.
+  const simulation = new Simulation({ seed: 1, nodes: 1, machine, options: { snapshotLogBytes: 1 << 30 } });
   await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
   const stop = new AbortController();
   t.teardown(() => stop.abort());
