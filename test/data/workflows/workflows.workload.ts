@@ -165,8 +165,8 @@ export const workloads: readonly Workload[] = [
           for (const name of ['workflow:order', 'workflow:shipping']) {
             assert.equal(await client.map(name).count('run/'), 0, `${name} has keys left`);
             assert.equal((await client.queue(name).status())!.failed, 0, `${name} has failed jobs`);
-            // What stays is the code, and for strict code the names of its steps.
-            assert.equal(await client.map(name).clear(), name === 'workflow:order' ? 2 : 1);
+            // Only the hash of the deployed code stays.
+            assert.equal(await client.map(name).clear(), 1);
             await Promise.all([client.queue(name).drop(), client.queue(`${name}/upkeep`).drop()]);
           }
           await Promise.all(ids.map((id) => client.counter(`shipped/${id}`).delete()));
