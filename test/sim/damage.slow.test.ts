@@ -28,13 +28,15 @@ t.test(
     const cluster = await new DamagedCluster(3).withValues(30);
     const [first, ...others] = cluster.nodes;
     const { slabBytes } = first!.raft!.state.pager;
-    t.ok(rot(first!, ({ span }) => span === null) > 0);
+    // Damage to all the empty tables as well can end in a rewind, which replaces the state whose size is checked below.
+    t.ok(rot(first!, ({ span, owner }) => span === null && owner < 5) > 0);
     for (const [i, node] of others.entries())
       rot(node, (place) => upTo(15).some((n) => isValueOf(place, keyOf(2 * n + i))));
     // The others have only each other.
     await cluster.healed();
     t.strictSame(await cluster.unread(30), []);
     t.equal(cluster.count('snapshots installed'), 0);
+    t.equal(cluster.count('rewinds'), 0);
     t.ok(first!.raft!.state.pager.slabBytes < slabBytes + 20_000);
   },
 );
