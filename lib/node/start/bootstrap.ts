@@ -213,7 +213,9 @@ async function assemble(
   // Code that lacks a feature would fail in the replay, for a reason that is harder to understand.
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
   const commandCosts = new CommandCosts(runtime);
-  state.timeWith(commandCosts);
+  // Built-in commands have bounded costs. Timing them would mostly measure compilation and waits for a core, and split batches in vain.
+  const isBuiltIn = state.effects === null && (state.machine.dataTypes?.length ?? 0) > 0;
+  if (!isBuiltIn) state.timeWith(commandCosts);
   const {
     bytes: replayedBytes,
     busyMs: replayedMs,

@@ -192,8 +192,6 @@ t.test('an ack shares its entry with the next take, and free slots share one com
   const callerOf = ({ stack }: Error): string => stack!.split('\n')[2]!;
   performance.now = () => {
     const here = new Error('now');
-    // Commands would seem slow too, and be spread over several entries.
-    if (/\.(?:beginBatch|executed|endBatch) /.test(here.stack!)) return 0;
     return /start-queue|StartQueue|#startUpTo|#endRound/.test(callerOf(here)) ? 0 : now();
   };
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
