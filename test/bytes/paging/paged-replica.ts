@@ -20,7 +20,10 @@ export class PagedReplica {
   readonly #log: DirectLogStore;
   /** The page thread and the snapshot thread each keep their order. */
   readonly #queues: (() => void)[][] = [[], []];
-  readonly #runtime = { defer: (run: () => void) => this.#queues[1]!.push(run) } as unknown as Runtime;
+  readonly #runtime = {
+    now: () => 0,
+    defer: (run: () => void) => this.#queues[1]!.push(run),
+  } as unknown as Runtime;
 
   constructor(disk: MemoryDisk, budgetBytes: number, random: Random) {
     this.disk = disk;
