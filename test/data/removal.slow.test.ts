@@ -10,6 +10,8 @@ const DELETED = [
   ...['lib/data/bullmq', 'test/data/bullmq', 'lib/built-in/bullmq.ts'],
   ...['bench/bullmq.ts', 'bench/bullmq-apply.ts'],
   ...['lib/data/crdts', 'test/data/crdts'],
+  // It checks who owns the values of every data type.
+  'test/client/owned-values.test.ts',
   // They check that a backup has every data type.
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
   ...['test/node/start/data-0.4.0.slow.test.ts', 'test/node/support/story-0.4.0.ts'],
