@@ -127,7 +127,10 @@ export const defaultLimits: ServerLimits = {
 /** A time must suit a timer. Other limits may be infinite, except for one that Node's HTTP parser gets. */
 const RULES = {
   ...Object.fromEntries(
-    [...Object.keys(defaultLimits), 'loopbackSilenceMs'].map((name) => [name, name.endsWith('Ms') ? timeMs : positiveOrInfinite]),
+    [...Object.keys(defaultLimits), 'loopbackSilenceMs'].map((name) => [
+      name,
+      name.endsWith('Ms') ? timeMs : positiveOrInfinite,
+    ]),
   ),
   maxHeaderBytes: positive,
 } as Rules<ServerLimits>;
