@@ -2,6 +2,7 @@
 import t from '../support/tap.ts';
 import { coreChaos, coreRepairChaos } from '../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
+import { fullDiskChaos } from './support/disk-chaos.ts';
 import { mapChaos } from './support/map-chaos.ts';
 import { waitingScenario } from './support/waiting-scenario.ts';
 
@@ -39,6 +40,11 @@ for (const { seed, faults, wrong } of runs) {
 t.test('waits seed 512680034: the last check took from a queue that had never been activated', async (t) => {
   t.ok((await waitingScenario(512680034)).taken > 0);
 });
+
+for (const seed of [941300000, 941400006])
+  t.test(`full-disk seed ${seed}: no space was reserved for the first snapshot by reference`, async (t) => {
+    t.ok((await fullDiskChaos(seed)) > 0);
+  });
 
 const coreRuns = [
   { seed: 7300617, wrong: 'a rejection overtaken by acks evicted a voter for good' },

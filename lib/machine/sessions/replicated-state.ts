@@ -210,6 +210,11 @@ export class ReplicatedState {
     return this.engineLevel >= PAGE_FILES_LEVEL && this.pager.isWorthNaming;
   }
 
+  /** @internal Whether `savesByReference` is true, or becomes true as soon as the data is large enough. */
+  get maySaveByReference(): boolean {
+    return this.engineLevel >= PAGE_FILES_LEVEL && this.pager.files !== null;
+  }
+
   /** At most how much of the JavaScript heap the state takes; `Infinity` if the machine does not say. */
   get heapBytes(): number {
     const { keyed, sessions } = this.#runner;

@@ -111,14 +111,18 @@ export class SpaceGuard {
       mark = Math.floor(Math.max(mark, SLACK_SHARE * liveBytes, SLACK_FILES * maxFileBytes));
       this.spareBytes = room.spareBytes;
     }
+    // A snapshot that is not by reference writes all data again.
+    const snapshotBytes = state.savesByReference ? 0 : state.pager.slabBytes;
+    const afterSnapshotBytes = this.spareBytes - snapshotBytes;
+    // A small state can grow into page files with any write, and its first snapshot by reference must then fit. Half of
+    // the mark covers that snapshot on all but very small disks.
+    if (state.maySaveByReference) this.spareBytes -= Math.max(0, snapshotBytes - mark / 2);
     room.markBytes = mark;
     const headroomBytes = Math.min(
       CACHE_HEADROOM_MARKS * mark,
       (CACHE_HEADROOM_SHARE * totalBytes) / sharers,
     );
-    // A snapshot that is not by reference writes all data again.
-    const snapshotBytes = state.savesByReference ? 0 : state.pager.slabBytes;
-    this.cacheRoomBytes = this.spareBytes - snapshotBytes - mark - headroomBytes;
+    this.cacheRoomBytes = afterSnapshotBytes - mark - headroomBytes;
     this.refusesCaches = this.cacheRoomBytes < (this.refusesCaches ? headroomBytes / 16 : 0);
     const low = this.spareBytes < mark * (this.#low ? HYSTERESIS : 1);
     // Cleaning begins before the mark, so that garbage alone refuses no write.
