@@ -6,10 +6,11 @@ const MIN_BYTES = 1 << 20;
 
 export interface EarlyReclaimDeps extends Pick<CommonDeps, 'log' | 'options' | 'state'> {
   readonly applier: { readonly appliedBytes: number };
-  readonly space: Pick<SpaceGuard, 'cacheRoomBytes' | 'low' | 'markBytes' | 'sharers' | 'spareBytes'>;
+  readonly space: Pick<SpaceGuard, 'cacheRoomBytes' | 'markBytes' | 'sharers' | 'spareBytes'>;
   readonly snapshots: {
     readonly counts: { readonly taken: number };
     readonly isRunning: boolean;
+    readonly allowsOptional: boolean;
     readonly freedBytes: number;
     ask(reason: 'disk nearly full'): void;
   };
@@ -45,7 +46,7 @@ export class EarlyReclaim {
     if (!snapshots.isRunning) this.#idleAtBytes = applier.appliedBytes;
     const isTight = space.cacheRoomBytes < space.markBytes;
     const worthBytes = Math.max(MIN_BYTES, space.markBytes / 2, 2 * (log.snapshots.latest?.sizeBytes ?? 0));
-    if (!this.#hasAsked && !snapshots.isRunning && !space.low) {
+    if (!this.#hasAsked && !snapshots.isRunning) {
       const gainBytes = (isTight ? snapshots.freedBytes : 0) + applier.appliedBytes - this.#last.appliedBytes;
       // Writes continue during the snapshot, so it must begin well before the room is used up.
       const frees = gainBytes >= Math.max(worthBytes, space.cacheRoomBytes / 4);
@@ -55,7 +56,7 @@ export class EarlyReclaim {
         space.sharers > 1 &&
         state.savesByReference &&
         state.pager.unsavedBytes >= Math.max(worthBytes, space.spareBytes / 2);
-      this.#hasAsked = frees || hasManyUnsaved;
+      this.#hasAsked = (frees || hasManyUnsaved) && snapshots.allowsOptional;
       if (this.#hasAsked) snapshots.ask('disk nearly full');
     }
     // Only briefly: a full cache can be a permanent state, and the log is slower while it may not preallocate.

@@ -45,6 +45,7 @@ export interface SpaceReclaimerDeps extends Pick<
   readonly snapshots: OverdraftDeps['snapshots'] & {
     readonly counts: { readonly taken: number };
     readonly isRunning: boolean;
+    readonly allowsOptional: boolean;
     readonly freedBytes: number;
     readonly hasFailed: boolean;
     readonly retryMs: number;

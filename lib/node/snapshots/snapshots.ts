@@ -118,10 +118,16 @@ export class Snapshots {
 
   /** Whether this node takes a snapshot that only others need. */
   get mayJoin(): boolean {
-    const { answers, space, state } = this.#deps;
-    return (
-      state.savesByReference && !space.low && !this.hasFailed && !answers.isInDoubt && !this.#preventsRollback
-    );
+    return this.#deps.state.savesByReference && !this.hasFailed && this.allowsOptional;
+  }
+
+  /**
+   * Whether a snapshot may be taken that the node could do without. Such a snapshot must not use the last free space,
+   * prevent a rollback, or replace the log of a state that is in doubt.
+   */
+  get allowsOptional(): boolean {
+    const { answers, space } = this.#deps;
+    return !space.low && !answers.isInDoubt && !this.#preventsRollback;
   }
 
   /** Whether the next snapshot would give space back. */
@@ -327,11 +333,9 @@ export class Snapshots {
     return options.runtime.now() >= this.retryMs && !this.#preventsRollback;
   }
 
-  /** Such a snapshot only saves time, so it must not prevent a rollback, or replace the log of a state that is in doubt. */
   get #isReplayLong(): boolean {
-    const { answers, options, space } = this.#deps;
-    if (!this.#schedule.isReplayLong || space.low || options.runtime.now() < this.retryMs) return false;
-    return !answers.isInDoubt && !this.#preventsRollback;
+    const { runtime } = this.#deps.options;
+    return this.#schedule.isReplayLong && runtime.now() >= this.retryMs && this.allowsOptional;
   }
 
   get #storedIndex(): Index {
