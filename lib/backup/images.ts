@@ -44,6 +44,8 @@ export interface AboutBase {
   readonly keepMs?: number;
   /** How much of the state had to stay in memory. Absent if its machine does not say. */
   readonly memoryBytes?: number | undefined;
+  /** The history and its last entry from which the cluster was restored. Absent if the writer has no record of that. */
+  readonly restoredFrom?: { readonly history: string; readonly index: number; readonly crc: number };
 }
 
 export interface Image<About> {

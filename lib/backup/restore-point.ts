@@ -124,15 +124,24 @@ export async function findRestorePoint(repository: Repository, given: Target): P
 /** Resolves to whether the first history of the cluster with this tag proves that it began with the log up to `point`. */
 export async function isInherited(
   repository: Repository,
-  { end, extent }: RestorePoint,
+  { base, end, extent }: RestorePoint,
   cluster: string,
 ): Promise<boolean> {
   if (extent.history.cluster === cluster) return false;
   const first = (await listExtents(repository)).find(({ history }) => history.cluster === cluster);
-  if (first === undefined || !follows(first, extent) || first.lastIndex < end.index) return false;
-  // No history records at which entry it has forked, so only the CRC of the same entry can tell.
-  if (first.bases[0]!.index > end.index) return false;
+  if (first === undefined || !follows(first, extent)) return false;
   const own = repository.with(first.history.isEncrypted ? {} : { keys: [] });
+  const { restoredFrom } = (await readBase(own, first.history, first.bases[0]!)).about;
+  if (restoredFrom?.history === extent.history.name) {
+    const { index, crc } = restoredFrom;
+    if (index <= end.index) return index === end.index && crc === end.crc;
+    // The route starts at the base of the point, so that another branch of the history cannot pass for this one.
+    const from = extent.bases.find((each) => each.index === base.about.meta.index);
+    const reader = new PieceReader(repository, extent.history);
+    return (await findRoute(repository, reader, extent, { index }, true, from)).end.crc === crc;
+  }
+  // Without that record, only the checksum of an entry that both histories contain can tell.
+  if (first.bases[0]!.index > end.index || first.lastIndex < end.index) return false;
   const route = await findRoute(own, new PieceReader(own, first.history), first, { index: end.index });
   return route.end.crc === end.crc;
 }

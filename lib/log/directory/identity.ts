@@ -30,6 +30,8 @@ export interface Identity {
   readonly parent?: string;
   /** The name of its history, if it came from a continuous backup. */
   readonly parentHistory?: string;
+  /** The last entry that was restored from `parentHistory`. Absent if a version before 0.5.0 made the restore. */
+  readonly parentEnd?: { readonly index: number; readonly crc: number };
   /** Features that the cluster uses, in the log or the snapshots of this directory. Absent: none. */
   readonly features?: readonly string[];
   /** Set only if the identity was worked out from the log. Then `ownerOf` may not follow from the other fields. */
@@ -82,6 +84,7 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
     ...(typeof origin === 'string' ? { origin } : {}),
     ...(typeof parent === 'string' ? { parent } : {}),
     ...(typeof value.parentHistory === 'string' ? { parentHistory: value.parentHistory } : {}),
+    ...(value.parentEnd === undefined ? {} : { parentEnd: value.parentEnd }),
     ...(Array.isArray(features) ? { features } : {}),
   };
 }

@@ -76,6 +76,7 @@ export class ImageShipper {
       if (journal !== null)
         await writeJournal(repository, this.#history, copy, this.#chunks(journal, signal));
       const { keyId } = repository;
+      const { parentEnd, parentHistory: history } = leader.node.environment;
       const about = {
         clusterId,
         machine: state.machine.name,
@@ -85,6 +86,7 @@ export class ImageShipper {
         keepMs: leader.settings.keepMs,
         hasAnswers: state.effects !== null,
         memoryBytes: memoryBytes < Infinity ? memoryBytes : undefined,
+        ...(parentEnd && history !== undefined && { restoredFrom: { history, ...parentEnd } }),
       };
       const lost: string[] = [];
       const chunks = this.#chunks(view, signal, events.read, lost);

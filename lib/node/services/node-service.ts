@@ -1,6 +1,7 @@
 import type { Right } from '../../../protocol/constants.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
 import type { Config, Index, NodeId } from '../../core/types.ts';
+import type { Identity } from '../../log/directory/identity.ts';
 import type { DirectoryReport } from '../../log/directory/inspect-directory.ts';
 import type { LagFile } from '../../log/directory/lag-file.ts';
 import type { Disk } from '../../log/disk/disk.ts';
@@ -76,6 +77,7 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly environment: {
     readonly parent?: string | undefined;
     readonly parentHistory?: string | undefined;
+    readonly parentEnd?: Identity['parentEnd'];
     readonly place?: number | undefined;
     readonly lagFile?: LagFile;
   };

@@ -7,6 +7,7 @@ import type { PageFileSizes } from '../../bytes/paging/page-files.ts';
 import { isVoter } from '../../core/quorum.ts';
 import { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
+import type { Identity } from '../../log/directory/identity.ts';
 import type { AnswerFiles } from '../../log/directory/answer-files.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { LagFile } from '../../log/directory/lag-file.ts';
@@ -50,6 +51,7 @@ export interface Environment {
   readonly incarnation: string;
   /** See `Identity.parentHistory`. */
   readonly parentHistory?: string | undefined;
+  readonly parentEnd?: Identity['parentEnd'];
   /** See `Identity.parent`. */
   readonly parent?: string | undefined;
   /** Tells this data directory from a copy of its files, as far as the file system can. */

@@ -131,6 +131,7 @@ export async function openSystemEnvironment(
       incarnation: identity.incarnation,
       parent: identity.parent,
       parentHistory: identity.parentHistory,
+      parentEnd: identity.parentEnd,
       place: crc32(String(ino)),
       volumeId: volumeIdOf(directory.path),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),

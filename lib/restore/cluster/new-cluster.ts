@@ -121,8 +121,8 @@ export interface ClusterSource {
   readonly origin: string;
   /** The id of the cluster that had the data. */
   readonly parent: string;
-  /** See `Identity.parentHistory`. */
-  readonly parentHistory?: string;
+  /** Present if the data comes from a continuous backup. */
+  readonly fork?: Required<Pick<Identity, 'parentHistory' | 'parentEnd'>>;
   /** Further fields for `--json`. */
   readonly facts?: object;
   /** Name of the state machine; undefined if it was not recorded. */
@@ -169,7 +169,7 @@ function mayHaveReplicas(dataDir: string): boolean {
 export async function writeCluster(
   cluster: NewCluster,
   options: NewClusterOptions,
-  { origin, parent, parentHistory, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
+  { origin, parent, fork, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
   const written: { id: number; directory: string; incarnation: string }[] = [];
@@ -181,7 +181,7 @@ export async function writeCluster(
         members,
         origin,
         parent,
-        ...(parentHistory === undefined ? {} : { parentHistory }),
+        ...fork,
         ...(machine === undefined ? {} : { machine }),
         ...(features === undefined ? {} : { features }),
       };

@@ -142,7 +142,7 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
     origin: describePoint(point),
     parent: clusterId,
     machine,
-    parentHistory: history.name,
+    fork: { parentHistory: history.name, parentEnd: { index: end.index, crc: end.crc } },
     isOwn: base.about.hasAnswers,
     features: firstConfig(cluster, meta.config).features,
     facts: { history: history.name, index: end.index, timeMs: wallTimeOf(point.extent, end.timeMs) },

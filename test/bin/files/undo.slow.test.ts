@@ -6,8 +6,6 @@ import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { ImageShipper } from '../../../lib/node/backup/image-shipper.ts';
-import { Applier } from '../../../lib/node/loop/applier.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { NOTES_MAP } from '../../../lib/operations/restore-notes.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -255,29 +253,21 @@ await t.test('from a file, jobs that may have finished come back once, with a wa
   t.match(await cordwood(...part), warned, 'a new queue that has outgrown the old one does not pass for it');
 });
 
-/** Only a first base from before `index` proves what a cluster has inherited. Without this, the base would race the replay. */
-function holdReplayUntilBase(index: number): void {
-  const advance = Reflect.get(Applier.prototype, 'advance');
-  const shipBase = Reflect.get(ImageShipper.prototype, 'shipBase');
-  Applier.prototype.advance = function (this: Applier, commit) {
-    advance.call(this, this.applied < index ? Math.min(commit, index - 1) : commit);
-  };
-  ImageShipper.prototype.shipBase = function (this: ImageShipper, ...args) {
-    ImageShipper.prototype.shipBase = shipBase;
-    return shipBase.apply(this, args).finally(() => (Applier.prototype.advance = advance));
-  };
-}
-
 await t.test('a restored cluster gets no job twice that it has inherited and still has', async (t) => {
   const old = clientOf('heir').queue('pay');
   await old.pushMany(['done', 'waiting']);
   const to = String(node.status().commitIndex);
+  await clientOf('heir').counter('later').add(1);
   await deletions('heir');
   const [copy, dataDir] = [`${url}-ended`, `${url}-heir`];
   cpSync(url, copy, { recursive: true });
   const [history] = /(?<=^history +)[\w-]+/m.exec((await cordwood('inspect', copy)).stdout)!;
   await cordwood('restore', copy, '--voters', '1', '--data', dataDir);
-  holdReplayUntilBase(Number(to));
+  // After this first run, no base of the new cluster can contain an entry of the old history.
+  const first = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir }));
+  await kept(Client.local(first)).counter('starts').add(1);
+  await first.takeSnapshot();
+  await first.close();
   const heir = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir, backupTo: copy }));
   const { address } = kept(await startServer({ node: heir, listen: { port: 0 } }));
   const queue = kept(Client.local(heir, { namespace: 'heir' })).queue('pay');
