@@ -36,48 +36,47 @@ import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 
-const MADE_DIRECTORY = 'directory that "cordwood cert new" has written';
+const MADE_DIRECTORY = 'directory created by "cordwood cert new"';
 
 export function register(program: Command): void {
   const cert = program
     .command('cert')
-    .summary('make certificates for encrypted connections')
+    .summary('create and renew TLS certificates')
     .description(
-      'Makes a private CA and all certificates that nodes and clients need. Keep the directory on a host ' +
-        'that runs no node, because its ca/ca.key can issue certificates for anybody. Nodes pick up new files automatically.',
+      'Creates a private certificate authority (CA) and the certificates that nodes and clients ' +
+        'need. Keep the directory on a host that runs no node, because anyone who has ca/ca.key ' +
+        'can issue certificates. Nodes reload changed certificate files automatically.',
     );
   const days = (): Option =>
-    new Option('--days <n>', 'how long the certificates are valid')
+    new Option('--days <n>', 'number of days for which the certificates are valid')
       .argParser(integer('--days', 1, 3_650))
       .default(365);
   cert
     .command('new')
-    .summary('make a CA, and a certificate for each node')
-    .description('Makes a CA, and a certificate for each node.')
-    .argument('<dir>', 'directory to write; it must not have a CA yet')
+    .summary('create a CA, and a certificate for each node')
+    .description('Creates a CA, and a certificate for each node.')
+    .argument('<dir>', 'output directory; it must not already contain a CA')
     .requiredOption(
       '--nodes <list>',
-      'hosts of nodes 1, 2, …: names or IP addresses, as in --cluster; several names of one node with + between them',
+      'host names or IP addresses of nodes 1, 2, …, as in --cluster; join several names of one node with +',
     )
     .option('--name <name>', 'name of the cluster in the certificates (default: a random one)')
     .addOption(days())
     .action(newCluster);
   cert
     .command('node')
-    .summary('make the certificate of one node')
-    .description(
-      'Makes the certificate of one more node, or another one for a node whose addresses have changed.',
-    )
+    .summary('issue a certificate for one node')
+    .description('Issues a certificate for a new node, or for a node whose addresses have changed.')
     .argument('<dir>', MADE_DIRECTORY)
-    .argument('<id>', 'id of the node', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
+    .argument('<id>', 'node ID', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
     .argument('<host...>', 'names and IP addresses at which the node is reached')
     .addOption(days())
     .action(issueForNode);
   cert
     .command('client')
-    .summary('make a certificate for a client')
+    .summary('issue a certificate for a client')
     .description(
-      'Makes a certificate with which a client proves its name; --auth says what that name may do.',
+      'Issues a certificate with which a client authenticates. The --auth file defines the permissions of that client name.',
     )
     .argument('<dir>', MADE_DIRECTORY)
     .argument('<name>', 'name of the client')
@@ -92,23 +91,24 @@ export function register(program: Command): void {
     .action(renewAll);
   cert
     .command('replace-ca')
-    .summary('make a new CA beside the old one')
+    .summary('start a CA rotation: create a new CA and keep the old one')
     .description(
-      'Makes a new CA beside the old one. Nodes and clients must trust both until all certificates are renewed.',
+      'Creates a new CA and keeps the old one. Nodes and clients must trust both until all certificates are renewed.',
     )
     .argument('<dir>', MADE_DIRECTORY)
     .action(beginReplacement);
   cert
     .command('retire-ca')
-    .summary('remove the old CA')
-    .description('Removes the old CA, once all certificates are from the new one.')
+    .summary('finish a CA rotation: remove the old CA')
+    .description('Removes the old CA. All certificates must first be renewed with the new CA.')
     .argument('<dir>', MADE_DIRECTORY)
     .action(endReplacement);
   cert
     .command('show')
-    .summary('print whom a certificate names, and when it expires')
+    .summary("print a certificate's subject and expiry date")
     .description(
-      'Prints whom a certificate names and when it expires. Exits with status 1 if it, or its key and CA in a directory, cannot be used.',
+      "Prints a certificate's subject and expiry date. For a directory, also checks " +
+        'the key and the CA. Exits with status 1 if any of these cannot be used.',
     )
     .argument('<file>', 'a certificate, or a directory with tls.crt, tls.key and ca.crt')
     .action(showCertificate);
@@ -142,8 +142,8 @@ function newCluster(
   printLine(`${path.join(dir, 'ca')}: the CA of cluster ${cluster}. Keep ca.key away from the nodes.`);
   const first = path.join(dir, 'node1');
   printLine(
-    `Next: copy ${first} to node 1 and so on, and start each node with --certs and the path there. ` +
-      `Clients trust the nodes with ${path.join(dir, 'ca', 'ca.crt')}.`,
+    `Next: copy ${first} to node 1 and so on, and start each node with --certs set to its ` +
+      `copy. Clients verify the nodes' certificates with ${path.join(dir, 'ca', 'ca.crt')}.`,
   );
 }
 
@@ -163,7 +163,7 @@ function issueForClient(dir: string, name: string, { days }: CertOptions): void 
   const place = path.join(dir, `client-${name}`);
   write(place, own, clientRequest(own.cluster, name, days));
   printLine(
-    `Next: give ${place} to the client, and name ${name} in the nodes' --auth file with its permissions.`,
+    `Next: give ${place} to the client, and add ${name} and its permissions to the nodes' --auth file.`,
   );
 }
 
@@ -216,7 +216,8 @@ function write(place: string, { authority }: AuthorityDirectory, request: Certif
   const daysLeft = Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS);
   if (request.days > daysLeft)
     throw new UsageError(
-      `--days ${request.days}: the CA itself is valid for ${counted(daysLeft, 'more day')}. Choose at most that, or replace it first: cordwood cert replace-ca ${path.dirname(place)}`,
+      `--days ${request.days}: the CA itself is valid for ${counted(daysLeft, 'more day')}. Choose ` +
+        `a shorter period, or replace the CA first: cordwood cert replace-ca ${path.dirname(place)}`,
     );
   const issued = issueCertificate(authority, request);
   writeCertificate(place, issued, authority.certificate);
@@ -245,11 +246,13 @@ function beginReplacement(dir: string): void {
   const [current, older] = authoritiesIn(authority);
   if (older !== undefined)
     throw new UsageError(
-      `${dir} has two CAs already: finish with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
+      `${dir} has two CAs already: finish the current CA rotation with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
     );
   const next = newAuthority(cluster);
   trust(dir, next.certificate + String(current!), next.key);
-  printLine(`Next: ${COPY}. They then trust both CAs. After that, run "cordwood cert renew ${dir}".`);
+  printLine(
+    `Next: ${COPY}. Nodes and clients then trust both CAs. After that, run "cordwood cert renew ${dir}".`,
+  );
 }
 
 /** `cordwood cert retire-ca` */
@@ -264,7 +267,7 @@ function endReplacement(dir: string): void {
       `the certificate in ${outdated} is from the old CA: run "cordwood cert renew ${dir}", and copy the directories first`,
     );
   trust(dir, String(current!));
-  printLine(`Next: ${COPY}. They then no longer trust the old CA.`);
+  printLine(`Next: ${COPY}. Nodes and clients then no longer trust the old CA.`);
 }
 
 function trust(dir: string, authorities: string, key?: string): void {

@@ -27,10 +27,14 @@ export function register(program: Command): void {
     )
     .option(
       '--socket <file>',
-      'socket to listen on; its name, without the extension, is the type of the component (default: cordwood.sock in $DAPR_COMPONENTS_SOCKETS_FOLDER, or in /tmp/dapr-components-sockets)',
+      'socket to listen on; the file name without its extension is the Dapr component type (default: ' +
+        'cordwood.sock in $DAPR_COMPONENTS_SOCKETS_FOLDER, or in /tmp/dapr-components-sockets)',
     )
     .addOption(
-      new Option('--socket-mode <octal>', 'file mode of the socket: whoever may write to it can connect')
+      new Option(
+        '--socket-mode <octal>',
+        'file mode of the socket; any user with write permission can connect',
+      )
         .argParser(modeOf)
         .default(0o660, '660'),
     );

@@ -30,15 +30,16 @@ function registerBackup(program: Command): void {
     .command('backup')
     .summary('write the whole state of a running cluster to a file')
     .description(
-      'Writes the whole state of a running cluster to a file, with everything acknowledged before the command. The file ' +
-        'appears under its name only once it is complete, checked and synced. Use it with cordwood restore.',
+      'Writes the whole state of a running cluster to a file, including every write that ' +
+        'was acknowledged before the backup started. The file gets its final name only after ' +
+        'it is complete, verified and flushed to disk. Restore it with cordwood restore.',
     )
-    .argument('<file>', 'file to write; with --keep, the directory for it')
+    .argument('<file>', 'file to write; with --keep, the backup directory')
     .option('--force', 'replace an existing file, or the target of a link')
     .option('--namespace <name>', 'back up only this namespace')
     .option(
       '--keep <n>',
-      'name the file after the time, and then delete all but the newest n backups in the directory',
+      'write a timestamped file, then delete all but the newest n backups in the directory',
       integer('--keep', 1, 1_000_000),
     );
   clusterOptions(command).action(async (file: string, options: BackupCommandOptions) => {
@@ -48,23 +49,24 @@ function registerBackup(program: Command): void {
 }
 
 const MACHINE_HELP =
-  'a module whose default export makes your own machine, if the backup cannot be read without';
+  'module whose default export creates your custom state machine, if one is needed to read the backup';
 
 function registerUndo(program: Command): void {
   const command = program
     .command('undo')
-    .summary('bring back what one drop, clear, discard or deletion removed')
+    .summary('restore the data that one drop, clear, discard or deletion removed')
     .description(
-      'Brings back into a running cluster exactly what one destructive command removed, once. It shows what it will do, ' +
-        'asks for confirmation, overwrites nothing newer, and lists what it therefore leaves. cordwood inspect prints this command for each deletion.',
+      'Restores the data that one destructive command removed into a running cluster. Each deletion can be undone ' +
+        'once. Shows the plan and asks for confirmation. Newer data is never overwritten, and items that are skipped ' +
+        'for that reason are listed. cordwood inspect prints the undo command for each deletion.',
     )
     .argument('<backup>', 'the URL or directory given to --backup-to')
-    .argument('<index>', 'the entry of the deletion')
+    .argument('<index>', 'log index of the deletion, as printed by cordwood inspect')
     .option('--dry-run', 'show what would be done, but change nothing')
     .option('--yes', 'do not ask for confirmation')
-    .option('--other-cluster', 'bring it back into another cluster than the one that deleted it')
-    .option('--accept-cancelled', 'bring back a run although its deletion has cancelled its children')
-    .option('--accept-stale', 'go on although the history does not reach the present')
+    .option('--other-cluster', 'allow restoring into a cluster other than the one where the data was deleted')
+    .option('--accept-cancelled', 'restore a workflow run even if deleting it cancelled its child runs')
+    .option('--accept-stale', 'continue even if the backup history is not up to date')
     .option('--machine <file>', MACHINE_HELP);
   clusterOptions(sourceOptions(command), 30_000).action(
     async (url: string, entry: string, options: UndoOptions) => {
@@ -79,9 +81,10 @@ function registerResume(program: Command): void {
     .command('resume')
     .summary('resume the queues that restore or recover has paused')
     .description(
-      'Resumes the queues that --paused has paused, in all namespaces and in BullMQ. Those that were paused before stay paused.',
+      'Resumes the queues that restore --paused or recover --paused has paused, in all namespaces ' +
+        'and in BullMQ. Queues that were already paused before that stay paused.',
     )
-    .option('--namespace <name>', 'resume only those of this namespace');
+    .option('--namespace <name>', 'resume only the queues in this namespace');
   clusterOptions(command, 30_000).action(async (options: ClusterOptions) => {
     const { resume } = await import('../../lib/restore/copy/resume.ts');
     await resume(options);
@@ -95,47 +98,51 @@ const FOR_NEW_CLUSTER = ['--cluster', '--voters', '--data', '--id', '--new-id', 
 function registerRestore(program: Command): void {
   const command = program
     .command('restore')
-    .summary('create a new cluster from a backup, or restore a part into a running one')
+    .summary('create a new cluster from a backup, or restore selected data into a running cluster')
     .description(
-      'Writes the data directories of a new cluster that starts with the state in a backup. The new cluster has its own ' +
-        'id, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, --queue or the like, it copies only that into a running cluster instead.',
+      'Writes the data directories of a new cluster that starts with the state in a backup. The new cluster ' +
+        'has its own ID, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, ' +
+        '--queue or a similar option, copies only the selected data into a running cluster instead.',
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
     .option(
       '--to <time>',
-      'a time with its zone, "10m ago", or the index of an entry (default: the latest state)',
+      'point to restore: a time with its time zone, "10m ago", or a log index (default: the latest state)',
     )
     .option(
       '--accept-gaps',
-      'begin with the newest base, also if it lacks data that an older one has; take older CRDTs for missing ones',
+      'start from the newest base snapshot even if it lacks data that an older one has; if CRDT data is missing, use an older copy',
     );
   newClusterOptions(sourceOptions(command), 'backup');
   const before = command.options.length;
   command.option(
     '--namespace <name>',
-    'restore this namespace into a running cluster; with the next options, look in it',
+    'restore this namespace into a running cluster; with --map, --queue or a similar option, the namespace to restore from',
     once('--namespace'),
   );
   for (const kind of PART_OPTIONS)
-    command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`, once(`--${kind}`));
+    command.option(`--${kind} <name>`, `restore only the ${kind} data with this name`, once(`--${kind}`));
   command.option(
     '--lost',
-    'restore only the keys of maps that fail with DATA_LOST; use it before cordwood discard',
+    'restore only the map keys that fail with DATA_LOST; run this before cordwood discard',
   );
   const parts = command.options.slice(before);
   command
-    .option('--as <name>', 'give it this name')
+    .option('--as <name>', 'restore the selected data under this name')
     .option('--machine <file>', MACHINE_HELP)
     .option(
       '--merge',
-      'if the cluster has data under that name, add to it; keys that a map has stay as they are',
+      'if the target already has data, add the restored data to it; existing map keys keep their values',
     )
-    .option('--replace', 'if the cluster has data under that name, delete that first; implies --repeat-jobs')
-    .option('--repeat-jobs', 'also bring back jobs that have finished since, which then run again');
+    .option('--replace', 'if the target already has data, delete that data first; implies --repeat-jobs')
+    .option(
+      '--repeat-jobs',
+      'also restore jobs that have finished since the restore point; these jobs run again',
+    );
   const forPart = command.options.slice(before);
   connectionOptions(command).option(
     '--timeout <ms>',
-    'time limit of each command',
+    'timeout for each command',
     time('--timeout', { min: 1, max: 3_600_000 }),
     30_000,
   );
@@ -159,8 +166,8 @@ function registerRestore(program: Command): void {
     ).find(isGiven);
     if (stray !== undefined) {
       const use = isPart
-        ? 'a new cluster, and a part is restored into a running one'
-        : 'a part of the data: add --namespace, --map or --queue';
+        ? 'a new cluster, and cannot be used when restoring selected data into a running cluster'
+        : 'restoring selected data: add --namespace, --map or --queue';
       throw new UsageError(`${stray.long} is for ${use}`);
     }
     const { refuseDirectory } = await import('../../lib/restore/source/backup-source.ts');
@@ -186,8 +193,9 @@ function registerInspect(program: Command): void {
     .command('inspect')
     .summary("verify a backup or a stopped node's directory")
     .description(
-      "Reads a stopped node's data directory, or a backup file, verifies every checksum in it, and prints what it " +
-        'contains. Of a continuous backup, it lists the times that can be restored, and the commands that have deleted data. Changes nothing. Exit status 1 if data is damaged or missing.',
+      "Reads a stopped node's data directory, or a backup file, verifies every checksum in it, and prints " +
+        'what it contains. For a continuous backup, lists the times that can be restored, and the commands ' +
+        'that have deleted data. Changes nothing. Exit status 1 if data is damaged or missing.',
     )
     .argument(
       '<path>',
@@ -196,7 +204,7 @@ function registerInspect(program: Command): void {
     .option('--records', 'list every record of the log')
     .option(
       '--verify',
-      'read every object of a continuous backup; files and directories are always read whole',
+      'read every object of a continuous backup; files and directories are always read in full',
     )
     .option(
       '--since <time>',
@@ -204,11 +212,11 @@ function registerInspect(program: Command): void {
     )
     .option(
       '--max-age <time>',
-      'exit status 1 if nothing was shipped for this long; a cluster that is idle gets a day more',
+      'exit with status 1 if nothing was uploaded to the backup for this long; an idle cluster is allowed one extra day',
       time('--max-age', { min: 1000, max: 3650 * 86_400_000 }),
     );
   sourceOptions(command)
-    .option('--json', 'print JSON; with --records a line for each record first')
+    .option('--json', 'print JSON; with --records, one line per record precedes the report')
     .action(async (path: string, options: InspectOptions) => {
       const { inspect } = await import('../files/inspect.ts');
       process.exitCode = await inspect(path, options);
@@ -219,12 +227,13 @@ function registerRecover(program: Command): void {
   const command = program
     .command('recover')
     .summary(
-      'create a new cluster after a majority of the nodes, or data that the log needs, was lost permanently',
+      'create a new cluster after the permanent loss of a majority of the nodes, or of data needed to apply the log',
     )
     .description(
-      'Use this when a majority of the nodes is lost permanently, or when cordwood explain names it. Reads the remaining data directories, shows which has the ' +
-        'most data and which commands are dropped, asks for confirmation, and writes the data directories of a new cluster that ' +
-        'starts with that data. The old directories stay unchanged; nodes that return with one cannot join the new cluster.',
+      'Use this when a majority of the nodes is lost permanently, or when cordwood explain recommends it. Reads ' +
+        'the remaining data directories, shows which has the most data and which commands would be dropped, asks ' +
+        'for confirmation, and writes the data directories of a new cluster that starts with that data. The old ' +
+        'directories stay unchanged; a node that starts from an old directory cannot join the new cluster.',
     )
     .argument('<dir...>', 'data directories of stopped nodes; give all that remain');
   newClusterOptions(command, 'old directories')
@@ -232,9 +241,12 @@ function registerRecover(program: Command): void {
     .option('--yes', 'do not ask for confirmation')
     .option(
       '--machine <file>',
-      'a module whose default export makes your own machine, to list the commands that are dropped',
+      'module whose default export creates your custom state machine; used to list the commands that would be dropped',
     )
-    .option('--force', 'proceed even if the directories are a majority, which could keep running as it is')
+    .option(
+      '--force',
+      'proceed even if the directories form a majority, so that the old cluster could run without recovery',
+    )
     .action(async (directories: string[], options: RecoverOptions) => {
       const { recover } = await import('../../lib/restore/recover/recover.ts');
       process.exitCode = await recover(directories, options);
@@ -245,9 +257,12 @@ function sourceOptions(command: Command): Command {
   return command
     .option(
       '--history <name>',
-      'which history of a continuous backup, if several clusters have written there',
+      'the history to use, if several clusters have written to the same continuous backup',
     )
-    .option('--backup-key-file <file>', 'the keys of an encrypted backup (env: CORDWOOD_BACKUP_KEY_FILE)');
+    .option(
+      '--backup-key-file <file>',
+      'file with the keys of an encrypted backup (env: CORDWOOD_BACKUP_KEY_FILE)',
+    );
 }
 
 /**
@@ -259,7 +274,7 @@ function newClusterOptions(command: Command, source: string): Command {
     .option('--cluster <list>', 'peer addresses host:port,… of the new nodes 1, 2, …')
     .option(
       '--voters <n>',
-      'instead of --cluster, for an app with autopilot: its voters; --data is its dataDir',
+      "number of voters, for an app that uses autopilot; replaces --cluster, and --data is the app's dataDir",
       integer('--voters', 1, MAX_MEMBERS),
     )
     .option('--data <dir>', "where to write: node N's directory is DIR/N, or DIR itself with --id")
@@ -271,7 +286,7 @@ function newClusterOptions(command: Command, source: string): Command {
     .option('--paused', 'start with all queues paused, so that no job runs before cordwood resume')
     .option(
       '--reuse-ids',
-      'count on from the old job ids, revisions and fencing tokens, although lost ones then repeat',
+      'continue job IDs, revisions and fencing tokens from their restored values; values issued after that point will be issued again',
     )
     .option('--json', 'print JSON')
     .addHelpText(

@@ -61,8 +61,8 @@ function registerMember(program: Command): void {
       .description(
         'Adds a node that was started with --join: first as a learner and, once it has caught up, as a voter.',
       )
-      .argument('<id>', 'id of the node; it must never have been used before', nodeId)
-      .argument('<host:port>', 'address where the other nodes reach it')
+      .argument('<id>', 'node ID; it must never have been used in this cluster', nodeId)
+      .argument('<host:port>', 'peer address of the new node')
       .option('--learner', 'keep the node a learner: it stores all data but does not vote')
       .option('--zone <name>', 'failure domain, such as a rack or a data center'),
   ).action(async (id: number, address: string, options: AddOptions) => {
@@ -75,7 +75,7 @@ function registerMember(program: Command): void {
       .command('promote')
       .summary('turn a learner into a voter')
       .description('Turns a learner into a voter once it has caught up.')
-      .argument('<id>', 'id of the node', nodeId),
+      .argument('<id>', 'node ID', nodeId),
   ).action((id: number, options: ChangeCommandOptions) =>
     changeMembers(options, (admin, call) => admin.promote(id, call)),
   );
@@ -83,8 +83,8 @@ function registerMember(program: Command): void {
     member
       .command('remove')
       .summary('remove a member permanently')
-      .description('Removes a member permanently. Its id cannot be used again.')
-      .argument('<id>', 'id of the node', nodeId),
+      .description('Removes a member permanently. Its ID cannot be used again.')
+      .argument('<id>', 'node ID', nodeId),
   ).action((id: number, options: ChangeCommandOptions) =>
     changeMembers(options, (admin, call) => admin.remove(id, call), `node ${id} is not a member`),
   );
@@ -93,12 +93,15 @@ function registerMember(program: Command): void {
       .command('replace')
       .summary('replace a member with a new node')
       .description(
-        'Puts a new node in the place of a member, such as one that has lost its data. The new node first catches up ' +
-          'as a learner. The old id cannot be used again.',
+        'Replaces a member, such as one that has lost its data, with a new node. The ' +
+          'new node first catches up as a learner. The old ID cannot be used again.',
       )
-      .argument('<old>', 'id of the member to replace', nodeId)
-      .argument('[new]', 'id of the new node (default: the only one that waits to be added)', nodeId)
-      .argument('[host:port]', 'address where the other nodes reach it, if it does not wait'),
+      .argument('<old>', 'ID of the member to replace', nodeId)
+      .argument('[new]', 'ID of the new node (default: the only one that waits to be added)', nodeId)
+      .argument(
+        '[host:port]',
+        'peer address of the new node, unless the node is already waiting to be added',
+      ),
   ).action(
     async (old: number, by: number | undefined, at: string | undefined, options: ChangeCommandOptions) => {
       const address = at === undefined ? undefined : peerAddress(at, 'host:port');
@@ -110,20 +113,28 @@ function registerMember(program: Command): void {
       .command('set')
       .summary('replace the voters, or set quorums')
       .description(
-        'Replaces the list of members in one change, or says what a write needs. With --voters, members that are not ' +
-          'listed are removed permanently.',
+        'Replaces the list of members in one change, or sets the write quorum. ' +
+          'With --voters, members that are not listed are removed permanently.',
       )
       .argument('[id=host:port...]', 'addresses of nodes that are not yet members, or that have moved')
-      .option('--voters <ids>', 'ids of the voters: 1,2,4', ids)
-      .option('--learners <ids>', 'ids of the learners', ids)
-      .option('--copies <n>', 'how many voters must have a write on disk, or "majority"', copies)
-      .option('--zones <n>', 'in how many zones these voters must be', integer('--zones', 1, MAX_MEMBERS))
+      .option('--voters <ids>', 'IDs of the voters: 1,2,4', ids)
+      .option('--learners <ids>', 'IDs of the learners', ids)
+      .option(
+        '--copies <n>',
+        'number of voters that must have a write on disk before it is committed, or "majority"',
+        copies,
+      )
+      .option(
+        '--zones <n>',
+        'number of zones that must have a write on disk before it is committed',
+        integer('--zones', 1, MAX_MEMBERS),
+      )
       .option('--zone <id=name,...>', 'zones of members: 1=a,2=b', zonesOf),
   ).action(async (given: string[], options: SetOptions) => {
     const { voters, learners, copies, zones, zone = [] } = options;
     const isQuorum = copies !== undefined || zones !== undefined || zone.length > 0;
     if (voters === undefined && (!isQuorum || given.length > 0 || learners !== undefined))
-      throw new UsageError('--voters is missing: it lists all voters');
+      throw new UsageError('--voters is missing: specify the IDs of all voters, such as --voters 1,2,4');
     const moved = given.map(memberAddress);
     const members = [
       ...moved.map((one) => ({ ...one, ...zone.find(({ id }) => id === one.id) })),
@@ -143,7 +154,7 @@ function changes(command: Command): Command {
     )
     .option(
       '--if-index <n>',
-      'change only if the members are still those of this configIndex (see cordwood members --json)',
+      "make the change only if the cluster's configIndex still has this value (see cordwood members --json)",
       integer('--if-index', 0, Number.MAX_SAFE_INTEGER),
     );
 }
@@ -155,7 +166,7 @@ function registerTransfer(program: Command): void {
     .description(
       'Transfers leadership to the given node, or to the most up-to-date one. Prints the new leader.',
     )
-    .argument('[id]', 'id of the new leader', nodeId);
+    .argument('[id]', 'ID of the new leader', nodeId);
   clusterOptions(command).action(async (id: number | undefined, options: ClusterOptions) => {
     const leader = await withAdmin(options, (admin) =>
       admin.transferLeadershipTo(id, { timeoutMs: options.timeout }),
@@ -169,9 +180,9 @@ function registerActivate(program: Command): void {
     .command('activate')
     .summary('finalize an upgrade: activate all features of the new version')
     .description(
-      'Activates all features of the version that the nodes run, so that their first use also works while a node is ' +
-        'down. All nodes must be up. After that, no node can go back to a version without these features. A new ' +
-        'cluster does this by itself.',
+      'Activates all features of the version that the nodes run, so that their first use also works ' +
+        'while a node is down. All nodes must be up. After activation, no node can be rolled back to ' +
+        'a version without these features. A new cluster activates its features automatically.',
     )
     .option('--dry-run', 'show what would be activated, and change nothing');
   clusterOptions(command).action(async (options: ChangeCommandOptions) => {

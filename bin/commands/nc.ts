@@ -29,19 +29,22 @@ export function register(program: Command): void {
   securityOptions(namespaceOption(command))
     .option(
       '--timeout <ms>',
-      'time limit for each command',
+      'timeout for each command',
       time('--timeout', { min: 1, max: 3_600_000 }),
       10_000,
     )
-    .option('--window <n>', 'most commands in flight at a time', integer('--window', 1, 32_768), 4_096)
+    .option('--window <n>', 'maximum number of commands in flight', integer('--window', 1, 32_768), 4_096)
     .option('--json', 'print replies as JSON')
-    .option('--strict', 'exit with 1 if a line gets CONFLICT or NOT_FOUND, as for a lock that another holds')
+    .option(
+      '--strict',
+      'exit with status 1 if a line gets CONFLICT or NOT_FOUND, for example when another owner holds a lock',
+    )
     .option('--shell', 'split lines as a shell does, so that short forms take quotes and options too')
-    .option('--hex', 'print the frames to stderr in hex')
+    .option('--hex', 'print the protocol frames to stderr in hex')
     .addHelpText(
       'after',
       `
-A line has the words and options of any command for data:
+A line can be any data command, with its arguments and options:
   pop woodpile --wait 30
   map put users ann "born in May" --ttl 1h
   merged add likes
@@ -75,7 +78,7 @@ A line is not saved if it begins with a space or appears to contain a secret.
 A line that fails does not stop the others, and a pipe ends with a summary of its
 failures on stderr.
 The exit status is the highest of any line:
-  0  every line was answered, also with EMPTY, NOT_FOUND or CONFLICT
+  0  every line was answered, even if with EMPTY, NOT_FOUND or CONFLICT
   1  only with --strict: a line got NOT_FOUND or CONFLICT
   2  a line or an option is invalid
   3  a line was not executed, or no node could be reached

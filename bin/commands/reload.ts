@@ -13,10 +13,11 @@ import { printLine } from '../../lib/command-line/print.ts';
 export function register(program: Command): void {
   const reload = program
     .command('reload')
-    .summary('make nodes read their certificates and --auth file now')
+    .summary('reload the certificates and the --auth file of running nodes')
     .description(
-      'Makes the nodes read their certificates and their --auth file now, which they otherwise do within seconds, and ' +
-        'prints the result. Only the nodes in --addr are asked. Exit status 1 if a file cannot be used.',
+      'Makes the nodes reload their certificates and --auth file immediately, and prints ' +
+        'the result. Nodes also reload changed files automatically within seconds. Only ' +
+        'the nodes in --addr are contacted. Exit status 1 if a file cannot be used.',
     );
   clusterOptions(reload).action(reloadNodes);
 }
@@ -42,7 +43,10 @@ async function reloadNodes(options: ClusterOptions): Promise<void> {
   );
   const answered = all.filter(({ answer }) => answer !== null);
   if (answered.length === 0)
-    throw new CordwoodError('CONNECTION_LOST', `no node has read its files: ${all[0]!.problem}`);
+    throw new CordwoodError(
+      'CONNECTION_LOST',
+      `no node has reloaded its certificates or --auth file: ${all[0]!.problem}`,
+    );
   // A small cluster uses only some of the default addresses.
   const shown = isNamed(options.addr) ? all : answered;
   if (options.json === true)
@@ -58,7 +62,8 @@ async function reloadNodes(options: ClusterOptions): Promise<void> {
 
 function print({ address, answer, problem }: Reloaded): void {
   const where = oneLine(address);
-  if (answer === null) printLine(`${where} has not read its files: ${oneLine(problem)}`);
+  if (answer === null)
+    printLine(`${where} has not reloaded its certificates or --auth file: ${oneLine(problem)}`);
   else if (answer.files.length === 0) printLine(`${where} has no certificates and no --auth file`);
   for (const { files, changed, fault, warnings = [] } of answer?.files ?? []) {
     const result = changed ? 'the new ones are in use' : 'unchanged, the files are in use';

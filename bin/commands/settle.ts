@@ -13,19 +13,22 @@ import { settle, type Settlement } from '../../lib/node/answers/settle.ts';
 export function register(program: Command): void {
   program
     .command('settle')
-    .summary('choose between replicas of your own machine that disagree')
+    .summary('choose which replica to keep after a custom state machine has diverged')
     .description(
-      'Names the node whose history stays after STATE_DIVERGED or ANSWERS_DIFFER. Stop all nodes, and run this with the ' +
-        'same id on the data directory of each. When they start, the others replace their states with that of this node. ' +
-        'Until then, you can choose again.',
+      'Selects the node whose state is kept after STATE_DIVERGED or ANSWERS_DIFFER. Stop all nodes, then run this ' +
+        "command on every node's data directory with the same --keep ID. On startup, the other nodes replace their " +
+        'state with the state of the selected node. You can change the selection until the nodes start.',
     )
     .argument('<dir...>', 'data directories of stopped nodes')
     .requiredOption(
       '--keep <id>',
-      'the node whose history stays',
+      'ID of the node whose state and history are kept',
       integer('--keep', 1, Number.MAX_SAFE_INTEGER),
     )
-    .option('--accept-other-replay', 'let that node replay its log to other results than it has answered')
+    .option(
+      '--accept-other-replay',
+      'allow the kept node to replay its log even if the results differ from those that it returned to clients',
+    )
     .action(run);
 }
 
@@ -40,13 +43,19 @@ async function run(directories: readonly string[], settlement: Settlement): Prom
       locks.push(await lockDirectory(directory));
       const identity = readIdentity(disk, directory);
       clusterId ??= identity.clusterId;
-      if (identity.clusterId !== clusterId) throw new UsageError(`${directory} belongs to another cluster`);
+      if (identity.clusterId !== clusterId)
+        throw new UsageError(
+          `${directory} belongs to another cluster than the first directory: specify directories of one cluster only`,
+        );
       const { members } = inspectDirectory(disk, directory).config?.config ?? identity;
       if (!members.some(({ id }) => id === settlement.keep))
-        throw new UsageError(`node ${settlement.keep} is no member of the cluster of ${directory}`);
+        throw new UsageError(
+          `node ${settlement.keep} is not a member of the cluster that ${directory} belongs to: check --keep`,
+        );
       if (!disk.exists(`${directory}/${ANSWERS_DIRECTORY}`))
         throw new UsageError(
-          `${directory} has no answers of a machine of your own: to give up its state, replace the node`,
+          `${directory} has no recorded results of a custom state machine, so settle ` +
+            "does not apply. To discard this node's state, use cordwood member replace",
         );
       const answers = new AnswerFiles(disk, `${directory}/${ANSWERS_DIRECTORY}`, ownerOf(identity));
       nodes.push({ id: identity.nodeId, answers });

@@ -8,10 +8,10 @@ export function register(program: Command): void {
     .command('start')
     .summary('run a node (the word start may be omitted: cordwood --id 1 …)')
     .description(
-      'Runs one node in the foreground until it receives SIGINT or SIGTERM, or until its terminal closes. A second signal ' +
-        'ends it at once. To keep it running without a terminal, use a service manager or setsid.\n\n' +
-        'An option that is not given is taken from its environment variable. Switches are true or false there, and ' +
-        'lists have commas.',
+      'Runs one node in the foreground until it receives SIGINT or SIGTERM, or until its terminal ' +
+        'closes. A second signal ends it at once. To keep it running without a terminal, use a service ' +
+        'manager or setsid.\n\nAn option that is not given is taken from its environment variable. In ' +
+        'environment variables, switches are true or false, and lists are comma-separated.',
     )
     .action(async (options: StartOptions) => {
       startThreads(dataDirOf(options));

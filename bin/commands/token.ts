@@ -22,63 +22,67 @@ import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 export function register(program: Command): void {
   const token = program
     .command('token')
-    .summary('make tokens for clients, and change what they may do')
+    .summary('create client tokens and manage their permissions')
     .description('Manages the tokens with which clients log in to nodes that run with --auth.');
   token
     .command('new')
-    .summary('make a token for a client')
+    .summary('create a token for a client')
     .description(
-      'Makes a token for a client. It prints the token on stdout, for the client, and on stderr the line for the ' +
-        '--auth file, which has only its digest. The token is shown only once.',
+      'Creates a token for a client and prints it on stdout. Prints the entry for the --auth file ' +
+        "on stderr; the entry contains only the token's digest. The token is shown only once.",
     )
     .argument('<name>', 'name of the client, as it appears in logs')
     .option(
       '--rights <list>',
-      'what the client may do: metrics, read, write, backup, admin, or none (default: read, what --role needs, or as in the file)',
+      "the client's permissions: metrics, read, write, backup, admin, or none (default: read, what --role needs, or as in the file)",
     )
     .option(
       '--auth <file>',
-      'put the line into this file; in a new file, clients without a token may do everything',
+      'add the entry to this auth file; a newly created file gives all permissions to clients without a token',
     )
     .option('--namespace <name>', 'confine the client to this namespace (default: none, or as in the file)')
     .option(
       '--role <role[:name]>',
-      `allow only this, for a name, a prefix with * after it, or all names; repeat it for more (${roleNames(BUILT_IN).join(', ')})`,
+      'restrict the client to this role, for one name, for a prefix followed by *, or for ' +
+        `all names if none is given; can be repeated (${roleNames(BUILT_IN).join(', ')})`,
       (role, before: readonly string[] | undefined) => [...(before ?? []), role],
     )
-    .option('--no-namespace-drop', 'let the client use every namespace, but drop none')
+    .option('--no-namespace-drop', 'let the client use every namespace, but not drop a namespace')
     .option(
       '--strict',
-      'also make the --auth file refuse slips that leave or lift a namespace (needs nodes from 0.3.0)',
+      'also set "strict" in the --auth file, which rejects mistakes that would move a client ' +
+        'out of its namespace or remove its confinement (needs nodes of version 0.3.0 or later)',
     )
-    .option('--json', 'print both as one JSON object on stdout')
+    .option('--json', 'print the token and its auth file entry as one JSON object on stdout')
     .action(printNewToken);
   token
     .command('rights')
-    .summary('change what a client may do')
-    .description('Changes what a client may do. The name anonymous stands for all clients without a login.')
+    .summary("change a client's permissions")
+    .description("Changes a client's permissions. The name anonymous stands for all clients without a login.")
     .argument('<name>', 'name of the client, or anonymous')
     .argument('<list>', 'metrics, read, write, backup, admin, separated by commas, or none')
-    .requiredOption('--auth <file>', 'the file to change')
+    .requiredOption('--auth <file>', 'the auth file to change')
     .action(changeRights);
   token
     .command('namespace')
     .summary('confine a client to a namespace')
     .description(
-      'Confines a client to a namespace. Its data does not move with it. Upgrade all nodes first: a node of version 0.1.0 ' +
-        'cannot use such a file, and keeps the one before.',
+      "Confines a client to a namespace. The client's existing data is not moved. Upgrade all nodes first: a " +
+        'node of version 0.1.0 rejects an auth file with namespaces, and continues to use the previous file.',
     )
     .argument('<name>', 'name of the client, or anonymous')
-    .argument('[namespace]', 'its namespace from now on')
-    .option('--any', 'instead of a namespace: let the client choose any again')
-    .requiredOption('--auth <file>', 'the file to change')
+    .argument('[namespace]', "the client's new namespace")
+    .option('--any', 'remove the confinement, so that the client can choose any namespace')
+    .requiredOption('--auth <file>', 'the auth file to change')
     .action(changeNamespace);
   token
     .command('retire')
-    .summary('remove the older of two tokens')
-    .description('Removes the older of two tokens, once the client uses the newer one.')
+    .summary("remove the older of a client's two tokens")
+    .description(
+      "Removes the older of a client's two tokens. Run this after the client has switched to the newer token.",
+    )
     .argument('<name>', 'name of the client')
-    .requiredOption('--auth <file>', 'the file to change')
+    .requiredOption('--auth <file>', 'the auth file to change')
     .action(retireTokens);
 }
 
@@ -113,7 +117,7 @@ interface UserEntry {
  */
 function printNewToken(name: string, options: TokenOptions): void {
   if (options.strict === true && options.auth === undefined)
-    throw new UsageError('--strict is a setting of the whole file: name that with --auth');
+    throw new UsageError('--strict is a setting of the whole auth file: specify the file with --auth');
   const only = options.role?.map(grantOf);
   const rights = options.rights === undefined ? undefined : rightsOf(options.rights);
   const { token, digest } = asUsage(() => newToken(name));
@@ -164,7 +168,7 @@ function grantOf(text: string): Grant {
     throw new UsageError(`--role ${text}: repeat --role for each role`);
   if (name.includes(','))
     process.stderr.write(
-      `warning: --role ${text} is for the one name ${JSON.stringify(name)}; for several, repeat --role\n`,
+      `warning: --role ${text} is for the one name ${JSON.stringify(name)}, including the comma; for several names, repeat --role\n`,
     );
   return name.endsWith('*') ? { role, prefix: name.slice(0, -1) } : { role, name };
 }
@@ -193,13 +197,14 @@ function addToken(
   // Both tokens of a name share its entry, so the app that runs with the old one would change its rights, too.
   if (old !== undefined && confined.only !== undefined && !isDeepStrictEqual(old.only, confined.only))
     throw new UsageError(
-      `--role would also replace what the present token of ${name} may do: choose another name, or change "only" in ${path}`,
+      `--role would also replace the roles of the existing token of ${name}: choose another client name, or change "only" in ${path}`,
     );
   const before = old?.namespace ?? DEFAULT_NAMESPACE;
   const movesToken = tokens.length > 0 && (confined.namespace ?? before) !== before;
   if (movesToken && (isStrict || file.strict === true))
     throw new UsageError(
-      `--namespace would also move the present token of ${name} out of ${before}: choose another name, or move both with "cordwood token namespace"`,
+      `--namespace would also move the present token of ${name} out of ${before}: choose ` +
+        'another client name, or move both tokens with "cordwood token namespace"',
     );
   users[name] = {
     ...old,
@@ -241,7 +246,8 @@ function changeNamespace(
   const entry = name === ANONYMOUS ? (file.anonymous ??= {}) : userOf(file, name, path);
   if (any === true && 'only' in entry)
     throw new UsageError(
-      `${name} has "only", so it cannot choose a namespace, and would move to default: name one, or remove "only" from ${path}`,
+      `${name} has "only" restrictions, so it cannot choose a namespace, and --any would move ` +
+        `it to the namespace default: specify a namespace, or remove "only" from ${path}`,
     );
   const before = entry.namespace;
   // Scripts for 0.2.0 rely on this form. But it is also what remains if the variable with the namespace is not set.
@@ -252,8 +258,9 @@ function changeNamespace(
   write(path, file);
   if (isMissing && before !== undefined)
     process.stderr.write(
-      `warning: no namespace was given, so ${name} is no longer confined to ${before}. Write --any if you mean that. ` +
-        `To undo it: cordwood token namespace ${name} ${before} --auth ${path}. With "strict": true in the file, this is refused\n`,
+      `warning: no namespace was given, so ${name} is no longer confined to ${before}. Write ` +
+        `--any if you mean that. To undo it: cordwood token namespace ${name} ${before} --auth ` +
+        `${path}. With "strict": true in the file, omitting the namespace is an error\n`,
     );
   printLine(`${name}: ${namespace ?? ('only' in entry ? DEFAULT_NAMESPACE : 'any namespace')}`);
 }
@@ -285,7 +292,9 @@ function rightsOf(list: string): Right[] {
 
 function userOf({ users = {} }: AuthFile, name: string, path: string): UserEntry {
   if (Object.hasOwn(users, name)) return users[name]!;
-  throw new UsageError(`${path} has no ${JSON.stringify(name)}: make a token with "cordwood token new"`);
+  throw new UsageError(
+    `${path} has no ${JSON.stringify(name)}: check the client name, or create a token with "cordwood token new"`,
+  );
 }
 
 function read(path: string): AuthFile {

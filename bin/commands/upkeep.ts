@@ -8,8 +8,10 @@ import { withAdmin } from './member.ts';
 
 const TIMEOUT_MS = 600_000;
 const RESTORE_FIRST =
-  'if a backup has these keys, do this before you discard them: cordwood restore BACKUP --lost';
-const MEND_RUNS = `if these belong to a workflow, have its runs checked: cordwood queue push workflow:NAME/upkeep '{"task":"mend"}' --json-value`;
+  'if a backup has these keys, restore them before you run discard: cordwood restore BACKUP --lost';
+const MEND_RUNS =
+  'if the discarded data belongs to a workflow, check and repair its runs: ' +
+  'cordwood queue push workflow:NAME/upkeep \'{"task":"mend"}\' --json-value';
 
 export function register(program: Command): void {
   registerVacuum(program);
@@ -19,12 +21,13 @@ export function register(program: Command): void {
 function registerDiscard(program: Command): void {
   const command = program
     .command('discard')
-    .summary('give up keys and jobs that no node can read')
+    .summary('discard damaged keys and jobs that no node can read')
     .description(
-      'Gives up the pages of keys, jobs and parts of stacks that are damaged on all members, so that they count as absent. Queues ' +
-        'that have lost settings are paused. Prints what is given up. Exit status 1 if lost data is left, with what to do about it.',
+      'Discards the pages of keys, jobs and stack values that are damaged on all members, so that ' +
+        'their data is treated as absent. Queues whose settings were lost are paused. Prints what ' +
+        'was discarded. If lost data remains, prints the next step and exits with status 1.',
     )
-    .option('--dry-run', 'show what would be given up, and change nothing');
+    .option('--dry-run', 'show what would be discarded, and change nothing');
   clusterOptions(command, TIMEOUT_MS).action(discard);
 }
 
@@ -49,12 +52,13 @@ function registerVacuum(program: Command): void {
     .command('vacuum')
     .summary('remove deleted data from the disks of all members now')
     .description(
-      'Makes all members rewrite their files, so that none has data that was deleted before. They keep serving ' +
-        'meanwhile, and go on after the time limit. Exit status 1 unless all members are done.',
+      'Makes all members rewrite their files to erase previously deleted data. Members ' +
+        'continue to serve requests during the vacuum, and the vacuum continues if this ' +
+        'command times out. Exit status 1 unless all members have finished.',
     )
     .option(
       '--index <n>',
-      'wait for the vacuum that has printed this index, and begin none',
+      'wait for the earlier vacuum that printed this index, instead of starting a new one',
       integer('--index', 1, Number.MAX_SAFE_INTEGER),
     );
   clusterOptions(command, TIMEOUT_MS).action(vacuum);
@@ -72,5 +76,7 @@ async function vacuum(options: ClusterOptions & { readonly index?: number }): Pr
   for (const { id, state, reason } of result.members)
     printLine(`node ${id}: ${state}${reason === null ? '' : `: ${oneLine(reason)}`}`);
   if (!result.done)
-    printLine(`not all members are done. To go on, run this again with --index ${result.index}`);
+    printLine(
+      `not all members have finished the vacuum. To continue waiting, run this again with --index ${result.index}`,
+    );
 }

@@ -44,8 +44,8 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
     if (keep !== undefined) pruneSeries(file, ending, keep);
     printFacts(file, checked, options.json === true, lost);
     if (lost.length > 0) {
-      const kept = keep === undefined ? '' : ', so --keep also keeps the last whole one';
-      toStderr(`the backup has everything but data that no node can read${kept}:`);
+      const kept = keep === undefined ? '' : ', so --keep also keeps the last complete backup';
+      toStderr(`the backup is complete except for damaged data that no node can read${kept}:`);
       for (const text of lost) toStderr(oneLine(text));
     }
     return ExitCode.ok;
@@ -113,7 +113,9 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<strin
   const connect = connectOptions(options);
   // A variable that is set for other commands must not make a nightly backup lack most of the data.
   if (connect.namespace !== options.namespace)
-    toStderr('this backup holds all namespaces, whatever CORDWOOD_NAMESPACE says: --namespace chooses one');
+    toStderr(
+      'this backup holds all namespaces, because backup ignores CORDWOOD_NAMESPACE. To back up one namespace, use --namespace',
+    );
   const asker = new HttpAsker(connect);
   const addresses = [...connect.addresses];
   for (const [i, address] of addresses.entries()) {
@@ -151,7 +153,7 @@ function lostIn({ trailers }: IncomingMessage): string[] {
   const texts = (trailers['cordwood-lost'] ?? '').split(',').filter((text) => text !== '');
   const more = Number(trailers['cordwood-lost-pages'] ?? 0) - texts.length;
   const lost = texts.map((text) => decodeURIComponent(text));
-  return more > 0 ? [...lost, `${more} more pages, which the node's log names.`] : lost;
+  return more > 0 ? [...lost, `${more} more pages, which are listed in the node's log.`] : lost;
 }
 
 async function request(asker: HttpAsker, address: string, options: ClusterOptions): Promise<IncomingMessage> {
@@ -174,7 +176,7 @@ async function request(asker: HttpAsker, address: string, options: ClusterOption
     answer.destroy();
     throw new CordwoodError(
       'UNSUPPORTED',
-      `${address} runs an older version, which would send all namespaces`,
+      `${address} runs an older version, which would send all namespaces: upgrade the node, or omit --namespace`,
     );
   }
   const error = errorIn((await readText(answer)) ?? '');

@@ -124,7 +124,7 @@ function whyStopped(extents: readonly Extent[], maxAgeMs: number): string | unde
   const seenMs = (extent: Extent): number => wallTimeOf(extent, extent.seenMs);
   if (extents.some((extent) => Date.now() - seenMs(extent) <= maxAgeMs + (extent.isResting ? DAY_MS : 0)))
     return undefined;
-  return `nothing has been shipped since ${isoTime(Math.max(0, ...extents.map(seenMs)))}: cordwood explain says why`;
+  return `nothing has been shipped since ${isoTime(Math.max(0, ...extents.map(seenMs)))}: run cordwood explain to see why the backup has stopped`;
 }
 
 async function reportOf(
@@ -248,7 +248,7 @@ function print(
   if (report.beganEmpty) printLine('            its cluster began without the data of the earlier histories');
   if (report.basesWithGaps > 0) {
     const remedy =
-      report.basesWithGaps < report.bases ? '; a restore begins with an older one where it can' : '';
+      report.basesWithGaps < report.bases ? '; a restore starts from an older base where possible' : '';
     printLine(
       `gaps        in ${counted(report.basesWithGaps, 'base')}, where the cluster had lost data${remedy}`,
     );
@@ -267,13 +267,14 @@ function print(
     if (undo !== undefined)
       printLine(`            ${oneLine(shellCommand('cordwood', 'undo', url, undo, ...flags))}`);
     if (remedy !== undefined) printLine(`            ${remedy}`);
-    if (repeats !== undefined) printLine(`            it goes on, or is repeated, at ${repeats.join(', ')}`);
+    if (repeats !== undefined)
+      printLine(`            the deletion continues, or is repeated, at ${repeats.join(', ')}`);
   }
   if (searchedSinceMs !== undefined)
     printLine(
-      `            deletions before ${isoTime(searchedSinceMs)} are not listed: --since goes further back`,
+      `            deletions before ${isoTime(searchedSinceMs)} are not listed: use --since to list earlier ones`,
     );
   if (report.encrypted && clusterId === undefined && destructive === undefined)
-    printLine('            deletions are listed with --backup-key-file');
+    printLine('            the history is encrypted: specify --backup-key-file to list deletions');
   for (const problem of report.problems) printLine(`DAMAGED     ${oneLine(problem)}`);
 }

@@ -138,8 +138,8 @@ function adviceOn({ missing, ending }: RepairReport): string {
     ...(ending.isExact || ending.isSeen ? [] : [`anything after entry ${ending.index}`]),
   ];
   return (
-    `the log lacks ${lost.join(', ')}. Start all members: they repair each other, also if all are damaged. ` +
-    'If no other node has a copy, `cordwood recover` keeps all other entries'
+    `the log lacks ${lost.join(', ')}. Start all members: they repair each other, even if all ` +
+    'are damaged. If no other node has a copy, `cordwood recover` keeps all other entries'
   );
 }
 

@@ -45,7 +45,7 @@ export class History {
     } catch (error) {
       this.#file = '';
       printError(
-        `warning: the history is not saved: ${messageOf(error)}. CORDWOOD_HISTORY names another file`,
+        `warning: the history is not saved: ${messageOf(error)}. Set CORDWOOD_HISTORY to use another file`,
       );
     }
   }

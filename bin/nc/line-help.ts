@@ -15,7 +15,7 @@ const OWN_LINES: Readonly<Record<string, string>> = {
   'ask JSON': 'send a query to a custom state machine',
   status: 'print the status of the connected node',
   help: 'list the commands, or describe one: help pop',
-  quit: 'leave; exit and Ctrl-D do the same',
+  quit: 'end the session; exit and Ctrl-D do the same',
 };
 const OWN_WORDS = [...Object.keys(OWN_LINES).map((usage) => usage.split(' ')[0]!), 'exit'];
 const GROUPS = [...new Set(ALL_LINES.flatMap(({ words }) => (words.length > 1 ? words[0]! : [])))];

@@ -28,8 +28,7 @@ export function nodeSettings(options: NumberedOptions): Omit<NodeOptions, 'machi
   const cluster = peerList(options.cluster);
   if (options.id > cluster.length && options.join !== true) {
     throw new UsageError(
-      `--id ${options.id}: --cluster names ${counted(cluster.length, 'node')}: list all nodes, or ` +
-        'add --join if the cluster runs already',
+      `--id ${options.id}: --cluster names ${counted(cluster.length, 'node')}: list all nodes, or add --join if the cluster is already running`,
     );
   }
   // Peers learn the client address before the port is chosen.
@@ -39,7 +38,7 @@ export function nodeSettings(options: NumberedOptions): Omit<NodeOptions, 'machi
     (cluster.length > 1 || options.join === true)
   )
     throw new UsageError(
-      '--port 0 works only for a single node: other nodes need to know the client port. Choose one',
+      '--port 0 works only for a single node: other nodes need to know the client port. Specify a fixed port',
     );
   const listed = cluster[options.id - 1] ?? cluster[cluster.length - 1]!;
   const ownAddress =
@@ -79,11 +78,11 @@ function peerTls({ certs, peerTls: mode = 'allow' }: StartOptions): NodeTlsOptio
 function clientTls(tls: ServerTlsOptions): ServerTlsOptions | undefined {
   const { certs, cert, key, clients = 'allow' } = tls;
   if ((cert === undefined) !== (key === undefined))
-    throw new UsageError('--client-cert and --client-key belong together: give both, or neither');
+    throw new UsageError('--client-cert and --client-key must be used together: specify both, or neither');
   if (certs !== undefined || cert !== undefined) return tls;
   if (clients === 'allow') return undefined;
   throw new UsageError(
-    `--tls ${clients} needs a certificate: add --certs ("cordwood cert new" makes the files)`,
+    `--tls ${clients} needs a certificate: add --certs ("cordwood cert new" creates the files)`,
   );
 }
 
@@ -146,7 +145,9 @@ function clientHost({ host: given, port: clientPort }: StartOptions): string {
   if (given.trim() === '*') return EVERYWHERE;
   const { host, port } = parseAddress(oneAddress(given, '--host', { port: clientPort }));
   if (port === clientPort) return host;
-  throw new UsageError(`--host ${given} names port ${port}, and --port is ${clientPort}`);
+  throw new UsageError(
+    `--host ${given} names port ${port}, but --port is ${clientPort}: remove the port from --host`,
+  );
 }
 
 interface Surroundings extends Pick<IdOptions, 'logger' | 'signal'> {

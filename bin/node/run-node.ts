@@ -164,7 +164,7 @@ function advised(error: unknown, { join }: StartOptions, dataDir: string): unkno
     });
   if (join === true || !CordwoodError.is(error) || error.code !== 'WRONG_CLUSTER') return error;
   const look = shellCommand('cordwood', 'inspect', dataDir);
-  const message = `${error.message}. If nothing is in the directory yet (${look}), remove it`;
+  const message = `${error.message}. If the directory contains no data yet (${look}), remove the directory`;
   return new CordwoodError(error.code, message, { cause: error });
 }
 
@@ -183,7 +183,9 @@ function stopRequest(supervisor: Supervisor, { logger, flush }: NodeLog): Promis
         process.exit(exitStatus);
       },
       onReload: () =>
-        logger.info('SIGHUP has no effect: certificates and the --auth file are read again when they change'),
+        logger.info(
+          'SIGHUP has no effect: certificates and the --auth file are reloaded automatically when they change',
+        ),
     });
     signals.listen();
     supervisor.onStop((reason, transfer) => {

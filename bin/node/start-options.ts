@@ -58,7 +58,9 @@ export type Flag = { readonly help: string; readonly required?: true; readonly d
 /** The flags of `cordwood start`, in the order of its help. The environment variable of each follows from its name. */
 export const FLAGS: Readonly<Record<string, Flag>> = {
   '--id <n>': {
-    help: 'this node\'s id: its position in --cluster; "auto": the one in its data directory, or the next unused one if that is empty',
+    help:
+      'this node\'s ID, which is its position in --cluster; "auto" uses the ID stored ' +
+      'in the data directory, or the next unused ID if the directory is empty',
     parse: (text) => (text.trim() === AUTO ? AUTO : integer('--id', 1, 1_000_000)(text)),
     required: true,
   },
@@ -77,7 +79,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   },
   '--data <dir>': { help: 'data directory (default: cordwood-data/<id>)' },
   '--takeover-ms <ms>': {
-    help: 'how long to wait for the data directory and the ports if the previous process still has them (default: 0)',
+    help: 'how long to wait for the data directory and the ports if the previous process still holds them (default: 0)',
     time: [0, 86_400_000],
     sets: 'node.takeoverMs',
   },
@@ -95,87 +97,95 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: 'tls.certs',
   },
   '--peer-tls <mode>': {
-    help: 'connections between nodes: "allow" encrypts those with nodes that also have --certs, "require" refuses others, "require-all" even on one host (default: allow)',
+    help:
+      'TLS between nodes: "allow" encrypts connections to nodes that also have --certs, "require" rejects ' +
+      'plaintext except on the same host, "require-all" rejects all plaintext (default: allow)',
     choices: TLS_MODES,
   },
   '--client-cert <file>': {
-    help: 'another certificate for clients, such as a public one, with its intermediate certificates',
+    help: 'separate server certificate for the client port, such as one from a public CA, including its intermediate certificates',
     sets: 'tls.cert',
   },
-  '--client-key <file>': { help: 'the key of --client-cert', sets: 'tls.key' },
+  '--client-key <file>': { help: 'private key for --client-cert', sets: 'tls.key' },
   '--tls <mode>': {
-    help: 'clients: "allow" serves plain and encrypted ones, "require" plain ones only on this host, "require-all" none (default: allow)',
+    help:
+      'TLS for clients: "allow" accepts both plaintext and TLS, "require" accepts plaintext ' +
+      'only from this host, "require-all" rejects all plaintext (default: allow)',
     choices: TLS_MODES,
     sets: 'tls.clients',
   },
   '--cluster-name <name>': {
-    help: 'any text; it separates clusters that use the same addresses',
+    help: 'any name that distinguishes this cluster from others that use the same addresses',
     sets: 'node.clusterName',
   },
   '--allow-host <name...>': {
-    help: 'host names that web pages may use to call this node; on a node that listens only on localhost, other HTTP clients need them too',
+    help:
+      'host names that web pages may use to call this node; on a node that listens only ' +
+      'on localhost, other HTTP clients are also restricted to these names and localhost',
     sets: 'server.allowedHosts',
   },
   '--auth <file>': {
-    help: 'let clients do only what this file allows; cordwood token new makes its entries (default: every client may do everything)',
+    help: 'file that defines clients and their permissions; add entries with cordwood token new (default: every client may do everything)',
     sets: 'server.auth',
   },
   '--address-requests <n>': {
-    help: 'requests that clients without a login may send from one IP address in a second; more are slowed down (default: no limit)',
+    help: 'maximum requests per second from unauthenticated clients at one IP address; further requests are throttled (default: no limit)',
     integer: [1, 1_000_000_000],
     sets: 'limits.requestsPerSecondPerAddress',
   },
   '--address-kb <n>': {
-    help: 'KiB that clients without a login may send from one IP address in a second (default: no limit)',
+    help: 'maximum KiB per second from unauthenticated clients at one IP address (default: no limit)',
     integer: [1, 1_000_000_000],
     unit: KIB,
     sets: 'limits.bytesPerSecondPerAddress',
   },
   '--proxy-from <networks>': {
-    help: 'networks of proxies and load balancers, such as 10.0.0.0/8,fd00::/8; only these may name the client that they connect for',
+    help: "networks of trusted proxies and load balancers, such as 10.0.0.0/8,fd00::/8; only these may report the original client's address",
     parse: proxyNetworks,
     sets: 'server.proxyFrom',
   },
   '--http-idle-ms <ms>': {
-    help: 'close HTTP connections that have been idle for this long; choose more than the load balancer does (default: 75000)',
+    help: "close HTTP connections that have been idle for this long; set it higher than the load balancer's idle timeout (default: 75000)",
     time: [1000, 86_400_000],
     sets: 'limits.keepAliveTimeoutMs',
   },
   '--audit <file>': {
-    help: 'record in this file who did what: logins, backups and changes of members',
+    help: 'write an audit log of logins, backups and membership changes to this file',
     sets: 'audit.file',
   },
   '--audit-writes': {
-    help: 'record commands, too: how many each client sends to each stack, map, … in a second',
+    help: 'also record writes in the audit log, as a count per second for each client and each stack, map, …',
     sets: 'audit.writes',
   },
   '--audit-strict': {
-    help: 'refuse changes of members and backups while they cannot be recorded',
+    help: 'reject membership changes and backups while the audit log cannot be written',
     sets: 'audit.strict',
   },
   '--backup-to <url>': {
-    help: 'keep a continuous backup in s3://bucket/path, or in a directory that all nodes share; the same on every node',
+    help: 'keep a continuous backup in s3://bucket/path, or in a directory that all nodes share; use the same value on every node',
     sets: 'backup.url',
   },
   '--backup-key-file <file>': {
-    help: 'encrypt the backup with the first key in this file; "openssl rand -hex 32" makes one',
+    help: 'encrypt the backup with the first key in this file; "openssl rand -hex 32" generates a key',
     sets: 'backup.keyFile',
   },
   '--backup-keep <time>': {
-    help: 'how far back a restore can go, such as 36h or 30d (default: 7d)',
+    help: 'backup retention period: how far back a restore can go, such as 36h or 30d (default: 7d)',
     parse: keepTime,
   },
   '--backup-interval-ms <ms>': {
-    help: 'least time between two uploads of the log (default: 750)',
+    help: 'minimum interval between log uploads to the backup (default: 750)',
     time: [10, 60_000],
     sets: 'backup.intervalMs',
   },
   '--restore-if-empty': {
-    help: 'for a single node without a lasting disk: restore the backup into an empty data directory, and stop the node that had it',
+    help:
+      'for a single node without a persistent disk: if the data directory is empty, restore ' +
+      'it from the backup, and stop the node that previously wrote the backup',
     sets: 'backup.restoreIfEmpty',
   },
   '--wait-for-restore': {
-    help: 'if there is a backup with data, begin no empty cluster, but wait until cordwood restore has filled the data directory',
+    help: 'if the backup contains data, do not start an empty cluster; wait until cordwood restore has written the data directory',
     sets: 'backup.waitForRestore',
   },
   '--no-ui': { help: 'do not serve the dashboard at /ui/', sets: 'server.ui' },
@@ -188,16 +198,16 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: 'statsd.prefix',
   },
   '--statsd-tags': {
-    help: 'send labels and the id of the node as tags, not as parts of names',
+    help: 'send labels and the node ID as StatsD tags instead of as parts of metric names',
     sets: 'statsd.tags',
   },
   '--statsd-interval-ms <ms>': {
-    help: 'time between two reports to StatsD (default: 10000)',
+    help: 'interval between reports to StatsD (default: 10000)',
     time: [100, 3_600_000],
     sets: 'statsd.intervalMs',
   },
   '--heartbeat-ms <ms>': {
-    help: 'time between the heartbeats of the leader (default: 100)',
+    help: 'interval between leader heartbeats (default: 100)',
     time: [1, 60_000],
     sets: 'node.heartbeatMs',
   },
@@ -242,7 +252,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     default: 'human',
   },
   '--join': {
-    help: 'join a running cluster: --cluster lists some members and, last, this node; then run cordwood member add',
+    help: 'join a running cluster: in --cluster, list some existing members followed by this node, then run cordwood member add',
     sets: 'node.join',
   },
   '--priority <n>': {
@@ -255,7 +265,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: 'node.leaseReads',
   },
   '--warm-up': {
-    help: 'compile the code for common commands first: the start takes seconds longer, but heavy load right after it does not stall',
+    help: 'JIT-compile common commands before serving: startup takes a few seconds longer, but heavy load right after startup does not stall',
   },
 };
 

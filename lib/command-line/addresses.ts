@@ -116,7 +116,7 @@ export function localLayout(nodes: number, basePort?: number): LocalNode[] {
   const step = basePort === undefined && nodes <= 5 ? 10_000 : 10;
   const last = base + step * (nodes - 1);
   if (base < 2 || last > 65_535)
-    throw new UsageError(`--base-port ${base} leaves no room for ${nodes} nodes`);
+    throw new UsageError(`--base-port ${base} leaves no room for ${nodes} nodes: choose a lower port`);
   return Array.from({ length: nodes }, (_, i) => {
     const clientPort = base + step * i;
     const peerPort = clientPort - 1;

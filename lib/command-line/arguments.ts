@@ -133,7 +133,7 @@ export function pathOf(text: string, what: string): string {
   const variable = VARIABLE.exec(plain)?.[0];
   if (variable !== undefined && !existsSync(plain))
     throw new UsageError(
-      `${what}: nothing has replaced ${variable} in "${plain}": write the path itself, or create it first if that is its name`,
+      `${what}: ${variable} was not expanded in "${plain}": specify the full path, or create the path first if you mean that literal name`,
     );
   return /^~(?:[/\\]|$)/.test(plain) ? path.join(homedir(), plain.slice(1)) : plain;
 }

@@ -20,7 +20,12 @@ export interface ClusterOptions extends ConnectionOptions {
 
 export function clusterOptions(command: Command, timeoutMs = 5_000): Command {
   return connectionOptions(command)
-    .option('--timeout <ms>', 'time limit', time('--timeout', { min: 1, max: 3_600_000 }), timeoutMs)
+    .option(
+      '--timeout <ms>',
+      'how long to wait for the command to complete',
+      time('--timeout', { min: 1, max: 3_600_000 }),
+      timeoutMs,
+    )
     .option('--json', 'print JSON');
 }
 
@@ -54,8 +59,14 @@ export function connectionFlags({ addr, ca, certs, tokenFile }: ConnectionOption
 /** Adds the options for encrypted connections and logins. */
 export function securityOptions(command: Command): Command {
   return command
-    .option('--ca <file>', 'connect with TLS, to nodes with a certificate of this CA ($CORDWOOD_CA)')
-    .option('--certs <dir>', 'the same, with the certificate in this directory ($CORDWOOD_CERTS)')
+    .option(
+      '--ca <file>',
+      'connect with TLS, and verify the nodes against this CA certificate ($CORDWOOD_CA)',
+    )
+    .option(
+      '--certs <dir>',
+      'connect with TLS, using the client certificate and CA in this directory ($CORDWOOD_CERTS)',
+    )
     .option('--token-file <file>', 'log in with the token in this file ($CORDWOOD_TOKEN_FILE)');
 }
 

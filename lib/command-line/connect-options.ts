@@ -34,7 +34,9 @@ function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOption
   // The variables apply to all clusters, and this one may have no TLS.
   if (!isPlain) return { tls: { ca, certs } };
   if (options.ca === undefined && options.certs === undefined) return {};
-  throw new UsageError('--ca and --certs are for encrypted connections: write https://, or leave them out');
+  throw new UsageError(
+    '--ca and --certs are for encrypted connections: use https:// addresses, or omit these options',
+  );
 }
 
 function tokenOf({ tokenFile }: ConnectionOptions): Pick<ClientOptions, 'token' | 'tokenFile'> {

@@ -26,7 +26,7 @@ Exit status:
   0  success
   1  the answer is no: not found, empty or taken, or a check found a problem
   2  invalid input: an option, path, name or value on the command line
-  3  the command was not carried out: try again, or see the error code
+  3  the command was not executed: retry, or see the error code
   4  the outcome is unknown or could not be printed: the command may have run
   5  a node could not start, or stopped because of a fault
 `;

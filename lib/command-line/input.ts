@@ -47,7 +47,7 @@ async function readStdin(): Promise<Buffer> {
     if (length > Limits.maxFrameBytes)
       throw new CordwoodError(
         'TOO_LARGE',
-        `stdin has more than the ${Limits.maxFrameBytes} bytes of a request`,
+        `stdin has more than the ${Limits.maxFrameBytes} bytes that a request can contain: send a smaller value`,
       );
     chunks.push(chunk);
   }

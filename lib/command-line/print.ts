@@ -76,8 +76,8 @@ export interface TakenText {
 
 /** What becomes of what was taken when it cannot be printed. */
 const FATES: Readonly<Record<Taken, string>> = {
-  value: 'this was removed from its stack and exists nowhere else',
-  job: 'this was taken from its queue, and comes again when its lease ends',
+  value: 'the following data was removed from its stack and exists nowhere else',
+  job: 'the following data was taken from its queue, and will be redelivered when its lease expires',
 };
 
 /** Whether it was reported that output was lost. */
@@ -97,7 +97,11 @@ export function rescue(error: Error, taken: readonly TakenText[]): void {
   const unread = isReaderGone(error) ? readUnread(process.stdout.fd) : Buffer.alloc(0);
   if (unread.length === 0 && taken.length === 0) return;
   tellLost(error, 'unknown');
-  if (unread.length > 0) tellText('this was printed before, and its reader ended without reading it', unread);
+  if (unread.length > 0)
+    tellText(
+      'the following data was printed earlier, but the receiving process exited without reading it',
+      unread,
+    );
   for (const what of ['value', 'job'] as const) {
     const texts = taken.filter((one) => one.what === what).map(({ text }) => Buffer.from(text as string));
     if (texts.length > 0) tellText(FATES[what], Buffer.concat(texts));

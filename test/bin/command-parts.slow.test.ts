@@ -187,7 +187,7 @@ t.test('the addresses to listen on and to announce are right', async (t) => {
   t.match(settings({}), { cluster: ['w1:12379', 'w2:12379', 'w3:5'], clientAddress: '127.0.0.1:9' });
   t.match(settings({ host: '*' }), { clientAddress: 'w2:9' });
   t.match(settings({ host: '[::]:9' }), { clientAddress: 'w2:9' });
-  t.throws(() => settings({ host: '0.0.0.0:8' }), /--host 0\.0\.0\.0:8 names port 8, and --port is 9/);
+  t.throws(() => settings({ host: '0.0.0.0:8' }), /--host 0\.0\.0\.0:8 names port 8, but --port is 9/);
   t.match(settings({ clientAddress: 'w2.example' }), { clientAddress: 'w2.example:9' });
   t.match(settings({ peerListen: '10.0.0.2' }), { peerListen: '10.0.0.2:12379' });
   t.match(settings({ peerListen: '*:7' }), { peerListen: '0.0.0.0:7' });

@@ -223,7 +223,7 @@ t.test('if a directory is started with another list, the error names the right c
   t.match(await start(`127.0.0.1:${two}`), {
     code: 5,
     stderr:
-      /^cordwood: WRONG_CLUSTER .*; is the directory another cluster’s\? .*--peer-listen .*If nothing is in the directory yet .*, remove it/m,
+      /^cordwood: WRONG_CLUSTER .*; is the directory another cluster’s\? .*--peer-listen .*If the directory contains no data yet .*, remove the directory/m,
   });
   const grown = await start(`127.0.0.1:${one},127.0.0.1:${two}`);
   t.equal(grown.code, 5);
@@ -305,8 +305,8 @@ t.test('an output that cannot be written is reported', { skip: !existsSync(FULL)
   t.teardown(() => closeSync(full));
   const cases: [string[], number, RegExp, string?][] = [
     [['push', 'full', 'one', 'two', 'three'], 4, /ENOSPC.* \(unknown\)\n$/],
-    [['pop', 'full'], 4, /ENOSPC.* \(unknown\)\ncordwood: this was removed .*:\nthree\n$/],
-    [['nc'], 4, /ENOSPC.* \(unknown\)\ncordwood: this was removed .*:\ntwo\n$/, 'pop full\n'],
+    [['pop', 'full'], 4, /ENOSPC.* \(unknown\)\ncordwood: the following data was removed .*:\nthree\n$/],
+    [['nc'], 4, /ENOSPC.* \(unknown\)\ncordwood: the following data was removed .*:\ntwo\n$/, 'pop full\n'],
     [['top', 'full'], 3, /ENOSPC.* \(not_applied\)\n$/],
     [['exists', 'nothing'], 3, /ENOSPC.* \(not_applied\)\n$/],
     [['pop', 'nothing'], 1, /NOT_FOUND/],

@@ -123,7 +123,7 @@ t.test('errors name the next step in one line', async (t) => {
       /UNAUTHORIZED reader does not have the permission "write"/,
     ],
     ['TLS to a plain port', ['--addr', plain, '--ca', ca], /does not speak TLS/],
-    ['--ca and http://', ['--addr', `http://${plain}`, '--ca', ca], /write https/],
+    ['--ca and http://', ['--addr', `http://${plain}`, '--ca', ca], /use https/],
   ];
   for (const [name, args, message] of cases) {
     const { code, stderr } = await host.run(['push', 'jobs', 'x', '--timeout', '3000', ...args]);

@@ -37,7 +37,7 @@ t.test('replicas that disagree take the state of the chosen one', async (t) => {
   const args = ['settle', '--keep', '2', ...directories];
   t.match(await run(args), { stderr: /DIRECTORY_LOCKED/ });
   await close();
-  t.match(await run(args.with(2, '22')), { code: 2, stderr: /no member/ });
+  t.match(await run(args.with(2, '22')), { code: 2, stderr: /not a member/ });
   t.match(await run(args), { code: 0, stdout: /node 1 takes the state of node 2.*\nnode 2 keeps/ });
   nodes = await start();
   await until('one state', () => have([2, 2, 2]));

@@ -118,7 +118,7 @@ t.test('a closed output loses nothing that was taken', async (t) => {
   const lost: readonly (readonly [args: string[], input: string, fate: RegExp])[] = [
     [['pop', 'shut-0'], '', /removed from its stack/],
     [['pop', 'shut-1', '--count', '3'], '', /removed from its stack/],
-    [['queue', 'take', 'shut-2'], '', /comes again when its lease ends/],
+    [['queue', 'take', 'shut-2'], '', /will be redelivered when its lease expires/],
     [['nc'], 'pop shut-3\npop shut-3\n', /removed from its stack/],
   ];
   for (const i of lost.keys()) await fill(`shut-${i}`);

@@ -117,7 +117,9 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
   const { stderr } = await run('backup', file, '--addr', cluster.addresses.join());
   t.match(
     stderr,
-    new RegExp(`everything but data that no node can read:\\n.*the value of the key ".*${lost}"`),
+    new RegExp(
+      `complete except for damaged data that no node can read:\\n.*the value of the key ".*${lost}"`,
+    ),
   );
   const restored = await TestCluster.open({ nodes: 1, args: ARGS });
   t.teardown(() => restored.close());

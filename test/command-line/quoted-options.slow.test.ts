@@ -53,7 +53,10 @@ t.test('a path is converted as in a shell', async (t) => {
   t.equal(pathOf('~data', '--data'), '~data');
   t.equal(pathOf('100%/a$', '--data'), '100%/a$');
   for (const text of ['$DATA/1', '"${DATA}"', '/data/$(POD_NAME)', '%APPDATA%\\data'])
-    t.throws(() => pathOf(text, '--data'), { name: 'UsageError', message: /^--data: nothing has replaced / });
+    t.throws(() => pathOf(text, '--data'), {
+      name: 'UsageError',
+      message: /^--data: \S+ was not expanded in /,
+    });
 });
 
 t.test('an existing directory with such a name is used', async (t) => {

@@ -129,7 +129,7 @@ await t.test('--keep goes on pruning, and keeps each backup that has more than a
   for (const name of names) writeFileSync(`${series}/${name}`, 'old');
   t.match(await host.run(['backup', series, '--keep', '2', '--addr', server.address]), {
     code: 0,
-    stderr: /--keep also keeps the last whole one/,
+    stderr: /--keep also keeps the last complete backup/,
   });
   t.match(readdirSync(series).sort(), {
     length: 4,
