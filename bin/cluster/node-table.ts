@@ -5,7 +5,7 @@ import type { NodeStatus } from '../../lib/node/status/status.ts';
 export interface NodeReport {
   /** 0 if it is not known. */
   readonly id: number;
-  readonly state: 'starting' | 'up' | 'silent' | 'stopping' | 'down' | 'closed';
+  readonly state: 'starting' | 'up' | 'paused' | 'silent' | 'stopping' | 'down' | 'closed';
   readonly pid: number | null;
   readonly clientAddress: string;
   readonly peerAddress: string;
@@ -43,6 +43,7 @@ export function nodeTable(reports: readonly NodeReport[]): string {
 const STATES: Readonly<Record<NodeReport['state'], string>> = {
   starting: 'starting',
   up: 'up',
+  paused: 'paused',
   silent: 'not answering',
   stopping: 'stopping',
   down: 'down',

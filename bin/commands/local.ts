@@ -24,6 +24,7 @@ import {
   serveControl,
 } from '../local/control.ts';
 import { LocalCluster } from '../local/local-cluster.ts';
+import { describePartition, parsePartition } from '../local/partition.ts';
 import { LOG_LEVELS } from '../node/start-options.ts';
 import { readControlFile, writeControlFile } from '../node/supervisor.ts';
 import { printError, printLine } from '../../lib/command-line/print.ts';
@@ -34,7 +35,32 @@ const CONTROLS = [
   ['stop', 'shut a node down cleanly', 'Shuts a node down cleanly.'],
   ['start', 'start a stopped node', 'Starts a stopped node.'],
   ['restart', 'stop a node and start it again', 'Stops a node and starts it again.'],
-  ['status', 'show the state of each node', 'Shows the state of each node.'],
+  [
+    'kill',
+    'crash a node with SIGKILL',
+    'Kills a node with SIGKILL, as in a crash. Its data is kept, and `cordwood local start` starts it again.',
+  ],
+  [
+    'pause',
+    'freeze a node with SIGSTOP',
+    'Freezes a node with SIGSTOP. Its connections stay open, but it does not respond until `cordwood local resume`. Not available on Windows.',
+  ],
+  ['resume', 'let a paused node continue', 'Lets a paused node continue.'],
+  [
+    'partition',
+    'cut the network between groups of nodes',
+    'Cuts the network between groups of nodes. Clients can still reach every node. The partition replaces any earlier one, and lasts until `cordwood local heal` or until the whole cluster is stopped.',
+  ],
+  [
+    'heal',
+    'remove the partition',
+    'Removes the partition, so that all nodes can reach each other again. Paused and stopped nodes stay as they are.',
+  ],
+  [
+    'status',
+    'show the state of each node',
+    'Shows the state of each node, and the partition if there is one.',
+  ],
   ['down', 'stop the whole cluster', 'Stops all nodes and the `cordwood local up` that runs them.'],
 ] as const;
 
@@ -45,7 +71,9 @@ export function register(program: Command): void {
   const local = program
     .command('local')
     .summary('run a whole cluster on this host')
-    .description('Runs a whole cluster on this host, to try Cordwood out or to develop with it.');
+    .description(
+      'Runs a whole cluster on this host, for development and for experiments with failures. The other subcommands act only on a cluster that `cordwood local up` started.',
+    );
   local
     .command('up')
     .summary('run a cluster in the foreground')
@@ -58,25 +86,37 @@ export function register(program: Command): void {
     .addOption(dataOption())
     .option(
       '--base-port <port>',
-      'client port of node 1; each further node uses the port 10 above (default: 12380, 22380, … 52380)',
+      'client port of node 1; the port increases by 10 for each further node (default: 12380, 22380, … 52380)',
       integer('--base-port', 2, 65_535),
     )
     .addOption(
-      new Option('--log-level <level>', 'lowest level to log, to DIR/1.log, DIR/2.log, …')
+      new Option(
+        '--log-level <level>',
+        'minimum level of the messages that are logged to DIR/1.log, DIR/2.log, …',
+      )
         .choices(LOG_LEVELS)
         .default('info'),
     )
     .action(runLocal);
   for (const [name, summary, description] of CONTROLS) {
     const command = local.command(name).summary(summary).description(description);
-    if (name !== 'status' && name !== 'down')
-      command.argument('<id>', 'id of the node', integer('the node', 1, MAX_LOCAL_NODES));
+    if (name === 'partition')
+      command.argument(
+        '<groups...>',
+        'groups of node IDs that together list every node once, such as 1,2 3,4,5',
+      );
+    else if (name !== 'status' && name !== 'down' && name !== 'heal')
+      command.argument('<id>', 'node ID', integer('the node ID', 1, MAX_LOCAL_NODES));
     command
       .addOption(dataOption())
       .option('--json', 'print the reply as JSON')
-      .action(() =>
-        controlLocal({ command: name, id: command.processedArgs[0] as number | undefined }, command.opts()),
-      );
+      .action(() => {
+        const target =
+          name === 'partition'
+            ? { groups: parsePartition(command.args) }
+            : { id: command.processedArgs[0] as number | undefined };
+        return controlLocal({ command: name, ...target }, command.opts());
+      });
   }
 }
 
@@ -99,7 +139,7 @@ async function runLocal(options: UpOptions): Promise<void> {
   if (found !== null && (found.nodes !== count || found.basePort !== basePort)) {
     const ports = found.basePort === null ? 'the standard ports' : `--base-port ${found.basePort}`;
     throw new UsageError(
-      `${options.data} holds a cluster of ${found.nodes} nodes on ${ports}; leave out the options, or choose another directory with --data`,
+      `${options.data} holds a cluster of ${found.nodes} nodes on ${ports}; omit --nodes and --base-port, or choose another directory with --data`,
     );
   }
   const nodes = localLayout(count, basePort ?? undefined);
@@ -134,14 +174,14 @@ async function runLocal(options: UpOptions): Promise<void> {
   }
 }
 
-/** `cordwood local stop|start|restart|status|down` */
+/** Sends one of the `CONTROLS` to the running `cordwood local up`, and prints the reply. */
 async function controlLocal(
   request: ControlRequest,
   { data, json = false }: { data: string; json?: boolean },
 ): Promise<void> {
   const reply = await sendControl(controlSocketPath(path.resolve(data)), request);
   if (reply === null) {
-    const where = data === DEFAULT_LOCAL_DATA ? `${data} (below this directory)` : data;
+    const where = data === DEFAULT_LOCAL_DATA ? `${data} (relative to the current directory)` : data;
     throw new UsageError(
       `no local cluster is running in ${where}; start one with: ${localCommand('up', data)}`,
     );
@@ -149,6 +189,10 @@ async function controlLocal(
   if (json) printLine(JSON.stringify(reply));
   else if (reply.nodes !== undefined) printLine(nodeTable(reply.nodes));
   else if (reply.ok) printLine(reply.message);
+  if (!json && reply.partition !== undefined)
+    printLine(
+      `${describePartition(reply.partition)}. To reconnect the nodes, run: ${localCommand('heal', data)}`,
+    );
   if (reply.ok) return;
   printError(reply.message);
   process.exitCode = ExitCode.notApplied;
@@ -159,7 +203,7 @@ function localCommand(words: string, data: string): string {
   return `${ownCommand()} local ${words}${data === DEFAULT_LOCAL_DATA ? '' : ` --data ${shellCommand(data)}`}`;
 }
 
-/** Lists the nodes and some commands to try. `standard`: client commands find these addresses by themselves. */
+/** Lists the nodes and some commands to try. `standard`: client commands find these addresses automatically. */
 async function introduction(
   cluster: LocalCluster,
   lead: boolean,
@@ -172,20 +216,21 @@ async function introduction(
   const self = ownCommand();
   const examples: [string, string][] = [
     [`curl http://${first}/sPush -d woodpile,hello`, 'push "hello" onto the stack "woodpile"'],
-    [`curl http://${second}/sPop -d woodpile`, 'pop it, from another node'],
-    [`${self} push woodpile one two three`, 'the same from a shell'],
-    [`seq 1000 | sed 's/^/push 1 /' | ${self} nc${standard ? '' : ` ${third}`}`, 'a line in, a line out'],
+    [`curl http://${second}/sPop -d woodpile`, 'pop it through another node'],
+    [`${self} push woodpile one two three`, 'push with the command-line client'],
+    [`seq 1000 | sed 's/^/push 1 /' | ${self} nc${standard ? '' : ` ${third}`}`, 'send one command per line'],
     [
       localCommand(`stop ${Math.min(3, reports.length)}`, options.data),
-      'stop a node; also start, restart, status',
+      'stop a node; also start, kill, pause, partition',
     ],
   ];
   const width = Math.max(...examples.map(([command]) => command.length));
   return [
     '',
     nodeTable(reports),
-    ...(lead ? [] : ['', 'No leader yet: the logs are in the data directory.']),
+    ...(lead ? [] : ['', 'No leader has been elected yet. See the log files in the data directory.']),
     '',
+    `Dashboard: http://${first}/`,
     'Try it from another terminal:',
     ...(standard ? [] : [`  export CORDWOOD_ADDR=${addresses.join(',')}`]),
     ...examples.map(([command, what]) => `  ${command.padEnd(width)}   ${what}`),
@@ -198,7 +243,7 @@ async function introduction(
 function stopOnSignal(cluster: LocalCluster): void {
   new StopSignals({
     onStop: () => {
-      printLine('\nstopping all nodes (again to end them at once)');
+      printLine('\nstopping all nodes (press Ctrl-C again to kill them)');
       void cluster.down();
     },
     onForce: (exitStatus) => {
@@ -225,7 +270,7 @@ export async function checkPorts(nodes: readonly LocalNode[]): Promise<void> {
   const which = taken.length === 1 ? `port ${taken[0]} is` : `ports ${taken.join(', ')} are`;
   throw new CordwoodError(
     'ADDRESS_IN_USE',
-    `${which} in use. Another cluster? It can be given other ports and data: --base-port 7380 --data DIR`,
+    `${which} in use, possibly by another cluster. Stop that program, or choose other ports and another data directory: --base-port 7380 --data DIR`,
   );
 }
 

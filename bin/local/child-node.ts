@@ -1,12 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
-import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../../lib/command-line/addresses.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
-import type { FromNode, ToNode } from '../node/supervisor.ts';
+import type { FirewallRules } from '../node/peer-firewall.ts';
+import { FIREWALL_VARIABLE, type FromNode, type ToNode } from '../node/supervisor.ts';
 import { SUPERVISED } from '../node/environment.ts';
+import { suspendProcess } from './suspend-process.ts';
 
 export interface ChildEvents {
   /** Called when the node serves clients, or has learned of another leader. */
@@ -26,6 +27,8 @@ export interface ChildSpec {
 const MAX_LOG_BYTES = 8 << 20;
 /** A node that does not answer for this long is frozen, or nearly so. */
 const STATUS_TIMEOUT_MS = 1_000;
+/** Longer than a starting node needs to load its code on a busy host. */
+const FIREWALL_TIMEOUT_MS = 15_000;
 /** Longer than a node with much data to write needs to stop. */
 const STOP_TIMEOUT_MS = 15_000;
 
@@ -42,7 +45,12 @@ export class ChildNode {
   #state: NodeReport['state'] = 'down';
   #seq = 0;
   #exited: Promise<void> = Promise.resolve();
-  readonly #waiting = new Map<number, (status: NodeStatus | null) => void>();
+  /** The rules with which the next process starts. The running process has been sent the same rules. */
+  #firewall: FirewallRules = { blockedPorts: [] };
+  /** Resumes the process. Not null exactly while the node is paused. */
+  #resume: (() => void) | null = null;
+  /** The requests that the process has not answered yet, by sequence number. */
+  readonly #waiting = new Map<number, (reply: FromNode | null) => void>();
 
   constructor(spec: ChildSpec, events: ChildEvents) {
     this.place = spec.place;
@@ -52,6 +60,10 @@ export class ChildNode {
 
   get running(): boolean {
     return this.#process !== null;
+  }
+
+  get state(): NodeReport['state'] {
+    return this.#resume === null ? this.#state : 'paused';
   }
 
   get pid(): number | null {
@@ -72,6 +84,7 @@ export class ChildNode {
       env: {
         ...withHugePages(process.env),
         [SUPERVISED]: '1',
+        [FIREWALL_VARIABLE]: JSON.stringify(this.#firewall),
         [`${SUPERVISED}_FROM`]: path.resolve(path.dirname(this.#spec.logFile)),
       },
     });
@@ -92,16 +105,17 @@ export class ChildNode {
           this.leader = message.leader;
           this.#events.onLeader(message.leader, message.term);
         } else if (message.type === 'failed') failure = message.message;
-        else this.#waiting.get(message.seq)?.(message.status);
+        else this.#waiting.get(message.seq)?.(message);
       });
     });
   }
 
   #onEnd(how: string): void {
     const wasAsked = this.#state === 'stopping';
+    this.resume();
     this.#process = this.leader = null;
     this.#state = 'down';
-    this.note = wasAsked ? 'stopped' : how;
+    this.note = wasAsked && how !== 'killed by SIGKILL' ? 'stopped' : how;
     for (const settle of this.#waiting.values()) settle(null);
     if (!wasAsked) this.#events.onDeath(this);
   }
@@ -112,37 +126,66 @@ export class ChildNode {
     const child = this.#process;
     this.#state = 'stopping';
     this.#send({ type: 'stop', transfer });
+    this.resume();
     const force = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
     await this.#exited;
     clearTimeout(force);
   }
 
-  /** Kills the node at once. */
-  kill(): void {
-    if (this.#process === null) return;
-    this.#state = 'stopping';
-    this.#process.kill('SIGKILL');
+  /** Kills the node with SIGKILL. Resolves when its process has exited. */
+  kill(): Promise<void> {
+    if (this.#process !== null) {
+      this.#state = 'stopping';
+      this.#process.kill('SIGKILL');
+      this.resume();
+    }
+    return this.#exited;
+  }
+
+  pause(): void {
+    if (this.#process !== null) this.#resume ??= suspendProcess(this.#process);
+  }
+
+  resume(): void {
+    this.#resume?.();
+    this.#resume = null;
+  }
+
+  /**
+   * Sets the rules for the running process and for all later ones. Resolves to false if a node that should be responsive
+   * has not confirmed them. A paused node reads them when it is resumed.
+   */
+  async setFirewall(rules: FirewallRules): Promise<boolean> {
+    this.#firewall = rules;
+    const child = this.#process;
+    if (child === null) return true;
+    const reply = this.#request({ type: 'firewall', seq: ++this.#seq, rules }, FIREWALL_TIMEOUT_MS);
+    return this.state === 'paused' || (await reply) !== null || this.#process !== child;
   }
 
   async report(): Promise<NodeReport> {
     const { id, clientAddress, peerAddress } = this.place;
-    const status = this.#state === 'up' ? await this.#askStatus() : null;
-    const state = this.#state === 'up' && status === null ? 'silent' : this.#state;
+    const reply =
+      this.state === 'up'
+        ? await this.#request({ type: 'status', seq: ++this.#seq }, STATUS_TIMEOUT_MS)
+        : null;
+    const status = reply?.type === 'status' ? reply.status : null;
+    const state = this.state === 'up' && status === null ? 'silent' : this.state;
     const note = this.#state === 'down' ? this.note : '';
     return { id, state, pid: this.pid, clientAddress, peerAddress, status, note };
   }
 
-  #askStatus(): Promise<NodeStatus | null> {
-    const seq = ++this.#seq;
+  /** Resolves to the node's reply, or to null after the timeout or if the process exits. */
+  #request(message: ToNode & { seq: number }, timeoutMs: number): Promise<FromNode | null> {
     return new Promise((resolve) => {
-      const settle = (status: NodeStatus | null): void => {
+      const settle = (reply: FromNode | null): void => {
         clearTimeout(timer);
-        this.#waiting.delete(seq);
-        resolve(status);
+        this.#waiting.delete(message.seq);
+        resolve(reply);
       };
-      const timer = setTimeout(() => settle(null), STATUS_TIMEOUT_MS);
-      this.#waiting.set(seq, settle);
-      this.#send({ type: 'status', seq });
+      const timer = setTimeout(() => settle(null), timeoutMs);
+      this.#waiting.set(message.seq, settle);
+      this.#send(message);
     });
   }
 

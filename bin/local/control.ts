@@ -7,25 +7,32 @@ import path from 'node:path';
 import { isServed } from '../../lib/transport/sockets.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
+import type { Partition } from './partition.ts';
 
 /** `sun_path` holds 108 bytes on Linux and 104 on macOS, including the final zero. */
 const MAX_SOCKET_PATH = 103;
 const MAX_LINE_BYTES = 1 << 20;
-/** While a long command is carried out, an empty line at this interval shows that the supervisor is running. */
+/** While a long command is executed, an empty line at this interval shows that the supervisor is running. */
 const ALIVE_MS = 1_000;
 /** A supervisor that sends nothing for this long is suspended: the kernel still accepts connections for it. */
 const SILENCE_MS = 10_000;
 
+/** The commands that act on one node. */
+export type NodeCommand = 'stop' | 'start' | 'restart' | 'kill' | 'pause' | 'resume';
+
 /** A request on the control socket: one JSON line, answered with one JSON line. */
 export interface ControlRequest {
-  readonly command: 'stop' | 'start' | 'restart' | 'status' | 'down';
+  readonly command: NodeCommand | 'partition' | 'heal' | 'status' | 'down';
   readonly id?: number | undefined;
+  readonly groups?: Partition;
 }
 
 export interface ControlReply {
   readonly ok: boolean;
   readonly message: string;
   readonly nodes?: readonly NodeReport[];
+  /** Present in the reply to `status` while the network is partitioned. */
+  readonly partition?: Partition;
 }
 
 type Handler = (request: ControlRequest) => Promise<ControlReply>;
@@ -77,7 +84,7 @@ export function sendControl(
     socket.setTimeout(silenceMs, () => {
       socket.destroy();
       const text =
-        'the process that runs the local cluster does not answer. Is it suspended (Ctrl-Z)? If so, resume it';
+        'the `cordwood local up` process is not responding. If it was suspended with Ctrl-Z, resume it with fg';
       const outcome = request.command === 'status' ? 'not_applied' : 'unknown';
       reject(new CordwoodError('TIMEOUT', text, { outcome }));
     });
@@ -92,7 +99,7 @@ export function sendControl(
     });
     socket.on('close', () => {
       if (text.trim() !== '' && text.endsWith('\n')) resolve(JSON.parse(text) as ControlReply);
-      else reject(new Error('the local cluster stopped before it answered'));
+      else reject(new Error('the local cluster stopped before it replied to the command'));
     });
   });
 }

@@ -3,7 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ChildNode } from './child-node.ts';
 import type { LocalNode } from '../../lib/command-line/addresses.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
-import type { ControlReply, ControlRequest } from './control.ts';
+import type { ControlReply, ControlRequest, NodeCommand } from './control.ts';
+import { describePartition, type Partition, partitionProblem } from './partition.ts';
 
 export interface LocalClusterOptions {
   readonly nodes: readonly LocalNode[];
@@ -20,7 +21,8 @@ export interface LocalClusterOptions {
 
 /** Followers learn of a new leader within a round trip; if one takes longer than this, something is wrong with it. */
 const FOLLOWERS_WAIT_MS = 2_000;
-const LOOK_MS = 10;
+const POLL_MS = 10;
+const SHUTTING_DOWN = 'the cluster is shutting down';
 
 /** A cluster on this host: each node is a child process of this one. */
 export class LocalCluster {
@@ -28,6 +30,8 @@ export class LocalCluster {
   readonly #say: (line: string) => void;
   #leader: number | null = null;
   #term = 0;
+  /** Null while all nodes can reach each other. Otherwise every node is in exactly one group. */
+  #partition: Partition | null = null;
   #ending = false;
   #down: Promise<void> | null = null;
   #onDown: () => void = () => {};
@@ -81,7 +85,7 @@ export class LocalCluster {
   /** Resolves when `holds` returns true, after `withinMs`, or when the cluster is being stopped. */
   async #until(holds: () => boolean, withinMs: number): Promise<void> {
     const endMs = performance.now() + withinMs;
-    while (!this.#ending && !holds() && performance.now() < endMs) await sleep(LOOK_MS);
+    while (!this.#ending && !holds() && performance.now() < endMs) await sleep(POLL_MS);
   }
 
   reports(): Promise<NodeReport[]> {
@@ -98,45 +102,94 @@ export class LocalCluster {
   /** Kills every node at once. */
   kill(): void {
     this.#ending = true;
-    for (const node of this.#nodes) node.kill();
+    for (const node of this.#nodes) void node.kill();
   }
 
-  /** Carries out a command from another terminal. */
+  /** Executes a command from another terminal. */
   async handle(request: ControlRequest): Promise<ControlReply> {
     switch (request.command) {
-      case 'status':
-        return { ok: true, message: '', nodes: await this.reports() };
+      case 'status': {
+        const reply = { ok: true, message: '', nodes: await this.reports() };
+        return this.#partition === null ? reply : { ...reply, partition: this.#partition };
+      }
       case 'down':
         await this.down();
         return { ok: true, message: 'all nodes are stopped' };
+      case 'partition': {
+        const { groups = [] } = request;
+        const problem = partitionProblem(groups, this.#nodes.length);
+        return problem === null ? this.#setPartition(groups) : refuse(problem);
+      }
+      case 'heal':
+        if (this.#partition === null) return { ok: true, message: 'the network is not partitioned' };
+        return this.#setPartition(null);
       case 'stop':
       case 'start':
-      case 'restart': {
+      case 'restart':
+      case 'kill':
+      case 'pause':
+      case 'resume': {
         const node = this.#nodes.find(({ place }) => place.id === request.id);
         if (node === undefined)
           return refuse(`node ${request.id} does not exist: the nodes are 1 to ${this.#nodes.length}`);
-        if (this.#ending) return refuse('the cluster is going down');
-        return this.#change(node, request.command);
+        const problem = this.#ending ? SHUTTING_DOWN : commandProblem(node, request.command);
+        return problem === null ? this.#execute(node, request.command) : refuse(problem);
       }
       default:
         return refuse('unknown command');
     }
   }
 
-  async #change(node: ChildNode, command: 'stop' | 'start' | 'restart'): Promise<ControlReply> {
+  async #execute(node: ChildNode, command: NodeCommand): Promise<ControlReply> {
     const { id } = node.place;
-    if (command === 'start' && node.running) return refuse(`node ${id} is already running (pid ${node.pid})`);
-    if (command === 'stop' && !node.running) return refuse(`node ${id} is down already`);
-    if (command !== 'start' && node.running) {
-      await node.stop(true);
-      this.#say(`node ${id} is stopped`);
+    switch (command) {
+      case 'kill':
+        await node.kill();
+        return this.#announce(`node ${id} was killed`);
+      case 'pause':
+        node.pause();
+        return this.#announce(`node ${id} is paused`);
+      case 'resume':
+        node.resume();
+        return this.#announce(`node ${id} is running again`);
+      case 'stop':
+        await node.stop(true);
+        return this.#announce(`node ${id} is stopped`);
+      case 'restart':
+        if (node.running) await this.#execute(node, 'stop');
+        // The new node would never be stopped, and this process would not exit while it has a child.
+        return this.#ending ? refuse(SHUTTING_DOWN) : this.#execute(node, 'start');
+      case 'start':
+        await node.start();
+        return this.#announce(`node ${id} is up (pid ${node.pid})`);
     }
-    if (command === 'stop') return { ok: true, message: `node ${id} is stopped` };
-    // The new node would never be stopped, and this process would not end while it has a child.
-    if (this.#ending) return refuse('the cluster is going down');
-    await node.start();
-    this.#say(`node ${id} is up (pid ${node.pid})`);
-    return { ok: true, message: `node ${id} is up (pid ${node.pid})` };
+  }
+
+  /** Replaces the current partition, or removes it. Resolves when the running nodes have cut their links. */
+  async #setPartition(groups: Partition | null): Promise<ControlReply> {
+    if (this.#ending) return refuse(SHUTTING_DOWN);
+    this.#partition = groups;
+    const groupOf = ({ place }: ChildNode): unknown => groups?.find((group) => group.includes(place.id));
+    const remarks = await Promise.all(
+      this.#nodes.map(async (node) => {
+        const unreachable = this.#nodes.filter((other) => groupOf(other) !== groupOf(node));
+        const isConfirmed = await node.setFirewall({
+          blockedPorts: unreachable.map(({ place }) => place.peerPort),
+          ...(unreachable.some(({ state }) => state === 'paused') ? { resetPort: node.place.peerPort } : {}),
+        });
+        return isConfirmed
+          ? ''
+          : `; node ${node.place.id} is not responding, and will apply the change later`;
+      }),
+    );
+    const result = groups === null ? 'the partition is healed' : describePartition(groups);
+    return this.#announce(result + remarks.join(''));
+  }
+
+  /** Reports a change both in the terminal of `local up` and to the caller. */
+  #announce(message: string): ControlReply {
+    this.#say(message);
+    return { ok: true, message };
   }
 
   #onLeader(leader: number | null, term: number): void {
@@ -144,7 +197,32 @@ export class LocalCluster {
     const changed = leader !== this.#leader || term !== this.#term;
     this.#leader = leader;
     this.#term = term;
-    if (changed && !this.#ending) this.#say(`node ${leader} leads (term ${term})`);
+    if (changed && !this.#ending) this.#say(`node ${leader} is the leader (term ${term})`);
+  }
+}
+
+/** Explains why the node's current state does not allow the command. Returns null if it does. */
+function commandProblem(
+  { place: { id }, pid, running, state }: ChildNode,
+  command: NodeCommand,
+): string | null {
+  switch (command) {
+    case 'start':
+      if (state === 'paused') return `node ${id} is paused; use "resume" instead of "start"`;
+      return running ? `node ${id} is already running (pid ${pid})` : null;
+    case 'stop':
+    case 'kill':
+      return running ? null : `node ${id} is already down`;
+    case 'pause':
+      if (process.platform === 'win32')
+        return 'pausing a node requires SIGSTOP, which Windows does not have; use "kill" or "partition" instead';
+      if (state === 'paused') return `node ${id} is already paused`;
+      return state === 'up' ? null : `node ${id} cannot be paused because it is ${state}`;
+    case 'resume':
+      if (!running) return `node ${id} is down; use "start" instead of "resume"`;
+      return state === 'paused' ? null : `node ${id} is not paused`;
+    case 'restart':
+      return null;
   }
 }
 

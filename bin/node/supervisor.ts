@@ -4,6 +4,10 @@ import { whenUnshared } from '../../lib/log/disk/sharing.ts';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { SUPERVISED } from './environment.ts';
+import { type FirewallRules, PeerFirewall } from './peer-firewall.ts';
+
+/** The variable with a supervised node's first `FirewallRules`. A message could arrive after the node's first dial. */
+export const FIREWALL_VARIABLE: string = `${SUPERVISED}_FIREWALL`;
 
 /**
  * Connects a node to the `cordwood local up` that started it: reports events and receives commands. Without a
@@ -11,11 +15,15 @@ import { SUPERVISED } from './environment.ts';
  */
 export class Supervisor {
   readonly #supervised: boolean;
+  /** Null unless `local up` started this process. */
+  readonly #firewall: PeerFirewall | null;
   #node: Requests | null = null;
   #stop: (reason: string, transfer: boolean) => void = () => {};
 
   constructor(dataDir: string) {
     this.#supervised = process.send !== undefined && isSupervised(dataDir);
+    const rules = this.#supervised ? process.env[FIREWALL_VARIABLE] : undefined;
+    this.#firewall = rules === undefined ? null : new PeerFirewall(JSON.parse(rules) as FirewallRules);
   }
 
   /** Called when the node is up. */
@@ -58,7 +66,10 @@ export class Supervisor {
 
   readonly #onMessage = (message: ToNode): void => {
     if (message.type === 'stop') this.#stop('asked to', message.transfer);
-    else if (this.#node !== null)
+    else if (message.type === 'firewall') {
+      this.#firewall?.apply(message.rules);
+      this.#tell({ type: 'firewall', seq: message.seq });
+    } else if (this.#node !== null)
       this.#tell({ type: 'status', seq: message.seq, status: this.#node.status() });
   };
 
@@ -84,6 +95,7 @@ function isSupervised(dataDir: string): boolean {
 /** Messages from the supervisor of a local cluster to a node's process. */
 export type ToNode =
   | { readonly type: 'status'; readonly seq: number }
+  | { readonly type: 'firewall'; readonly seq: number; readonly rules: FirewallRules }
   /** `transfer`: transfer leadership first. */
   | { readonly type: 'stop'; readonly transfer: boolean };
 
@@ -92,6 +104,7 @@ export type FromNode =
   | { readonly type: 'ready' }
   | { readonly type: 'leader'; readonly leader: number | null; readonly term: number }
   | { readonly type: 'status'; readonly seq: number; readonly status: NodeStatus }
+  | { readonly type: 'firewall'; readonly seq: number }
   | { readonly type: 'failed'; readonly message: string };
 
 /** The description of a local cluster that its data directory contains. */

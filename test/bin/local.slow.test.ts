@@ -104,7 +104,7 @@ t.test('a local cluster can be started, shown and stopped', async (t) => {
   const { cluster, dataDir, said, log } = bench(t);
   await cluster.up();
   t.equal(await cluster.leaderKnown(10_000), true);
-  t.strictSame(said, ['node 1 leads (term 7)']);
+  t.strictSame(said, ['node 1 is the leader (term 7)']);
   const reports = await cluster.reports();
   t.strictSame(
     reports.map(({ id, state, status }) => [id, state, status?.role]),
@@ -135,7 +135,7 @@ t.test('a cluster is ready when every node knows the leader', async (t) => {
   await cluster.up();
   let told = false;
   const known = cluster.leaderKnown(60_000).then(() => (told = true));
-  await hear(/node 1 leads/);
+  await hear(/node 1 is the leader/);
   t.equal(told, false, 'node 3 does not know yet');
   await cluster.reports();
   t.equal(await known, true);
@@ -173,7 +173,7 @@ t.test('a node that is restarted while the cluster is being stopped stays down',
   await cluster.up();
   const restarted = cluster.handle({ command: 'restart', id: 2 });
   await cluster.down();
-  t.match(await restarted, { ok: false, message: 'the cluster is going down' });
+  t.match(await restarted, { ok: false, message: 'the cluster is shutting down' });
   t.strictSame(
     (await cluster.reports()).map((report) => report.state),
     ['down', 'down', 'down'],
@@ -188,7 +188,7 @@ t.test('Ctrl-C during the start ends the command', async (t) => {
     if (/^starting 2 nodes/m.test(stdout()) && !child.killed) child.kill('SIGINT');
   });
   t.match(await finished, { code: 0, stdout: /stopping all nodes[^]*\nstopped\n$/ });
-  t.notMatch(stdout(), /No leader yet|Try it/, 'what is going down is not introduced');
+  t.notMatch(stdout(), /No leader|Try it/, 'what is going down is not introduced');
 });
 
 t.test('nodes can be stopped and started one by one', async (t) => {
@@ -197,7 +197,7 @@ t.test('nodes can be stopped and started one by one', async (t) => {
   const [before] = await cluster.reports();
   t.match(await cluster.handle({ command: 'stop', id: 1 }), { ok: true, message: 'node 1 is stopped' });
   t.match(log(1), /stop transfer=true/, 'leadership is handed over first');
-  t.match(await cluster.handle({ command: 'stop', id: 1 }), { ok: false, message: /down already/ });
+  t.match(await cluster.handle({ command: 'stop', id: 1 }), { ok: false, message: /already down/ });
   t.match((await cluster.handle({ command: 'status' })).nodes?.[0], { state: 'down', pid: null });
   t.match(await cluster.handle({ command: 'start', id: 1 }), {
     ok: true,
@@ -212,7 +212,7 @@ t.test('nodes can be stopped and started one by one', async (t) => {
   const ended = cluster.ended;
   t.match(await cluster.handle({ command: 'down' }), { ok: true });
   await ended;
-  t.match(await cluster.handle({ command: 'start', id: 1 }), { ok: false, message: /going down/ });
+  t.match(await cluster.handle({ command: 'start', id: 1 }), { ok: false, message: /shutting down/ });
 });
 
 t.test('a node that is killed from outside is reported and stays down', async (t) => {
