@@ -31,6 +31,7 @@ const MODULES: readonly (readonly [
   [['nc'], () => import('./commands/nc.ts')],
   [['dapr'], () => import('./commands/dapr.ts')],
   [['status', 'members', 'explain'], () => import('./commands/status.ts')],
+  [['log'], () => import('./commands/log.ts')],
   [['member', 'transfer', 'activate'], () => import('./commands/member.ts')],
   [['vacuum', 'discard'], () => import('./commands/upkeep.ts')],
   [['reload'], () => import('./commands/reload.ts')],
@@ -101,6 +102,7 @@ export async function main(args: readonly string[]): Promise<number> {
 /** Commands that change nothing, besides those of the tables. */
 const READS = [
   'status',
+  'log',
   'members',
   'explain',
   'inspect',

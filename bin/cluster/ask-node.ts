@@ -92,6 +92,10 @@ export interface NodeAnswer<T> {
   readonly problem: string;
   /** Set if the node is there, and gives this client no answer: it needs a login, for example. */
   readonly refusal?: ErrorCode | undefined;
+  /** The status of an error response that is not a refusal. */
+  readonly httpStatus?: number | undefined;
+  /** Set if the node accepted the connection but did not respond in time. */
+  readonly isTimeout?: boolean;
 }
 
 /**
@@ -124,11 +128,11 @@ export async function askNode<T>(
       const refusal = errorIn(text);
       if (refusal?.code.startsWith('UNAUTH') === true)
         return fail(withOwnOptions(refusal.message, refusal.code), refusal.code);
-      return fail(`answers with HTTP ${answer.statusCode ?? 0}`);
+      return { ...fail(`answers with HTTP ${answer.statusCode ?? 0}`), httpStatus: answer.statusCode };
     }
     return { answer: JSON.parse(text) as T, problem: '' };
   } catch (error) {
-    if (late.signal.aborted) return fail('does not answer');
+    if (late.signal.aborted) return { ...fail('does not answer'), isTimeout: true };
     if (error instanceof SyntaxError) return fail(NO_NODE);
     // Problems that the user can solve are shown in full.
     if (CordwoodError.is(error)) return fail(withOwnOptions(error.message), error.code);

@@ -103,12 +103,12 @@ function unaskedAddresses(found: readonly FoundNode[], asked: ReadonlySet<string
 }
 
 async function askStatus(asker: HttpAsker, address: string, timeoutMs: number): Promise<FoundNode> {
-  const { answer, ...why } = await askNode<NodeStatus>(asker, address, '/v1/status', timeoutMs);
+  const { answer, problem, refusal } = await askNode<NodeStatus>(asker, address, '/v1/status', timeoutMs);
   // Some other servers answer every path with JSON.
-  const isForeign = why.problem === '' && typeof answer?.id !== 'number';
+  const isForeign = problem === '' && typeof answer?.id !== 'number';
   return {
     address,
     id: null,
-    ...(isForeign ? { status: null, problem: NO_NODE } : { status: answer, ...why }),
+    ...(isForeign ? { status: null, problem: NO_NODE } : { status: answer, problem, refusal }),
   };
 }

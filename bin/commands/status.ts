@@ -8,6 +8,7 @@ import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';
 import { askNode } from '../cluster/ask-node.ts';
 import { advice, findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
 import { type NodeReport, nodeTable } from '../cluster/node-table.ts';
+import { watchStatus } from '../log/watch-status.ts';
 import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
 import { withOwnCommand } from '../../lib/command-line/own-command.ts';
@@ -30,7 +31,12 @@ export function register(program: Command): void {
       'Shows why there is no leader, why writes wait, and which nodes lag, as seen by each node that answers. ' +
         'Exit status 1 if any node reports a problem.',
     );
-  clusterOptions(status).action(showStatus);
+  status.option('-w, --watch', 'refresh until interrupted; an admin also sees votes, logs and the timeline');
+  clusterOptions(status).action((options: ClusterOptions & { readonly watch?: boolean }) =>
+    options.watch === true
+      ? watchStatus(options, (found) => nodeTable(reportsOf(found)))
+      : showStatus(options),
+  );
   clusterOptions(members).action(showMembers);
   clusterOptions(explain).action(explainCluster);
 }

@@ -1,8 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { newToken } from '../server/access/identities.ts';
 import type { ServerOptions } from '../server/server-options.ts';
-import { checkOptions, filledText, object, required, type Rules } from '../util/check-options.ts';
+import { checkOptions, filledText, flag, object, required, type Rules } from '../util/check-options.ts';
 import { startServer } from './server.ts';
 
 /** Options of `createDashboard`. */
@@ -14,6 +15,11 @@ export interface DashboardOptions {
   readonly access?: 'read' | 'write' | 'admin' | undefined;
   /** Confines its users to the data of this namespace. They do not see the nodes then. */
   readonly namespace?: string | undefined;
+  /**
+   * Adds the Raft page, which shows the recent commands of all namespaces, including values that have since been deleted.
+   * Requires `access: 'admin'`. Default false.
+   */
+  readonly raftLog?: boolean | undefined;
 }
 
 /** Answers the requests below the dashboard's path. It checks no login: the app does that first. */
@@ -32,6 +38,7 @@ const RULES: Rules<DashboardOptions> = {
   },
   access: { form: 'read, write or admin', fits: (access) => RIGHTS.includes(access as string) },
   namespace: filledText,
+  raftLog: flag,
 };
 /** The headers that say what a request means. The app's cookies and credentials are not among them. */
 const PASSED_ON =
@@ -60,10 +67,20 @@ type AppRequest = IncomingMessage & { readonly originalUrl?: string; readonly bo
 export async function createDashboard(options: DashboardOptions): Promise<Dashboard> {
   checkOptions(options, RULES);
   const rights = RIGHTS.slice(0, RIGHTS.indexOf(options.access ?? 'write') + 1);
-  const { namespace } = options;
+  const { namespace, raftLog = false } = options;
+  if (raftLog && (options.access !== 'admin' || namespace !== undefined))
+    throw new CordwoodError(
+      'BAD_OPTION',
+      "raftLog shows the data of all namespaces, so it requires access: 'admin' and no namespace",
+    );
   const { token, digest } = newToken('dashboard');
   const privateAuth = JSON.stringify({ users: { dashboard: { tokens: [digest], rights, namespace } } });
-  const server = await startServer({ node: options.node, listen: { port: 0 }, privateAuth });
+  const server = await startServer({
+    node: options.node,
+    listen: { port: 0 },
+    privateAuth,
+    hidesLog: !raftLog,
+  });
   // A program without a dashboard does not load this module.
   const { Agent, request: send } = process.getBuiltinModule('node:http');
   // Without keep-alive, no request meets a connection that the node is just closing.
@@ -134,7 +151,14 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
         'the app has read the body of this request: call the dashboard before that',
       );
     else if (path === '/ui/session')
-      answerJson(response, 200, { login: 'none', name: null, rights, namespace, isMounted: true });
+      answerJson(response, 200, {
+        login: 'none',
+        name: null,
+        rights,
+        namespace,
+        isMounted: true,
+        ...(raftLog && { raftLog }),
+      });
     // Another program may have the port by now.
     else if (isClosed) refuse(response, 503, 'CLOSED', 'the dashboard or its node has been closed');
     else forward(request, response, below);

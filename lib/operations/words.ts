@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { type Field, flag as flagField } from '../../protocol/operations/fields.ts';
+import { type Field, flag as flagField, wordOf } from '../../protocol/operations/fields.ts';
 import type { Operation } from '../../protocol/operations/operation.ts';
 import { nearName } from '../util/text.ts';
 import { arrayOf, textValue, utf8Of } from './encoded-value.ts';
@@ -127,10 +127,7 @@ export function flagsOf({ operation, options }: Syntax): string[] {
   return [...new Set([...options.keys(), ...keys, ...json])];
 }
 
-/** What a field is called among words: `ifRevision` is `if-revision`, and `ttlMs` is `ttl`. */
-export function wordOf({ name, word }: Field): string {
-  return word ?? name.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-}
+export { wordOf };
 
 /** Returns words and arguments as the help shows them: `counter add NAME [NUMBER]`. */
 export function usageOf({ words, args }: Syntax): string {

@@ -50,6 +50,8 @@ export interface ServerOptions {
   readonly auth?: string | undefined;
   /** @internal The text of such a file, for a port that only this process uses. The node does not report on that port. */
   readonly privateAuth?: string | undefined;
+  /** @internal Refuses `GET /v1/admin/log` even to an admin. */
+  readonly hidesLog?: boolean | undefined;
   /** A file for the audit log: who did what, when and from where. */
   readonly audit?: string | AuditSettings | undefined;
   /**
@@ -73,6 +75,7 @@ const RULES: Rules<ServerOptions> = {
   allowedHosts: filledTexts('a list of host names'),
   auth: filledText,
   privateAuth: filledText,
+  hidesLog: flag,
   audit: { form: 'a path or an object', fits: (value) => filledText.fits(value) || object.fits(value) },
   proxyFrom: filledTexts('a list of networks'),
   tls: object,

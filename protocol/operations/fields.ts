@@ -167,3 +167,8 @@ export function fieldsOf(shape: Shape | undefined): readonly Field[] {
     .flat()
     .flatMap((one) => (one.name === '' ? fieldsOf(one.of) : [one, ...(one.split?.adds ?? [])]));
 }
+
+/** What a field is called among words: `ifRevision` is `if-revision`, and `ttlMs` is `ttl`. */
+export function wordOf({ name, word }: Field): string {
+  return word ?? name.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+}

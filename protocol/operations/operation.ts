@@ -175,6 +175,13 @@ export function sentenceFor(code: string): string | undefined {
   return SENTENCES.get(code);
 }
 
+const TABLES = new Map<string, Table>();
+
+/** @internal Returns the table of a data type, such as `maps`; undefined if the program has not loaded one. */
+export function declaredTable(keeps: string): Table | undefined {
+  return TABLES.get(keeps);
+}
+
 /** Declares a table of operations. */
 export function operations<Name extends string>(
   head: TableHead,
@@ -183,6 +190,7 @@ export function operations<Name extends string>(
   for (const [code, sentence] of Object.entries(head.refusals ?? {})) SENTENCES.set(code, sentence);
   const made = {} as Record<Name, Operation>;
   const table: Table = { ...head, operations: made };
+  TABLES.set(head.keeps, table);
   for (const [name, one] of Object.entries<Declared>(declared)) {
     const op = head.numbers[name];
     const answered = fieldsOf(one.answers);

@@ -10,6 +10,7 @@ import { type DecodedMap, decodeFields } from '../../../protocol/msgpack/msgpack
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import type { JoiningNodes } from '../auto-id/joining-nodes.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { LogInspector } from '../inspection/log-inspector.ts';
 import type { Activation } from '../members/activation.ts';
 import { mustLead, unknownAfter } from '../members/config-change.ts';
 import type { Leadership } from '../members/leadership.ts';
@@ -39,6 +40,7 @@ export interface AdminDeps
   readonly services: Pick<Services, 'adminOps'>;
   readonly activation: Activation;
   readonly view: NodeView;
+  readonly logInspector: Pick<LogInspector, 'report'>;
   readonly vacuum: Pick<ClusterVacuum, 'run'>;
   readonly nodeVacuum: Pick<NodeVacuum, 'ask'>;
 }
@@ -54,6 +56,17 @@ const OF_CHANGES = ['dryRun', 'force', 'expectedConfigIndex', 'timeoutMs'];
 const OPS: Readonly<Record<string, EngineOp>> = {
   members: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.members() },
   explain: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.explain() },
+  log: {
+    right: 'admin',
+    fields: ['node', 'from', 'limit'],
+    isLocal: true,
+    run: (request, { logInspector }) =>
+      logInspector.report({
+        node: optional(request, 'node'),
+        from: optional(request, 'from'),
+        limit: optional(request, 'limit'),
+      }),
+  },
   waitToTake: {
     right: 'write',
     fields: ['command', 'waitMs', 'waitedMs', 'ticket', 'key'],

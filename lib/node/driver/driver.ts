@@ -94,6 +94,8 @@ import type { Environment, OpenedNode } from '../start/bootstrap.ts';
 import type { LogNews } from '../start/early-events.ts';
 import { NodeView } from '../status/node-view.ts';
 import type { Summaries } from '../telemetry/summaries.ts';
+import { LogInspector } from '../inspection/log-inspector.ts';
+import { RaftTimeline } from '../inspection/raft-timeline.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
 import { ClusterVacuum } from '../vacuum/cluster-vacuum.ts';
 import { NodeVacuum } from '../vacuum/node-vacuum.ts';
@@ -169,6 +171,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly loop: TurnLoop = new TurnLoop(this);
   readonly replies: Replies = new Replies(this.id);
   readonly holds: Holds = new Holds(HOLD_ORDER);
+  readonly timeline: RaftTimeline = new RaftTimeline(this);
 
   // The other nodes, and what guards this one.
   readonly connected: ReadonlySet<NodeId> = this.registry.connected;
@@ -255,6 +258,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly telemetry: Telemetry = new Telemetry(this);
   readonly summaries: Summaries = this.telemetry.summaries;
   readonly handOver: HandOver = new HandOver(this);
+  readonly logInspector: LogInspector = new LogInspector(this);
   readonly admin: Admin = new Admin(this);
   readonly requests: ClientRequests = new ClientRequests(this);
   readonly backups: Backups = new Backups(this);

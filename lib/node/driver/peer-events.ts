@@ -208,10 +208,12 @@ export class PeerEvents implements TransportEvents {
     // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
     // message.
     if (options.leaseReads && message.kind === 'heartbeat') core.clock(loop.now);
+    const { lastIndex } = core;
     const first = core.receive(from, message);
     // Do this before records are replaced, because clients that still wait for the old entries are answered from their
     // records.
     roleWatcher.followRole();
+    if (first !== 0 && first <= lastIndex) this.#driver.timeline.truncated(first, lastIndex, from);
     if (first !== 0 && message.kind === 'append') records.keep(message, first, bytes, recordsAt);
   }
 

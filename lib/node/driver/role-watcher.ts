@@ -3,6 +3,7 @@ import type { Config, NodeId, Role, Term } from '../../core/types.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { Admin } from '../api/admin.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { RaftTimeline } from '../inspection/raft-timeline.ts';
 import type { PeerSender } from '../loop/append-outbox.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { LeaderWatch } from '../members/leader-watch.ts';
@@ -30,6 +31,7 @@ export interface RoleWatcherDeps extends Pick<
   readonly catchUp: CatchUp;
   readonly leaderWatch: LeaderWatch;
   readonly telemetry: Telemetry;
+  readonly timeline: Pick<RaftTimeline, 'followElection'>;
   readonly environment: Environment;
 }
 
@@ -55,6 +57,7 @@ export class RoleWatcher {
 
   followRole(): void {
     const { admin, admission, catchUp, core, forwarder, leaderWatch, telemetry } = this.#deps;
+    this.#deps.timeline.followElection();
     if (core.role === this.#role && core.term === this.#term && core.leader === this.#leader) return;
     const oldLeader = this.#leader;
     this.#role = core.role;

@@ -17,6 +17,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { PeerFrames } from '../hooks.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
+import type { RaftTimeline } from '../inspection/raft-timeline.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import type { StateRepair } from './state-repair.ts';
 import type { Progress } from './transfer-notices.ts';
@@ -27,6 +28,7 @@ export interface ReceivingDeps extends Pick<
   'core' | 'holds' | 'log' | 'transport' | 'state' | 'logger'
 > {
   readonly answers: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
+  readonly timeline: Pick<RaftTimeline, 'add'>;
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
   readonly repair: Pick<StateRepair, 'isOptional' | 'takesFrom' | 'wants'>;
 }
@@ -211,6 +213,7 @@ export class SnapshotReceiver {
       if (await this.#install(stored)) status = SnapshotStatus.installed;
     } finally {
       this.#finishing = null;
+      this.#record(status === SnapshotStatus.installed ? 'installed' : 'could not install', staging);
       this.#ack(staging.from, meta, staging.offset, status);
     }
   }
@@ -238,6 +241,7 @@ export class SnapshotReceiver {
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });
+      this.#record('began to receive', { from, manifest });
       return { manifest, totalBytes, from, writer, offset: 0 };
     } catch (error) {
       // Without an answer, the leader would wait until its timeout.
@@ -261,7 +265,15 @@ export class SnapshotReceiver {
     const staging = this.#staging;
     this.#staging = null;
     this.#spare = [];
+    if (staging !== null) this.#record('stopped receiving', staging);
     await staging?.writer.abort();
+  }
+
+  #record(action: string, { from, manifest }: Pick<Staging, 'from' | 'manifest'>): void {
+    this.#deps.timeline.add(
+      'snapshot',
+      `${action} a snapshot up to index ${manifest.meta.index} from node ${from}`,
+    );
   }
 
   #ack(to: NodeId, { index, term }: SnapshotMeta, nextOffset: number, status: SnapshotStatus): void {

@@ -514,8 +514,8 @@ export class Intake implements RequestHandler {
 }
 
 /** Questions, and the admin frames that belong to ordinary commands, stay out of the audit log. */
-function isRecorded(known: Pick<AdminOp, 'isLocal' | 'isRoutine'> | undefined): boolean {
-  return known?.isLocal !== true && known?.isRoutine !== true;
+function isRecorded(known: Pick<AdminOp, 'right' | 'isLocal' | 'isRoutine'> | undefined): boolean {
+  return known?.right === 'admin' || (known?.isLocal !== true && known?.isRoutine !== true);
 }
 
 function* requestIds(bytes: Uint8Array, start: number, end: number): Iterable<number> {

@@ -84,6 +84,7 @@ t.test('a former leader does not send entries that it was still reading from dis
     forwarder: { lost: () => undefined },
     catchUp: { doubt: () => undefined },
     leaderWatch: { follow: () => undefined },
+    timeline: { followElection: () => undefined },
     telemetry: { followLeader: () => undefined },
   };
   const parts = { core, peerSender, pipeline, ...others } as unknown as RoleWatcherDeps;

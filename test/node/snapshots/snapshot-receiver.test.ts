@@ -51,6 +51,7 @@ function receiving() {
       core,
       log: openLog(disk),
       space: { known: false },
+      timeline: { add: () => undefined },
       transport,
     } as unknown as ReceivingDeps,
     received,

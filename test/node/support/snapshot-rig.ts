@@ -120,6 +120,7 @@ export class SnapshotRig {
         core,
         log,
         space: { known: false },
+        timeline: { add: () => undefined },
         transport: this.#transport(id),
       } as unknown as ReceivingDeps;
       const receiver = new SnapshotReceiver(parts, () => this.install());

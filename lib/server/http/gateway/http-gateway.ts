@@ -10,6 +10,7 @@ import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
 import { connectionOf, HttpConnection } from './http-connection.ts';
 import { createHttpServer } from './http-server.ts';
 import { LIVE_ROUTE, LiveStream, loadWebSockets } from './live-stream.ts';
+import { logRoute } from './log-route.ts';
 import { loadPrometheus, metricsRoute, nodeRoutes } from './node-routes.ts';
 import { RequestAnswerer } from './request-answerer.ts';
 import { holdingsOf } from '../../../node/api/requests.ts';
@@ -59,6 +60,7 @@ export class HttpGateway {
       ...overviewRoutes(overview),
       reloadRoute(() => server.reload()),
       backupRoute(node),
+      logRoute(server),
       metricsRoute(node, server, (why) => log.warn('http BAD_COUNT', { code: 'BAD_COUNT' }, why)),
       LIVE_ROUTE,
     ];

@@ -116,6 +116,7 @@ const PATHS = [
   'GET /healthz',
   'GET /readyz',
   'GET /v1/admin/backup',
+  'GET /v1/admin/log',
   'GET /metrics',
   'GET /v1/live (WebSocket)',
 ];

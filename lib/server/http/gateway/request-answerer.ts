@@ -269,7 +269,10 @@ async function handleRecorded(
   if (audit.isClosed) throw new CordwoodError('DISK_FULL', NOT_RECORDED);
   const action = route.right === 'backup' ? 'backup' : `admin.${route.path.split('/').at(-1)}`;
   const reply = await handleWhileAllowed(route, request, auth).catch(failureReply);
-  recordAdminReply(audit, actor, action, request.body, reply);
+  // Viewers poll several times per second, so their successful reads are counted instead of listed.
+  if (route.right === 'admin' && route.method === 'GET' && reply.status === 200)
+    audit.count({ actor, action, outcome: 'ok' }, 1);
+  else recordAdminReply(audit, actor, action, request.body, reply);
   return reply;
 }
 

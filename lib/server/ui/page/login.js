@@ -7,6 +7,7 @@ import { button, buttons, field, form } from './widgets.js';
  * @property {'none' | 'possible' | 'done'} login whether identities are checked, and whether somebody has logged in
  * @property {string | null} name
  * @property {readonly string[]} rights
+ * @property {boolean} [raftLog] whether the app that serves the page has enabled the Raft page
  * @property {boolean} [isMounted] whether an app serves the page, and so no WebSocket
  * @property {string} [namespace] the one that the user is confined to
  */

@@ -11,6 +11,7 @@ import { Names } from './names/names.js';
 import { nodesView, pageOf } from './nodes.js';
 import { followAddress } from './page.js';
 import { panels } from './panels.js';
+import { mayReadLog, openRaftPage, RAFT_LINK } from './raft/raft-page.js';
 import { findingsView, LEVELS, silenceView, verdictView } from './verdict.js';
 import { button } from './widgets.js';
 import { Work } from './queues/work.js';
@@ -102,6 +103,7 @@ async function begin(retryMs = 1_000) {
 
 /** Opens what the address names after its `#`, as soon as the user may read. */
 function followLink() {
+  if (location.hash === RAFT_LINK && !login.isOpen) return followAddress(() => openRaftPage(session));
   const [, path, name = '', query] = /^#(\w+)\/([^?]+)\??(.*)$/.exec(location.hash) ?? [];
   const follow = panels.find((panel) => panel.path === path)?.follow;
   if (follow === undefined || login.isOpen || !session.rights.includes('read')) return followAddress();
@@ -156,6 +158,7 @@ function fill(id, ...content) {
 
 function show() {
   fill('who', whoView());
+  fill('views', !login.isOpen && mayReadLog(session) && h('a', { href: RAFT_LINK }, 'Raft'));
   fill('work', !login.isOpen && work.view(session.rights));
   const isStale = overview !== null && feed.isStale;
   document.body.classList.toggle('stale', isStale);

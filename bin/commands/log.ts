@@ -1,0 +1,69 @@
+import { type Command, Option } from 'commander';
+import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { integer } from '../../lib/command-line/numbers.ts';
+import { oneLine } from '../../lib/util/text.ts';
+import { DEFAULT_LOG_ENTRIES, MAX_LOG_ENTRIES } from '../../protocol/client/log-report.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { ClusterLogs } from '../log/cluster-logs.ts';
+import { LogChanges } from '../log/log-changes.ts';
+import { logsIn, logTable, styleOfStdout } from '../log/log-table.ts';
+import { printRepeatedly } from '../log/print-repeatedly.ts';
+
+const TIMEOUT_MS = 2_000;
+const SHOWN_EVENTS = 20;
+
+interface LogOptions extends ClusterOptions {
+  readonly follow?: boolean;
+  readonly limit: number;
+  readonly from?: number;
+}
+
+/** Adds `cordwood log`. */
+export function register(program: Command): void {
+  const log = program
+    .command('log')
+    .summary('show the Raft log of every node, side by side')
+    .description(
+      'Shows the role, term, vote and latest log entries of every node, and a timeline of elections, truncations ' +
+        'and snapshot transfers. Works without a leader or a quorum. Requires the permission "admin".',
+    )
+    .option('-f, --follow', 'continue to print changes until interrupted')
+    .option(
+      '-n, --limit <n>',
+      `number of entries, at most ${MAX_LOG_ENTRIES}`,
+      integer('--limit', 1, MAX_LOG_ENTRIES),
+      DEFAULT_LOG_ENTRIES,
+    )
+    .addOption(
+      new Option('--from <index>', 'show the entries starting at this index')
+        .argParser(integer('--from', 1, 10 ** 15 - 1))
+        .conflicts('follow'),
+    );
+  clusterOptions(log, TIMEOUT_MS).action(showLog);
+}
+
+async function showLog(options: LogOptions): Promise<void> {
+  const { follow = false, json = false, from, limit } = options;
+  // Entries that arrive between two requests are missed unless the window includes them.
+  const logs = new ClusterLogs(options, { from, limit: follow && !json ? MAX_LOG_ENTRIES : limit });
+  await logs.refresh();
+  if (logs.reports.length === 0) throw logs.failure;
+  if (logsIn(logs.reports).length === 0)
+    throw new CordwoodError(
+      'UNSUPPORTED',
+      'no reachable node can show its log: upgrade the nodes to version 0.5.0 or later',
+    );
+  const style = styleOfStdout();
+  const asJson = (): string => oneLine(JSON.stringify({ nodes: logs.reports }));
+  process.stdout.write(
+    `${json ? asJson() : logTable(logs.reports, { entries: limit, events: SHOWN_EVENTS }, style)}\n`,
+  );
+  if (!follow) return;
+  const changes = new LogChanges(logs.reports, style);
+  await printRepeatedly(() => {
+    const lines = changes.next(logs.reports);
+    const text = lines.length === 0 ? '' : `${json ? asJson() : lines.join('\n')}\n`;
+    void logs.refresh();
+    return text;
+  });
+}

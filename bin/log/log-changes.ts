@@ -1,0 +1,62 @@
+import { namedNodes, oneLine } from '../../lib/util/text.ts';
+import type { LogReport, NodeLog, RaftEvent } from '../../protocol/client/log-report.ts';
+import { entryLines, eventLine, inTermColour, logsIn, nodeFacts, type TableStyle } from './log-table.ts';
+
+/** Turns successive reports into the lines of `cordwood log --follow`. */
+export class LogChanges {
+  readonly #style: TableStyle;
+  /** The last log of each node is retained while the node is unavailable, so that nothing is repeated on its return. */
+  readonly #logs = new Map<number, NodeLog>();
+  #nodeLines: readonly string[] = [];
+
+  constructor(printed: readonly LogReport[], style: TableStyle) {
+    this.#style = style;
+    this.next(printed);
+  }
+
+  /** Returns an escaped line for each change since the previous call. */
+  next(reports: readonly LogReport[]): string[] {
+    const logs = logsIn(reports);
+    const nodeLines = reports.map((report) => oneLine(`node ${report.id}: ${nodeFacts(report).join(', ')}`));
+    const events = logs.flatMap((log) => this.#newEvents(log)).sort((a, b) => a.time - b.time);
+    const lines = [
+      ...events.map((event) => eventLine(event, this.#style)),
+      ...nodeLines.filter((line) => !this.#nodeLines.includes(line)),
+      ...logs.flatMap((log) => this.#skippedEntries(log)),
+      ...this.#changedEntries(logs),
+    ];
+    this.#nodeLines = nodeLines;
+    for (const log of logs) this.#logs.set(log.id, log);
+    return lines;
+  }
+
+  #newEvents({ id, events }: NodeLog): RaftEvent[] {
+    const known = this.#logs.get(id)?.events ?? [];
+    return events.filter(({ time, text }) => !known.some((old) => old.time === time && old.text === text));
+  }
+
+  #skippedEntries({ id, entries, lastIndex }: NodeLog): string[] {
+    const first = (this.#logs.get(id)?.lastIndex ?? Infinity) + 1;
+    const last = (entries[0]?.index ?? lastIndex + 1) - 1;
+    return first <= last ? [oneLine(`node ${id}: entries ${first} to ${last} are not shown`)] : [];
+  }
+
+  /** Nodes on which the same entry has reached the same state share a line. */
+  #changedEntries(logs: readonly NodeLog[]): string[] {
+    const changes = new Map<string, { index: number; term: number; ids: number[] }>();
+    for (const { id, entries } of logs) {
+      const known = new Map(this.#logs.get(id)?.entries.map((entry) => [entry.index, entry]));
+      for (const entry of entries) {
+        const { index, term, state } = entry;
+        const old = known.get(index);
+        if (old?.term === term && old.state === state && (old.kind !== 'unread' || entry.kind === 'unread'))
+          continue;
+        const text = `${index} t${term} ${entryLines(entry).join('; ')}  ${state}`;
+        changes.set(text, { index, term, ids: [...(changes.get(text)?.ids ?? []), id] });
+      }
+    }
+    return [...changes]
+      .sort(([, a], [, b]) => a.index - b.index)
+      .map(([text, { term, ids }]) => inTermColour(`${text} on ${namedNodes(ids)}`, term, this.#style));
+  }
+}
