@@ -1,9 +1,9 @@
-# Alerts for Prometheus: name this file under rule_files. docs/monitoring.md explains the metrics.
+# Alerts for Prometheus: list this file under rule_files. docs/monitoring.md explains the metrics.
 groups:
   - name: cordwood
     rules:
-      # One of several clusters is missed for a day, since pods that cannot be scheduled are no targets, and for up to a
-      # week while its targets are down. These are known by their address, by their pod, or because their job has no other.
+      # If one of several clusters disappears, this fires for a day (unschedulable pods are not scrape targets), or for up to a
+      # week while its targets are down. Its targets are recognised by address, by pod, or because the job has no live target.
       - alert: CordwoodNoMetrics
         expr: >-
           absent(cordwood_info) or (
@@ -23,7 +23,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} knows no leader'
-          description: It takes no writes. Run "cordwood explain".
+          description: The node cannot accept writes. Run "cordwood explain".
       - alert: CordwoodLeaderNotScraped
         expr: >-
           max by (job, namespace) (cordwood_role{role="leader"}) == 0 and on (job, namespace) cordwood_leader_id > 0
@@ -31,7 +31,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Prometheus gets no metrics from the leader of {{ $labels.job }}'
-          description: Alerts about its disk, its commits and the backup cannot fire. Check that every node is a target, and is up.
+          description: Alerts about the leader's disk, commit latency and the backup cannot fire. Check that every node is a scrape target and is up.
       - alert: CordwoodPeerDown
         expr: cordwood_peer_connected == 0
         for: 1m
@@ -44,27 +44,27 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has lost data'
-          description: It neither leads nor serves until it has fetched its data again. Check its disk.
+          description: The node is in quarantine, and neither leads nor serves requests until it has repaired its data from its peers. Check its disk.
       - alert: CordwoodClockDiffers
         expr: abs(cordwood_clock_offset_seconds) >= 2
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'The clock of {{ $labels.instance }} differs from that of most nodes'
-          description: Set it, and let NTP keep it right.
+          description: Correct the clock, and keep it synchronised with NTP.
       - alert: CordwoodDiskLow
         expr: cordwood_disk_low == 1
         labels: { severity: critical }
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
-          description: Free up space, or the cluster will take no writes.
+          description: Free up space, or the cluster will reject writes.
       - alert: CordwoodDiskTooSmall
         expr: cordwood_disk_catch_up_bytes > (cordwood_disk_free_bytes > 0)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has no room to catch up after a long absence'
-          description: Give it a larger disk, or remove data.
+          summary: '{{ $labels.instance }} has too little free disk space to catch up after a long outage'
+          description: Give the node a larger disk, or remove data.
       - alert: CordwoodDiskNeedsRepairs
         expr: >-
           changes(cordwood_pages_repaired_total[1d]) > 2 or changes(cordwood_files_repaired_total[1d]) > 2
@@ -78,14 +78,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has damaged data that no other node can supply'
-          description: cordwood explain names it. Overwrite or remove it.
+          description: Run "cordwood explain" to list the damaged data, then overwrite or remove that data.
       - alert: CordwoodAnswersDiffer
         expr: cordwood_answers_differ == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} and another node have answered the same commands differently'
-          description: cordwood explain names the command. Make a backup at the leader before you restart a node.
+          summary: '{{ $labels.instance }} and another node returned different results for the same commands'
+          description: Run "cordwood explain" to identify the command. Take a backup from the leader before you restart a node.
       - alert: CordwoodMemoryLow
         expr: cordwood_memory_fill_ratio > 0.8
         for: 5m
@@ -107,15 +107,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} cannot take snapshots'
-          description: Its log keeps growing. Run "cordwood explain".
-      # While a node restarts, no other may know the lag, which must not end the alert.
+          description: The node's Raft log grows until a snapshot succeeds. Run "cordwood explain".
+      # While a node restarts, the lag may be unknown to all other nodes. That gap must not resolve the alert.
       - alert: CordwoodBackupBehind
         expr: max by (job, namespace) (max_over_time(cordwood_backup_lag_seconds[2m])) > 90
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: 'The backup lacks at least the last {{ $value | humanizeDuration }}'
-          description: A restore would lose these writes. Run "cordwood explain".
+          summary: 'The backup is at least {{ $value | humanizeDuration }} behind the cluster'
+          description: A restore would lose the writes made in that period. Run "cordwood explain".
       - alert: CordwoodBackupNotShipped
         expr: >-
           max by (job, namespace) (cordwood_backup_shipping) == 0
@@ -123,15 +123,15 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: The leader ships no backup
+          summary: The leader is not uploading the continuous backup
           description: Other nodes have --backup-to. Give the leader the same settings.
       - alert: CordwoodBackupFailing
         expr: max by (job, namespace) (cordwood_backup_failing) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A task of the backup keeps failing
-          description: Bases or deletions fail, or a follower cannot read the store. Run "cordwood explain".
+          summary: A continuous backup task keeps failing
+          description: Uploading base snapshots or deleting expired objects fails, or a follower cannot read the backup store. Run "cordwood explain".
       - alert: CordwoodCertificateExpires
         expr: >-
           (cordwood_cert_expires_seconds - time() and cordwood_cert_overdue_seconds < time())
@@ -139,7 +139,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
-          description: Renew it with "cordwood cert renew", and copy it to the node.
+          description: Renew the certificate with "cordwood cert renew", and copy it to the node.
       # Covers every finding, including those without a rule of their own. Specific rules fire sooner.
       - alert: CordwoodNeedsAttention
         expr: max by (job, namespace, code) (cordwood_findings) > 0
@@ -154,17 +154,17 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} cannot use its --auth file'
-          description: Removed tokens still work, and the node may not start again. "cordwood explain" names the mistake.
+          description: Removed tokens still work, and the node might fail to restart. Run "cordwood explain" to see the error in the file.
       # Set the limit to the latency that your clients tolerate.
       - alert: CordwoodSlowCommits
         expr: histogram_quantile(0.99, rate(cordwood_commit_seconds_bucket[5m])) > 0.5
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: One write in a hundred takes longer than {{ $value | humanizeDuration }} on {{ $labels.instance }}
+          summary: The p99 commit latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}
           description: Look for a slow disk or network. Run "cordwood explain".
-  # All nodes describe all queues. These rules go by the leader, because a node that is cut off sees no work being done.
-  # While Prometheus sees no leader, they go by the nodes that know one. Nodes are scraped at different moments, so a
+  # Every node reports every queue. These rules use the leader's metrics, because a partitioned node sees no progress.
+  # While Prometheus sees no leader, they use the nodes that know one. Nodes are scraped at different moments, so a
   # change of leader would otherwise resolve these alerts.
   # On Kubernetes, Prometheus has a label "namespace" of its own, and renames Cordwood's to "exported_namespace".
   - name: cordwood-work
@@ -177,8 +177,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'No worker takes the jobs of the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }}'
-          description: Start its workers, or check that they use this name and reach the cluster.
+          summary: 'No worker is taking jobs from the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }}'
+          description: Start the queue's workers, or check that they use this queue name and can reach the cluster.
       # Set the limit to the delay that your jobs tolerate.
       - alert: CordwoodQueueBacklog
         expr: >-
@@ -194,7 +194,7 @@ groups:
       # A replaced pod has a new address, and a node that starts counts old failures again. So the three parts are:
       # 1. The cluster's total has grown, whichever node reported it 15 minutes ago. If none did, it differs from the
       #    last one before that: a queue that was dropped counts from 0 again.
-      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node that has led, and has not
+      # 2. For BullMQ, where each node keeps its own count: the count has grown on a node that has led, and has not
       #    restarted. Others may only be catching up, and so may a new pod until it leads.
       # 3. A queue is new, and has failures. If Prometheus itself is new, only failed jobs that are still there count.
       - alert: CordwoodJobsFailed
@@ -243,7 +243,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Most attempts in the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} fail'
-          description: Look at the errors of its handler. Pause the queue to keep its jobs from using up their attempts.
+          description: Check the errors of the job handler. Pause the queue to keep its jobs from using up their attempts.
       # During a rollout, an old worker may hold a run for some seconds.
       - alert: CordwoodRunsHeld
         expr: >-
@@ -254,7 +254,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} runs of the workflow {{ $labels.workflow }} in {{ or $labels.exported_namespace $labels.namespace }} are held'
-          description: Their code has a bug, or disagrees with their journals. Fix it or roll it back. "cordwood workflow held" has the reasons.
+          description: The workflow code has a bug, or does not match the journals of these runs. Fix the code or roll it back. "cordwood workflow held" lists the reasons.
       - alert: CordwoodScheduleFailing
         expr: >-
           max by (job, namespace, exported_namespace, type, queue, schedule) (cordwood_schedule_failures
@@ -263,7 +263,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The schedule {{ $labels.schedule }} of {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} has failed {{ $value }} times in a row'
-          description: Look at why its jobs fail in the dashboard.
+          description: Check the failure reasons of the schedule's jobs in the dashboard.
       - alert: CordwoodBacklogsOmitted
         expr: >-
           max by (job, namespace, exported_namespace) (cordwood_work_omitted_backlogs
@@ -273,10 +273,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} queues with jobs in {{ or $labels.exported_namespace $labels.namespace }} have no metrics'
-          description: An autoscaler takes them for empty. Use fewer queues, and groups within them.
+          description: An autoscaler will treat these queues as empty. Use fewer queues, with job groups within them.
   - name: cordwood-namespaces
     rules:
-      # It goes on firing while the namespace is full, so that nobody is told that it has been resolved.
+      # This alert continues to fire while the namespace is full, to avoid a misleading "resolved" notification.
       - alert: CordwoodNamespaceAlmostFull
         expr: >-
           max by (job, namespace, exported_namespace) (cordwood_namespace_bytes / cordwood_namespace_quota_bytes
@@ -285,7 +285,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The namespace {{ or $labels.exported_namespace $labels.namespace }} has used {{ $value | humanizePercentage }} of its quota'
-          description: Remove data from it, or raise its maxBytes in the --auth file.
+          description: Remove data from the namespace, or raise its maxBytes in the --auth file.
       - alert: CordwoodNamespaceFull
         expr: >-
           max by (job, namespace, exported_namespace) (cordwood_namespace_bytes / cordwood_namespace_quota_bytes
@@ -294,4 +294,4 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The namespace {{ or $labels.exported_namespace $labels.namespace }} is full'
-          description: It refuses commands that add data. Remove data from it, or raise its maxBytes in the --auth file.
+          description: The namespace rejects commands that add data. Remove data from it, or raise its maxBytes in the --auth file.

@@ -8,7 +8,7 @@ x-node: &node
   image: cordwood:0.5.0
   restart: unless-stopped
   read_only: true
-  # `cordwood undo` and `cordwood restore` compute an old state there.
+  # `cordwood undo` and `cordwood restore` rebuild an earlier state in this temporary directory.
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
@@ -18,7 +18,7 @@ x-node: &node
     CORDWOOD_ID: auto
     CORDWOOD_CLUSTER: node1:12379,node2:12379,node3:12379
     CORDWOOD_PEER_LISTEN: 0.0.0.0:12379
-    # It takes back mistakes, but is lost with this host. For more, name a bucket.
+    # This backup can undo mistakes, but is lost with this host. For disaster recovery, use an S3 bucket.
     CORDWOOD_BACKUP_TO: /backup
     CORDWOOD_WAIT_FOR_RESTORE: 'true'
   healthcheck:

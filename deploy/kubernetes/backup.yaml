@@ -1,5 +1,5 @@
-# The nodes ship their backup themselves. Once a week, this reads all of it, and fails if an object is missing or altered,
-# or if they have stopped shipping.
+# The nodes upload the backup continuously. Once a week, this job reads the whole backup, and fails if an object is
+# missing or altered, or if the nodes have stopped uploading.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

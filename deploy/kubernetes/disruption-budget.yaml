@@ -1,4 +1,4 @@
-# Nodes of the Kubernetes cluster are emptied one at a time.
+# When Kubernetes nodes are drained, only one Cordwood pod is evicted at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,5 @@
-# Only nodes reach the port of nodes. Prometheus and pods with the label cordwood-client: "true" reach that of clients.
+# Only Cordwood nodes can reach the peer port.
+# Prometheus and pods with the label cordwood-client: "true" can reach the client port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -17,7 +18,7 @@ spec:
         - namespaceSelector: { matchLabels: { cordwood-client: 'true' } }
           podSelector: { matchLabels: { cordwood-client: 'true' } }
       ports: [{ port: clients }]
-    # Metrics are on the port of clients. Change the name if Prometheus runs in another namespace.
+    # Metrics are served on the client port. Change the name if Prometheus runs in another namespace.
     - from:
         - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } }
           podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } }

@@ -1,4 +1,4 @@
-# The name of each pod, for the other nodes. Nodes must find each other before any of them is ready.
+# Gives each pod a DNS name for peer connections. Nodes must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,7 +11,7 @@ spec:
     - { name: peers, port: 12379 }
     - { name: clients, port: 12380 }
 ---
-# For clients: any node that is ready.
+# Routes clients to any node that is ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -5,7 +5,7 @@ metadata:
 spec:
   serviceName: cordwood-nodes
   replicas: 3
-  # A new cluster begins when all its nodes run, so they must not wait for each other.
+  # A new cluster forms only when all its nodes are running, so the pods must start in parallel.
   podManagementPolicy: Parallel
   # In a new cluster, pods are numbered as the nodes are: from 1.
   ordinals: { start: 1 }
@@ -42,7 +42,7 @@ spec:
           envFrom:
             - secretRef: { name: cordwood-backup }
           env:
-            # A pod that lost its volume comes back under another number: see docs/deploy.md.
+            # A pod that lost its volume rejoins with a new node ID: see docs/deploy.md.
             - { name: CORDWOOD_ID, value: auto }
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -54,15 +54,15 @@ spec:
             - { name: CORDWOOD_PORT, value: '12380' }
             - { name: CORDWOOD_DATA, value: /data/node }
             - { name: CORDWOOD_LOG_FORMAT, value: json }
-            # If all volumes are lost, the pods wait for a restore, and begin no empty cluster.
+            # If all volumes are lost, the pods wait for a restore instead of starting an empty cluster.
             - { name: CORDWOOD_WAIT_FOR_RESTORE, value: 'true' }
-            # With TLS and identities (see docs/deploy.md), and the volumes below:
+            # With TLS and authentication (see docs/deploy.md), and the volumes below:
             # - { name: CORDWOOD_CERTS, value: /etc/cordwood/certs }
             # - { name: CORDWOOD_AUTH, value: /etc/cordwood/auth/auth.json }
           ports:
             - { name: peers, containerPort: 12379 }
             - { name: clients, containerPort: 12380 }
-          # A day, because a pod that waits for a restore does not answer, and a restart would end the restore.
+          # Allow one day, because a pod that waits for a restore does not answer, and a restart would end the restore.
           startupProbe:
             httpGet: { path: /healthz, port: clients }
             periodSeconds: 5
@@ -77,9 +77,9 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           lifecycle:
-            # Clients turn to other nodes first.
+            # Give clients time to switch to other nodes before this node stops.
             preStop: { sleep: { seconds: 5 } }
-          # Twice the data and 200 MB; see docs/sizing.md.
+          # Allow twice the data size plus 200 MB; see docs/sizing.md.
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 1Gi }
@@ -89,7 +89,7 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
-            # `cordwood undo` and `cordwood restore` compute an old state there.
+            # `cordwood undo` and `cordwood restore` rebuild an earlier state in this temporary directory.
             - { name: tmp, mountPath: /tmp }
             - { name: backup-key, mountPath: /etc/cordwood/backup, readOnly: true }
             # - { name: certs, mountPath: /etc/cordwood/certs, readOnly: true }

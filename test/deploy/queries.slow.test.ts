@@ -80,7 +80,7 @@ function ofNode(n: number): Metrics {
 const both = (value: number): string => `new-a=${value} new-b=${value}`;
 const SHOWN: Readonly<Record<string, readonly (readonly [string, string])[]>> = {
   Leader: [['=1', '=1']],
-  'Nodes that answer': [['=2', '=2']],
+  'Nodes reporting metrics': [['=2', '=2']],
   'Lost connections': [['=2', '=0']],
   'In quarantine': [['=2', '=0']],
   'Disks nearly full': [['=2', '=0']],
@@ -90,16 +90,16 @@ const SHOWN: Readonly<Record<string, readonly (readonly [string, string])[]>> = 
   ],
   'Waiting jobs': [['shop/mail=20 blog/mail=1', 'shop/mail=0 blog/mail=0']],
   'Age of the oldest job': [['shop/mail=30 blog/mail=0', 'shop/mail=0 blog/mail=0']],
-  'Jobs in and out': [
+  'Jobs added and completed': [
     ['shop/mail=3 blog/mail=0', 'shop/mail=0 blog/mail=0'],
     ['shop/mail=2 blog/mail=0', 'shop/mail=0 blog/mail=0'],
   ],
   'Failed attempts': [['shop/mail=1 blog/mail=0', 'shop/mail=0 blog/mail=0']],
-  'Size of namespaces': [['shop=500 blog=7', 'shop=0 blog=0']],
-  'Use of quotas': [['shop=0.5', 'shop=0']],
+  'Namespace size': [['shop=500 blog=7', 'shop=0 blog=0']],
+  'Quota usage': [['shop=0.5', 'shop=0']],
   'Commands by namespace': [['shop=4', 'shop=0']],
-  'Held back by a rate': [['shop=2', '']],
-  'Who leads': [['new-a=1 new-b=3', both(1)]],
+  'Rate-limited clients': [['shop=2', '']],
+  'Leader seen by each node': [['new-a=1 new-b=3', both(1)]],
   Writes: [
     ['=10', '=0'],
     ['=6', '=0'],
@@ -108,16 +108,16 @@ const SHOWN: Readonly<Record<string, readonly (readonly [string, string])[]>> = 
     ['busy=2', ''],
     ['503=4', ''],
   ],
-  'Time to commit': [
+  'Commit latency': [
     [both(1.33), both(0.5)],
     [both(1.99), both(0.99)],
   ],
-  'Time to sync': [
+  'Log fsync latency': [
     [both(1.33), both(0.5)],
     [both(1.99), both(0.99)],
   ],
-  'Lag behind the leader': [['3=40', '3=0']],
-  'Entries that wait': [
+  'Replication lag': [['3=40', '3=0']],
+  'Pending log entries': [
     [both(5), both(0)],
     [both(2), both(0)],
   ],
