@@ -36,7 +36,7 @@ export async function loadGrpc(): Promise<Grpc> {
     if ((cause as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw cause;
     throw new CordwoodError(
       'UNSUPPORTED',
-      'Dapr is served over gRPC, which is not installed: npm install @grpc/grpc-js @grpc/proto-loader @grpc/reflection',
+      'the gRPC packages that cordwood dapr needs are not installed: npm install @grpc/grpc-js @grpc/proto-loader @grpc/reflection',
       { cause },
     );
   });
@@ -60,6 +60,7 @@ async function findFolder(): Promise<string> {
     const folder = path.join(at, FOLDER);
     const found: string[] = await readdir(folder).catch(() => []);
     if (found.includes(FILE)) return folder;
-    if (path.dirname(at) === at) throw new Error(`${FOLDER}/${FILE} is not there`);
+    if (path.dirname(at) === at)
+      throw new Error(`${FOLDER}/${FILE} is missing from the package: reinstall cordwood`);
   }
 }

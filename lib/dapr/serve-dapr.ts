@@ -124,8 +124,12 @@ async function removeStale(file: string): Promise<void> {
   const found = await lstat(file).catch(() => null);
   if (found === null) return;
   // An ordinary file refuses connections in the same way as an unused socket.
-  if (!found.isSocket()) throw new Error('there is another file with this name');
-  if (await isServed(file)) throw new CordwoodError('ADDRESS_IN_USE', `another process serves ${file}`);
+  if (!found.isSocket()) throw new Error('the path already exists and is not a socket');
+  if (await isServed(file))
+    throw new CordwoodError(
+      'ADDRESS_IN_USE',
+      `another process serves ${file}: stop that process, or choose another path with --socket`,
+    );
   await rm(file, { force: true });
 }
 
@@ -253,7 +257,12 @@ class SidecarConnection {
       else if (topic === null || topic.name === '')
         call.emit(
           'error',
-          this.#toStatus(new CallError('INVALID_ARGUMENT', 'the first request names no topic')),
+          this.#toStatus(
+            new CallError(
+              'INVALID_ARGUMENT',
+              'the first request of a subscription stream must specify a topic',
+            ),
+          ),
         );
       else {
         call.pause();

@@ -31,7 +31,11 @@ export class Stores {
   async client(): Promise<Client> {
     if (this.#client !== null) return this.#client;
     const client = await Promise.race([this.#connecting, sleep(CONNECT_TIMEOUT_MS, null, { ref: false })]);
-    if (client === null) throw new CallError('UNAVAILABLE', 'no node of the cluster can be reached yet');
+    if (client === null)
+      throw new CallError(
+        'UNAVAILABLE',
+        'no node of the cluster can be reached yet: check that the cluster is running, and retry',
+      );
     return (this.#client = client);
   }
 
@@ -92,8 +96,8 @@ export class Initialisations {
     if (other !== undefined)
       throw new CallError(
         'FAILED_PRECONDITION',
-        'several apps use this socket, and this connection has named no consumerID: restart the sidecar, and ' +
-          'give each app a socket of its own',
+        'several apps use this socket, and this connection did not specify a consumerID: ' +
+          'restart the sidecar, and give each app a socket of its own',
       );
     found?.connections.add(connection);
     return found?.properties ?? {};

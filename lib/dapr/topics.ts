@@ -77,7 +77,7 @@ export class Subscriptions {
     const most = MAX_QUEUE_NAME_BYTES - Buffer.byteLength(this.#prefix) - 12;
     throw new CallError(
       'INVALID_ARGUMENT',
-      `the names of topic and consumer have at most ${most} bytes together`,
+      `the topic name and the consumer ID together must be at most ${most} bytes long`,
     );
   }
 }
@@ -124,7 +124,10 @@ export class Publisher {
   publish(topic: string, { data, contentType, metadata }: DaprMessage): Promise<void> {
     const bytes = data.length + MESSAGE_BYTES;
     if (this.#bytes + bytes > MAX_WAITING_BYTES)
-      throw new CallError('RESOURCE_EXHAUSTED', 'too many messages wait for the cluster');
+      throw new CallError(
+        'RESOURCE_EXHAUSTED',
+        'too many messages are waiting to be written to the cluster: retry later',
+      );
     this.#bytes += bytes;
     return new Promise((resolve, reject) => {
       const entry = { message: { data: toStored(data), contentType, metadata }, bytes, resolve, reject };
@@ -174,7 +177,7 @@ export class Publisher {
       this.#full.add(queue);
       throw new CallError(
         'RESOURCE_EXHAUSTED',
-        `a subscription does not keep up, and nothing is published until it has capacity: ${error.message} (${queue})`,
+        `a subscription's queue is full, so publishing to the topic is rejected until the subscriber catches up: ${error.message} (${queue})`,
       );
     }
   }

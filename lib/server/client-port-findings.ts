@@ -21,8 +21,9 @@ export function aboutClientName(
   if (isFor(leaf, host, true)) return [];
   const known = names.hosts.join(', ') || 'no address';
   const message =
-    `${origin} does not name ${host}, where clients are told to reach this node, but ${known}: many of them refuse ` +
-    `it. Set --client-address to a name in it, or make one that fits: ${newCertificate(names.hosts, id, host)}`;
+    `${origin} does not name ${host}, this node's advertised client address (it covers ${known}), ` +
+    'so many clients will reject the certificate. Set --client-address to a name in the certificate, ' +
+    `or issue a new certificate: ${newCertificate(names.hosts, id, host)}`;
   return [misfit('client', 'warning', message, host)];
 }
 
@@ -33,7 +34,8 @@ export function aboutOpenClientPort(
 ): Finding[] {
   if (isLoopback(host) || (hasTls && hasAuth)) return [];
   const where = `the client port, ${formatAddress(host, port)}, is open to the network without`;
-  if (hasAuth) return [openPort('clients', `${where} TLS: others on the way can read the data. Add --certs`)];
+  if (hasAuth)
+    return [openPort('clients', `${where} TLS: anyone on the network path can read the data. Add --certs`)];
   const missing = hasTls ? 'logins' : 'logins and TLS';
   const remedy = hasTls ? 'Add --auth' : 'Add --auth and --certs';
   const text = `${where} ${missing}: anyone who can reach this port can read and change all data. ${remedy}`;

@@ -8,13 +8,13 @@ import {
 } from '../util/check-options.ts';
 
 /**
- * What one server accepts from clients. Sizes in bytes, times in milliseconds. The defaults suit a host with 1 GiB
+ * Resource limits of one server. Sizes in bytes, times in milliseconds. The defaults suit a host with 1 GiB
  * of memory.
  */
 export interface ServerLimits {
   /**
    * Open client connections, HTTP and binary together. Beyond the limit, the server accepts a few more, but answers
-   * only questions about health, metrics and the cluster on them. Default 10,000, and never more than the process may
+   * only health, metrics and cluster status requests on them. Default 10,000, and never more than the process may
    * open (`ulimit -n`) minus 320 files, which are reserved for the node and for those few connections. Of a limit
    * above 10,320, the node takes up to an eighth of the rest for its page files.
    */
@@ -23,8 +23,8 @@ export interface ServerLimits {
   readonly maxConnectionsPerAddress: number;
   /**
    * Requests that clients without a login may send from one IP address (for IPv6: from one /64 network) in a second.
-   * Binary connections that send more are read more slowly; HTTP requests beyond the limit get 429. Questions about the
-   * node and the cluster are not limited. `anonymous` in the `auth` file can have another limit. Default: unlimited.
+   * Binary connections that send more are read more slowly; HTTP requests beyond the limit get 429. Node and cluster
+   * status requests are not limited. `anonymous` in the `auth` file can have another limit. Default: unlimited.
    */
   readonly requestsPerSecondPerAddress: number;
   /** Bytes that clients without a login may send from one address in a second. Default: unlimited. */
@@ -87,7 +87,7 @@ export interface ServerLimits {
    * one more is closed. Default 32,768.
    */
   readonly maxWaitingRequests: number;
-  /** How long the gateway tries to carry out an HTTP request that sets no timeout of its own. Default 5,000. */
+  /** How long the gateway tries to complete an HTTP request that sets no timeout of its own. Default 5,000. */
   readonly commandTimeoutMs: number;
   /** The longest timeout an HTTP request may set. Default 60,000. */
   readonly maxCommandTimeoutMs: number;

@@ -24,7 +24,7 @@ import { networksOf } from './proxies.ts';
 export interface ServerOptions {
   /**
    * The node that answers the requests. The server does not own it: to stop both, call `node.resign()`, close the
-   * server, then close the node. If the node stops by itself, the server closes.
+   * server, then close the node. The server closes automatically if the node stops.
    */
   readonly node: Requests;
   /** The address and port for clients. */
@@ -42,11 +42,11 @@ export interface ServerOptions {
   };
   /** Default: no logging. */
   readonly logger?: Logger | undefined;
-  /** Limits of connections, sizes and times. Each has a default. */
+  /** Connection limits, size limits and timeouts. Each has a default. */
   readonly limits?: GivenLimits | undefined;
   /** Host names (without port) that HTTP requests may use in addition to the loopback names; see `http-defence.ts`. */
   readonly allowedHosts?: readonly string[] | undefined;
-  /** The file that defines who may do what (docs/security.md). Without it, everybody may do everything. */
+  /** The file that defines users and permissions (docs/security.md). Without it, every client has all permissions. */
   readonly auth?: string | undefined;
   /** @internal The text of such a file, for a port that only this process uses. The node does not report on that port. */
   readonly privateAuth?: string | undefined;
@@ -55,15 +55,15 @@ export interface ServerOptions {
   /** A file for the audit log: who did what, when and from where. */
   readonly audit?: string | AuditSettings | undefined;
   /**
-   * Networks of proxies and load balancers, such as `10.0.0.0/8`. Only they may name the client of a connection: in a
+   * Networks of proxies and load balancers, such as `10.0.0.0/8`. Only these may report a client's address, in a
    * PROXY header, `X-Forwarded-For` or `Forwarded`.
    */
   readonly proxyFrom?: readonly string[] | undefined;
-  /** Certificates that let the port also accept TLS. Without them, all connections are plain. */
+  /** Certificates that let the port also accept TLS. Without them, all connections are plaintext. */
   readonly tls?: ServerTlsOptions | undefined;
   /** The dashboard at `/ui/` (docs/monitoring.md). Default: true. */
   readonly ui?: boolean | undefined;
-  /** Send the metrics to a StatsD daemon: its `host:port`, or an object with more settings. Default: nowhere. */
+  /** Send the metrics to a StatsD daemon: its `host:port`, or an object with more settings. Default: disabled. */
   readonly statsd?: string | StatsdSettings | undefined;
 }
 
@@ -116,6 +116,6 @@ export interface ReloadOutcome {
   readonly changed: boolean;
   /** Why the files on the disk are not in use, with the remedy; null if they are. */
   readonly fault: string | null;
-  /** What in the `--auth` file allows more or less than it seems to. Absent if there is nothing. */
+  /** Warnings about `--auth` file entries that grant more or less access than they appear to. Absent if there are none. */
   readonly warnings?: readonly string[];
 }

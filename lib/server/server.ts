@@ -158,7 +158,7 @@ class ClientServer extends ServerState implements Server {
     this.#listener = listener;
     listener.on('connection', (socket) => this.#arrivals.accept(socket));
     listener.maxConnections = this.sockets.maxAccepted;
-    listener.on('drop', () => this.log.warn('drop', {}, 'too many connections: one was closed'));
+    listener.on('drop', () => this.log.warn('drop', {}, 'too many connections: a new connection was closed'));
     // An error here means that one connection could not be accepted, mostly because no file descriptor was free.
     listener.on('error', (error) =>
       this.log.warn('accept', { error: error.message }, 'could not accept a connection'),
@@ -276,7 +276,7 @@ class ClientServer extends ServerState implements Server {
         this.log.warn(
           protocol,
           { err: error },
-          `${protocol.toUpperCase()} cannot be served; if this lasts, restart the process`,
+          `${protocol.toUpperCase()} cannot be served; if the error persists, restart the process`,
         );
         socket.destroy();
       });

@@ -50,7 +50,7 @@ export async function askByName(
   if (answer.peerAddress === name) return answer;
   throw new CordwoodError(
     'UNREACHABLE',
-    `the replica at ${address} has ended, and another one listens there now`,
+    `the replica at ${address} has stopped, and a different replica now listens at that address`,
   );
 }
 
@@ -106,7 +106,11 @@ function ask(
     const notReached = (error: NodeJS.ErrnoException | null): void => {
       const why = faultText(dialFault({ host, port }, error));
       if (error?.code?.startsWith('ERR_SSL') === true)
-        fail(new CordwoodError('PROTOCOL_ERROR', `no encrypted connection with ${why}`, { cause: error }));
+        fail(
+          new CordwoodError('PROTOCOL_ERROR', `cannot establish a TLS connection with ${why}`, {
+            cause: error,
+          }),
+        );
       else fail(new CordwoodError('UNREACHABLE', `no node answers at the peer address ${why}`));
     };
     const onAbort = (): void => {

@@ -26,15 +26,15 @@ export const TRANSIENT_FAULTS: ReadonlySet<string> = new Set([
   'ETIMEDOUT',
 ]);
 
-const NOT_ENCRYPTED = 'it does not encrypt: start that node with --certs, too';
+const NOT_ENCRYPTED = 'the peer does not encrypt its connections: start that node with --certs, too';
 const MEANINGS: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'nothing listens there',
   ETIMEDOUT: 'no answer',
-  ENOTFOUND: 'no such name',
-  EAI_AGAIN: 'the name servers do not answer',
-  EHOSTUNREACH: 'no such host in that network',
+  ENOTFOUND: 'host name not found',
+  EAI_AGAIN: 'the DNS servers do not answer',
+  EHOSTUNREACH: 'host unreachable',
   ENETUNREACH: 'no route to that network',
-  ECONNRESET: 'it ended the connection',
+  ECONNRESET: 'connection reset by peer',
   // Which of the two it is depends on the version of OpenSSL.
   ERR_SSL_WRONG_VERSION_NUMBER: NOT_ENCRYPTED,
   ERR_SSL_PACKET_LENGTH_TOO_LONG: NOT_ENCRYPTED,
@@ -124,6 +124,6 @@ export function foreignAnswer(bytes: Uint8Array): string | null {
     .toString('latin1')
     .split(/[\r\n]/, 1);
   if (line.startsWith('cordwood: '))
-    return 'it is the port for clients of a node, and nodes talk to each other on another one';
+    return "that port is a node's client port; use the node's peer port instead";
   return /^[\x20-\x7e]{4,}$/.test(line) ? `another program answers there: ${JSON.stringify(line)}` : null;
 }

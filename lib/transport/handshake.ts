@@ -42,7 +42,7 @@ export class HandshakeBuffer {
     const end = nextFrameEnd(this.bytes, this.#offsetBytes, this.bytes.length, MAX_HANDSHAKE_BYTES);
     if (end === -1) return false;
     if (end !== this.bytes.length || this.#overflown) {
-      throw new CordwoodError('PROTOCOL_ERROR', 'data was sent before the handshake was answered');
+      throw new CordwoodError('PROTOCOL_ERROR', 'the peer sent data before the handshake was complete');
     }
     return true;
   }
@@ -84,7 +84,7 @@ export const TLS_HANDSHAKE = 0x16;
 /** Describes a connection that does not come from a peer, or comes from a peer that encrypts while this node cannot. */
 export function describeForeignBytes(bytes: Uint8Array): string {
   return bytes[0] === TLS_HANDSHAKE
-    ? 'is encrypted, and this node has no certificate: start it with --certs'
+    ? 'is encrypted, but this node has no certificate: start this node with --certs'
     : 'is not from a cluster peer';
 }
 
@@ -117,8 +117,8 @@ export function judgeTwin(hello: Hello, answering: string | undefined): PeerRefu
   return {
     code: 'WRONG_NODE',
     message:
-      `node ${from} answers at ${answering}, and another process that calls itself node ${from} came from ` +
-      `${peerAddress}: does it run on a copy of the directory?`,
+      `node ${from} answers at ${answering}, but another process that claims to be node ${from} connected ` +
+      `from ${peerAddress}: check whether that process runs on a copy of the data directory`,
   };
 }
 
@@ -126,7 +126,7 @@ export function judgeTwin(hello: Hello, answering: string | undefined): PeerRefu
 export function unknownPeer(hello: Hello, identity: PeerIdentity): PeerRefusal {
   return {
     code: 'UNKNOWN_PEER',
-    message: `node ${hello.from} is not a member of this cluster as node ${identity.nodeId} knows it`,
+    message: `node ${hello.from} is not a member of this cluster according to the configuration on node ${identity.nodeId}`,
   };
 }
 
@@ -147,17 +147,20 @@ export function judgeIdentity(other: PeerIntroduction, identity: PeerIdentity): 
   if (other.clusterId !== identity.clusterId) {
     return {
       code: 'WRONG_CLUSTER',
-      message: `node ${other.from} belongs to cluster ${other.clusterId}, node ${identity.nodeId} to ${identity.clusterId}`,
+      message: `node ${other.from} belongs to cluster ${other.clusterId}, but node ${identity.nodeId} belongs to cluster ${identity.clusterId}`,
     };
   }
   if (other.to !== identity.nodeId) {
     return {
       code: 'WRONG_NODE',
-      message: `node ${other.from} meant to reach node ${other.to}, and node ${identity.nodeId} answered`,
+      message: `node ${other.from} meant to reach node ${other.to}, but node ${identity.nodeId} answered`,
     };
   }
   if (other.from === identity.nodeId) {
-    return { code: 'WRONG_NODE', message: `another node calls itself node ${identity.nodeId} too` };
+    return {
+      code: 'WRONG_NODE',
+      message: `another node also claims to be node ${identity.nodeId}: give each node a unique ID`,
+    };
   }
   return null;
 }

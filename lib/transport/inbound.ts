@@ -107,7 +107,11 @@ export class InboundConnection {
 
   #limitIntroduction(): () => void {
     return this.#context.setTimer(this.#context.limits.acceptTimeoutMs, () => {
-      this.#host.rejected(0, 'TIMEOUT', `a connection from ${this.from} did not introduce itself`);
+      this.#host.rejected(
+        0,
+        'TIMEOUT',
+        `a connection from ${this.from} did not complete the peer handshake in time`,
+      );
       this.#socket.destroy();
     });
   }
@@ -151,7 +155,7 @@ export class InboundConnection {
         this.#host.rejected(
           0,
           'PROTOCOL_ERROR',
-          `no TLS with a connection from ${this.from}: ${error.message}`,
+          `the TLS handshake failed on a connection from ${this.from}: ${error.message}`,
         );
       },
     });

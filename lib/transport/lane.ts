@@ -112,7 +112,7 @@ export class OutgoingLane implements DialHost {
     for (const part of parts) bytes += part.length;
     const { maxFrameBytes } = this.#output;
     if (bytes <= maxFrameBytes) return this.#output.add(parts, bytes);
-    const message = `a frame of ${bytes} bytes is more than node ${this.#peer} takes (${maxFrameBytes})`;
+    const message = `a frame of ${bytes} bytes exceeds the frame size limit of node ${this.#peer} (${maxFrameBytes} bytes)`;
     this.#host.rejected(this.#peer, 'TOO_LARGE', message);
     return false;
   }

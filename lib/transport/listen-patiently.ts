@@ -63,7 +63,7 @@ export async function listenPatiently(
       }
     }
     await pause(runtime, RETRY_MS);
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, 'startup was aborted');
   }
 }
 
@@ -83,7 +83,7 @@ async function obstacleOf(
   if (holder === null) return { error, timeoutMs: Math.max(inUseMs, 2 * RETRY_MS) };
   const message =
     `nothing listens on ${formatAddress(host, port)}, but the system has given the port to an outgoing connection` +
-    `${holder === 'closed' ? ', which has ended and frees it within a minute' : ''}. To prevent this, choose a port ` +
+    `${holder === 'closed' ? ', which has closed and will release the port within a minute' : ''}. To prevent this, choose a port ` +
     `below 32768, or reserve it: sysctl net.ipv4.ip_local_reserved_ports=${port}`;
   return {
     error: new CordwoodError('ADDRESS_IN_USE', message, { cause: error.cause }),

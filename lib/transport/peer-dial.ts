@@ -177,7 +177,10 @@ export class PeerDial {
       const objection =
         welcome.version >= lowest && welcome.version <= highest
           ? this.#judge(welcome)
-          : { code: 'INCOMPATIBLE_VERSION', message: `node ${peer} chose version ${welcome.version}` };
+          : {
+              code: 'INCOMPATIBLE_VERSION',
+              message: `node ${peer} chose version ${welcome.version} of the peer protocol, which this node does not support`,
+            };
       // The node may have dropped this peer while judging it.
       if (this.socket.destroyed) return;
       if (objection !== null) {

@@ -40,8 +40,8 @@ const PORTS: Readonly<Record<PortKind, PortOptions>> = {
 };
 
 const NAME_FAULTS: Readonly<Record<string, string>> = {
-  ENOTFOUND: 'that name is not known (ENOTFOUND)',
-  EAI_AGAIN: 'the name servers do not answer (EAI_AGAIN)',
+  ENOTFOUND: 'the host name cannot be resolved (ENOTFOUND)',
+  EAI_AGAIN: 'the DNS servers do not answer (EAI_AGAIN)',
 };
 
 /**
@@ -110,7 +110,7 @@ export async function listen(kind: PortKind, { host, port }: Address): Promise<S
     const { code, message } = cause as NodeJS.ErrnoException;
     const isPeer = kind === 'peer';
     if (code === 'EADDRINUSE') {
-      const text = `${isPeer ? 'the peer address ' : ''}${host}:${port} is in use: stop what listens there, or choose another`;
+      const text = `${isPeer ? 'the peer address ' : ''}${host}:${port} is in use: stop the process that listens there, or choose another port`;
       throw new CordwoodError('ADDRESS_IN_USE', text, { cause });
     }
     const why =

@@ -172,7 +172,11 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     if (evicted === null) return;
     evicted.destroy();
     const { maxUnidentified } = this.#context.limits;
-    this.rejected(0, 'BUSY', `more than ${maxUnidentified} connections have not introduced themselves`);
+    this.rejected(
+      0,
+      'BUSY',
+      `more than ${maxUnidentified} connections have not completed the peer handshake, so one of them was closed`,
+    );
   }
 
   refusalOf(peer: NodeId): PeerRefusal | undefined {

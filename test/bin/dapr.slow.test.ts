@@ -130,7 +130,7 @@ t.test('the error says why the command cannot listen', async (t) => {
   writeFileSync(file, 'precious');
   t.match(await dapr('--socket', file), {
     code: 2,
-    stderr: /cannot listen on .*file\.sock \(there is another file/,
+    stderr: /cannot listen on .*file\.sock \(the path already exists and is not a socket/,
   });
   t.ok(existsSync(file), 'a file that is no socket stays');
   t.match(await dapr('--socket', path.join(directory, `${'long'.repeat(30)}.sock`)), {
@@ -173,7 +173,7 @@ t.test('without the packages for gRPC, the error names them', async (t) => {
     [code, stderr],
     [
       3,
-      'cordwood: UNSUPPORTED Dapr is served over gRPC, which is not installed: npm install @grpc/grpc-js ' +
+      'cordwood: UNSUPPORTED the gRPC packages that cordwood dapr needs are not installed: npm install @grpc/grpc-js ' +
         '@grpc/proto-loader @grpc/reflection (not_applied)\n',
     ],
   );

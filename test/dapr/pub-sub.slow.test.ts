@@ -250,13 +250,14 @@ t.test('a full subscription refuses messages before others get them', async (t) 
   const refused = (): Promise<unknown> => publish('full', '4').catch((error: unknown) => error);
   await refused();
   const copies = quick.got.length;
-  for (let i = 0; i < 5; i++) t.match(await refused(), { code: 8, details: /has capacity.*limit of 3 jobs/ });
+  for (let i = 0; i < 5; i++)
+    t.match(await refused(), { code: 8, details: /until the subscriber catches up.*limit of 3 jobs/ });
   t.ok(quick.got.length <= copies + 1, 'not a copy for each attempt');
   const { failedEntries } = await publisher.call('PubSub/BulkPublish', {
     topic: 'full',
     entries: [{ entryId: 'x', event: Buffer.from('4') }],
   });
-  t.match(failedEntries, [{ entryId: 'x', error: /has capacity/ }]);
+  t.match(failedEntries, [{ entryId: 'x', error: /until the subscriber catches up/ }]);
   await slow.subscribe('full');
   await until('there is room', () => slow.got.length === 3);
   await publish('full', '4');
@@ -317,7 +318,7 @@ t.test('errors describe the mistake', async (t) => {
   const failure = (sidecar: Sidecar, topic: string, metadata = {}): Promise<CallFailure> =>
     new Promise((resolve) => sidecar.pull(topic, metadata).on('error', resolve).resume());
   const app = await App.start('wrong');
-  t.match(await failure(app.sidecar, ''), { code: 3, details: /names no topic/ });
+  t.match(await failure(app.sidecar, ''), { code: 3, details: /must specify a topic/ });
   t.match(await failure(app.sidecar, 'x', { ordered: 'yes' }), { code: 3, details: /ordered must be/ });
   t.match(await failure(app.sidecar, 'x'.repeat(300)), { code: 3, details: /at most \d+ bytes/ });
   t.match(await failure(component.sidecar('never-initialised'), 'x'), { code: 9, details: /consumerID/ });

@@ -11,7 +11,7 @@ const PAGE = 'docs/security.md';
 /** What is done on the page; its reference follows. */
 const steps = readDocument(PAGE).split('\n## TLS between nodes\n')[0]!;
 /** What the nodes log when they have taken up what a command has copied to them. */
-const TAKEN_UP = { auth: /--auth file has changed/, certs: /clients get the new certificate/ };
+const TAKEN_UP = { auth: /--auth file has changed/, certs: /the client port now uses the new certificate/ };
 
 /** A machine with much else to do may need longer than the default for what is no failure. */
 const timeoutMs = 60_000;

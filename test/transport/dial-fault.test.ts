@@ -8,9 +8,9 @@ t.test('a failed dial reports the address and the error', async (t) => {
   const place = { host: 'w1', port: 5 };
   const cases: [Error | null, string][] = [
     [error('ECONNREFUSED', '127.0.1.1'), 'w1:5 (127.0.1.1): ECONNREFUSED, nothing listens there'],
-    [error('ENOTFOUND'), 'w1:5: ENOTFOUND, no such name'],
+    [error('ENOTFOUND'), 'w1:5: ENOTFOUND, host name not found'],
     [noAnswer(), 'w1:5: ETIMEDOUT, no answer'],
-    [null, 'w1:5: ECONNRESET, it ended the connection'],
+    [null, 'w1:5: ECONNRESET, connection reset by peer'],
     [error('EODD'), 'w1:5: EODD'],
     [
       new AggregateError([error('ENETUNREACH', '::2'), error('ECONNREFUSED', '10.0.0.1')]),

@@ -8,10 +8,7 @@ import { foreignAnswer } from '../../lib/transport/dial-fault.ts';
 import { start } from './support/transport-pair.ts';
 
 const CASES: readonly (readonly [string, RegExp])[] = [
-  [
-    refusal('peer') as string,
-    /it is the port for clients of a node, and nodes talk to each other on another/,
-  ],
+  [refusal('peer') as string, /that port is a node's client port; use the node's peer port instead/],
   ['HTTP/1.1 400 Bad Request\r\n\r\n', /another program answers there: "HTTP\/1\.1 400 Bad Request"$/],
 ];
 

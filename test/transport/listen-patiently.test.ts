@@ -61,7 +61,9 @@ t.test('a port on which another process listens is refused, unless the node is t
   const other = createServer().listen(0, host);
   await once(other, 'listening');
   const address = { host, port: (other.address() as AddressInfo).port };
-  await t.rejects(listenPatiently('peer', address, quickly(250)), { message: /stop what listens there/ });
+  await t.rejects(listenPatiently('peer', address, quickly(250)), {
+    message: /stop the process that listens there/,
+  });
   const wait = quickly(0);
   const opening = listenPatiently('peer', address, { ...wait, inUseMs: 1 });
   await until('the node waits', () => wait.said.length > 0);

@@ -33,7 +33,7 @@ for (const kind of ['peer', 'client'] as const) {
     const of = kind === 'peer' ? 'the peer address ' : '';
     await t.rejects(listen(kind, { host, port }), {
       code: 'ADDRESS_IN_USE',
-      message: `${of}${host}:${port} is in use: stop what listens there, or choose another`,
+      message: `${of}${host}:${port} is in use: stop the process that listens there, or choose another port`,
     });
     await t.rejects(listen(kind, { host: '192.0.2.1', port: 0 }), {
       code: 'BAD_OPTION',

@@ -102,11 +102,15 @@ export class Access implements AuthContextDeps {
       findings.push({ topic: 'clients', code, severity, message });
     };
     if (this.#isPublic) add('SETUP', `${IS_PUBLIC} ${this.#path}`, 'info');
-    if (fault !== null) add('AUTH_FILE', `identities stay as they were: ${fault}`);
+    if (fault !== null)
+      add(
+        'AUTH_FILE',
+        `the --auth file was not reloaded, so the previous users and permissions remain in effect: ${fault}`,
+      );
     if (audit === null) return findings;
     if (audit.fault !== null) add('AUDIT_FAILED', `the audit log cannot be written: ${audit.fault}`);
     if (audit.lost > 0)
-      add('AUDIT_LOST', `the audit log has lost ${counted(audit.lost, 'line')} since the start`);
+      add('AUDIT_LOST', `the audit log has lost ${counted(audit.lost, 'line')} since the node started`);
     return findings;
   }
 
@@ -166,8 +170,8 @@ export class Access implements AuthContextDeps {
   #onChange(): void {
     for (const auth of this.#contexts) auth.renew();
     this.#tellPeers();
-    this.#options.logger?.info({ file: this.#path }, 'the --auth file has changed and is in force');
-    this.#recordReload('ok', 'has new identities');
+    this.#options.logger?.info({ file: this.#path }, 'the --auth file has changed and was reloaded');
+    this.#recordReload('ok', 'reloaded its --auth file');
     this.onReload();
   }
 
@@ -175,7 +179,10 @@ export class Access implements AuthContextDeps {
     const { logger } = this.#options;
     if (fault === null) logger?.info({ file: this.#path }, 'the --auth file can be used again');
     else {
-      logger?.warn({ file: this.#path, fault }, 'the identities stay as they are: their file cannot be used');
+      logger?.warn(
+        { file: this.#path, fault },
+        'the --auth file cannot be used: the previous users and permissions remain in effect',
+      );
       this.#recordReload('failed', 'cannot use its new --auth file');
     }
   }
@@ -205,8 +212,8 @@ function openAudit(node: number, logger: Logger | undefined, audit: string | Aud
     writes,
     strict,
     onFault: (fault) => {
-      if (fault === null) logger?.info({ file }, 'the audit log is written again');
-      else logger?.warn({ file, fault }, 'the audit log cannot be written: its lines wait in memory');
+      if (fault === null) logger?.info({ file }, 'the audit log is writable again');
+      else logger?.warn({ file, fault }, 'the audit log cannot be written: records are buffered in memory');
     },
   });
 }

@@ -212,7 +212,7 @@ export class AuthContext {
       const abort = (): void => {
         this.#losses.delete(right);
         forgetAbort(late.signal, BETWEEN_REQUESTS);
-        now.abort(new CordwoodError('ABORTED', `the permission "${right}" was taken away`));
+        now.abort(new CordwoodError('ABORTED', `the permission "${right}" was revoked`));
         setTimeout(() => late.abort(), LAST_ANSWERS_MS).unref();
       };
       loss = { now: now.signal, late: late.signal, abort };
@@ -288,7 +288,8 @@ export class AuthContext {
     if (!this.#countAs(caller))
       throw new CordwoodError(
         'BUSY',
-        `${caller.name} has ${caller.connections} connections to this node, and more are not allowed`,
+        `${caller.name} has ${caller.connections} connections to this node, which ` +
+          'is the limit: close some, or raise "connections" in the --auth file',
       );
     this.#caller = caller;
     this.#session = null;
@@ -302,7 +303,7 @@ interface Denial extends ErrorBody {
 /** The answer to a failed login. It does not reveal whether the name in the token exists. */
 export const UNKNOWN_TOKEN: Denial = {
   code: 'UNAUTHENTICATED',
-  message: 'the token is not valid: ask for a new one',
+  message: "the token is not valid: ask the cluster's administrator for a new token",
 };
 
 /** Sent when the file has changed and no longer contains the client. */
@@ -314,7 +315,7 @@ export const REVOKED: Denial = {
 /** The answer to a request that was under way when its caller was confined to less. */
 export const SHRUNK: Denial = {
   code: 'UNAUTHORIZED',
-  message: 'the namespace or the permissions of this user have changed meanwhile',
+  message: "the user's namespace or permissions changed while the request was in progress",
 };
 
 /**
@@ -343,10 +344,10 @@ export function refusalOf({ name, via }: Caller, right: Right | null): Denial {
   if (via === 'none')
     return {
       code: 'UNAUTHENTICATED',
-      message: `this needs the permission "${right}": log in with a token that has it`,
+      message: `this request needs the permission "${right}": log in with a token that has it`,
     };
   return {
     code: 'UNAUTHORIZED',
-    message: `${name} does not have the permission "${right}": it can be added in the --auth file`,
+    message: `${name} does not have the permission "${right}": an administrator can grant it in the --auth file`,
   };
 }

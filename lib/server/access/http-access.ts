@@ -59,7 +59,8 @@ export function refuseConfined(auth: AuthContext, route: Omit<Route, 'handle'>):
   return errorReply(
     403,
     'UNAUTHORIZED',
-    `${name} is confined to its data in the namespace ${namespace}, and this is about the whole cluster`,
+    `${name} is confined to its data in the namespace ${namespace}, but this ` +
+      'request concerns the whole cluster: use a token that is not confined',
   );
 }
 
@@ -85,7 +86,9 @@ export async function refuseLogin(auth: AuthContext, token: string): Promise<Rep
   recordFailedLogin(auth, token);
   const delayMs = auth.failureDelayMs();
   if (delayMs === null)
-    return failureReply(new CordwoodError('BUSY', 'too many logins from this address have failed'));
+    return failureReply(
+      new CordwoodError('BUSY', 'too many logins from this address have failed: try again later'),
+    );
   if (delayMs > 0) await delay(delayMs, undefined, { ref: false });
   return unauthenticated(UNKNOWN_TOKEN.message);
 }
@@ -145,6 +148,6 @@ function uncharged(socket: Socket): number {
 }
 
 function tooFast(seconds: number): Reply {
-  const message = `more requests than this client may send: try again in ${seconds} s`;
+  const message = `this client has exceeded its rate limit: try again in ${seconds} s`;
   return errorReply(429, 'BUSY', message, { 'retry-after': String(seconds) });
 }

@@ -90,7 +90,9 @@ export function readIdentities(text: string): Identities {
     for (const digest of tokens) {
       const other = byDigest.get(digest);
       if (other !== undefined)
-        throw bad(`${other.name} and ${caller.name} have the same token: make one for each`);
+        throw bad(
+          `${other.name} and ${caller.name} have the same token: create a separate token for each user`,
+        );
       byDigest.set(digest, { ...caller, via: 'token', digest });
     }
   }
@@ -124,7 +126,9 @@ function placeOf({ path }: RepeatedKey): string {
 }
 
 function aboutRepeated(key: RepeatedKey): string {
-  const effect = key.isConflict ? 'only what both allow is allowed' : 'the last one counts';
+  const effect = key.isConflict
+    ? 'only access that both entries allow is granted'
+    : 'the last entry takes effect';
   return `${placeOf(key)} occurs twice, and ${effect}: remove one`;
 }
 
@@ -140,7 +144,7 @@ function quotasInOtherCase(
     return meant === undefined || quotas.has(meant)
       ? []
       : [
-          `the namespace ${meant} has no quota, because the one for ${name} differs in case: correct the name`,
+          `the namespace ${meant} has no quota, because the quota is set for ${name}, which differs in case: correct the name`,
         ];
   });
 }
@@ -150,8 +154,11 @@ function namesWithStar({ name: user, only = [] }: Caller): string[] {
   return only.flatMap(({ name, prefix }) => {
     const text = name ?? prefix ?? '';
     if (!text.endsWith('*')) return [];
-    const advice = text === '*' ? 'leave it out' : `write "prefix": ${JSON.stringify(text.slice(0, -1))}`;
-    return [`the * of ${JSON.stringify(text)} in "only" of ${user} is no wildcard: ${advice}`];
+    const advice =
+      text === '*'
+        ? 'omit the key to allow all names'
+        : `write "prefix": ${JSON.stringify(text.slice(0, -1))}`;
+    return [`the * of ${JSON.stringify(text)} in "only" of ${user} is not a wildcard: ${advice}`];
   });
 }
 
@@ -161,9 +168,7 @@ function limitsWithoutValue({ users, anonymous, namespaces }: Readonly<Record<st
   return entries.flatMap(([name, entry]) =>
     ['connections', 'maxBytes', ...RATE_KEYS]
       .filter((key) => (entry as Record<string, unknown> | null | undefined)?.[key] === null)
-      .map(
-        (key) => `"${key}" of ${name} is null, so there is no such limit: give a number, or remove the key`,
-      ),
+      .map((key) => `"${key}" of ${name} is null, so no limit applies: give a number, or remove the key`),
   );
 }
 
@@ -187,7 +192,7 @@ export function readAuthFile(path: string, text: string, tolerated?: readonly st
     const known = new Set(tolerated ?? identities.conflicts);
     const conflict = identities.conflicts.find((place) => !known.has(place));
     if (conflict !== undefined)
-      throw bad(`${conflict} occurs twice, and the last one would allow more: remove one`);
+      throw bad(`${conflict} occurs twice, and the last entry would grant more access: remove one`);
     return identities;
   } catch (error) {
     if (!CordwoodError.is(error)) throw error;
@@ -259,13 +264,13 @@ function listed({ rate, namespace, only, mayDropNamespaces }: Caller): unknown[]
 }
 
 function readUser(name: string, value: unknown): User {
-  if (name === ANONYMOUS) throw bad(`"${ANONYMOUS}" belongs beside "users", not in it: move it there`);
+  if (name === ANONYMOUS) throw bad(`"${ANONYMOUS}" must be a top-level key: move it out of "users"`);
   if (!isUserName(name))
     throw bad(`the name ${JSON.stringify(name)} in "users" is not valid: a name ${USER_NAME_FORM}`);
   const entry = objectOf(value, name, ['tokens', 'rights', 'connections', ...RATE_KEYS, ...CONFINING_KEYS]);
   const tokens = entry['tokens'] ?? [];
   if (!Array.isArray(tokens) || tokens.length > MAX_TOKENS)
-    throw bad(`"tokens" of ${name} must be a list of at most ${MAX_TOKENS}`);
+    throw bad(`"tokens" of ${name} must be a list of at most ${MAX_TOKENS} token digests`);
   for (const token of tokens) {
     if (typeof token !== 'string' || !DIGEST.test(token))
       // The value may be the token itself, which must not appear in a log.
@@ -302,7 +307,7 @@ function readConfinement(
   const wide = (rights as Right[]).find((right) => right !== 'read' && right !== 'write');
   if (wide !== undefined)
     throw bad(
-      `${name} cannot have "namespace" or "only" together with the permission "${wide}", which reaches all data`,
+      `${name} cannot have "namespace" or "only" together with the permission "${wide}", which applies to all data`,
     );
   if (only === undefined) return { namespace };
   if (!Array.isArray(only)) throw bad(`"only" of ${name} must be a list`);
@@ -322,10 +327,14 @@ function readGrant(value: unknown, what: string): Grant {
   if (!isText(role === undefined ? kind : role))
     throw bad(`${what} needs a "kind", such as "queues", or a "role", such as "worker"`);
   if (role !== undefined && (kind !== undefined || operations !== undefined))
-    throw bad(`${what} has a "role", so it cannot have "kind" or "operations": make that a second entry`);
+    throw bad(
+      `${what} has a "role", so it cannot have "kind" or "operations": put those in a separate entry`,
+    );
   // An empty one may come from a variable that is not set, and would allow all names.
   if (![name, prefix].every((one) => one === undefined || isText(one)) || (isText(name) && isText(prefix)))
-    throw bad(`${what} can have a "name" or a "prefix", which is a text that is not empty`);
+    throw bad(
+      `${what} can have a "name" or a "prefix" but not both, and the value must be a non-empty string`,
+    );
   if (operations !== undefined && !(Array.isArray(operations) && operations.every(isText)))
     throw bad(`"operations" in ${what} must be a list of names, such as ["push"]`);
   return givenOf({ kind, role, name, prefix, operations }) as Grant;
@@ -354,7 +363,7 @@ function readRate(entry: Readonly<Record<string, unknown>>, name: string): Rate 
 function readLimit(entry: Readonly<Record<string, unknown>>, key: string, name: string): number {
   const value = entry[key] ?? Infinity;
   if (value === Infinity || (Number.isSafeInteger(value) && (value as number) > 0)) return value as number;
-  throw bad(`"${key}" of ${name} must be a whole number from 1`);
+  throw bad(`"${key}" of ${name} must be a whole number of at least 1`);
 }
 
 function readRights(value: unknown, name: string): Right[] {
@@ -392,7 +401,7 @@ function objectOf(value: unknown, what: string, known?: readonly string[]): Reco
   const stray = known === undefined ? undefined : Object.keys(value).find((key) => !known.includes(key));
   if (stray !== undefined)
     throw bad(
-      `${what} has the unknown key ${JSON.stringify(stray.slice(0, 40))}: ${known!.map((key) => `"${key}"`).join(', ')} are possible`,
+      `${what} has the unknown key ${JSON.stringify(stray.slice(0, 40))}: valid keys are ${known!.map((key) => `"${key}"`).join(', ')}`,
     );
   return value as Record<string, unknown>;
 }

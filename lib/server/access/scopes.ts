@@ -83,11 +83,14 @@ export class Scopes {
       // Clients that are not confined may choose it.
       ...unclaimed
         .filter((name) => !bytes.has(name))
-        .map((name) => `the namespace ${name} has a quota, but no user and no data: is the name right?`),
+        .map(
+          (name) =>
+            `the namespace ${name} has a quota, but no user and no data: check its name in the --auth file`,
+        ),
     ];
     const shown = faults.slice(0, MAX_FAULTS);
     if (faults.length > MAX_FAULTS)
-      shown.push(`the --auth file has ${faults.length - MAX_FAULTS} more such mistakes`);
+      shown.push(`the --auth file has ${faults.length - MAX_FAULTS} more problems that are not listed`);
     return [
       ...shown.map((message): Finding => ({
         topic: 'clients',
@@ -120,10 +123,10 @@ export class Scopes {
         ...lacking.map((right) => `its role needs the permission "${right}"`),
         ...(namespace === DEFAULT_NAMESPACE || hasNamespaces ? [] : ['the state machine has no namespaces']),
       ];
-      return own.map((fault) => `${caller.name} may do less than the --auth file says: ${fault}`);
+      return own.map((fault) => `${caller.name} has less access than the --auth file specifies: ${fault}`);
     });
     const inVain =
-      'clients without a token reach all namespaces: take the permissions of "anonymous" away, or confine it';
+      'clients without a token reach all namespaces: remove the permissions of "anonymous" in the --auth file, or confine it to a namespace';
     return [...(isConfinedInVain(identities) ? [inVain] : []), ...identities.doubts, ...faults];
   }
 

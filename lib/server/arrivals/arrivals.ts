@@ -173,8 +173,8 @@ export class Arrivals {
     const { discarding, limits, log } = this.#server;
     const needsTls = this.#server.mustEncrypt(socket);
     const why = needsTls
-      ? 'a client connects without TLS, which is required'
-      : 'a client speaks another protocol';
+      ? 'rejected a client that connected without TLS, which is required'
+      : 'rejected a client that uses an unsupported protocol';
     // Browsers open connections ahead of time, and never use some of them.
     if (hasSent) log.warn('refuse', { remote: remoteOf(socket).address, protocol }, why);
     socket.on('end', () => socket.destroy());

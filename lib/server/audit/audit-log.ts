@@ -23,7 +23,7 @@ export interface AuditOptions {
 
 /** Tells a client that `--audit-strict` refuses its request. */
 export const NOT_RECORDED =
-  'this request must be recorded, and the audit log cannot be written: free up space on its disk';
+  'this request must be audited, but the audit log cannot be written: free up space on its disk';
 
 /** Number of files that are kept besides the current one. */
 const KEPT = 10;
@@ -68,7 +68,7 @@ export class AuditLog {
   /** Why lines do not reach the file; null if they do. */
   get fault(): string | null {
     const isStalled = performance.now() - this.#writingSinceMs > STALLED_MS;
-    return this.#fault ?? (isStalled ? `${this.#options.path}: the disk does not answer` : null);
+    return this.#fault ?? (isStalled ? `${this.#options.path}: the disk is not responding` : null);
   }
 
   /** Whether requests must be refused because they could not be recorded. */

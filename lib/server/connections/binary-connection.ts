@@ -41,7 +41,7 @@ export class BinaryConnection extends Connection {
   override start(head: Buffer): void {
     try {
       if (head.length < PREAMBLE_BYTES)
-        throw new CordwoodError('PROTOCOL_ERROR', 'the preamble did not arrive in time');
+        throw new CordwoodError('PROTOCOL_ERROR', 'the client did not send the protocol preamble in time');
       const welcome = this.#welcome(negotiateVersion(head, 0));
       this.#send((out) => encodeWelcome(out, welcome));
     } catch (error) {

@@ -25,7 +25,7 @@ export class Budget<Kind extends Share = Share> {
   /** @param excess completes "too many …", for the log */
   constructor(maxBytes: number, excess: string) {
     this.#maxBytes = maxBytes;
-    this.#why = `too many ${excess}, and this connection is one of those that hold the most`;
+    this.#why = `too many ${excess}, and this connection is among those that use the most buffer memory`;
   }
 
   get bytes(): number {
@@ -168,7 +168,8 @@ export class UnsentOutput extends Share {
     this.#stillSweeps = hasMoved ? 0 : this.#stillSweeps + 1;
     this.#sweptSent = sent;
     this.#sweptQueue = queue;
-    if (this.#stillSweeps >= SWEEPS_PER_STALL) this.cutOff('it has read none of its answers for too long');
+    if (this.#stillSweeps >= SWEEPS_PER_STALL)
+      this.cutOff('the client has not read any of its responses for too long');
   }
 }
 
@@ -181,7 +182,7 @@ export class OutputBudget extends Budget<UnsentOutput> {
   #sweeps: NodeJS.Timeout | undefined;
 
   constructor(limits: Pick<ServerLimits, 'stallTimeoutMs' | 'maxTotalOutputBytes'>) {
-    super(limits.maxTotalOutputBytes, 'answers are waiting to be read');
+    super(limits.maxTotalOutputBytes, 'responses are waiting to be read');
     this.#sweepMs = Math.max(10, limits.stallTimeoutMs / SWEEPS_PER_STALL);
   }
 

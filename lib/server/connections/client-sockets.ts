@@ -60,7 +60,11 @@ export class ClientSockets {
     const open = (this.#perNetwork.get(network) ?? 0) + 1;
     if (open > this.#limits.maxConnectionsPerAddress) {
       socket.destroy();
-      this.#log.warn('drop', { remote }, 'too many connections from one address: one was closed');
+      this.#log.warn(
+        'drop',
+        { remote },
+        'too many connections from one address: a new connection was closed',
+      );
       return false;
     }
     this.#perNetwork.set(network, open);
@@ -79,7 +83,7 @@ export class ClientSockets {
       this.#log.warn(
         'full',
         {},
-        'too many connections: only questions about the node and the cluster are answered',
+        'too many connections: additional connections can only request node and cluster status',
       );
     }
     this.#open.add(socket);
@@ -109,7 +113,9 @@ export class ClientSockets {
     const room = all - Math.min(2 * RESERVED, Math.floor(all / 2));
     const { maxConnections } = this.#limits;
     if (room >= maxConnections) return maxConnections;
-    const message = `takes ${room} client connections at most: the process may open ${openFiles} files and sockets`;
+    const message =
+      `accepts at most ${room} client connections, because the process may open only ` +
+      `${openFiles} files and sockets: raise the limit (ulimit -n) to allow more`;
     this.#log.warn('open files', { room, openFiles }, message);
     this.findings.push({
       topic: 'clients',

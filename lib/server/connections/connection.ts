@@ -162,7 +162,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     const isKnown = CordwoodError.is(error);
     const { code, message } = isKnown
       ? error
-      : { code: 'PROTOCOL_ERROR', message: 'this node could not take the request' };
+      : { code: 'PROTOCOL_ERROR', message: 'this node could not process the request' };
     this.#abandon(code, !isKnown && error instanceof Error ? `${message}: ${error.message}` : message);
     this.#finish({ code, message });
   }

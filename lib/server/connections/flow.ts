@@ -184,7 +184,7 @@ export class Flow {
     const bytes = this.#unsent.weigh();
     this.#holdsOutput = bytes > 0;
     if (bytes > maxOutputBytes)
-      this.#connection.cutOff('it does not read its answers as fast as it sends requests');
+      this.#connection.cutOff('the client does not read its responses as fast as it sends requests');
     else if (bytes > pauseOutputBytes) this.hold(Hold.output);
   }
 

@@ -84,7 +84,7 @@ export class ServerState {
     this.sockets = new ClientSockets(limits, log, options.auth !== undefined);
     this.places = this.sockets.places;
     this.readAhead = new FairShares(limits.maxTotalInputBytes / 8, limits.maxTotalInputBytes / 64);
-    this.input = new Budget(limits.maxTotalInputBytes, 'incomplete requests are held');
+    this.input = new Budget(limits.maxTotalInputBytes, 'incomplete requests are buffered');
     this.output = new OutputBudget(limits);
     this.turns = new ReadTurns(this.node, limits.maxUnansweredRequests);
     this.renewals = new Renewals(dataTypes);

@@ -29,7 +29,9 @@ export function dataRoutes(machine: Holdings, extensions: ReadonlyMap<DataType, 
   return [...extensions].flatMap(([type, extension]) => {
     const routes = extension.routes?.() ?? operationRoutes(type.table?.operations ?? {});
     if (isServed(machine, type)) return routes.map((route): Route => ({ ...route, reaches: 'data' }));
-    const why = `this node runs the machine "${machine.name}", and these paths are for ${type.name}: use a client`;
+    const why =
+      `this node runs the machine "${machine.name}", which does not serve the HTTP routes ` +
+      `for ${type.name}: use a Cordwood client to send commands to that state machine`;
     return routes.map((route) => ({ ...route, handle: () => errorReply(400, 'UNSUPPORTED', why) }));
   });
 }

@@ -79,7 +79,12 @@ function streamBody(
     };
     const silent = (): void => {
       if (reservation.isWanted)
-        fail(new CordwoodError('BUSY', 'the body stalled, and other requests need its memory'));
+        fail(
+          new CordwoodError(
+            'BUSY',
+            'the upload of the request body stalled, and other requests need its buffer memory: retry the request',
+          ),
+        );
       else silence = setTimeout(silent, Math.min(silenceMs, RECHECK_MS));
     };
     const listen = (): void => {
@@ -127,7 +132,7 @@ function tooLarge(maxBytes: number): CordwoodError {
 }
 
 function clientGone(): CordwoodError {
-  return new CordwoodError('CONNECTION_LOST', 'the client went away');
+  return new CordwoodError('CONNECTION_LOST', 'the client disconnected');
 }
 
 /** This much of each body is free: commands are small, and large uploads must not keep them out. */
@@ -196,7 +201,8 @@ export class BodyBudget {
         this.giveBack(reservation);
       };
       const gone = (): void => fail(clientGone());
-      const busy = (): void => fail(new CordwoodError('BUSY', 'too many large requests are under way'));
+      const busy = (): void =>
+        fail(new CordwoodError('BUSY', 'too many large requests are in progress: retry later'));
       const proceed = (): void => {
         leave();
         resolve();

@@ -120,13 +120,16 @@ async function decode(
     }
   } catch (error) {
     if (CordwoodError.is(error)) throw error;
-    throw new CordwoodError('MALFORMED', `the body is not ${coding}, as Content-Encoding says`);
+    throw new CordwoodError(
+      'MALFORMED',
+      `the body is not ${coding} data, although Content-Encoding says that it is`,
+    );
   }
   return Buffer.concat(chunks);
 }
 
 function unknownCoding(coding: string): RefusedRequest {
-  const message = `bodies are not accepted as ${JSON.stringify(coding.slice(0, 64))}, only as ${CODINGS}, or as they are`;
+  const message = `Content-Encoding ${JSON.stringify(coding.slice(0, 64))} is not supported: use ${CODINGS}, or send the body uncompressed`;
   return unsupported(message, { 'accept-encoding': CODINGS });
 }
 
@@ -155,7 +158,8 @@ async function recoded(body: Uint8Array, charset: string): Promise<Uint8Array> {
   try {
     return await toUtf8(body, charset);
   } catch (error) {
-    if (error instanceof TypeError) throw new CordwoodError('MALFORMED', `the body is not in ${shown}`);
+    if (error instanceof TypeError)
+      throw new CordwoodError('MALFORMED', `the body is not valid text in the declared charset ${shown}`);
     const message = `the encoding ${shown} is not known: send UTF-8`;
     throw unsupported(message, { 'accept-charset': 'utf-8' });
   }

@@ -110,7 +110,7 @@ export function flagOf(value: unknown, what: string): boolean {
 
 export function integerOf(value: unknown, what: string): number {
   if (typeof value === 'number' && Number.isSafeInteger(value) && value >= 0) return value;
-  throw malformed(`${what} must be a whole number from 0`);
+  throw malformed(`${what} must be a whole number of at least 0`);
 }
 
 export function textOf(value: unknown, what: string): string {

@@ -130,7 +130,13 @@ const STATUS_OF_CODE: Partial<Record<ErrorCode, number>> = {
 export function failureReply(error: unknown): Reply {
   if (error instanceof RefusedRequest) return error.reply;
   if (!CordwoodError.is(error))
-    return errorReply(500, 'INTERNAL', 'this node could not answer', undefined, 'unknown');
+    return errorReply(
+      500,
+      'INTERNAL',
+      "this node could not answer because of an internal error: see the node's log",
+      undefined,
+      'unknown',
+    );
   const { code, message, outcome } = error;
   // All other errors happened on the way to the cluster: the client can try again, at this node or another.
   const status = outcome === 'unknown' ? 504 : (STATUS_OF_CODE[code] ?? 503);

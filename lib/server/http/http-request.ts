@@ -104,7 +104,7 @@ export function namespaceOf({ headers }: IncomingMessage, query: URLSearchParams
   if (query === NO_QUERY || !query.has('namespace')) return header;
   const [first, ...others] = [...query.getAll('namespace'), ...(header === undefined ? [] : [header])];
   if (others.some((other) => other !== first))
-    throw new CordwoodError('MALFORMED', 'the request names two namespaces');
+    throw new CordwoodError('MALFORMED', 'the request names two namespaces: specify only one');
   query.delete('namespace');
   return first;
 }

@@ -88,7 +88,7 @@ export function operationRoutes<Name extends string>(
         ) ?? all.find(({ address: { parameter, segment } }) => (parameter ?? segment) === undefined);
       if (chosen !== undefined) return chosen.handle(request);
       const known = all.map((one) => one.address.segment?.text ?? one.address.parameter).join(', ');
-      return errorReply(404, 'NOT_FOUND', `no such path; this one takes ${known}`);
+      return errorReply(404, 'NOT_FOUND', `no such path; this resource supports ${known}`);
     };
     const { method, path } = address;
     const route = { method, path, right: operation.right, handle: all.length === 1 ? handle : choose };
@@ -145,16 +145,16 @@ function addCondition({ incoming }: Request, operation: Operation, fields: Given
     const replacesNothing = operation.conflict !== undefined || operation.confirms === 'created';
     if ((match ?? '*') === '*' && (none === undefined || replacesNothing)) return;
     throw malformed(
-      'If-Match and If-None-Match are only for the entries of maps: this change cannot obey them',
+      'If-Match and If-None-Match are supported only for map entries: remove the header from this request',
     );
   }
   if ('ifRevision' in fields)
-    throw malformed('ifRevision stands for If-Match and If-None-Match: send only one of them');
+    throw malformed('ifRevision is an alternative to If-Match and If-None-Match: send only one of them');
   const mustBeNew = none === '*' && match === undefined;
   const revision = none === undefined ? /^"(\d{1,15})"$/.exec(match!)?.[1] : undefined;
   if (revision === undefined && !mustBeNew)
     throw malformed(
-      'a change takes If-Match with the ETag of the entry, quotes included ("7"), or If-None-Match: *',
+      'a conditional write needs If-Match with the ETag of the entry, quotes included ("7"), or If-None-Match: *',
     );
   fields['ifRevision'] = Number(revision ?? 0);
 }

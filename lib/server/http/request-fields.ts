@@ -136,7 +136,7 @@ function limitsInHttp(field: Field): Field {
 
 function add(given: GivenFields, field: Field, content: unknown): void {
   if (field.name in given && given[field.name] !== content)
-    throw malformed(`"${jsonName(field)}" is given twice, in the address or in the body`);
+    throw malformed(`"${jsonName(field)}" is given twice, in the URL or in the body: specify it once`);
   given[field.name] = content;
 }
 
@@ -173,5 +173,5 @@ function lockIn(lock: unknown, name: string, field: Field): unknown {
   if (typeof lock === 'string') return parseField(field, lock, `"${name}"`);
   const given = Object(lock) as { readonly name?: unknown; readonly token?: unknown };
   if (typeof given.name === 'string' && typeof given.token === 'number') return lock;
-  throw malformed(`${name} must have the name of a lock and a token`);
+  throw malformed(`${name} must contain a lock's "name" and its fencing "token"`);
 }

@@ -18,24 +18,30 @@ export function describeNode(
   const { status, snapshots } = metrics;
   const { clusterId, id, machine, version } = status;
   describeCertificate(to, 'cordwood_peer_cert', 'other nodes', metrics);
-  to.gauge('cordwood_info', 'What runs here; always 1.', [
-    [{ cluster: clusterId, node: id, machine, version }, 1],
-  ]);
+  to.gauge(
+    'cordwood_info',
+    'Cluster ID, node ID, state machine and version, as labels. The value is always 1.',
+    [[{ cluster: clusterId, node: id, machine, version }, 1]],
+  );
   to.gauge(
     'cordwood_role',
-    '1 for the role the node has.',
+    "1 for the node's current Raft role, 0 for the other roles.",
     ROLES.map((role) => [{ role }, Number(status.role === role)]),
   );
   to.gauge(
     'cordwood_findings',
-    'Findings that need a person, by code.',
+    "Number of findings that need an operator's attention, by code.",
     Object.entries(metrics.findings ?? {}).map(([code, count]) => [{ code }, count]),
   );
-  to.gauge('cordwood_term', 'Term the node is in.', status.term);
-  to.gauge('cordwood_leader_id', 'Id of the leader that this node knows; 0: none.', status.leader ?? 0);
+  to.gauge('cordwood_term', "The node's current Raft term.", status.term);
+  to.gauge(
+    'cordwood_leader_id',
+    'ID of the leader known to this node, or 0 if there is none.',
+    status.leader ?? 0,
+  );
   to.counter(
     'cordwood_leader_changes_total',
-    'Times the known leader changed or was lost.',
+    'Number of times that the known leader changed or was lost.',
     metrics.leaderChanges,
   );
   const indexes = {
@@ -48,46 +54,78 @@ export function describeNode(
   };
   to.gauge(
     'cordwood_index',
-    'Positions in the log.',
+    'Raft log indexes of this node, by position.',
     Object.entries(indexes).map(([at, index]) => [{ at }, index]),
   );
-  to.gauge('cordwood_log_bytes', 'Segments, spares and reserve on disk.', status.logBytes);
-  to.gauge('cordwood_log_segments', 'Segment files.', metrics.segments);
-  to.gauge('cordwood_snapshot_bytes', 'The newest snapshot on disk.', metrics.snapshotBytes);
-  to.gauge('cordwood_disk_free_bytes', 'Free space on the disk; 0: not known.', status.diskFreeBytes);
-  to.gauge('cordwood_disk_low', '1: too little space to take writes.', Number(status.diskLow));
+  to.gauge(
+    'cordwood_log_bytes',
+    'Disk space used by log segments, spare segments and the reserve.',
+    status.logBytes,
+  );
+  to.gauge('cordwood_log_segments', 'Number of log segment files.', metrics.segments);
+  to.gauge('cordwood_snapshot_bytes', 'Size of the newest snapshot on disk.', metrics.snapshotBytes);
+  to.gauge('cordwood_disk_free_bytes', 'Free space on the data disk, or 0 if unknown.', status.diskFreeBytes);
+  to.gauge('cordwood_disk_low', '1 if free disk space is too low to accept writes.', Number(status.diskLow));
   if (metrics.memory !== undefined) describeMemory(to, metrics.memory);
   if (metrics.paging !== undefined) describePaging(to, metrics.paging);
   if (metrics.integrity !== undefined) describeIntegrity(to, metrics.integrity);
   if (metrics.backup !== undefined) describeBackup(to, metrics.backup);
-  to.gauge('cordwood_quarantined', '1: neither leads nor serves.', Number(status.quarantine !== null));
+  to.gauge(
+    'cordwood_quarantined',
+    '1 if the node is in quarantine, and can neither lead nor serve requests.',
+    Number(status.quarantine !== null),
+  );
   const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
-  to.gauge('cordwood_clock_offset_seconds', 'How far this clock is ahead of most nodes.', wallMs / 1000);
+  to.gauge(
+    'cordwood_clock_offset_seconds',
+    "How far this node's wall clock is ahead of the clocks of most nodes.",
+    wallMs / 1000,
+  );
   to.gauge(
     'cordwood_cluster_clock_offset_seconds',
     "How far the cluster's clock is ahead of the wall clocks.",
     clusterMs / 1000,
   );
-  to.gauge('cordwood_queued_bytes', 'Bytes of requests that are not answered yet.', metrics.queuedBytes);
-  to.gauge('cordwood_saturated', '1: requests are not read any more.', Number(metrics.saturated));
-  to.gauge('cordwood_takers', 'On the leader: calls that wait for something to take.', metrics.takers);
-  to.gauge('cordwood_sessions', 'Open sessions of the cluster.', status.sessions);
+  to.gauge(
+    'cordwood_queued_bytes',
+    'Total size of the requests that have not been answered yet.',
+    metrics.queuedBytes,
+  );
+  to.gauge(
+    'cordwood_saturated',
+    '1 if the node has paused reading requests to apply backpressure.',
+    Number(metrics.saturated),
+  );
+  to.gauge(
+    'cordwood_takers',
+    'Number of blocking calls, such as pop or take, that are waiting on the leader.',
+    metrics.takers,
+  );
+  to.gauge('cordwood_sessions', 'Number of open client sessions in the cluster.', status.sessions);
   to.counter('cordwood_snapshots_total', 'Snapshots taken by this node.', [
     [{ outcome: 'taken' }, snapshots.taken],
     [{ outcome: 'failed' }, snapshots.failed],
   ]);
-  to.gauge('cordwood_snapshot_running', '1: one is being taken.', Number(snapshots.running));
+  to.gauge('cordwood_snapshot_running', '1 if a snapshot is in progress.', Number(snapshots.running));
   to.gauge(
     'cordwood_snapshot_duration_seconds',
     'How long the last snapshot took.',
     snapshots.lastDurationMs / 1000,
   );
   for (const type of server.dataTypes) type.metrics?.(to, metrics, server.node?.replica?.machine);
-  to.histogram('cordwood_sync_seconds', 'From a write to the log until it is durable.', metrics.sync);
-  to.histogram('cordwood_commit_seconds', 'From proposing a batch until it is committed.', metrics.commit);
+  to.histogram(
+    'cordwood_sync_seconds',
+    'Time from a log write until the write is durable (fsync latency).',
+    metrics.sync,
+  );
+  to.histogram(
+    'cordwood_commit_seconds',
+    'Time from proposing a batch until it is committed.',
+    metrics.commit,
+  );
   to.gauge(
     'cordwood_peer_connected',
-    '1: there is a connection.',
+    '1 if this node is connected to the peer.',
     status.peers.map(({ id: peer, connected }) => [{ peer }, Number(connected)]),
   );
   to.gauge(
@@ -118,25 +156,29 @@ function describeCertificate(
 function describeBackup(to: MetricSink, backup: BackupStatus): void {
   to.gauge(
     'cordwood_backup_shipping',
-    '1: this node leads, and ships the backup.',
+    '1 if this node is the leader and uploads the continuous backup.',
     Number(backup.isShipping),
   );
   to.gauge(
     'cordwood_backup_lag_seconds',
-    'Age of the oldest change that is not shipped.',
+    'Age of the oldest change that has not been uploaded to the backup.',
     backup.lagMs / 1000,
   );
-  to.gauge('cordwood_backup_failing', '1: a task of the backup fails.', Number(backup.isFailing));
+  to.gauge('cordwood_backup_failing', '1 if a continuous backup task is failing.', Number(backup.isFailing));
   to.counter(
     'cordwood_backup_bytes_total',
-    'Bases and log shipped, before compression.',
+    'Bytes of base snapshots and log uploaded to the backup, before compression.',
     backup.shippedBytes,
   );
-  to.counter('cordwood_backup_failures_total', 'Requests to the store that failed.', backup.failedRequests);
+  to.counter(
+    'cordwood_backup_failures_total',
+    'Number of failed requests to the backup store.',
+    backup.failedRequests,
+  );
   if (backup.baseMs !== null)
     to.gauge(
       'cordwood_backup_base_seconds',
-      'Unix time at which the newest base was taken.',
+      "Unix time at which the backup's newest base snapshot was taken.",
       backup.baseMs / 1000,
     );
 }
@@ -144,22 +186,30 @@ function describeBackup(to: MetricSink, backup: BackupStatus): void {
 function describeIntegrity(to: MetricSink, status: IntegrityStatus): void {
   to.gauge(
     'cordwood_verified_timestamp_seconds',
-    'All data of this time has been checked since; 0: not yet.',
+    'Unix time at which the last complete integrity check of the data on disk started, or 0 if none has completed.',
     status.verifiedMs / 1000,
   );
   to.gauge(
     'cordwood_answers_differ',
-    '1: its state differs from that of a peer.',
+    "1 if this node's state differs from a peer's state.",
     Number(status.answersDiffer),
   );
-  to.gauge('cordwood_pages_damaged', 'Pages that cannot be read.', status.damagedPages);
-  to.gauge('cordwood_pages_lost', 'Pages that no node can read.', status.lostPages);
+  to.gauge(
+    'cordwood_pages_damaged',
+    'Number of damaged data pages that this node cannot read.',
+    status.damagedPages,
+  );
+  to.gauge('cordwood_pages_lost', 'Number of damaged data pages that no node can read.', status.lostPages);
   to.counter(
     'cordwood_pages_repaired_total',
-    'Damaged pages that other nodes have supplied.',
+    'Number of damaged pages repaired with copies from other nodes.',
     status.repairedPages,
   );
-  to.counter('cordwood_page_repaired_bytes_total', 'Bytes that were fetched for them.', status.repairedBytes);
+  to.counter(
+    'cordwood_page_repaired_bytes_total',
+    'Bytes fetched from other nodes to repair damaged pages.',
+    status.repairedBytes,
+  );
   to.counter(
     'cordwood_files_repaired_total',
     'Damaged files that the node has rebuilt or replaced.',
@@ -167,49 +217,69 @@ function describeIntegrity(to: MetricSink, status: IntegrityStatus): void {
   );
   to.counter(
     'cordwood_log_corrections_total',
-    'Places in the log that the node has repaired by itself.',
+    'Number of damaged locations in the log that the node repaired without a peer.',
     status.logCorrections,
   );
   to.counter(
     'cordwood_log_entries_repaired_total',
-    'Damaged entries that other nodes have supplied.',
+    'Number of damaged log entries repaired with copies from other nodes.',
     status.repairedEntries,
   );
-  to.counter('cordwood_log_repaired_bytes_total', 'The size of those entries.', status.repairedEntryBytes);
+  to.counter(
+    'cordwood_log_repaired_bytes_total',
+    'Total size of the log entries repaired with copies from other nodes.',
+    status.repairedEntryBytes,
+  );
   to.counter(
     'cordwood_rewinds_total',
-    'Times that a repair has made the node apply its log again.',
+    'Number of times that a repair made the node replay its log.',
     status.rewinds,
   );
   to.gauge(
     'cordwood_disk_catch_up_bytes',
-    'Free space that is needed to receive a copy of all data.',
+    'Free disk space that the node needs to receive a full copy of the data from a peer.',
     status.catchUpBytes,
   );
 }
 
 function describePaging(to: MetricSink, paging: PagingStatus): void {
-  to.gauge('cordwood_cache_bytes', 'Data that is in memory.', paging.cacheBytes);
+  to.gauge('cordwood_cache_bytes', 'Size of the data cached in memory.', paging.cacheBytes);
   to.gauge(
     'cordwood_cache_limit_bytes',
-    'Size from which data is moved to page files.',
+    'Cache size above which data is evicted to page files.',
     paging.cacheLimitBytes,
   );
-  to.counter('cordwood_cache_misses_total', 'Pages that were needed and not in memory.', paging.misses);
+  to.counter(
+    'cordwood_cache_misses_total',
+    'Number of page accesses that missed the memory cache.',
+    paging.misses,
+  );
   to.gauge('cordwood_page_file_bytes', 'Size of the page files.', paging.fileBytes);
-  to.gauge('cordwood_page_live_bytes', 'Data in the page files, without garbage.', paging.liveBytes);
-  to.counter('cordwood_page_reads_total', 'Waits for a read from the page files.', paging.reads);
+  to.gauge(
+    'cordwood_page_live_bytes',
+    'Size of the live data in the page files, excluding garbage.',
+    paging.liveBytes,
+  );
+  to.counter(
+    'cordwood_page_reads_total',
+    'Number of times that the node waited for a read from the page files.',
+    paging.reads,
+  );
   to.counter('cordwood_page_written_bytes_total', 'Bytes written to page files.', paging.writtenBytes);
 }
 
 function describeMemory(to: MetricSink, { limitBytes, fill, full }: MemoryStatus): void {
-  to.gauge('cordwood_memory_limit_bytes', 'Memory that the process may take.', limitBytes);
+  to.gauge('cordwood_memory_limit_bytes', 'Memory limit of the process.', limitBytes);
   to.gauge(
     'cordwood_memory_fill_ratio',
-    'Share of the memory limit that the node needs, with room for snapshots.',
+    'Fraction of the memory limit that the node needs, including headroom for snapshots.',
     fill,
   );
-  to.gauge('cordwood_memory_full', '1: commands that add data are refused.', Number(full));
+  to.gauge(
+    'cordwood_memory_full',
+    '1 if memory is full, so that commands that add data are rejected.',
+    Number(full),
+  );
 }
 
 /**
@@ -220,10 +290,11 @@ export function describeMachine(
   to: MetricSink,
   { machine, machineError, status }: NodeMetrics,
 ): readonly string[] {
-  const help = `Of the machine "${status.machine}".`;
+  const help = `Reported by the state machine "${status.machine}".`;
   const leftOut = machineError === undefined ? [] : [`counts() failed: ${machineError}`];
   for (const [name, value] of Object.entries(machine)) {
-    if (!/^\w+$/.test(name)) leftOut.push(`${JSON.stringify(name)} (a name has letters, digits and _ only)`);
+    if (!/^\w+$/.test(name))
+      leftOut.push(`${JSON.stringify(name)} (a metric name may contain only letters, digits and _)`);
     else if (typeof value !== 'number') leftOut.push(`${name} (not a number)`);
     else if (name.endsWith('_total')) to.counter(`cordwood_machine_${name}`, help, value);
     else to.gauge(`cordwood_machine_${name}`, help, value);
@@ -243,27 +314,35 @@ export function describeServer(to: MetricSink, server: ServerCounts): void {
     [{ protocol: 'http' }, connections.http],
     [{ protocol: 'resp' }, connections.resp],
   ]);
-  to.gauge('cordwood_watchers', 'Dashboards that watch this node.', httpTotals.watchers);
-  to.gauge('cordwood_unsent_bytes', 'Answers that clients have not taken yet.', output.bytes);
+  to.gauge(
+    'cordwood_watchers',
+    "Number of dashboards connected to this node's live stream.",
+    httpTotals.watchers,
+  );
+  to.gauge(
+    'cordwood_unsent_bytes',
+    'Size of the buffered responses that clients have not read yet.',
+    output.bytes,
+  );
   to.counter(
     'cordwood_requests_total',
-    'Requests of the binary protocol.',
+    'Number of binary protocol requests, by kind.',
     named(REQUESTS, totals.kinds).map(([kind, count]) => [{ kind }, count]),
   );
   to.counter(
     'cordwood_answers_total',
-    'Answers of the binary protocol.',
+    'Number of binary protocol responses, by status.',
     named(Status, totals.statuses).map(([status, count]) => [{ status }, count]),
   );
   if (server.access && !server.access.identities.isOpen) {
     to.gauge(
       'cordwood_auth_file_unusable',
-      '1: the --auth file on the disk is not in force.',
+      '1 if the --auth file on disk cannot be loaded, so that its previous contents remain in effect.',
       Number(server.access.fault !== null),
     );
     to.counter(
       'cordwood_anonymous_total',
-      'Requests without a login, by the permission that they need.',
+      'Number of unauthenticated requests, by required permission.',
       Object.entries(server.access.anonymousUse).map(([right, count]) => [{ right }, count]),
     );
   }
@@ -274,14 +353,14 @@ export function describeServer(to: MetricSink, server: ServerCounts): void {
     ]);
   to.counter(
     'cordwood_limited_total',
-    'Times clients had to wait or were refused for their rate, by name.',
+    'Number of times that a rate limit delayed or rejected a client, by identity.',
     [...server.rates.limited].map(([identity, count]) => [{ identity }, count]),
   );
   const quotas = [...(server.access?.identities.quotas ?? [])];
   if (quotas.length > 0)
     to.gauge(
       'cordwood_namespace_quota_bytes',
-      'Size from which commands that add data are refused.',
+      'Namespace quota: the size at which commands that add data are rejected.',
       quotas.map(([namespace, bytes]) => [{ namespace }, bytes]),
     );
   to.counter('cordwood_http_requests_total', 'HTTP requests that were answered.', httpTotals.list());

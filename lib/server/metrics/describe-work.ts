@@ -31,10 +31,10 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
     each(({ oldestWaitingMs }) => oldestWaitingMs / 1000, [...shown, ...backlogs]),
   );
   const gauges: Record<string, [help: string, valueOf: (queue: QueueHealth) => number | undefined]> = {
-    workers: ['Workers that are connected; complete only on the leader.', (q) => q.workers],
-    paused: ['1: the queue is paused.', (q) => Number(q.paused)],
+    workers: ['Number of connected workers. Only the leader reports the full count.', (q) => q.workers],
+    paused: ['1 if the queue is paused.', (q) => Number(q.paused)],
     unserved: [
-      '1: jobs wait, and no worker takes them.',
+      '1 if jobs are waiting and no worker is taking them.',
       (q) => Number(q.troubles.some(({ code }) => code === 'QUEUE_NO_WORKER')),
     ],
   };
@@ -61,16 +61,20 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
         seriesOf({ ...labelsOf(queue), schedule: schedule.name }, valueOf(schedule)),
       ),
     );
-  to.gauge('cordwood_work_omitted', 'Queues and schedules that have no metrics of their own.', [
+  to.gauge(
+    'cordwood_work_omitted',
+    'Number of queues and schedules omitted from the per-queue and per-schedule metrics.',
     [
-      { kind: 'queue' },
-      omitted.reduce((sum, one) => sum + one.queues, queues.length - shown.length - backlogs.length),
+      [
+        { kind: 'queue' },
+        omitted.reduce((sum, one) => sum + one.queues, queues.length - shown.length - backlogs.length),
+      ],
+      [{ kind: 'schedule' }, allSchedules.flat().length - schedules.length],
     ],
-    [{ kind: 'schedule' }, allSchedules.flat().length - schedules.length],
-  ]);
+  );
   to.gauge(
     'cordwood_work_omitted_backlogs',
-    'Queues that have no metrics although jobs wait or run.',
+    'Number of queues that have waiting or running jobs but are omitted from the metrics.',
     namespaces.map((own) => {
       const { namespace } = own[0]!;
       return [
@@ -79,7 +83,7 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
       ];
     }),
   );
-  to.gauge('cordwood_work_partial', '1: some queues are not monitored.', Number(partial));
+  to.gauge('cordwood_work_partial', '1 if some queues are not monitored.', Number(partial));
 }
 
 /** Without `flatMap` and spreads, which would stall the node for a namespace with 20,000 backlogs. */
@@ -105,18 +109,22 @@ function firstOfEach<Item>(lists: readonly (readonly Item[])[]): Item[] {
 const COUNTERS = [
   ['pushed', 'pushed', 'Jobs that were added.'],
   ['done', 'done', 'Jobs that were completed.'],
-  ['failed_attempts', 'failedTries', 'Attempts that failed.'],
+  ['failed_attempts', 'failedTries', 'Job attempts that failed.'],
   ['failed', 'failed', 'Jobs that failed permanently.'],
 ] as const;
 
 const OF_SCHEDULES: readonly [string, string, (schedule: ScheduleReport) => number | undefined][] = [
-  ['next_run_timestamp_seconds', 'Unix time of the next run.', ({ nextMs }) => nextMs / 1000],
+  ['next_run_timestamp_seconds', "Unix time of the schedule's next run.", ({ nextMs }) => nextMs / 1000],
   [
     'last_run_timestamp_seconds',
-    'Unix time at which the last attempt ended.',
+    "Unix time at which the schedule's last job attempt ended.",
     ({ lastEndedMs }) => lastEndedMs && lastEndedMs / 1000,
   ],
-  ['failures', 'Attempts that have failed since the last success.', ({ failures }) => failures],
+  [
+    'failures',
+    "Number of the schedule's job attempts that have failed since the last success.",
+    ({ failures }) => failures,
+  ],
 ];
 
 function labelsOf({ namespace = 'default', type, name }: QueueHealth): Labels {

@@ -5,11 +5,11 @@ import { checkOptions, flag, required, timeMs, type Rules } from '../../util/che
 export interface StatsdSettings {
   /** `host:port` of the daemon; the default port is 8125. */
   readonly address: string;
-  /** The beginning of every name. Default: `cordwood`. */
+  /** Prefix of every metric name. Default: `cordwood`. */
   readonly prefix?: string | undefined;
   /** Write labels as tags, as Datadog, Telegraf and Vector read them, instead of as parts of the name. */
   readonly tags?: boolean | undefined;
-  /** Time between two flushes. Default: 10,000. */
+  /** Flush interval in milliseconds. Default: 10,000. */
   readonly intervalMs?: number | undefined;
 }
 

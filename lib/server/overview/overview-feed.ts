@@ -165,7 +165,9 @@ export function overviewRoutes(feed: OverviewFeed | null): Route[] {
     path,
     right: 'read',
     handle: () =>
-      feed === null ? errorReply(400, 'UNSUPPORTED', 'this node has no overview') : answer(feed),
+      feed === null
+        ? errorReply(400, 'UNSUPPORTED', 'this node does not provide a cluster overview')
+        : answer(feed),
   });
   return [
     route('/v1/overview', async (feed) => jsonReply(200, await feed.overview())),

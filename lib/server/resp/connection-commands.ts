@@ -32,10 +32,11 @@ const NO_LOGINS = new Line(
   '-ERR AUTH <password> called without any password configured for the default user',
 );
 const NO_TRANSACTIONS = new Line(
-  '-ERR there is no MULTI, and nothing runs until EXEC: use a pipeline without a transaction, or the command transaction',
+  '-ERR there is no MULTI in Cordwood, and all commands up to EXEC are rejected: ' +
+    'use a pipeline without a transaction, or the "transaction" command',
 );
 const OTHER_USER =
-  'the token is not one of this user: leave the user name out, or write +NAME for a namespace';
+  'the token does not belong to this user: omit the user name, or use +NAME as the user name to select a namespace';
 /** These libraries repeat only their options and the `SELECT` of a number when they connect again. */
 const FORGETS_SELECT = /^io(redis|valkey)\b/;
 /** What `redis-benchmark` asks for. Every write is synced to a log before it is answered. */

@@ -153,7 +153,7 @@ export class DataCommands {
     let hint = near === undefined ? '' : `did you mean ${near}? `;
     if (instead !== undefined) hint = `use ${usageOf(this.#vocabulary.find(instead.split(' '))!)}; `;
     return new Line(
-      `-ERR unknown command '${name}': this is Cordwood, not Redis; ${hint}"commands" lists what there is`,
+      `-ERR unknown command '${name}': this is Cordwood, not Redis; ${hint}"commands" lists the supported commands`,
     );
   }
 }
@@ -228,7 +228,7 @@ async function wholeList(client: Client, request: OperationRequest, call: RunOpt
     if (bytes > MAX_LIST_BYTES)
       throw new CordwoodError(
         'TOO_LARGE',
-        'the list has more than 16 MiB: ask for parts of it with --limit and --after',
+        'the list is larger than 16 MiB: paginate with --limit and --after',
       );
   }
   return pages.flat();
@@ -241,7 +241,7 @@ function ownCommand({ name, part, right }: NamedCall, args: readonly Buffer[]): 
   const [input, extra] = hasKey ? args.slice(0, -2) : args;
   if (extra !== undefined || (name === '' && input === undefined))
     throw malformed(
-      `this takes one input in JSON${right === 'write' ? ', and after it --key KEY if you like' : ''}`,
+      `this command takes one input in JSON${right === 'write' ? ', optionally followed by --key KEY' : ''}`,
     );
   const head = name === '' ? [] : part === undefined ? [name] : [part.op, name];
   const out = new ByteWriter(64);

@@ -37,7 +37,7 @@ export function failureLine(error: unknown): Line {
     return errorLine({ code: 'MALFORMED', message: error.message });
   return errorLine({
     code: 'PROTOCOL_ERROR',
-    message: `this node could not carry out the command: ${String(error)}`,
+    message: `this node could not execute the command: ${String(error)}`,
     outcome: 'unknown',
   });
 }

@@ -269,7 +269,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (this.#wait !== null && this.pendingBytes > this.server.node.maxFrameBytes)
       this.#wait.abort({
         code: 'BUSY',
-        message: 'the wait has ended because too many commands have been sent after it',
+        message: 'the blocking command was cancelled because too many commands were pipelined behind it',
       });
     if (flow.has(Hold.ending)) super.end();
   }

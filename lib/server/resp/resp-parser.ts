@@ -138,7 +138,8 @@ export class RespParser {
       if (end - this.#start > this.#maxBytes)
         throw tooLarge(`a command may have at most ${this.#maxBytes} bytes`);
       if (end + 2 > position) return false;
-      if (buffer[end] !== CR || buffer[end + 1] !== LF) throw broken('a word is longer than its length says');
+      if (buffer[end] !== CR || buffer[end + 1] !== LF)
+        throw broken('a bulk string is longer than its declared length');
       this.#bounds[2 * this.count] = this.#lineEnd;
       this.#bounds[2 * this.count++ + 1] = end;
       this.#at = end + 2;
@@ -156,11 +157,13 @@ export class RespParser {
     let at = first + 1;
     for (; at < position && buffer[at] !== CR; at++) {
       const digit = buffer[at]! - 0x30;
-      if (digit < 0 || digit > 9 || at - first > 15) throw broken('a length is not a number');
+      if (digit < 0 || digit > 9 || at - first > 15)
+        throw broken('an array or bulk string length is not a number');
       length = length * 10 + digit;
     }
     if (at + 2 > position) return INCOMPLETE;
-    if (at === first + 1 || buffer[at + 1] !== LF) throw broken('a length is not a number');
+    if (at === first + 1 || buffer[at + 1] !== LF)
+      throw broken('an array or bulk string length is not a number');
     this.#lineEnd = at + 2;
     return length;
   }
@@ -170,7 +173,7 @@ export class RespParser {
     const found = input.indexOf(LF, this.#at);
     const end = found === -1 ? input.length : found;
     if (end - this.#start > MAX_LINE_BYTES)
-      throw tooLarge(`a typed line may have at most ${MAX_LINE_BYTES} bytes`);
+      throw tooLarge(`an inline command may have at most ${MAX_LINE_BYTES} bytes`);
     this.#at = found === -1 ? end : end + 1;
     if (found === -1) return false;
     this.#typed = splitLine(input.toString('latin1', this.#start, end));
@@ -191,7 +194,9 @@ const ESCAPED: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b
 /** Splits a line as Redis does: at spaces, with `\n` and `\xff` in double quotes, and `\'` in single ones. */
 function splitLine(line: string): Buffer[] {
   if (PART_OF_HTTP.test(line))
-    throw broken('this line belongs to an HTTP request; put a value like it in quotes');
+    throw broken(
+      'this line looks like part of an HTTP request; if it is a command, put its values in quotes',
+    );
   const words: Buffer[] = [];
   for (WORD.lastIndex = 0; ;) {
     const match = WORD.exec(line);

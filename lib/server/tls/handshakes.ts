@@ -96,7 +96,7 @@ export class Handshakes {
       openedAt: performance.now(),
       stopReading: readEarly(socket, head),
       stopWaiting: inputDeadline(timeoutMs, () => {
-        if (this.#end(handshake)) this.#onFailure(remote, 'too many handshakes were under way');
+        if (this.#end(handshake)) this.#onFailure(remote, 'too many handshakes were in progress');
         socket.destroy();
       }),
     };
@@ -179,10 +179,10 @@ const REFUSED = /ALERT_(BAD_CERTIFICATE|CERTIFICATE_UNKNOWN|UNKNOWN_CA)$/;
 
 function reasonOf({ code = '', message }: NodeJS.ErrnoException): string {
   if (REFUSED.test(code))
-    return "the client does not accept this node's certificate: give it the CA's certificate (ca.crt)";
+    return "the client does not accept this node's certificate: give the client the CA's certificate (ca.crt)";
   if (code.endsWith('ALERT_CERTIFICATE_EXPIRED'))
     return "the client considers this node's certificate expired";
-  if (code === 'ECONNRESET') return 'the client left';
+  if (code === 'ECONNRESET') return 'the client disconnected';
   return message;
 }
 

@@ -14,8 +14,8 @@ export type ClientsWithTls = 'allow' | 'require' | 'require-all';
 /** TLS on the client port. */
 export interface ServerTlsOptions extends CertificateOptions {
   /**
-   * `allow` (the default) serves plain and encrypted clients. `require` serves plain ones only on this host, and
-   * `require-all` none. `/healthz` and `/readyz` are always answered.
+   * `allow` (the default) accepts plaintext and TLS. `require` accepts plaintext only from this host, and
+   * `require-all` rejects plaintext. `/healthz` and `/readyz` are always answered.
    */
   readonly clients?: ClientsWithTls | undefined;
   /**
@@ -75,11 +75,15 @@ export class ServerTls {
       port: 'client',
       onChange: ({ validTo }) => {
         handshakes.renew(store.secureOptions);
-        log.info({ validTo: new Date(validTo).toISOString() }, 'clients get the new certificate');
+        log.info(
+          { validTo: new Date(validTo).toISOString() },
+          'the client port now uses the new certificate',
+        );
       },
       onFault: (fault) => {
-        if (fault === null) log.info({}, 'the certificate files for clients are in order again');
-        else log.warn('certificate', {}, `the certificate for clients stays as it was: ${fault}`);
+        if (fault === null) log.info({}, 'the certificate files for the client port are valid again');
+        else
+          log.warn('certificate', {}, `the client port continues to use the previous certificate: ${fault}`);
       },
     });
     warnOfOldTls({ warn: (fields, text) => log.warn('old TLS', fields, text) });

@@ -79,7 +79,7 @@ export class CertificateStore {
     const parse = (readings: Readings<FileName>, current: Certificates | null): Certificates => {
       // Otherwise clients of every cluster with the same CA would be admitted.
       if (files.own !== undefined && readings.own === undefined && typeof current?.cluster === 'string')
-        throw badOption(files.own, "does not exist: put this node's certificate there again");
+        throw badOption(files.own, "does not exist: restore this node's certificate to that path");
       const next = certificatesOf(port, contents, readings);
       if (current !== null) checkReplacement(current, next);
       return next;
@@ -189,15 +189,26 @@ function certificatesOf(
 
 function peerFault({ ca, hasAuthority, usages }: Certificates): string | null {
   if (ca.length === 0)
-    return 'has no CA beside it: nodes need a private one, whose certificate is in ca.crt (cordwood cert new makes all files)';
+    return (
+      'has no CA certificate: connections between nodes need a private CA, with ' +
+      'its certificate in ca.crt (cordwood cert new creates all the files)'
+    );
   if (!hasAuthority)
-    return 'does not come from a CA in ca.crt: add the certificate of its issuer there, or intermediate certificates to the file';
+    return (
+      "does not come from a CA in ca.crt: add the issuer's certificate to ca.crt, " +
+      'or append the intermediate certificates to the certificate file'
+    );
   if (usages.server && usages.client) return null;
-  return 'may not be used for both ends of a connection (serverAuth and clientAuth), as nodes need it: public CAs no longer issue such certificates, so use a private one (cordwood cert new)';
+  return (
+    'may not be used for both ends of a connection (serverAuth and clientAuth), which nodes require: ' +
+    'public CAs no longer issue such certificates, so use a private CA (cordwood cert new)'
+  );
 }
 
 function clientPortFault({ usages }: Certificates): string | null {
-  return usages.server ? null : 'may not be used by a server (serverAuth): issue one for this node';
+  return usages.server
+    ? null
+    : 'may not be used by a server (serverAuth): issue a server certificate for this node';
 }
 
 /** @throws CordwoodError if `next` lacks something that `current` has */
@@ -205,7 +216,7 @@ function checkReplacement(current: Certificates, next: Certificates): void {
   const dates = dateFault(next);
   if (dates !== null && dateFault(current) === null) throw unusable(next, dates);
   if (next.ca.length === 0 && current.ca.length > 0)
-    throw unusable(next, 'has lost the file ca.crt beside it: put the CAs there again');
+    throw unusable(next, 'no longer has a ca.crt file in its directory: restore ca.crt');
   if (current.hasIssuer && !next.hasIssuer)
     throw unusable(
       next,

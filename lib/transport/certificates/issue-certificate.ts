@@ -59,7 +59,7 @@ export function issueCertificate(
   const issuer = new X509Certificate(authority.certificate);
   if (Date.parse(issuer.validTo) < now.getTime() + days * DAY_MS)
     throw new RangeError(
-      `the CA is valid until ${issuer.validTo}, less than ${days} days from now: make a new one first`,
+      `the CA is valid until ${issuer.validTo}, less than ${days} days from now: create a new CA first`,
     );
   const names = [...hosts.map(hostName), ...uris.map((uri) => der.tagged(0x86, Buffer.from(uri, 'latin1')))];
   const signer = {

@@ -133,7 +133,7 @@ export class PolledFiles<Name extends string, Value> {
       if (tries === MAX_READINGS)
         throw badOption(
           Object.values(this.#options.files).join(', '),
-          'keep changing: they are used once they stay the same',
+          'keep changing: the files will be loaded once their contents are stable',
         );
       readings = again;
     }
@@ -185,9 +185,12 @@ export async function readFile(path: string, maxBytes: number = 1 << 20): Promis
     const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
     try {
       const info = await file.stat();
-      if (!info.isFile()) throw badOption(path, 'is not a file: name a file that stays on the disk');
+      if (!info.isFile()) throw badOption(path, 'is not a file: specify a regular file');
       if (info.size > maxBytes)
-        throw badOption(path, `has ${info.size} bytes, and ${maxBytes} are allowed: name the right file`);
+        throw badOption(
+          path,
+          `has ${info.size} bytes, but the limit is ${maxBytes}: check that the path is correct`,
+        );
       const bytes = await file.readFile();
       const isPublic = (info.mode & 0o004) !== 0 && process.platform !== 'win32';
       return { path, bytes, text: textOf(bytes), isPublic };

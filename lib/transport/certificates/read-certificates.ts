@@ -79,7 +79,7 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
   if (!leaf!.checkPrivateKey(privateKey.key))
     throw bad(
       key,
-      `is not the key of the certificate in ${cert.name}: replace both with a pair that belongs together`,
+      `is not the key of the certificate in ${cert.name}: replace both with a matching certificate and key`,
     );
   const trusted = ca === undefined ? [] : certificatesIn(ca);
   const chain = chainOf(leaf!, others);
@@ -206,7 +206,7 @@ function blocksIn(source: PemSource): { type: string; text: string }[] {
     text: blockText(text, type!, body!),
   }));
   if (blocks.length < (source.text.match(BEGIN) ?? []).length)
-    throw bad(source, 'is cut short: write the file again');
+    throw bad(source, 'is truncated: write the file again');
   return blocks;
 }
 

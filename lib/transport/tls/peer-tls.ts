@@ -176,27 +176,24 @@ function certificateFault(
 ): string | null {
   const whose = expected.id === null ? 'the node' : `node ${expected.id}`;
   if (leaf === undefined)
-    return `${whose} shows no certificate: start it with --certs and the certificate made for it`;
+    return `${whose} presented no certificate: start that node with --certs and its own node certificate`;
   const names = certificateNames(leaf.subjectAltName);
   if (names.user !== null)
-    return (
-      `${whose} shows a certificate for clients (${names.user}): give it the one made for it ` +
-      '(cordwood cert node)'
-    );
+    return `${whose} presented a client certificate (${names.user}): give that node its own node certificate (cordwood cert node)`;
   if (fault !== null) return `the certificate of ${whose} ${invalidText(leaf, fault, judge, now)}`;
   if (names.nodeId !== null) {
     if (judge.names.cluster !== null && names.cluster !== judge.names.cluster)
       return (
-        `the certificate of ${whose} is for the cluster ${names.cluster}, and that of node ${judge.id} for ` +
-        `${judge.names.cluster}: give both nodes certificates of one cluster`
+        `the certificate of ${whose} is for the cluster ${names.cluster}, but the certificate of node ` +
+        `${judge.id} is for ${judge.names.cluster}: give both nodes certificates for the same cluster`
       );
     if (expected.id === null || names.nodeId === expected.id) return null;
-    return `${whose} shows the certificate of node ${names.nodeId}: give each node its own`;
+    return `${whose} presented the certificate of node ${names.nodeId}: give each node its own certificate`;
   }
   if (expected.host === null || isFor(leaf, expected.host)) return null;
   return (
-    `the certificate of ${whose} is not for ${expected.host}, where it is reached, but for ` +
-    `${names.hosts.join(', ') || 'no address'}: issue one for that address`
+    `the certificate of ${whose} is not valid for its address ${expected.host} (it covers ${names.hosts.join(', ') || 'no address'}): ` +
+    'issue a certificate that includes the address'
   );
 }
 

@@ -113,7 +113,7 @@ t.test('a caller that lacks a right is told so', async (t) => {
   const work = ['queue', 'work', 'none', '--until-empty', '--addr', strict.address, '--', 'true'];
   t.match(await host.run(work), { code: 3, stderr: /UNAUTHENTICATED.*"read"/ }, 'it could never end');
   const { stdout } = await host.run(['explain', '--addr', `${server.address},${strict.address}`]);
-  t.match(stdout, new RegExp(`^${strict.address}: this needs the permission "read"`, 'm'));
+  t.match(stdout, new RegExp(`^${strict.address}: this request needs the permission "read"`, 'm'));
 });
 
 t.test('options, groups, progress, results and cancelling have commands', async (t) => {

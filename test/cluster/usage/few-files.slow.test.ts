@@ -24,8 +24,8 @@ t.test('idle clients leave files to the node', { skip: !fs.existsSync('/proc/sel
   await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: 20_000 });
   const stack = client.stack('a');
   await stack.push(1);
-  await until('its warning', () => log.includes('client connections at most'));
-  t.match(log, /takes 96 client connections at most: the process may open 320 files/);
+  await until('its warning', () => log.includes('client connections, because'));
+  t.match(log, /accepts at most 96 client connections, because the process may open only 320 files/);
 
   const idle: Socket[] = [];
   let closed = 0;

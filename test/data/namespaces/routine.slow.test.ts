@@ -89,7 +89,7 @@ t.test(
       open('staging').on('error', () => undefined),
       'error',
     )) as [Error];
-    t.match(refusal.message, /^WRONGPASS .* write \+NAME for a namespace/);
+    t.match(refusal.message, /^WRONGPASS .* use \+NAME as the user name to select a namespace/);
     const forgetful = open();
     await forgetful.select('staging');
     t.equal(await forgetful.lpop('orders'), null);
@@ -124,7 +124,7 @@ t.test(
       db: 'staging' as never,
     });
     t.teardown(() => numbered.disconnect());
-    await t.rejects(numbered.on('error', () => undefined).lpush('orders', 'stray'), { message: /option db/ });
+    await t.rejects(numbered.on('error', () => undefined).lpush('orders', 'stray'), { message: /db option/ });
     file.strict = undefined;
     await shared.reload();
     t.equal(await client.size('orders'), 1);
@@ -137,7 +137,7 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
   file.namespaces = { Shop: { maxBytes: 10_000 }, shoop: { maxBytes: 1 }, default: { maxBytes: 1e9 } };
   await shared.reload();
   t.match(await findings(/^AUTH_FILE|^QUOTA/), [
-    /shop has no quota, because the one for Shop differs in case/,
+    /shop has no quota, because the quota is set for Shop, which differs in case/,
     /Shop has a quota, but no user/,
     /shoop has a quota, but no user/,
   ]);

@@ -338,7 +338,7 @@ t.test('the --auth file', async (t) => {
     .map(({ message }) => message);
   t.match(messages, [
     /without a token reach all namespaces/,
-    /later may do less.*"streams"/,
-    /later may do less.*"scan"/,
+    /later has less access.*"streams"/,
+    /later has less access.*"scan"/,
   ]);
 });

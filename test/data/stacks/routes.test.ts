@@ -178,7 +178,7 @@ t.test('a push with both "value" and "values", or an unknown field, is refused',
       '"vlaues" is not a field of this request; it takes "value", "values"',
     ],
     ['pop', { count: 1, n: 2 }, '"n" is not a field of this request; it takes "count"'],
-    ['pop', { count: '1' }, '"count" must be a whole number from 0'],
+    ['pop', { count: '1' }, '"count" must be a whole number of at least 0'],
   ] as const) {
     const answer = await ask(port, `/v1/stacks/both/${path}`, { method: 'POST', body: JSON.stringify(body) });
     t.equal(answer.status, 400);

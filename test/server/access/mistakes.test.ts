@@ -65,7 +65,9 @@ t.test('a node starts with a key twice, and keeps its file rather than take a ne
   write(`${twice('shop')},"blog":${entry},"gone":${entry}`);
   const access = await Access.open(file, { settleMs: 0 });
   t.teardown(() => access.close());
-  t.match(access.identities.doubts, [/"shop" in "users" occurs twice, and only what both allow/]);
+  t.match(access.identities.doubts, [
+    /"shop" in "users" occurs twice, and only access that both entries allow/,
+  ]);
   write(`${twice('shop')},"blog":${entry}`);
   await access.reload();
   t.equal(access.identities.ofCertificate('gone'), null, 'the known mistake holds up no revocation');

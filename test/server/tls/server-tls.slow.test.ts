@@ -113,7 +113,7 @@ t.test('where TLS is required, plain clients get an error in their own protocol'
     value: { code: 'UNAUTHORIZED', message: /requires TLS/ },
   });
   await client.closed;
-  t.match(told, ['a client connects without TLS, which is required']);
+  t.match(told, ['rejected a client that connected without TLS, which is required']);
   for (const target of ['/', '/v1/status', '/sPush', '/nothing']) {
     const { status, text } = await ask(port, target, target === '/sPush' ? { body: 's,1' } : {});
     t.equal(status, 400, target);

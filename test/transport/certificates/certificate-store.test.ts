@@ -112,7 +112,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
       /tls\.key is not the key of .*tls\.crt/,
     ],
     ['empty', () => writeFileSync(file('tls.crt'), ''), /tls\.crt is empty/],
-    ['half written', () => writeFileSync(file('tls.crt'), other.certificate.slice(0, 300)), /is cut short/],
+    ['half written', () => writeFileSync(file('tls.crt'), other.certificate.slice(0, 300)), /is truncated/],
     ['not PEM', () => writeFileSync(file('tls.crt'), 'certificate'), /contains no certificate/],
     [
       'damaged',

@@ -116,7 +116,10 @@ t.test('anything but a file of reasonable size is refused at once', async (t) =>
   mkdirSync(path.join(dir, 'directory'));
   const open = (file: string): Promise<unknown> =>
     PolledFiles.open({ files: { file }, parse: parseNumber, maxBytes: 10, ...QUICK });
-  await t.rejects(open(path.join(dir, 'large')), { code: 'BAD_OPTION', message: /100 bytes, and 10/ });
+  await t.rejects(open(path.join(dir, 'large')), {
+    code: 'BAD_OPTION',
+    message: /100 bytes, but the limit is 10/,
+  });
   await t.rejects(open(path.join(dir, 'directory')), { code: 'BAD_OPTION', message: /is not a file/ });
   if (process.platform !== 'win32')
     await t.rejects(open('/dev/zero'), { code: 'BAD_OPTION', message: /is not a file/ });

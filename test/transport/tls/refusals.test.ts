@@ -30,12 +30,12 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp, isOneWay?: tr
   [
     "another node's certificate",
     authority.options(authority.node(3)),
-    /node 2 shows the certificate of node 3: give each node its own/,
+    /node 2 presented the certificate of node 3: give each node its own/,
   ],
   [
     'another cluster by the same authority',
     authority.options(authority.node(2, { cluster: 'stone' })),
-    /for the cluster (stone|wood), .* for (wood|stone): give both nodes certificates of one cluster/,
+    /for the cluster (stone|wood), .* for (wood|stone): give both nodes certificates for the same cluster/,
   ],
   [
     'another authority',
@@ -45,7 +45,7 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp, isOneWay?: tr
   [
     "a client's certificate",
     authority.options(authority.user('ci')),
-    /node( 2)? shows a certificate for clients \(ci\): give it the one made for it/,
+    /node( 2)? presented a client certificate \(ci\): give that node its own node certificate/,
   ],
   [
     'a certificate that is only for servers, as public authorities issue them',
@@ -67,7 +67,7 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp, isOneWay?: tr
   [
     'a certificate for another address',
     authority.options(authority.host('192.0.2.7')),
-    /is not for 127\.0\.0\.1, where it is reached, but for 192\.0\.2\.7: issue one for that address/,
+    /is not valid for its address 127\.0\.0\.1 \(it covers 192\.0\.2\.7\): issue a certificate that includes the address/,
   ],
 ];
 

@@ -130,7 +130,8 @@ async function fieldsOf(request: Request, known: readonly string[]): Promise<Jso
   const all = new Map(known.filter((name) => fields.has(name)).map((name) => [name, fields.get(name)]));
   for (const [name, text] of query) {
     if (!known.includes(name)) refuseStray(name, known);
-    else if (all.has(name)) throw malformed(`"${name}" is given twice, in the address or in the body`);
+    else if (all.has(name))
+      throw malformed(`"${name}" is given twice, in the URL or in the body: specify it once`);
     else all.set(name, parameterOf(name, text));
   }
   // The audit log must show that it was a dry run, and which member it was about.
@@ -190,7 +191,8 @@ export function backupRoute(node: Requests): Route {
     right: 'backup',
     lasts: true,
     handle: async ({ incoming, call, namespace }) => {
-      if (node.backup === undefined) return errorReply(400, 'UNSUPPORTED', 'this node makes no backups');
+      if (node.backup === undefined)
+        return errorReply(400, 'UNSUPPORTED', 'this node does not support backups');
       const gone = new AbortController();
       const leave = (): void => gone.abort();
       incoming.socket.once('close', leave);

@@ -47,13 +47,13 @@ export function refusalOf(headers: IncomingHttpHeaders, policy: DefencePolicy): 
     const name = hostName(host);
     const known = isLoopback(name) || policy.hosts.has(name) || (!policy.loopback && isIP(name) !== 0);
     if (!known && (policy.loopback || origin !== undefined))
-      return 'this node does not accept that host name; --allow-host adds names';
+      return 'this node does not accept the host name in the Host header; allow the name with --allow-host';
   }
   const site = headers['sec-fetch-site'];
-  if (site === 'cross-site') return 'requests from pages of other sites are refused';
+  if (site === 'cross-site') return 'cross-site requests from web pages are refused';
   if (origin === undefined) return null;
   if (host !== undefined && isOwnPage(origin, host, site, policy)) return null;
-  return 'requests from pages of another origin are refused; behind a proxy, --allow-host names the host of the pages';
+  return "cross-origin requests from web pages are refused; if the node is behind a proxy, add the page's host name with --allow-host";
 }
 
 /**

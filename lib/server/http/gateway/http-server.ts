@@ -95,13 +95,14 @@ const MALFORMED = errorReply(
 const NO_RETURN = errorReply(
   400,
   'MALFORMED',
-  'the lines of a request end with CR and LF, and this one with LF alone: nc -C sends both',
+  'HTTP request lines must end with CR and LF, but this request uses LF alone: with netcat, use nc -C',
 );
 const TWO_RETURNS = errorReply(
   400,
   'MALFORMED',
-  "a header ends with a carriage return: it came from a file with Windows line ends, perhaps that of a token. Remove them: tr -d '\\r'",
+  'a header ends with a carriage return: its value probably came from a file with Windows ' +
+    "line endings, such as a token file. Remove the carriage returns: tr -d '\\r'",
 );
-const NO_METHOD = errorReply(501, 'UNSUPPORTED', 'this method is not known', ALLOW);
+const NO_METHOD = errorReply(501, 'UNSUPPORTED', 'unknown HTTP method', ALLOW);
 const NO_VERSION = errorReply(505, 'UNSUPPORTED', 'this version of HTTP is not supported: use HTTP/1.1');
 const NO_TUNNEL = errorReply(405, 'UNSUPPORTED', 'this server is not a proxy', ALLOW);

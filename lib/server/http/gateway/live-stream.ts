@@ -31,7 +31,10 @@ export const LIVE_ROUTE: Route = {
   right: 'read',
   // Each kind of stream is checked when it is chosen.
   reaches: 'data',
-  handle: () => errorReply(426, 'UNSUPPORTED', 'this is a WebSocket', { upgrade: 'websocket' }),
+  handle: () =>
+    errorReply(426, 'UNSUPPORTED', 'this path is a WebSocket endpoint: connect with a WebSocket client', {
+      upgrade: 'websocket',
+    }),
 };
 
 const DEFAULT_INTERVAL_MS = 1_000;
@@ -118,7 +121,7 @@ export class LiveStream {
         errorReply(
           503,
           'BUSY',
-          'too many clients are watching already: close some, or connect to another node',
+          "too many clients are watching this node's live stream: close some dashboards, or connect to another node",
         ),
       );
       return;
@@ -149,7 +152,7 @@ export class LiveStream {
     const show = query.get('show') ?? 'status';
     const intervalMs = Number(query.get('interval') ?? DEFAULT_INTERVAL_MS);
     if (show === 'overview' && overview === null)
-      return errorReply(400, 'UNSUPPORTED', 'this node has no overview');
+      return errorReply(400, 'UNSUPPORTED', 'this node does not provide a cluster overview');
     if (show !== 'status' && show !== 'overview')
       return errorReply(400, 'MALFORMED', 'show must be status or overview');
     if (!(intervalMs >= MIN_INTERVAL_MS && intervalMs <= MAX_INTERVAL_MS)) {

@@ -92,7 +92,7 @@ function faultOfStatus(node: Requests): Reply | null {
   if (leader === null) return notYet('NO_LEADER', whyNoLeader ?? 'no leader is known');
   // Requests that need the leader would never get an answer here.
   if (peers.some(({ id, connected }) => id === leader.id && !connected))
-    return notYet('NO_LEADER', `node ${leader.id} leads but cannot be reached`);
+    return notYet('NO_LEADER', `node ${leader.id} is the leader but cannot be reached`);
   // A leader has all entries and refuses writes at once; a follower waits for entries that it does not accept.
   if (diskFull && role !== 'leader') return errorReply(503, 'DISK_FULL', 'the disk is nearly full');
   return null;
@@ -131,7 +131,7 @@ function help({ routes, types }: HelpForData, host: string): string {
       .map((line) => `  ${line}\n`)
       .join(''),
   );
-  return `Cordwood: replicated, fault-tolerant ${shown.map(({ name }) => name).join(', ')}. Any node takes any of these:
+  return `Cordwood: replicated, fault-tolerant ${shown.map(({ name }) => name).join(', ')}. Every node accepts these requests:
 
 ${examples.join('\n')}
   -H 'Accept: application/json'            replies as JSON

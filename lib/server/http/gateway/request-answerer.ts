@@ -236,7 +236,7 @@ function noPlace(): Reply {
 }
 
 function tooManyReplies(): Reply {
-  return failureReply(new CordwoodError('BUSY', 'too many replies are under way'));
+  return failureReply(new CordwoodError('BUSY', 'too many responses are in progress: retry later'));
 }
 
 /**
@@ -300,7 +300,7 @@ async function handleWhileAllowed(route: Route, request: Request, auth: AuthCont
   } catch (error) {
     if (!now.aborted || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
     if (error.outcome === 'not_applied') throw new RefusedRequest(asLast(refusal()));
-    const message = `the permission "${right}" was taken away before the answer came`;
+    const message = `the permission "${right}" was revoked before the request completed`;
     throw new CordwoodError('OUTCOME_UNKNOWN', message);
   }
   if (!now.aborted) return reply;

@@ -75,17 +75,21 @@ t.test('each request reaches the cluster with its fields', async (t) => {
 t.test('invalid requests are refused before they reach the cluster', async (t) => {
   const before = asked.length;
   for (const [route, body, message] of [
-    ['add', '{"id":"4","address":"h:1"}', '"id" must be a whole number from 0'],
+    ['add', '{"id":"4","address":"h:1"}', '"id" must be a whole number of at least 0'],
     ['add', '{"id":4}', '"address" must be a string'],
     ['add', '{"id":4,"address":"h:1","learner":"yes"}', '"learner" must be true or false'],
-    ['promote', '{}', '"id" must be a whole number from 0'],
+    ['promote', '{}', '"id" must be a whole number of at least 0'],
     ['set', '{"voters":"1,2"}', '"voters" must be a list'],
-    ['set', '{"voters":[1,"2"]}', '"voters"[1] must be a whole number from 0'],
-    ['set', '{"voters":[1],"members":[null]}', '"members"[0].id must be a whole number from 0'],
+    ['set', '{"voters":[1,"2"]}', '"voters"[1] must be a whole number of at least 0'],
+    ['set', '{"voters":[1],"members":[null]}', '"members"[0].id must be a whole number of at least 0'],
     ['set', '{"voters":[1],"members":[{"id":1}]}', '"members"[0].peerAddress must be a string'],
-    ['transfer', '{"target":"2"}', '"target" must be a whole number from 0'],
-    ['remove', '{"id":"5"}', '"id" must be a whole number from 0'],
-    ['remove', '{"id":5,"expectedConfigIndex":-1}', '"expectedConfigIndex" must be a whole number from 0'],
+    ['transfer', '{"target":"2"}', '"target" must be a whole number of at least 0'],
+    ['remove', '{"id":"5"}', '"id" must be a whole number of at least 0'],
+    [
+      'remove',
+      '{"id":5,"expectedConfigIndex":-1}',
+      '"expectedConfigIndex" must be a whole number of at least 0',
+    ],
     ['add', '{"id":4,"address":"h\\ud800:1"}', '"address" has half a surrogate pair'],
     ['remove', '[1]', 'the body is not a JSON object: this request takes {"id"'],
     ['remove', '{', 'the body is not JSON'],

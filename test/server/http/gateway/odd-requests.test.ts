@@ -58,7 +58,7 @@ t.test('a header from a file with Windows line ends is refused with the cause', 
   const { port } = await openServer(t);
   for (const header of ['Authorization: Bearer cw_ci_0123\r', 'X-Other: \r']) {
     const answer = await raw(port, `GET /v1/stacks HTTP/1.1\r\nHost: localhost\r\n${header}\r\n\r\n`);
-    t.match(answer, /^HTTP\/1\.1 400 [^]*Windows line ends/);
+    t.match(answer, /^HTTP\/1\.1 400 [^]*Windows line endings/);
   }
 });
 
@@ -132,7 +132,7 @@ t.test('unknown methods and versions are refused', async (t) => {
 t.test('somebody who types a request into nc learns how to end its lines', async (t) => {
   const { port } = await openServer(t);
   for (const text of ['GET /healthz HTTP/1.0\n\n', 'GET /healthz HTTP/1.1\r\nHost: localhost\n\n'])
-    t.match(await raw(port, text, true), /^HTTP\/1\.1 400 [^]*nc -C sends both/, text);
+    t.match(await raw(port, text, true), /^HTTP\/1\.1 400 [^]*with netcat, use nc -C/, text);
 });
 
 t.test('the help page names the node itself if the request names no host', async (t) => {
