@@ -163,3 +163,13 @@ t.test("a wrapper may keep and modify the chunks of the package's machines", asy
     t.ok(read((chunk) => chunk).equals(expected), machine.name);
   }
 });
+
+t.test('an async snapshot() or chunks() fails the snapshot with an explanation', async (t) => {
+  let view = (): unknown => Promise.reject(new Error('late'));
+  const snapshot = (): SnapshotView => view() as SnapshotView;
+  const [node, client] = await start(t, testDir(t), wrapMachine(new BlobMachine(), { snapshot }));
+  await client.send(1);
+  await t.rejects(node.takeSnapshot(), { code: 'MACHINE_FAILED', message: /not return a promise/ });
+  view = () => ({ chunks: () => Promise.reject(new Error('late')), release: ignore });
+  await t.rejects(node.takeSnapshot(), { code: 'MACHINE_FAILED', message: /or an async iterable/ });
+});

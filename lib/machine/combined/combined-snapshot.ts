@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
 import { readRecord } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
-import { offerChunks, borrowChunks } from '../shared/snapshot-chunks.ts';
+import { offerChunks, borrowChunks, checkedView } from '../shared/snapshot-chunks.ts';
 
 /**
  * A snapshot of several machines:
@@ -28,7 +28,7 @@ export class CombinedSnapshot implements SnapshotView {
     this.#activated = activated;
     try {
       for (const machine of machines) {
-        const view = machine.snapshot();
+        const view = checkedView(machine.snapshot());
         this.#sections.push({ name: machine.name, version: view.version ?? machine.version, view });
       }
     } catch (error) {

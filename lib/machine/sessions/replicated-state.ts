@@ -22,6 +22,7 @@ import { SUPPLIES } from '../abilities.ts';
 import { topicIn } from '../questions.ts';
 import { ask } from '../router.ts';
 import type { Effects } from '../effects.ts';
+import { checkedView } from '../shared/snapshot-chunks.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
 import {
   type ApplyMeta,
@@ -456,7 +457,7 @@ export class ReplicatedState {
     this.#failure.check();
     const { name, version } = this.machine;
     const { idFloor, restoredRevision, pendingRestoration: pending } = this.#changes;
-    const machine = viewOfMachine();
+    const machine = checkedView(viewOfMachine());
     return new StateSnapshot(
       {
         machine: name,

@@ -22,12 +22,23 @@ export function pendingRead(chunk: Uint8Array): Promise<void> | undefined {
   return chunk.length === 0 ? (chunk as { [READY]?: Promise<void> })[READY] : undefined;
 }
 
+/** Rejects the result of an `async snapshot()`, which would capture the state after later commands have changed it. */
+export function checkedView(view: SnapshotView): SnapshotView {
+  if (!(view instanceof Promise)) return view;
+  view.then((late: SnapshotView) => late.release()).catch(() => undefined);
+  throw new TypeError(
+    'snapshot() must capture the state synchronously, not return a promise. Move asynchronous work to "async *chunks()"',
+  );
+}
+
 /** Reads any view without copying. Each chunk is valid until the next one is requested, and may be a placeholder. */
 export function borrowChunks(view: Pick<SnapshotView, 'chunks'>): Iterable<Uint8Array> {
   const chunks = Object(view.chunks()) as SnapshotChunks<boolean> & { [BORROWED]?: Chunks };
   if (chunks[BORROWED] !== undefined) return chunks[BORROWED];
   if (Symbol.iterator in chunks) return checked(chunks);
   if (Symbol.asyncIterator in chunks) return checked(withPlaceholders(chunks[Symbol.asyncIterator]()));
+  // The promise of an `async chunks()` is discarded, and its rejection must not end the process.
+  Promise.resolve(chunks).catch(() => undefined);
   throw new TypeError('chunks() of a snapshot must return an iterable or an async iterable of Uint8Array');
 }
 
