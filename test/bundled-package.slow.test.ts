@@ -107,8 +107,6 @@ for (const conditions of [['module'], ['module', 'node']])
       outfile: path.join(base, 'client.mjs'),
       bundle: true,
       platform: 'neutral',
-      // The default of Rollup's resolver. The package of msgpack has no `exports`.
-      mainFields: ['module', 'main'],
       conditions,
       external: ['node:*'],
       metafile: true,
@@ -127,6 +125,17 @@ t.test('a bundle has each class once, whichever way it is loaded', async (t) => 
   await build({ stdin: { contents, resolveDir: app }, outfile, bundle: true, platform: 'node' });
   t.equal(await node(base, 'once.cjs'), 'true true true');
 });
+
+for (const mainFields of [['main'], ['module']])
+  t.test(`a bundle shares msgpack's ExtData with the program, by the field ${mainFields[0]}`, async (t) => {
+    const contents = `import { ExtData } from '@msgpack/msgpack';
+      import { decodeValue, encodeValue } from 'cordwood/protocol';
+      console.log(decodeValue(encodeValue(new ExtData(2, Uint8Array.of(7)))) instanceof ExtData);`;
+    const outfile = path.join(base, 'extension.cjs');
+    const stdin = { contents, resolveDir: installed };
+    await build({ stdin, outfile, mainFields, bundle: true, minify: true, platform: 'node' });
+    t.equal(await node(base, 'extension.cjs'), 'true');
+  });
 
 t.test('a node runs from the package', async (t) => {
   t.equal(await run(NODES), '1\n2');

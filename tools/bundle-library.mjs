@@ -185,20 +185,35 @@ const MSGPACK = '@msgpack/msgpack';
 
 /**
  * Programs create and test msgpack extensions with the installed package's `ExtData`, so the bundled copy must use that
- * class. Loading only its file saves 16 others; the fallback covers a version of the package with another layout.
+ * class. Loading only its file saves 16 others. The version of the package is pinned, because its layout could change.
  */
 function sharedExtData(at) {
   writeFileSync(
     at('lib/parts/ext-data.cjs'),
-    `try {
-  exports.ExtData = require('${MSGPACK}/dist.cjs/ExtData.cjs').ExtData;
-} catch {
-  exports.ExtData = require('${MSGPACK}').ExtData;
-}\n`,
+    `exports.ExtData = require('${MSGPACK}/dist.cjs/ExtData.cjs').ExtData;\n`,
   );
   return {
     ...replaceModule(/ExtData\.mjs$/, () => "export const { ExtData } = require('./ext-data.cjs');"),
     resolveId: { filter: { id: /ext-data\.cjs$/ }, handler: (id) => ({ id, external: true }) },
+  };
+}
+
+/**
+ * The same for bundlers. The package has no `exports`, so a bundler without main fields cannot import it by name. Most
+ * bundlers give the program its ES module. esbuild may choose CommonJS, and tolerates a missing package inside `try`.
+ */
+function sharedExtDataModule(at) {
+  writeFileSync(
+    at('lib/parts/ext-data.mjs'),
+    `import { ExtData as FromModule } from '${MSGPACK}/dist.esm/ExtData.mjs';
+export let ExtData = FromModule;
+try {
+  ExtData = require('${MSGPACK}').ExtData;
+} catch {}\n`,
+  );
+  return {
+    ...replaceModule(/ExtData\.mjs$/, () => "export { ExtData } from './ext-data.mjs';"),
+    resolveId: { filter: { id: /ext-data\.mjs$/ }, handler: (id) => ({ id, external: true }) },
   };
 }
 
@@ -208,7 +223,7 @@ async function writeModules(at, log) {
     {
       input: Object.fromEntries(ENTRIES.map((entry) => [entry, entryFor(at(entry))])),
       cwd: at('.'),
-      external: (id) => id === MSGPACK || (id !== 'piscina' && isExternal(id)),
+      external: (id) => id !== 'piscina' && isExternal(id),
       preserveEntrySignatures: 'strict',
       makeAbsoluteExternalsRelative: false,
       transform: { define: { 'import.meta.url': 'undefined' } },
@@ -220,6 +235,7 @@ async function writeModules(at, log) {
         ),
         page(pageTexts()),
         withoutPiscina(),
+        sharedExtDataModule(at),
       ],
     },
     { dir: at('.'), format: 'es', entryFileNames: '[name].mjs', chunkFileNames: 'lib/parts/[name].mjs' },
