@@ -17,9 +17,9 @@ import { checkRestorable, MIN_WEIGHT_FOR_BASE } from '../lib/node/backup/history
 import { Simulation } from '../lib/testing/cluster/simulation.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, ClusterNode, COMMAND } from './support/cluster.ts';
-import { freePorts } from './support/free-ports.ts';
+import { freePorts } from '../bin/bench/free-ports.ts';
 import { endedChildrenCpuMs, usageOf } from './support/probes/process-usage.ts';
-import { Histogram } from './support/report/histogram.ts';
+import { Histogram } from '../bin/bench/histogram.ts';
 import { median } from './support/report/medians.ts';
 import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';

@@ -11,7 +11,7 @@ import type { FromBare, ToBare } from './bare/process.ts';
 import type { BareResult } from './bare/load.ts';
 import { Arguments } from './support/arguments.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
-import { Histogram } from './support/report/histogram.ts';
+import { Histogram } from '../bin/bench/histogram.ts';
 import { type Point, type PointSpec, round } from './support/load/measure.ts';
 import { resetPeak, sumCpuMs, usageOf } from './support/probes/process-usage.ts';
 import { throughputTable } from './support/report/report.ts';

@@ -22,7 +22,7 @@ import { installed, PeerProcess } from './peers/peer-process.ts';
 import { startPostgres } from './peers/stores/postgres.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { freePorts } from './support/free-ports.ts';
+import { freePorts } from '../bin/bench/free-ports.ts';
 import { median } from './support/report/medians.ts';
 import { sumCpuMs, usageOf } from './support/probes/process-usage.ts';
 import { grouped, hardware } from './support/report/report.ts';

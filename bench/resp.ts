@@ -6,7 +6,7 @@ import { installed, PeerProcess } from './peers/peer-process.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
-import { freePorts } from './support/free-ports.ts';
+import { freePorts } from '../bin/bench/free-ports.ts';
 import { Loaders } from './support/load/loaders.ts';
 import { heat, measure } from './support/load/measure.ts';
 import { median } from './support/report/medians.ts';

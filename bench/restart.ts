@@ -10,7 +10,7 @@ import { Arguments } from './support/arguments.ts';
 import { COMMAND } from './support/cluster.ts';
 import { fill } from './support/load/fill.ts';
 import { firstRead } from './support/first-read.ts';
-import { freePorts } from './support/free-ports.ts';
+import { freePorts } from '../bin/bench/free-ports.ts';
 import { median } from './support/report/medians.ts';
 import { Progress } from './support/report/progress.ts';
 import { grouped, hardware } from './support/report/report.ts';

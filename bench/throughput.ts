@@ -16,7 +16,13 @@ import { Loaders } from './support/load/loaders.ts';
 import { heat, measure, type Point, type PointSpec } from './support/load/measure.ts';
 import { medians } from './support/report/medians.ts';
 import { Progress } from './support/report/progress.ts';
-import { hardware, ratioTable, throughputTable } from './support/report/report.ts';
+import {
+  hardware,
+  ratioTable,
+  summaryTable,
+  THROUGHPUT_LEGEND,
+  throughputTable,
+} from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -47,6 +53,7 @@ npm run bench -- throughput [options]
   --node-flags=          flags for the nodes' Node, as in --node-flags=--trace-gc
   --load-flags=          the same for the load, as in --load-flags=--max-semi-space-size=64
   --profile=DIR          CPU profiles of nodes and load
+  --details              also show CPU, disk and memory usage
   --json                 a line of JSON for each point in place of the table
 `;
 
@@ -72,6 +79,7 @@ const args = new Arguments(USAGE, {
   'node-flags': '',
   'load-flags': '',
   profile: '',
+  details: '',
   json: '',
   'peer-name': '',
 });
@@ -91,8 +99,12 @@ const points = await run();
 const shown = medians(points);
 if (!asJson) {
   const ratios = ratioTable(shown, args.flag('client-tls') ? ENCRYPTED : peer);
-  process.stdout.write(`${throughputTable(shown)}\n${ratios === '' ? '' : `\n${ratios}\n`}\n${hardware()}\n`);
-  if (disk.device === null) process.stdout.write(`No disk figures: ${disk.problem}.\n`);
+  const results = args.flag('details')
+    ? `${throughputTable(shown)}\n\n${THROUGHPUT_LEGEND}`
+    : summaryTable(shown);
+  process.stdout.write(`${results}\n${ratios === '' ? '' : `\n${ratios}\n`}\n${hardware()}\n`);
+  if (args.flag('details') && disk.device === null)
+    process.stdout.write(`No disk figures: ${disk.problem}.\n`);
 }
 if (args.text('chart') !== '') writeFileSync(args.text('chart'), throughputChart(shown));
 if (points.some(({ faults }) => faults.length > 0)) process.exitCode = 1;
@@ -104,8 +116,9 @@ async function run(): Promise<Point[]> {
   const add = (point: Point): void => {
     points.push(point);
     if (asJson) process.stdout.write(`${JSON.stringify(point)}\n`);
-    for (const fault of point.faults) progress.say(`${point.op}, ${point.concurrency} outstanding: ${fault}`);
+    for (const fault of point.faults) progress.say(`${point.op}, ${point.concurrency} in flight: ${fault}`);
   };
+  progress.step('starting the cluster', 0);
   await using cluster = await Cluster.start({
     nodes,
     directory,
@@ -120,16 +133,16 @@ async function run(): Promise<Point[]> {
     ...args.list('load-flags'),
     ...(profile === '' ? [] : ['--cpu-prof', '--cpu-prof-dir', `${profile}/load`]),
   ]);
-  progress.step('heating up', args.number('heat'));
+  progress.step('warming up', args.number('heat'));
   await heat(cluster, loaders, args.number('heat'));
   for (let i = 0; i < rounds * specs.length; i++) {
     const spec = specs[i % specs.length]!;
     if (hasCeiling(spec)) {
-      progress.step(`bare pipeline, ${spec.outstanding} outstanding`, secondsOf(spec));
+      progress.step(`bare pipeline, ${spec.outstanding} in flight`, secondsOf(spec));
       add(await measureBare(directory, disk, spec));
     }
     const way = spec.isEncrypted === true ? ' over TLS' : '';
-    progress.step(`${spec.operation}, ${spec.outstanding} outstanding${way}`, secondsOf(spec));
+    progress.step(`${spec.operation}, ${spec.outstanding} in flight${way}`, secondsOf(spec));
     const point = await measure(cluster, loaders, disk, `bench-${i}`, spec);
     add({ ...point, peer: spec.isEncrypted === true ? ENCRYPTED : peer });
   }

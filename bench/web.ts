@@ -3,7 +3,7 @@ import path from 'node:path';
 import { NOT_INSTALLED, npmPeer } from './peers/npm-peer.ts';
 import { installed, PeerProcess } from './peers/peer-process.ts';
 import { Arguments } from './support/arguments.ts';
-import { freePorts } from './support/free-ports.ts';
+import { freePorts } from '../bin/bench/free-ports.ts';
 import { median } from './support/report/medians.ts';
 import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';

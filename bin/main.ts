@@ -29,6 +29,7 @@ const MODULES: readonly (readonly [
     ({ words, load }) => [words, load] as const,
   ),
   [['nc'], () => import('./commands/nc.ts')],
+  [['bench'], () => import('./commands/bench.ts')],
   [['dapr'], () => import('./commands/dapr.ts')],
   [['status', 'members', 'explain'], () => import('./commands/status.ts')],
   [['log'], () => import('./commands/log.ts')],

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ByteWriter, Client, SnapshotView, StateMachine } from '../../lib/engine.ts';
 import { Status } from '../../protocol/constants.ts';
-import { Histogram } from '../support/report/histogram.ts';
+import { Histogram } from '../../bin/bench/histogram.ts';
 import { type LoadJob, type LoadResult, MANY } from '../support/load/load-job.ts';
 import type { LoadEvents } from '../support/load/load.ts';
 

@@ -13,7 +13,7 @@ import { loadCheckout, nameOfCheckout } from '../support/checkout.ts';
 import { Cluster } from '../support/cluster.ts';
 import { DiskCounters } from '../support/probes/disk-counters.ts';
 import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
-import { Histogram } from '../support/report/histogram.ts';
+import { Histogram } from '../../bin/bench/histogram.ts';
 import { median } from '../support/report/medians.ts';
 import { grouped, hardware, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';

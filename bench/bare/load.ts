@@ -1,6 +1,6 @@
 import { connect, type Socket } from 'node:net';
 import { copyBytes, readU32, writeU32 } from '../../protocol/byte-writer.ts';
-import { Histogram } from '../support/report/histogram.ts';
+import { Histogram } from '../../bin/bench/histogram.ts';
 import { ANSWER_BYTES, REQUEST_HEADER_BYTES } from './format.ts';
 
 export interface BareJob {

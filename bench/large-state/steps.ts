@@ -1,7 +1,7 @@
 /** What is measured on a node that has more data than memory, and the marks that it must reach. */
 import { renameSync, rmSync } from 'node:fs';
 import { statusOf } from '../support/cluster.ts';
-import { freePorts } from '../support/free-ports.ts';
+import { freePorts } from '../../bin/bench/free-ports.ts';
 import { median } from '../support/report/medians.ts';
 import { until } from '../support/until.ts';
 import { CONCURRENCY } from './kinds.ts';

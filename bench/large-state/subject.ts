@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Client } from '../../lib/index.ts';
 import { ClusterNode, COMMAND } from '../support/cluster.ts';
-import { freePorts } from '../support/free-ports.ts';
+import { freePorts } from '../../bin/bench/free-ports.ts';
 import { usageOf } from '../support/probes/process-usage.ts';
 import { Cgroup } from './cgroup.ts';
 import type { Kind } from './kinds.ts';

@@ -7,7 +7,7 @@ import { subscribe } from 'node:diagnostics_channel';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client, collection, defineMachine, RaftNode } from '../../lib/index.ts';
 import { Arguments } from '../support/arguments.ts';
-import { freePorts } from '../support/free-ports.ts';
+import { freePorts } from '../../bin/bench/free-ports.ts';
 import { round } from '../support/load/measure.ts';
 import { watchPauses } from '../support/probes/pause-watch.ts';
 import { Progress } from '../support/report/progress.ts';

@@ -8,7 +8,7 @@ import { Client } from '../../lib/client/index.ts';
 import { Arguments } from '../support/arguments.ts';
 import { Cluster } from '../support/cluster.ts';
 import { fill } from '../support/load/fill.ts';
-import { Histogram } from '../support/report/histogram.ts';
+import { Histogram } from '../../bin/bench/histogram.ts';
 import { round } from '../support/load/measure.ts';
 import { Progress } from '../support/report/progress.ts';
 import { grouped, hardware, table } from '../support/report/report.ts';

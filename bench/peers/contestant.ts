@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { DiskCounters } from '../support/probes/disk-counters.ts';
 import { type Point, type PointSpec, round } from '../support/load/measure.ts';
 import { resetPeak, sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
-import { Histogram } from '../support/report/histogram.ts';
+import { Histogram } from '../../bin/bench/histogram.ts';
 
 /** A system in a comparison. It is started once and measured many times, in turn with the others. */
 export interface Contestant {

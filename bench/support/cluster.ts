@@ -6,7 +6,7 @@ import { Client, CordwoodError } from '../../lib/client/index.ts';
 import { SUPERVISED } from '../../bin/node/environment.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
-import { freePorts } from './free-ports.ts';
+import { freePorts } from '../../bin/bench/free-ports.ts';
 import type { Pause } from './probes/loop-watch.ts';
 import { nodeCertificates } from './node-certificates.ts';
 import { roomAhead } from './room-ahead.ts';

@@ -7,7 +7,7 @@ import { present } from '../peers/contestant.ts';
 import { startRabbitMq } from '../peers/queues/rabbitmq.ts';
 import { EtcdCluster } from '../peers/stores/etcd-cluster.ts';
 import { Arguments } from '../support/arguments.ts';
-import { freePorts } from '../support/free-ports.ts';
+import { freePorts } from '../../bin/bench/free-ports.ts';
 import { median } from '../support/report/medians.ts';
 import { grouped, hardware, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import t from '../support/tap.ts';
 import { throughputChart } from '../../bench/support/report/chart.ts';
-import { Histogram } from '../../bench/support/report/histogram.ts';
+import { Histogram } from '../../bin/bench/histogram.ts';
 import type { Ledger } from '../../bench/support/load/load-job.ts';
 import type { Point } from '../../bench/support/load/measure.ts';
 import { medians } from '../../bench/support/report/medians.ts';

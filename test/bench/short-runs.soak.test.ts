@@ -39,7 +39,8 @@ for (const name of Object.keys(BENCHMARKS))
     const revision = name === 'compare' ? [root] : [];
     const { code, stdout, stderr } = await bench(...name.split(' '), ...revision, '--short', ...data);
     // So short a run may miss a mark of speed, or see memory grow.
-    const hasMissed = stdout.includes('MISSED') || /^grew: [\w, ]+\n$/.test(stderr);
+    const hasMissed =
+      stdout.includes('MISSED') || /^grew: [\w, ]+\n$/.test(stderr.replaceAll(/^\[ *\d+ %\] .*\n/gm, ''));
     t.equal(code, hasMissed ? 1 : 0, stderr);
     t.match(stdout, SHOWS[name] ?? /\S.*[ |] *[1-9][\d,.]*\b.*\n/);
     t.notMatch(stdout, /undefined/);

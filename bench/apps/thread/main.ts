@@ -5,7 +5,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import path from 'node:path';
 import { Arguments } from '../../support/arguments.ts';
-import { freePorts } from '../../support/free-ports.ts';
+import { freePorts } from '../../../bin/bench/free-ports.ts';
 import { median } from '../../support/report/medians.ts';
 import { grouped, hardware, table } from '../../support/report/report.ts';
 import { scratchDirectory } from '../../support/scratch-directory.ts';

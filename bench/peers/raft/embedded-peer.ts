@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import type { DiskCounters } from '../../support/probes/disk-counters.ts';
-import { freePorts } from '../../support/free-ports.ts';
+import { freePorts } from '../../../bin/bench/free-ports.ts';
 import { type Contestant, type LoadFigures, Meter } from '../contestant.ts';
 
 const NODES = 3;

@@ -171,7 +171,7 @@ public final class ZookeeperLoad {
     };
   }
 
-  /** Counts per class of at most 1.6 % of the value, as in bench/support/report/histogram.ts. */
+  /** Counts per class of at most 1.6 % of the value, as in bin/bench/histogram.ts. */
   private static final class Latencies {
     private static final int SUB_BITS = 6;
     private static final int SUB = 1 << SUB_BITS;

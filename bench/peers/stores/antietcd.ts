@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import type { DiskCounters } from '../../support/probes/disk-counters.ts';
-import { freePorts } from '../../support/free-ports.ts';
+import { freePorts } from '../../../bin/bench/free-ports.ts';
 import type { Point, PointSpec } from '../../support/load/measure.ts';
 import { until } from '../../support/until.ts';
 import { type Absent, type Contestant, Meter } from '../contestant.ts';

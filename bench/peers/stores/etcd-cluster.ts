@@ -1,6 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
-import { freePorts } from '../../support/free-ports.ts';
+import { freePorts } from '../../../bin/bench/free-ports.ts';
 import { until } from '../../support/until.ts';
 import type { Absent } from '../contestant.ts';
 import { installed, ON_ONE_HOST, PeerProcess, type Placement } from '../peer-process.ts';

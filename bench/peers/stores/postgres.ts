@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
 import path from 'node:path';
-import { freePorts } from '../../support/free-ports.ts';
+import { freePorts } from '../../../bin/bench/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { installed, PeerProcess } from '../peer-process.ts';
 

@@ -1,5 +1,5 @@
 import { mkdirSync } from 'node:fs';
-import { freePorts } from '../../support/free-ports.ts';
+import { freePorts } from '../../../bin/bench/free-ports.ts';
 import { installed, PeerProcess } from '../peer-process.ts';
 
 export const NO_REDIS = 'no redis-server on the PATH (Debian: redis-server)';

@@ -74,7 +74,7 @@ export interface LoadResult {
   /** CPU time of this process in the measured time. */
   readonly cpuMs: number;
   readonly peakRssBytes: number;
-  /** Number of due calls that were not made because too many were in flight; only with a rate. */
+  /** Number of calls that were due but still waiting for a free slot at the end; only with a rate. */
   readonly missed: number;
   readonly ledger: Ledger;
   /** The last error, if there were any. */

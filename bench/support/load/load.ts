@@ -1,5 +1,5 @@
 import { type Client, CordwoodError } from '../../../lib/client/index.ts';
-import { Histogram } from '../report/histogram.ts';
+import { LoadGenerator, type LoadTarget } from '../../../bin/bench/load-generator.ts';
 import { LoadCalls } from './load-calls.ts';
 import { type Ledger, type LoadJob, type LoadResult, MANY } from './load-job.ts';
 import { NumberSet, numberOf, ValueMaker, workerOf } from './values.ts';
@@ -12,19 +12,13 @@ export interface LoadEvents {
   end(): void;
 }
 
-/** A timer of a millisecond may fire this late without any problem. */
-const TIMER_SLACK_MS = 1.5;
-/** Pause between a failed call and the next try in the same slot. */
-const PAUSE_MS = 2;
+const POLL_MS = 2;
 /** A measurement without any result is extended to this length at most. */
 const FIRST_RESULT_MS = 30_000;
 
 /**
- * Loads a cluster with calls of `clients` for a while and records each value. All values are distinct.
- *
- * In a closed loop, each of `outstanding` slots is a user who makes the next call when the last one has ended. At a
- * fixed rate, latency is measured from the time when a call was due, so that a stall shows in every call that it
- * delays.
+ * Runs the load generator of `cordwood bench` against `clients`, and records every value for later verification. All
+ * values are distinct.
  */
 export async function runLoad(
   clients: readonly Client[],
@@ -38,43 +32,40 @@ export async function runLoad(
   const load = new Load(clients, worker, job);
   const watching = new AbortController();
   const watched = job.operation === 'watch' ? load.watch(watching.signal) : null;
-  const finished = job.ratePerS > 0 ? load.runOpen() : load.runClosed();
+  const { generator } = load;
+  const finished = generator.run();
   await delay(job.warmMs);
   events.begin();
   const cpu = process.cpuUsage();
   const startedMs = performance.now();
-  load.measuring = true;
+  generator.isMeasuring = true;
   await delay(job.measureMs);
   // On a slow host, no call may end within a short measurement, which would then have neither a rate nor a latency.
-  while (load.operations === 0 && load.error === '' && performance.now() - startedMs < FIRST_RESULT_MS)
-    await delay(PAUSE_MS);
-  load.measuring = false;
+  while (generator.operations === 0 && load.error === '' && performance.now() - startedMs < FIRST_RESULT_MS)
+    await delay(POLL_MS);
+  generator.isMeasuring = false;
   const elapsedMs = performance.now() - startedMs;
   const { user, system } = process.cpuUsage(cpu);
   events.end();
-  load.stopped = true;
+  generator.stop();
   await finished;
   watching.abort();
   await watched;
   return {
-    operations: load.operations,
+    operations: generator.operations,
     elapsedMs,
-    latencies: load.latencies.counts,
-    maxMs: load.latencies.maxMs,
+    latencies: generator.latencies.counts,
+    maxMs: generator.latencies.maxMs,
     cpuMs: (user + system) / 1000,
     peakRssBytes: process.resourceUsage().maxRSS * 1024,
-    missed: load.missed,
+    missed: generator.missed,
     ledger: load.ledger(),
     error: load.error,
   };
 }
 
-class Load {
-  readonly latencies = new Histogram();
-  measuring = false;
-  stopped = false;
-  operations = 0;
-  missed = 0;
+class Load implements LoadTarget {
+  readonly generator: LoadGenerator;
   error = '';
   readonly #clients: readonly Client[];
   readonly #job: LoadJob;
@@ -89,13 +80,12 @@ class Load {
   #unknownPushes = 0;
   #unknownPops = 0;
   #refused = 0;
-  #underWay = 0;
-  /** See `#turnNow`. */
-  #nowMs = 0;
-  #nowIsOld = true;
-  readonly #ageNow = (): void => {
-    this.#nowIsOld = true;
-  };
+  /** For each slot, the sequence number of its next call. */
+  readonly #turns: number[];
+  /** For each slot, the number of the last value in its current call, or -1 if that call adds no value. */
+  readonly #numbers: number[];
+  /** For each slot, the reusable arguments of `pushMany`. Null unless the operation is `many`. */
+  readonly #batches: (readonly [string, Uint8Array])[][] | null;
 
   constructor(clients: readonly Client[], worker: number, job: LoadJob) {
     this.#clients = clients;
@@ -104,43 +94,17 @@ class Load {
     this.#calls = new LoadCalls(clients, worker, job);
     this.#values = new ValueMaker(worker, job.valueBytes);
     this.#givenMs = job.operation === 'watch' ? new Float64Array(KEYS) : null;
-  }
-
-  async runClosed(): Promise<void> {
-    const { operation, outstanding } = this.#job;
-    const many = operation === 'many' ? Math.min(MANY, Math.ceil(outstanding / this.#clients.length)) : 1;
-    const slots: Promise<void>[] = [];
-    for (let i = 0; i * many < outstanding; i++) {
-      const client = this.#clients[i % this.#clients.length]!;
-      slots.push(operation === 'many' ? this.#manySlot(client, many) : this.#slot(client, i));
-    }
-    await Promise.all(slots);
-  }
-
-  /** Calls are made in bursts, once a millisecond. */
-  async runOpen(): Promise<void> {
-    const { ratePerS, outstanding } = this.#job;
-    let onIdle: (() => void) | null = null;
-    const ended = (): void => {
-      if (--this.#underWay === 0) onIdle?.();
-    };
-    const startedMs = performance.now();
-    let made = 0;
-    for (let tick = 1; !this.stopped; tick++) {
-      const dueMs = startedMs + tick;
-      const earlyMs = dueMs - performance.now();
-      if (earlyMs > 0) await delay(earlyMs);
-      const sinceMs = Math.min(performance.now(), dueMs + TIMER_SLACK_MS);
-      for (const target = Math.floor((tick * ratePerS) / 1000); made < target; made++) {
-        if (this.#underWay >= outstanding) {
-          this.missed++;
-          continue;
-        }
-        this.#underWay++;
-        void this.#single(this.#clients[made % this.#clients.length]!, made, sinceMs).then(ended);
-      }
-    }
-    if (this.#underWay > 0) await new Promise<void>((resolve) => (onIdle = resolve));
+    const isBatched = job.operation === 'many';
+    const batchSize = isBatched ? Math.min(MANY, Math.ceil(job.outstanding / clients.length)) : 1;
+    const slots = Math.ceil(job.outstanding / batchSize);
+    this.#turns = Array.from({ length: slots }, (_, slot) => slot);
+    this.#numbers = this.#turns.map(() => -1);
+    this.#batches = isBatched
+      ? this.#turns.map(() =>
+          Array.from({ length: batchSize }, () => [job.stack, this.#values.bytes.slice()] as const),
+        )
+      : null;
+    this.generator = new LoadGenerator(this, slots, job.ratePerS / batchSize);
   }
 
   ledger(): Ledger {
@@ -164,92 +128,42 @@ class Load {
       for await (const change of map.watch('', { signal })) {
         if (change.revision <= revision) this.#faults.push('a watcher got changes in a wrong order');
         revision = change.revision;
-        if (!this.measuring || change.type !== 'put') continue;
-        this.#count(this.#turnNow() - this.#givenMs![numberOf(change.value) % KEYS]!);
+        if (change.type === 'put') this.generator.record(this.#givenMs![numberOf(change.value) % KEYS]!, 1);
       }
     } catch (error) {
       if (!signal.aborted) this.#failed(false, error);
     }
   }
 
-  async #slot(client: Client, slot: number): Promise<void> {
-    let sinceMs = this.#turnNow();
-    for (let turn = slot; !this.stopped; turn++) {
-      const gives = this.#calls.givesAt(turn);
-      const number = gives ? this.#values.next() : 0;
-      if (this.#givenMs !== null) this.#givenMs[number % KEYS] = sinceMs;
-      try {
-        this.#ended(gives, number, await this.#calls.make(client, turn, this.#values.bytes, number, slot));
-      } catch (error) {
-        this.#failed(gives, error);
-        await delay(PAUSE_MS);
-        sinceMs = this.#turnNow();
-        continue;
-      }
-      const nowMs = this.#turnNow();
-      if (this.measuring && this.#givenMs === null) this.#count(nowMs - sinceMs);
-      sinceMs = nowMs;
+  send(slot: number, startMs: number): Promise<unknown> {
+    const client = this.#clients[slot % this.#clients.length]!;
+    if (this.#batches !== null) {
+      for (const [, value] of this.#batches[slot]!) this.#numbers[slot] = this.#values.next(value);
+      return client.pushMany(this.#batches[slot]!);
     }
+    const turn = this.#turns[slot]!++;
+    const number = (this.#numbers[slot] = this.#calls.givesAt(turn) ? this.#values.next() : -1);
+    if (this.#givenMs !== null) this.#givenMs[number % KEYS] = startMs;
+    return this.#calls.make(client, turn, this.#values.bytes, number, slot);
   }
 
-  /** A user who repeatedly sends `count` values at once. */
-  async #manySlot(client: Client, count: number): Promise<void> {
-    const pushes = Array.from(
-      { length: count },
-      () => [this.#job.stack, this.#values.bytes.slice()] as const,
-    );
-    let sinceMs = this.#turnNow();
-    while (!this.stopped) {
-      let last = 0;
-      for (const [, value] of pushes) last = this.#values.next(value);
-      const first = last - count + 1;
-      try {
-        await client.pushMany(pushes);
-        for (let number = first; number <= last; number++) this.#pushed.add(number);
-      } catch (error) {
-        if (!CordwoodError.is(error) || error.results === undefined) throw error;
-        for (const [i, result] of error.results.entries()) {
-          if (result.status === 'fulfilled') this.#pushed.add(first + i);
-          else this.#failed(true, result.reason);
-        }
-        await delay(PAUSE_MS);
-      }
-      const nowMs = this.#turnNow();
-      if (this.measuring) this.#count(nowMs - sinceMs, count);
-      sinceMs = nowMs;
-    }
-  }
-
-  async #single(client: Client, turn: number, sinceMs: number): Promise<void> {
-    const gives = this.#calls.givesAt(turn);
-    const number = gives ? this.#values.next() : 0;
-    if (this.#givenMs !== null) this.#givenMs[number % KEYS] = sinceMs;
-    try {
-      this.#ended(gives, number, await this.#calls.make(client, turn, this.#values.bytes, number, turn));
-      if (this.measuring && this.#givenMs === null) this.#count(this.#turnNow() - sinceMs);
-    } catch (error) {
-      this.#failed(gives, error);
-    }
-  }
-
-  /**
-   * Returns the time, which is read only once in a turn of the event loop, as in the loads of the other systems.
-   * Answers that arrive together have arrived at the same time, and reading the clock for each would take a twentieth
-   * of a client's CPU.
-   */
-  #turnNow(): number {
-    if (this.#nowIsOld) {
-      this.#nowIsOld = false;
-      this.#nowMs = performance.now();
-      setImmediate(this.#ageNow);
-    }
-    return this.#nowMs;
-  }
-
-  #ended(gives: boolean, number: number, value: unknown): void {
-    if (gives) this.#pushed.add(number);
+  onSuccess(slot: number, value: unknown): number {
+    const last = this.#numbers[slot]!;
+    const count = this.#batches?.[slot]!.length ?? 1;
+    if (last >= 0) for (let i = 0; i < count; i++) this.#pushed.add(last - i);
     else if (this.#calls.takes) this.#take(value);
     else if (this.#job.operation !== 'lock' && this.#job.operation !== 'job') this.#check(value);
+    // A watched put is counted when it reaches the watcher.
+    return this.#givenMs === null ? count : 0;
+  }
+
+  onFailure(slot: number, error: CordwoodError): void {
+    const last = this.#numbers[slot]!;
+    const { results = [{ status: 'rejected', reason: error }] } = error;
+    for (const [i, result] of results.entries()) {
+      if (result.status === 'fulfilled') this.#pushed.add(last - results.length + 1 + i);
+      else this.#failed(last >= 0, result.reason);
+    }
   }
 
   #failed(gives: boolean, error: unknown): void {
@@ -258,11 +172,6 @@ class Load {
     if (error.outcome !== 'unknown') this.#refused++;
     else if (gives) this.#unknownPushes++;
     else if (this.#calls.takes) this.#unknownPops++;
-  }
-
-  #count(ms: number, operations = 1): void {
-    this.operations += operations;
-    this.latencies.record(ms);
   }
 
   #check(value: unknown): number {

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { withHugePages } from '../../../bin/node/huge-pages.ts';
-import { Histogram } from '../report/histogram.ts';
+import { Histogram } from '../../../bin/bench/histogram.ts';
 import type { Ledger, LoadJob, LoadResult } from './load-job.ts';
 import type { FromLoad, ToLoad } from './load-process.ts';
 

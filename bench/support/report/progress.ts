@@ -2,14 +2,16 @@ import { SingleBar } from 'cli-progress';
 
 const STEP_MS = 200;
 
-/** A line on stderr that shows the progress of a benchmark. Without a terminal, it shows nothing. */
+/** A line on stderr that shows the progress of a benchmark. Without a terminal, it prints one line per step. */
 export class Progress {
   readonly #bar: SingleBar | null;
   #timer: NodeJS.Timeout | null = null;
   #doneS = 0;
+  readonly #totalS: number;
 
   /** `totalS`: the approximate duration of all steps. */
   constructor(totalS: number) {
+    this.#totalS = totalS;
     if (!process.stderr.isTTY) {
       this.#bar = null;
       return;
@@ -27,10 +29,14 @@ export class Progress {
   /** Begins a step that takes about `seconds`. */
   step(name: string, seconds: number): void {
     const bar = this.#bar;
-    if (bar === null) return;
     if (this.#timer !== null) clearInterval(this.#timer);
     const beganS = this.#doneS;
     this.#doneS += seconds;
+    if (bar === null) {
+      const percent = Math.min(100, Math.round((100 * beganS) / this.#totalS) || 0);
+      this.say(`[${String(percent).padStart(3)} %] ${name}`);
+      return;
+    }
     const startedMs = performance.now();
     bar.update(beganS, { step: name });
     this.#timer = setInterval(() => {

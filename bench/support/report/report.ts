@@ -1,5 +1,6 @@
 import { cpus, totalmem } from 'node:os';
 import Table from 'cli-table3';
+import { counted } from '../../../lib/util/text.ts';
 import type { Point } from '../load/measure.ts';
 
 const plain = {
@@ -32,6 +33,40 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
     .join('\n');
 }
 
+/** Formats the main results of each point, with an explanation of the columns. */
+export function summaryTable(points: readonly Point[]): string {
+  const hasPeers = new Set(points.map(({ peer }) => peer)).size > 1;
+  const rows = points.map((p) => [
+    [
+      ...(hasPeers ? [p.peer] : []),
+      p.rate === undefined ? p.op : `${p.op} at ${grouped(p.rate)}/s`,
+      `${grouped(p.value_bytes)} bytes`,
+      counted(p.connections, 'connection'),
+    ].join(', '),
+    grouped(p.concurrency),
+    grouped(p.ops_per_s),
+    `${p.p50_ms.toFixed(2)} ms`,
+    `${p.p99_ms.toFixed(2)} ms`,
+    verifiedCell(p),
+  ]);
+  return `${table(['workload', 'in flight', 'operations/s', 'median latency', 'p99 latency', 'verified'], rows)}
+
+"In flight" is the number of concurrent requests. "Verified" is the number of values that were read back and checked.
+Add --details for CPU, disk and memory usage.`;
+}
+
+/** Explains the columns of `throughputTable`. */
+export const THROUGHPUT_LEGEND = `out, conns, bytes     requests in flight, connections, and the size of a value
+p50, p99, p99.9       latency percentiles in milliseconds
+node, leader, client  CPU microseconds per operation: of all nodes, of the leader, and of the load generator
+disk B/op, flush/op   bytes written and disk flushes per operation, for all nodes together
+node MB               peak resident memory of the largest node
+checked               values that were read back and verified`;
+
+function verifiedCell({ faults, verified }: Point): string {
+  return faults.length > 0 ? 'FAULTS' : verified > 0 ? grouped(verified) : '-';
+}
+
 export function throughputTable(points: readonly Point[]): string {
   const peers = new Set(points.map(({ peer }) => peer)).size > 1;
   const head = [...(peers ? [''] : []), '', 'out', 'conns', 'bytes', 'ops/s', 'p50 ms', 'p99', 'p99.9'];
@@ -54,7 +89,7 @@ export function throughputTable(points: readonly Point[]): string {
       p.device_bytes_per_op === null ? '-' : grouped(p.device_bytes_per_op),
       p.flush_per_op === null ? '-' : p.flush_per_op.toFixed(4),
       grouped(p.peak_rss_mb),
-      p.faults.length > 0 ? 'FAULTS' : p.verified > 0 ? grouped(p.verified) : '-',
+      verifiedCell(p),
     ]),
     peers ? 2 : 1,
   );
