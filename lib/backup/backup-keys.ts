@@ -8,7 +8,7 @@ export interface BackupKey {
   readonly secret: Uint8Array;
 }
 
-const HOW = '32 random bytes in hex or base64, as "openssl rand -hex 32" prints them';
+const HOW = '32 random bytes in hex or base64, such as the output of "openssl rand -hex 32"';
 
 /**
  * Reads keys, one a line. The first encrypts, and all decrypt. `source` names the text in errors.
@@ -42,10 +42,7 @@ export function readKeyFile(file: string): BackupKey[] {
   } catch (error) {
     // Without the path or the cause, because somebody may have given the key itself.
     const { code } = error as NodeJS.ErrnoException;
-    throw new CordwoodError(
-      'BAD_OPTION',
-      `the key file of the backup cannot be read (${code}): check its path`,
-    );
+    throw new CordwoodError('BAD_OPTION', `the backup key file cannot be read (${code}): check its path`);
   }
   return parseKeys(text, file);
 }

@@ -107,7 +107,7 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
   if (key !== undefined && keyFile !== undefined)
     throw badOption('backupTo', 'takes key or keyFile, not both');
   if (store !== undefined && credentials !== undefined)
-    throw badOption('backupTo.credentials', 'is for an s3:// url');
+    throw badOption('backupTo.credentials', 'can be used only with an s3:// url');
   if (restoreIfEmpty && store !== undefined && store.create === undefined)
     throw badOption('backupTo.restoreIfEmpty', 'needs a store with create()');
   const opened: OpenStore =
@@ -118,7 +118,10 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
     opened.directory !== undefined &&
     `${opened.directory}${path.sep}`.startsWith(path.resolve(dataDir) + path.sep)
   )
-    throw badOption('backupTo', 'must be outside the data directory, with which it would be lost');
+    throw badOption(
+      'backupTo',
+      'must be outside the data directory, because the backup would be lost together with that directory',
+    );
   const keys =
     key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
   // A node that restores itself has no memory of its own that there ever was a backup.

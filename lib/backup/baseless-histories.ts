@@ -28,5 +28,8 @@ export async function listBaseless(
 }
 
 export function baselessText({ history, toMs }: Baseless): string {
-  return `the history ${history.name} goes on until ${timeText(toMs)}, but its base is missing or not complete yet`;
+  return (
+    `the history ${history.name} continues until ${timeText(toMs)}, ` +
+    'but its base snapshot is missing or not yet complete'
+  );
 }

@@ -112,8 +112,11 @@ export function chooseHistory(
   );
   if (having.length === 0) {
     let what = `history ${wanted}`;
-    if (named.length > 0) what = index === undefined ? `state of ${timeText(timeMs)}` : `entry ${index}`;
-    throw new CordwoodError('NOT_FOUND', `${shown} has no ${what}. It has ${listText(extents)}`);
+    if (named.length > 0) what = index === undefined ? `state at ${timeText(timeMs)}` : `entry ${index}`;
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `${shown} has no ${what}. Available histories: ${listText(extents)}`,
+    );
   }
   // Indexes repeat after a restore, and nothing says which time is meant.
   const own = having.filter(({ history }) => index === undefined && history.cluster === cluster);
@@ -149,7 +152,7 @@ export function chooseHistory(
     const range = `between ${wallText(chosen, chosen.toMs)} and ${wallText(next, next.fromMs)}`;
     throw new CordwoodError(
       'NOT_FOUND',
-      `${shown} lacks what happened ${range}: choose one of these two times`,
+      `${shown} has no record of the changes ${range}: restore to one of these two times`,
     );
   }
   return { chosen, passedOver, outlived };
@@ -216,7 +219,10 @@ function outlives(other: Extent, one: Extent, timeMs: number): boolean {
 }
 
 export function outlivedText({ name }: History, outlived: readonly Extent[]): string {
-  return `this is the history ${name}, only because it went on for days after ${listText(outlived)}, whose data it may lack`;
+  return (
+    `using the history ${name}, only because it continued for days after ` +
+    `the others ended. It may lack data from: ${listText(outlived)}`
+  );
 }
 
 export function listText(extents: readonly Extent[]): string {
@@ -224,7 +230,7 @@ export function listText(extents: readonly Extent[]): string {
     const { history, fromMs, toMs, bases, lastIndex, isResting } = extent;
     return (
       `${history.name} (${wallText(extent, fromMs)} to ${wallText(extent, toMs)}, entries ${bases[0]!.index} to ${lastIndex}` +
-      `${beganEmpty(extent) ? '; began without the earlier data' : ''}${isResting ? '; idle since, and may still be running' : ''})`
+      `${beganEmpty(extent) ? '; began without the earlier data' : ''}${isResting ? '; idle since then, and its cluster may still be running' : ''})`
     );
   };
   return extents.map(text).join(', ');

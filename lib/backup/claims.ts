@@ -97,7 +97,7 @@ function nameOf(number: number): string {
 function unsupported({ shown }: Repository): CordwoodError {
   return new CordwoodError(
     'UNSUPPORTED',
-    `${shown} ignores conditional writes (If-None-Match), so two nodes could restore from it at the same time: use ` +
-      'another store, or restore by hand',
+    `${shown} ignores conditional writes (If-None-Match), so two nodes could restore from ` +
+      'it at the same time: use another store, or restore manually with cordwood restore',
   );
 }

@@ -32,7 +32,7 @@ const [SAMPLES, SAMPLE_BYTES, SAMPLED_FROM_BYTES] = [8, 4 << 10, 512 << 10];
 
 /** An object that is missing, or not as it was written. */
 export function damaged(name: string, fault: string): CordwoodError {
-  return new Obstacle('BACKUP_DAMAGED', 'badObject', `the object ${name} of the backup ${fault}`);
+  return new Obstacle('BACKUP_DAMAGED', 'badObject', `the backup object ${name} ${fault}`);
 }
 
 /** Compresses, encrypts and authenticates objects. */
@@ -73,7 +73,10 @@ export class Envelope {
     const isWhole = object.length >= HEADER_BYTES + TAG_BYTES && header.toString('latin1', 0, 4) === MAGIC;
     if (!isWhole || header.readUInt32LE(CRC_AT) !== crcOf(header, 0, CRC_AT)) throw damaged(name, ALTERED);
     if (header[4] !== VERSION || header[5]! > BROTLI || header[6]! > AES_GCM || header[7] !== 0)
-      throw new CordwoodError('INCOMPATIBLE_VERSION', `a later version wrote ${name}: use that version`);
+      throw new CordwoodError(
+        'INCOMPATIBLE_VERSION',
+        `a later version of Cordwood wrote ${name}: use that version to read the backup`,
+      );
     const contentBytes = header.readUInt32LE(8);
     const isInline = contentBytes <= this.#inlineBytes;
     const payload = await (header[6] === AES_GCM
@@ -98,7 +101,7 @@ export class Envelope {
 
   async #plain(name: string, object: Buffer, isInline: boolean): Promise<Uint8Array | null> {
     // Whoever may write to the bucket could have made it.
-    if (this.#keys.length > 0) throw damaged(name, 'is not encrypted, although its history is');
+    if (this.#keys.length > 0) throw damaged(name, 'is not encrypted, but belongs to an encrypted history');
     const end = object.length - HASH_BYTES;
     if (end < HEADER_BYTES || !hashOfName(name).equals(object.subarray(SALT_AT, CRC_AT))) return null;
     const hash = await sha256(object.subarray(0, end), isInline);
@@ -106,7 +109,7 @@ export class Envelope {
   }
 }
 
-const ALTERED = 'is cut short or altered';
+const ALTERED = 'is truncated or modified';
 
 /** Resolves to `content` itself if compressing it gains little. */
 async function packed(content: Uint8Array, isInline: boolean): Promise<Uint8Array> {

@@ -148,9 +148,11 @@ export class PieceReader {
     let next = piece.first;
     for (let at = 0, size = 0; at < bytes.length; at += size) {
       size = verifyRecord(bytes, at, bytes.length);
-      if (size === 0 || recordIndex(bytes, at) !== next++) throw damaged(name, 'has a damaged entry');
+      if (size === 0 || recordIndex(bytes, at) !== next++)
+        throw damaged(name, 'contains a damaged log entry');
     }
-    if (next !== piece.index + 1) throw damaged(name, 'has other entries than its name says');
+    if (next !== piece.index + 1)
+      throw damaged(name, 'does not contain the range of log entries that its name specifies');
     return bytes;
   }
 
@@ -174,7 +176,8 @@ export class PieceReader {
       [name, ...partsOfPiece(this.#history, piece)].map((each) => this.#repository.get(each)),
     );
     const content = parts.length === 0 ? own! : Buffer.concat(parts);
-    if (content.length !== sizeOf(piece)) throw damaged(name, 'has another size than its name says');
+    if (content.length !== sizeOf(piece))
+      throw damaged(name, 'does not have the size that its name specifies');
     return content;
   }
 

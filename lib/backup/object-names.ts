@@ -130,7 +130,10 @@ export async function listHistories(repository: Repository): Promise<History[]> 
     const history = historyOf(folder);
     if (history !== null) histories.push(history);
     else if (/\.v\d+\/$/.test(folder))
-      throw new CordwoodError('INCOMPATIBLE_VERSION', `a later version wrote ${folder}: use that version`);
+      throw new CordwoodError(
+        'INCOMPATIBLE_VERSION',
+        `a later version of Cordwood wrote ${folder}: use that version to read the backup`,
+      );
     after = folder !== '' && `${folder}~` > name ? `${folder}~` : name;
   }
   return histories.sort((a, b) =>

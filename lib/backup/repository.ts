@@ -109,11 +109,13 @@ export class Repository {
       const from = last;
       const page = await this.#call('listed', 3 * ANSWER_MS, (signal) => store.list(prefix, from, signal));
       for (const name of page.names) {
-        if (name <= last) throw this.#unavailable('listed', 'it does not list names in ascending order');
+        if (name <= last)
+          throw this.#unavailable('listed', 'the store does not list object names in ascending order');
         yield (last = name);
       }
       if (!page.hasMore) return;
-      if (last === from) throw this.#unavailable('listed', 'its list of names does not go on');
+      if (last === from)
+        throw this.#unavailable('listed', 'the store reported more objects, but returned an empty page');
     }
   }
 
@@ -156,7 +158,7 @@ export class Repository {
     this.#toldMs = nowMs;
     const minutes = Math.ceil((untilMs - nowMs) / 60_000);
     this.#options.onWait!(
-      `${message}. Trying again in ${Math.round(pauseMs / 1000)} s, and for up to ${minutes} more min`,
+      `${message}. Retrying in ${Math.round(pauseMs / 1000)} s, and for up to ${minutes} more min`,
     );
   }
 
@@ -172,7 +174,7 @@ export class Repository {
   ): Promise<T> {
     const over = new AbortController();
     const givenUp = pause(this.#runtime, limitMs, over.signal).then(() => {
-      throw new TransientFailure(`no answer within ${Math.round(limitMs / 1000)} s`);
+      throw new TransientFailure(`no response within ${Math.round(limitMs / 1000)} s`);
     });
     const call = new AbortController();
     const giveUp = (): void => over.abort();

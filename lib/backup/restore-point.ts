@@ -92,7 +92,8 @@ export async function findRestorePoint(repository: Repository, given: Target): P
       if (oldest !== undefined && oldest.index > base.index) throw expired(oldest);
       if (route === shortest) throw error;
       const advice =
-        'A later base lacks data that the cluster had lost: cordwood restore --accept-gaps begins with that';
+        'A later base snapshot exists, but lacks data that the cluster had lost. ' +
+        'To restore from it anyway, use cordwood restore --accept-gaps';
       throw new Obstacle(error.code, 'badObject', `${error.message}. ${advice}`, { cause: error });
     }
   }
@@ -172,7 +173,9 @@ async function checkNoneNewer(
 export function checkEncryption({ keyId, shown }: Repository, { isEncrypted, name }: History): void {
   if (isEncrypted === (keyId !== null)) return;
   // Whoever gives a key relies on it to prove who has written the backup.
-  const fault = isEncrypted ? 'is encrypted: give its key' : 'is not encrypted: give no key, if you trust it';
+  const fault = isEncrypted
+    ? 'is encrypted: provide its backup key'
+    : 'is not encrypted, but a key was provided. If you trust this backup, omit the key';
   const message = `the history ${name} in ${shown} ${fault}`;
   throw isEncrypted
     ? new CordwoodError('WRONG_KEY', message)
@@ -250,7 +253,8 @@ async function findRoute(
   }
   throw new CordwoodError(
     'NOT_FOUND',
-    `the history ${target.history ?? history.name} has no base for that time`,
+    `the history ${target.history ?? history.name} has no base snapshot for the ` +
+      'requested time: run cordwood inspect to see which times can be restored',
   );
 }
 
@@ -322,25 +326,28 @@ async function latestJournal(
   // One that is missing right after `untilMs` counts, too: only it could have said whether another came before.
   const [missingMs] = acceptsGaps ? [] : await missingCopies(repository, extent, copies, named);
   if (missingMs === undefined) return latest;
-  const instead = latest === null ? 'without CRDTs' : `with those of ${timeText(latest.takenMs)}`;
+  const instead = latest === null ? 'without CRDTs' : `with the CRDT data from ${timeText(latest.takenMs)}`;
   throw new Obstacle(
     'BACKUP_DAMAGED',
     'badObject',
-    `the object with the CRDTs of ${timeText(missingMs)} is missing from the history ${extent.history.name}. ` +
-      `cordwood restore --accept-gaps restores that time ${instead}`,
+    `the backup object with the CRDTs of ${timeText(missingMs)} is missing from the history ${extent.history.name}. ` +
+      `Use cordwood restore --accept-gaps to restore the requested time ${instead}`,
   );
 }
 
 function severalBranches({ name }: History, branches: readonly Chain[]): CordwoodError {
   const choices = branches.map(tipOf).map((tip) => `${name}/${tip.writer} (until ${timeText(tip.timeMs)})`);
-  const message = `two copies of one cluster have written at the same time. Choose with --history: ${choices.join(', ')}`;
+  const message =
+    'two copies of one cluster have written to this backup concurrently. ' +
+    `Choose with --history: ${choices.join(', ')}`;
   return new Obstacle('CONFLICT', 'severalBranches', message);
 }
 
 function expired({ takenMs }: Base): CordwoodError {
   return new CordwoodError(
     'NOT_FOUND',
-    `that state has expired while it was read: the backup now begins at ${timeText(takenMs)}. Choose a later time`,
+    'the requested restore point expired while it was being read: the ' +
+      `backup now begins at ${timeText(takenMs)}. Choose a later time`,
   );
 }
 
@@ -348,7 +355,7 @@ function missing({ name }: History, last: Mark, until: number): CordwoodError {
   return new Obstacle(
     'BACKUP_DAMAGED',
     'badObject',
-    `the entries ${last.index + 1} to ${until} are missing from the history ${name}. The last state before them is ` +
-      `that of entry ${last.index}, at ${timeText(last.timeMs)}`,
+    `the entries ${last.index + 1} to ${until} are missing from the history ${name}. The last ` +
+      `restorable state before the gap is entry ${last.index}, at ${timeText(last.timeMs)}`,
   );
 }

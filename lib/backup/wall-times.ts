@@ -47,6 +47,7 @@ export function clusterTimeOf(timeline: Timeline, wallMs: number): number {
   const why = times.length === 0 ? 'forward, and skipped it' : 'back, and showed it more than once';
   throw new CordwoodError(
     'CONFLICT',
-    `the time ${new Date(wallMs).toISOString()} is ambiguous: the clocks of the nodes were set ${why}. Give the index of an entry, which cordwood inspect shows`,
+    `the time ${new Date(wallMs).toISOString()} is ambiguous: the nodes' clocks were ` +
+      `set ${why}. Specify a log entry index instead, as shown by cordwood inspect`,
   );
 }

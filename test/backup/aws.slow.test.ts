@@ -165,7 +165,7 @@ await t.test('a node that restores itself waits for a store that throttles, and 
   });
   await using client = Client.local(node);
   t.equal(await client.map('orders').get('a'), 1);
-  t.match(told[0], /SlowDown.*Trying again/);
+  t.match(told[0], /SlowDown.*Retrying in/);
 });
 
 await t.test('what version 0.3.0 has written to a bucket can be read', async (t) => {

@@ -24,7 +24,7 @@ await t.test(
     for (const target of [{}, { timeMs: toMs + 1000 }])
       await t.rejects(findRestorePoint(repository, target), {
         code: 'BACKUP_DAMAGED',
-        message: /base is missing.*--history/,
+        message: /base snapshot is missing.*--history/,
       });
     for (const target of [{ history: history.name }, { timeMs: toMs }, { index }])
       t.ok(await findRestorePoint(repository, target));

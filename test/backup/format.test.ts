@@ -183,7 +183,10 @@ await t.test('pieces may overlap, but none may be missing', async (t) => {
     t.equal(await endOf(repository, { timeMs: START_MS + 1000 * index + 999 }), index);
   }
   for (const target of [{ index: 1 }, { index: 13 }, { timeMs: START_MS }, { history: 'other' }])
-    await t.rejects(endOf(repository, target), { code: 'NOT_FOUND', message: /It has .* entries 2 to 12/ });
+    await t.rejects(endOf(repository, target), {
+      code: 'NOT_FOUND',
+      message: /Available histories: .* entries 2 to 12/,
+    });
 
   store.objects.delete(second);
   t.equal(await endOf(repository, { index: 7 }), 7);
@@ -371,7 +374,7 @@ await t.test('what expires while it is read is no damage', async (t) => {
     return [ranges.map(({ firstIndex, lastIndex }) => [firstIndex, lastIndex]), problems.all.length];
   };
   t.strictSame(await survey(), [[[6, 10]], 0]);
-  await t.rejects(drain(point.entries()), { code: 'NOT_FOUND', message: /expired while it was read/ });
+  await t.rejects(drain(point.entries()), { code: 'NOT_FOUND', message: /expired while it was being read/ });
   store.objects.set(store.namesIn('log').at(-1)!, new Uint8Array(3));
   t.strictSame(await survey(), [[[6, 8]], 2], 'damage still is');
 });

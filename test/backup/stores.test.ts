@@ -118,7 +118,7 @@ await t.test('what an S3 server may answer', async (t) => {
     request.resume().on('end', () => response.writeHead(status, headers).end(body));
   });
   await t.rejects(store.put('x', new Uint8Array(1), signal), {
-    message: /^it answers 403 SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY$/,
+    message: /^the store returned 403 SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY$/,
   });
   await t.rejects(store.get('x', signal), /301: add \?region=eu-west-1/);
   await t.rejects(store.get('x', signal), /NoSuchBucket/, 'a missing bucket is not a missing object');
@@ -176,7 +176,7 @@ await t.test('a store that hangs is given up, and so is a call whose node stops'
   const options = { store, shown: 'it', keys: [] };
   await t.rejects(new Repository({ ...options, runtime }).delete('x'), {
     code: 'BACKUP_UNAVAILABLE',
-    message: /no answer/,
+    message: /no response/,
   });
   const stop = new AbortController();
   const call = new Repository({ ...options, signal: stop.signal }).delete('x');

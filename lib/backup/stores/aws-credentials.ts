@@ -43,8 +43,12 @@ function loadCredentials(variables: Variables): CredentialSource {
     // By default, the SDK reads each shared file only once per process.
     return (load(PROVIDER) as ProviderPackage).defaultProvider({ ignoreCache: true });
   } catch (cause) {
-    throw new CordwoodError('BAD_OPTION', `${needs}, or for a role or a profile: npm install ${PROVIDER}`, {
-      cause,
-    });
+    throw new CordwoodError(
+      'BAD_OPTION',
+      `${needs}. To use an IAM role or an AWS profile instead, run: npm install ${PROVIDER}`,
+      {
+        cause,
+      },
+    );
   }
 }

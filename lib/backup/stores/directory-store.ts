@@ -80,7 +80,8 @@ export class DirectoryStore implements BackupStore {
       if (isNew) await this.#noteVolume().catch(() => undefined);
     } else if (this.#needsMark || (await this.#isOnAnotherVolume()))
       throw new Error(
-        `it has no folder "${MARK}", so its volume may not be mounted. To begin a new backup there, create ${mark}`,
+        `the directory has no folder "${MARK}", so its volume may not ` +
+          `be mounted. To start a new backup there, create ${mark}`,
       );
   }
 

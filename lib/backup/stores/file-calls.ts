@@ -76,7 +76,8 @@ export function onOwnThread(): FileCalls {
       if (worker !== started) return;
       worker = null;
       void started.terminate();
-      for (const settle of waiting.splice(0)) settle({ failure: { message: 'its thread has ended' } });
+      for (const settle of waiting.splice(0))
+        settle({ failure: { message: 'the backup I/O thread has exited' } });
     };
     started.on('message', (reply: Reply) => {
       busySinceMs = performance.now();
@@ -91,7 +92,7 @@ export function onOwnThread(): FileCalls {
   return (async (name: Name, ...args: unknown[]) => {
     if (waiting.length === 0) busySinceMs = performance.now();
     else if (name !== 'close' && performance.now() - busySinceMs > HUNG_MS)
-      throw new Error('its file system does not answer: check the mount');
+      throw new Error('the file system is not responding: check the mount');
     clearTimeout(idle);
     worker ??= start();
     worker.ref();

@@ -43,9 +43,12 @@ export function openStore(
   }
   const isFile = /^file:\/\/\//i.test(url);
   if (isUrl(url) && !isFile)
-    throw new CordwoodError('BAD_OPTION', 'the URL of the backup must be s3://bucket/path or a directory');
+    throw new CordwoodError('BAD_OPTION', 'the backup URL must be s3://bucket/path or a directory');
   if (credentials !== undefined)
-    throw new CordwoodError('BAD_OPTION', 'credentials are for s3:// only, and the backup is in a directory');
+    throw new CordwoodError(
+      'BAD_OPTION',
+      'credentials can be used only with an s3:// URL, but the backup is in a directory',
+    );
   const directory = path.resolve(isFile ? fileURLToPath(url) : url);
   return { store: new DirectoryStore(directory), shown: directory, directory };
 }

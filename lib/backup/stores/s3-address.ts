@@ -31,14 +31,14 @@ const FORM = /^s3:\/\/([^/?#]*)([^?#]*)(?:\?([^#]*))?$/i;
  */
 export function s3AddressOf(url: string, variables: Variables): S3Address {
   if (url.includes('@'))
-    throw bad('must hold no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead');
+    throw bad('must contain no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead');
   const [, bucket = '', path = '', query = ''] = FORM.exec(url) ?? [];
   const folders = path.split('/').filter((folder) => folder !== '');
   if (!/^[a-z0-9][\w.-]*$/i.test(bucket) || folders.some((folder) => /^\.\.?$/.test(folder)))
     throw bad('must have the form s3://bucket/path');
   const settings = new URLSearchParams(query);
   if ([...settings.keys()].some((name) => !SETTINGS.includes(name)))
-    throw bad(`has a setting other than ${SETTINGS.join(', ')}`);
+    throw bad(`has a query parameter other than ${SETTINGS.join(', ')}`);
   const given = (setting: string, ...names: string[]): string | undefined =>
     [settings.get(setting), ...names.map((name) => variables[name])].find((value) => value) ?? undefined;
 
@@ -76,7 +76,7 @@ function encryptionHeaders(given: string | undefined, keyId: string | undefined)
   const header = 'x-amz-server-side-encryption';
   if (keyId === undefined) return { [header]: kind };
   if (kind === 'AES256' || !/^[!-~]+$/.test(keyId))
-    throw bad('needs the id or ARN of a key in sse-kms-key-id, and sse=aws:kms');
+    throw bad('needs a KMS key ID or ARN in sse-kms-key-id, together with sse=aws:kms');
   return { [header]: kind, [`${header}-aws-kms-key-id`]: keyId };
 }
 
@@ -88,5 +88,5 @@ function endpointOf(text: string): URL {
 }
 
 function bad(fault: string): CordwoodError {
-  return new CordwoodError('BAD_OPTION', `the URL of the backup ${fault}`);
+  return new CordwoodError('BAD_OPTION', `the backup URL ${fault}`);
 }

@@ -43,12 +43,13 @@ const STALL_MS = 15_000;
 const RELOAD_INTERVAL_MS = 1000;
 const ADVICE: Readonly<Record<string, string>> = {
   AccessDenied:
-    'the credentials need the rights to list, get, put and delete objects there. If the bucket demands encryption, add ?sse=AES256 or ?sse=aws:kms to its URL',
+    'the credentials need permission to list, get, put and delete objects at this location. ' +
+    'If the bucket requires encryption, add ?sse=AES256 or ?sse=aws:kms to the backup URL',
   InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
   SignatureDoesNotMatch: 'check AWS_SECRET_ACCESS_KEY',
   ExpiredToken: 'renew AWS_SESSION_TOKEN',
   NoSuchBucket: 'create the bucket',
-  RequestTimeTooSkewed: 'set the clock of this host',
+  RequestTimeTooSkewed: "correct this host's clock",
 };
 
 /**
@@ -127,13 +128,14 @@ export class S3Store implements BackupStore {
       const text = this.#check(await this.#send({ method: 'GET', url }, signal)).toString();
       // A proxy's page of apology must not pass for an empty bucket.
       if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(text))
-        throw new Error('its answer is not a list of objects: check the endpoint');
+        throw new Error('the response is not a list of objects: check the endpoint');
       const keys = elements(text, 'Key').filter((key) => key.startsWith(keyPrefix + prefix));
       const hasMore = elements(text, 'IsTruncated')[0] === 'true';
       yield { names: keys.map((key) => key.slice(keyPrefix.length)), hasMore };
       if (!hasMore) return;
       const [token] = elements(text, 'NextContinuationToken');
-      if (token === undefined) throw new Error('its list of objects breaks off');
+      if (token === undefined)
+        throw new Error('the object listing is truncated and has no continuation token');
       url = `${first}&continuation-token=${escaped(token)}`;
     }
   }
@@ -188,7 +190,7 @@ export class S3Store implements BackupStore {
     const { accessKeyId, secretAccessKey, sessionToken = '' } = await this.#currentCredentials();
     // The error of an invalid header would repeat its value.
     if (!/^[!-~]*$/.test(accessKeyId + sessionToken))
-      throw new Error('the credentials contain a space, a line break or a character beyond ASCII');
+      throw new Error('the credentials contain a space, a line break or a non-ASCII character');
     if (this.#derived.size > 8) this.#derived.clear();
     const hash = (await sha256InSlices(body)).toString('hex');
     const signer = new AwsV4Signer({
@@ -211,11 +213,11 @@ export class S3Store implements BackupStore {
     if (status >= 200 && status < 300) return body;
     const code = codeOf(body);
     const isElsewhere = region !== null && region !== this.#address.region && /^[\w-]+$/.test(region);
-    const advice = isElsewhere ? `add ?region=${region} to its URL` : ADVICE[code];
+    const advice = isElsewhere ? `add ?region=${region} to the backup URL` : ADVICE[code];
     const [message = code] = elements(body.toString('utf8', 0, 8192), 'Message');
     const said = message === code ? '' : ` (${message.replace(/[\s\p{Cc}]+/gu, ' ').slice(0, 600)})`;
     throw new (isTransient(status, code) ? TransientFailure : Error)(
-      `it answers ${`${status} ${code}`.trim()}${said}${advice === undefined ? '' : `: ${advice}`}`,
+      `the store returned ${`${status} ${code}`.trim()}${said}${advice === undefined ? '' : `: ${advice}`}`,
     );
   }
 }

@@ -48,11 +48,13 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
   const { cluster, voters } = options;
   if ((cluster ?? voters) === undefined || options.data === undefined)
     throw new UsageError(
-      '--cluster (the new nodes) and --data (where to write) are required; for an app with autopilot, --voters and --data',
+      '--cluster (the addresses of the new nodes) and --data (the output directory) are ' +
+        'required. For an app that uses autopilot, specify --voters and --data instead',
     );
   if (voters !== undefined && (cluster ?? options.id) !== undefined)
     throw new UsageError(
-      '--voters is for replicas that share a dataDir and have no list: give neither --cluster nor --id',
+      '--voters cannot be combined with --cluster or --id: it is ' +
+        'for replicas that share a dataDir and have no address list',
     );
   // Replicas without a list know each other by names, which no other cluster may have.
   const random = [randomUUID()];
@@ -63,7 +65,9 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
   if (new Set(addresses).size !== addresses.length)
     throw new UsageError('--cluster contains the same address twice');
   if (options.id !== undefined && options.id > addresses.length)
-    throw new UsageError(`--id ${options.id}: --cluster names ${counted(addresses.length, 'node')}`);
+    throw new UsageError(
+      `--id ${options.id} is out of range: --cluster names ${counted(addresses.length, 'node')}`,
+    );
   const members = addresses.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
   const restoration =
     (options.reuseIds === true ? 0 : Restoration.skipsIds) |
@@ -100,7 +104,8 @@ export function checkPausable({ restoration }: Successor, { features = [] }: Con
   )
     return;
   throw new UsageError(
-    '--paused needs data of version 0.2.0 or later: leave it out, and start no worker until you have looked',
+    '--paused requires data written by version 0.2.0 or later. Omit the option, ' +
+      'and start no workers until you have checked the restored queues',
   );
 }
 
@@ -110,7 +115,8 @@ function checkPlaces(places: NewCluster['places']): void {
   } catch (error) {
     if (places.length === 1 || !CordwoodError.is(error)) throw error;
     const advice =
-      'if an earlier attempt was interrupted, write the missing ones one by one: --id N --data DIR/N';
+      'if an earlier attempt was interrupted, create each missing ' +
+      'node directory separately with --id N --data DIR/N';
     throw new CordwoodError(error.code, `${error.message}; ${advice}`, { cause: error });
   }
 }
@@ -219,12 +225,17 @@ export async function writeCluster(
     printLine(`  ${start}`);
   }
   if (written.length < members.length)
-    printLine('The other nodes: the same command there, each with its own --id.');
+    printLine(
+      "To create the other nodes, run the same command on each of their hosts with that node's --id.",
+    );
   if (options.paused === true)
     printLine(
       engineLevelIn(features ?? []) >= PAUSE_NOTES_LEVEL
-        ? 'Its queues start paused, in every namespace: cordwood resume lets them run.'
-        : 'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
+        ? "The new cluster's queues start paused in every namespace. Run cordwood resume to resume them."
+        : "The new cluster's queues start paused in every namespace, including the two queues of each workflow. " +
+            'List them with cordwood queue list --details, and resume each with cordwood queue resume NAME.',
     );
-  printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
+  printLine(
+    'Clients of the old cluster must be restarted, because their sessions are not valid in the new cluster.',
+  );
 }

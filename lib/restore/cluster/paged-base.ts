@@ -67,7 +67,7 @@ export async function writePagedBase(
     if (!CordwoodError.is(cause) || cause.code !== 'DISK_FULL') throw cause;
     throw new CordwoodError(
       'DISK_FULL',
-      `the disk of ${directory} is full: free up space, and repeat the command`,
+      `the disk that contains ${directory} is full: free disk space, and run the command again`,
       { cause },
     );
   } finally {

@@ -96,7 +96,8 @@ async function withOldSlots(
     if (!CordwoodError.is(cause) || cause.code !== 'DIRECTORY_LOCKED') throw cause;
     throw new CordwoodError(
       cause.code,
-      `a replica of the old cluster runs in ${files.path}: stop them all, and repeat the command (${cause.message})`,
+      `replicas of the old cluster are still running in ${files.path}: ` +
+        `stop them all, and run the command again (${cause.message})`,
       { cause },
     );
   } finally {
@@ -114,6 +115,7 @@ function moveAside(files: SystemVolumeFiles, slots: readonly number[]): void {
   if (!fs.existsSync(aside)) return;
   for (const folder of [aside, files.path]) new NodeDisk().syncDirectory(folder);
   toStderr(
-    `the slots of the old cluster are now in ${aside}. They may have newer data than the backup, so check the new cluster before you delete them`,
+    `the old cluster's replica directories (slots) were moved to ${aside}. They may contain ` +
+      'newer data than the backup, so check the new cluster before you delete them',
   );
 }

@@ -38,7 +38,8 @@ import { DownloadCache } from '../source/download-cache.ts';
 export type RestoreOptions = NewClusterOptions & SourceOptions;
 
 const LACKS_DATA =
-  'this state lacks data that the old cluster had lost: the new one will name it in cordwood explain';
+  'the restored state lacks data that the old cluster had already lost. ' +
+  'To list that data, run cordwood explain on the new cluster';
 
 /** `cordwood restore SOURCE`, which makes a new cluster. Resolves to the exit status. */
 export async function restore(given: string, options: RestoreOptions): Promise<number> {
@@ -154,7 +155,7 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
   // Replicas run the same program as before, with its `backupTo`.
   if (options.json !== true && options.voters === undefined)
     printLine(
-      "The new cluster has no backup until you give its nodes the old one's --backup-to, and its key.",
+      "The new cluster has no backup until you start its nodes with the old cluster's --backup-to and backup key.",
     );
   // The old cluster may still be shipping, and each host would then find another latest state.
   if (options.json !== true && cluster.places.length < cluster.members.length && options.to === undefined)

@@ -38,7 +38,7 @@ export async function itemsOf(
       for (const name of copy.names(source)) names.add(name);
     });
     if (isCut && ofKind === null)
-      onGap(`the list of each ${copy.noun}: name those that are missing with --${kind}`);
+      onGap(`part of the list of ${copy.noun} names: specify each missing name with --${kind}`);
     const found =
       ofKind?.map((each) => withFullNames(copy, each)).filter(({ name }) => isCut || names.has(name)) ??
       Array.from(names, (name) => ({ name, as: name }));
@@ -92,7 +92,7 @@ export async function copyAll(
           await sender.add(item, step);
       } catch (error) {
         if (!(error instanceof UnreadablePage)) throw error;
-        onGap('all that follows a gap');
+        onGap('all data after a gap in the backup');
       }
     }
     await sender.end();

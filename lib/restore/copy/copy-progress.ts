@@ -49,8 +49,9 @@ export class CopyProgress {
       return ((await tryOn(this.#client, Counters.get, { name }))!['value'] as number) - 1;
     throw new CordwoodError(
       'CONFLICT',
-      `a restore of this data from entry ${name.split(':').at(-1)!} was interrupted, and nothing was changed now: ` +
-        `restore that entry again (--to) to complete it, or give it up with: ${commandIn(destination, 'counter', 'delete', name)}`,
+      `an earlier restore of this data from entry ${name.split(':').at(-1)!} was interrupted, and ` +
+        'nothing was changed by this command. To complete the earlier restore, select that entry again ' +
+        `with --to. To abandon it, run: ${commandIn(destination, 'counter', 'delete', name)}`,
     );
   }
 
@@ -58,7 +59,10 @@ export class CopyProgress {
     // Of two commands that both added 1, each would take the other's for a step that is done.
     const answer = await this.#client.command(this.transactionOf(-1, 0, []));
     if (answer.status === Status.conflict)
-      throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
+      throw new CordwoodError(
+        'CONFLICT',
+        'another command is restoring the same data: wait for it to finish',
+      );
     if (answer.status !== Status.ok) resultOf(Counters.add, { name: this.name }, answer);
   }
 

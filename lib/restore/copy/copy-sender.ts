@@ -121,7 +121,11 @@ export class CopySender {
       const refusal = decodeValue(answer.body);
       const [step, reason] =
         Array.isArray(refusal) && typeof refusal[0] === 'number' ? (refusal as unknown[]) : [1, refusal];
-      if (step === 0) throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
+      if (step === 0)
+        throw new CordwoodError(
+          'CONFLICT',
+          'another command is restoring the same data: wait for it to finish',
+        );
       throw refused((batch[(step as number) - 1] ?? batch[0]!)[0], answer.status, reason);
     });
     [this.#done, this.#batch, this.#batchBytes] = [this.#seen, [], 0];

@@ -35,7 +35,9 @@ export async function resume(options: ClusterOptions): Promise<void> {
     });
   if (options.json === true) printLine(JSON.stringify({ resumed }));
   else if (resumed.length === 0)
-    printLine('no queue is noted as paused by a restore: cordwood queue list --details shows all pauses');
+    printLine(
+      'no queue is recorded as paused by a restore. To see all paused queues, run cordwood queue list --details',
+    );
 }
 
 async function namespacesOn(client: Client): Promise<string[]> {

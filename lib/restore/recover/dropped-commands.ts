@@ -34,9 +34,13 @@ export function showObstacle({ mayWait, obstacle }: Trial, print: (line: string)
   if (obstacle === null) return;
   const effect =
     mayWait === true
-      ? 'no command is dropped for a damaged page: the new nodes wait at the first that needs one, until cordwood recover can list it'
+      ? 'commands that need a damaged page are not dropped: the new nodes will wait at the first ' +
+        'such command until you run cordwood recover again and it can list that command'
       : 'commands that depend on the lost entries may fail';
-  print(`NOT LISTED: the log cannot be replayed here: ${oneLine(obstacle)}. If you go on, ${effect}.`);
+  print(
+    'NOT LISTED: the affected commands are unknown, because the log cannot ' +
+      `be replayed here: ${oneLine(obstacle)}. If you continue, ${effect}.`,
+  );
 }
 
 export function showDropped({ dropped, firstLoss, isBuiltIn }: Trial): void {
@@ -44,12 +48,15 @@ export function showDropped({ dropped, firstLoss, isBuiltIn }: Trial): void {
     printLine(oneLine(describe(command, isBuiltIn).slice(0, MAX_LINE_CHARS)));
   if (dropped.length > 0)
     printLine(
-      `In all, ${counted(dropped.length, 'command')} will have no effect, not even on undamaged keys. DROPPED ones need lost data. One that FAILS ` +
-        'may have failed the first time, too. --json has all of them in full, and so has the file undone-*.txt in each new directory.',
+      `In all, ${counted(dropped.length, 'command')} will have no effect, even on undamaged ` +
+        'keys. A command marked DROPPED needs lost data. A command marked FAILS fails ' +
+        'during replay, and may also have failed the first time. For the full list, use ' +
+        '--json or read the file undone-*.txt in each new data directory.',
     );
   if (firstLoss < Infinity)
     printLine(
-      `Jobs that were pushed from entry ${firstLoss} on get new ids. Commands that name them fail, so finished and cancelled ones run again.`,
+      `Jobs that were pushed at or after entry ${firstLoss} get new job IDs. Logged commands that ` +
+        'use the old IDs fail, so those jobs run again even if they had finished or were cancelled.',
     );
 }
 

@@ -20,10 +20,13 @@ export function describeLost(lost: LostEntries): string {
 
 export function describeDoubt({ index, size, why }: DoubtfulEntry): string {
   if (why === 'bit')
-    return `CORRECTED: a bit in entry ${index}. No other copy confirms it, and ${describeChance(size)}.`;
+    return (
+      `CORRECTED: a bit in entry ${index} had flipped. No other copy ` +
+      `confirms the correction, and ${describeChance(size)}.`
+    );
   return why === 'unproven'
-    ? `UNCERTAIN: entry ${index} matches its checksum, but its block does not.`
-    : `UNCERTAIN: entry ${index} and some before it may never have been committed.`;
+    ? `UNCERTAIN: entry ${index} matches its checksum, but the log block that contains it does not.`
+    : `UNCERTAIN: entry ${index} and some earlier entries may never have been committed.`;
 }
 
 /** See `standInsOf`. The last place of each range, if it is free, tells the new cluster of the loss. */

@@ -17,7 +17,7 @@ import { ownPartsIn, withStandIns } from '../replay/past-machine.ts';
 const MAX_LOADED_BYTES = 64 << 20;
 
 const UNNAMED =
-  'data that a repair or a restore has left out, which a running node names in cordwood explain';
+  'data that an earlier repair or restore omitted (cordwood explain lists it when the node is running)';
 
 /** What the snapshot of a stopped node lacks. */
 export interface LostPages {
@@ -79,7 +79,9 @@ export async function withSnapshot<T>(
 
 function* namesIn(state: ReplicatedState): Generator<string> {
   for (const found of placesIn(state))
-    yield found === null ? 'answers that were kept for retries' : describePlace(found.store, found.place);
+    yield found === null
+      ? 'responses that were stored to deduplicate retries'
+      : describePlace(found.store, found.place);
 }
 
 /** Yields where the bad pages are, except those below others. Null stands for those that belong to no part. */

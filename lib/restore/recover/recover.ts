@@ -79,7 +79,8 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     if (survivors.length === 0)
       throw new CordwoodError(
         'BAD_OPTION',
-        'none of these directories can be recovered: keep them, and give that of another node or restore a backup',
+        'none of these directories can be recovered. Keep them, and either ' +
+          "specify another node's data directory or restore a backup",
       );
     const lacking = new Map<SalvagedLog, LostPages>();
     for (const one of survivors) {
@@ -102,8 +103,10 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       const isIntact = plan.ranked.every((one) => one.damagedPageFiles + one.lostPlaces === 0);
       const what = isIntact
         ? 'an intact majority'
-        : 'a majority, and damaged pages need no recovery unless cordwood explain says so';
-      printError(`these directories are ${what}: start their nodes as they are; --force recovers anyway`);
+        : 'a majority, and damaged pages do not require recovery unless cordwood explain recommends it';
+      printError(
+        `these directories are ${what}: start their nodes as they are, or use --force to recover anyway`,
+      );
       return ExitCode.negative;
     }
     if (options.dryRun === true || cluster === null) return ExitCode.ok;
@@ -143,7 +146,10 @@ async function machineOf(
       `--machine is "${machine.name}", but ${report.path} holds the data of "${identity.machine}"`,
     );
   if (isOther || (isOwn && options.machine === undefined))
-    throw new CordwoodError('INCOMPATIBLE_VERSION', `it needs your own code. ${GIVE_MACHINE}`);
+    throw new CordwoodError(
+      'INCOMPATIBLE_VERSION',
+      `the replay needs your state machine's code. ${GIVE_MACHINE}`,
+    );
   return machine;
 }
 
@@ -170,7 +176,7 @@ function tryRead(disk: NodeDisk, directory: string, all: readonly string[]): Sal
     return new SalvagedLog(disk, directory, all);
   } catch (error) {
     if (!CordwoodError.is(error) || error.code !== 'LOG_DAMAGED') throw error;
-    printError(`left out: ${error.message}`);
+    printError(`skipped an unusable directory: ${error.message}`);
     return null;
   }
 }
@@ -194,7 +200,7 @@ async function carryOut(
     journal: await salvageJournals(withJournals, config),
   };
   await writeCluster(cluster, options, {
-    origin: `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`,
+    origin: `the data of node ${best.identity.nodeId} of cluster ${plan.clusterId}, up to entry ${best.lastIndex}`,
     facts: { ...(lostData.length > 0 && { lostData }), ...factsOf(trial) },
     parent: plan.clusterId,
     machine: best.identity.machine,
@@ -224,7 +230,9 @@ async function salvageJournals(
   const owner = SERVICES.find(({ journal }) => journal !== undefined)?.journal;
   if (owner !== undefined) return owner.salvage(new NodeDisk(), directories, config);
   if (directories.length === 0) return null;
-  const message = `${directories[0]!.path} has a journal that this program cannot read, and the new cluster would lack it`;
+  const message =
+    `${directories[0]!.path} contains a CRDT journal that this build cannot read, so the ` +
+    'new cluster would lose that data. Run the recovery with a build that includes CRDTs';
   throw new CordwoodError('INCOMPATIBLE_VERSION', message);
 }
 
@@ -267,16 +275,21 @@ function show(
   printLine(`cluster ${oneLine(plan.clusterId)}: voters ${plan.config.voters.join(', ')}`);
   for (const [i, one] of plan.ranked.entries()) {
     const rank = i === 0 ? 'best' : `${i + 1}.  `;
-    const last = one.lastTimeMs === 0 ? '' : `, the last of ${isoTime(one.lastTimeMs)}`;
+    const last = one.lastTimeMs === 0 ? '' : `, written at ${isoTime(one.lastTimeMs)}`;
     const ends = `entry ${one.lastIndex} of term ${one.lastTerm}${last}`;
     printLine(`${rank} node ${one.identity.nodeId} ends with ${ends}: ${oneLine(one.report.path)}`);
     if (one.committedIndex > 0)
-      printLine(`     certainly committed, by its snapshot: up to entry ${one.committedIndex}`);
+      printLine(
+        `     known to be committed, according to the node's snapshot: up to entry ${one.committedIndex}`,
+      );
     for (const { file, offset, reason } of one.report.problems)
       printLine(`     DAMAGED: ${oneLine(describeDamage({ file, offset, reason }))}`);
     for (const name of lacking.get(one)!.names) printLine(`     LACKS: ${oneLine(name)}`);
     if (plan.replaced.includes(one.identity.nodeId))
-      printLine('     ANOTHER DIRECTORY than the one the others know this node by: that one is lost');
+      printLine(
+        '     ANOTHER DIRECTORY: the other nodes have recorded a different ' +
+          'data directory for this node, and that directory is lost',
+      );
   }
   if (plan.lost.length > 0) printLine(`not here: ${plan.lost.map((id) => `node ${id}`).join(', ')}`);
   if (best.lostPlaces > 0) showLostPages(plan, lacking.get(best)!);
@@ -284,26 +297,30 @@ function show(
   for (const entry of best.doubtful) printLine(describeDoubt(entry));
   if (best.lost.length > 0)
     printLine(
-      'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +
-        'other results than their clients were told. A continuous backup may lose less.',
+      'All other entries are kept. Later commands are replayed without the ' +
+        'lost commands, so their results may differ from the results that clients ' +
+        'received. Restoring a continuous backup may lose less data.',
     );
   showObstacle(plan.trial, printLine);
   showDropped(plan.trial);
   if (plan.healsItself && plan.trial.blockedAt === Infinity && !plan.quorumLeft)
-    printLine('No recovery is needed: a start repairs these logs.');
+    printLine('No recovery is needed: the nodes repair these logs automatically when you start them.');
   if (plan.mayLose || isWhole)
     printLine(
       plan.mayLose
-        ? `MAY BE LOST: what was acknowledged after entry ${best.lastIndex} and was on the lost or damaged disks only.`
+        ? `MAY BE LOST: writes that were acknowledged after entry ${best.lastIndex} ` +
+            'and stored only on the lost or damaged disks.'
         : plan.config.copies === undefined
           ? 'Nothing that was acknowledged is lost: every majority includes one of these nodes.'
-          : `Nothing that was acknowledged is lost: each write has ${plan.config.copies} copies, one of them here. Only if fewer ` +
-            'were set while these nodes were down, the latest writes may be missing.',
+          : `Nothing that was acknowledged is lost: each write has ${plan.config.copies} copies, ` +
+            'and at least one is in these directories. However, if the number of copies was ' +
+            'lowered while these nodes were down, the latest writes may be missing.',
     );
   if (withJournals.length > 0) {
     const nodes = namedNodes(withJournals.map(({ identity }) => identity!.nodeId));
     printLine(
-      `CRDT data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`,
+      `CRDT data comes from ${nodes}. CRDT changes do not wait for a quorum, ` +
+        'so any change that is not intact in one of these directories is lost.',
     );
   }
   if (plan.quorumLeft && !plan.isBlocked && options.force !== true) return;
@@ -313,7 +330,7 @@ function show(
   if (cluster === null) return;
   const places = cluster.places.map(({ directory }) => oneLine(directory)).join(', ');
   printLine(
-    `The new cluster ${cluster.clusterId} begins with all that node ${best.identity.nodeId} has: ${places}`,
+    `The new cluster ${cluster.clusterId} will start with all data of node ${best.identity.nodeId}, in: ${places}`,
   );
 }
 
@@ -321,21 +338,26 @@ function showLostPages({ ranked, config, quorumLeft }: RecoveryPlan, { names, is
   const { identity, damagedPageFiles } = ranked[0]!;
   if (names.length > 0)
     printLine(
-      `MAY BE LOST: all that node ${identity.nodeId} LACKS, unless its log overwrites or deletes that, and the commands in its log that need it. The rest is kept.`,
+      `MAY BE LOST: the data marked LACKS for node ${identity.nodeId}, unless that node's log overwrites ` +
+        'or deletes it, and the logged commands that need this data. All other data is kept.',
     );
   if (!isComplete && damagedPageFiles > 0)
     printLine(
-      `MAY BE LOST: what the damaged records in the page files of node ${identity.nodeId} held, unless their parity corrects it. ` +
-        'The rest is kept, and `cordwood explain` will name the keys.',
+      `MAY BE LOST: the data in the damaged page file records of node ${identity.nodeId}, unless parity ` +
+        'can repair them. All other data is kept, and `cordwood explain` will list the affected keys.',
     );
   if (config.members.length < 2 || quorumLeft) return;
   printLine(
-    'All pages come from that one directory, and another may have this data. So first start all remaining nodes as they are: they fetch ' +
-      'what they can from each other, even without a majority. Stop them a minute after `cordwood explain` has ceased to report PAGES_UNVERIFIED on each, and repeat this command.',
+    'Recovery takes all pages from the best directory only, but another node may still have ' +
+      'the missing data. So first start all remaining nodes as they are: they repair pages from ' +
+      'each other, even without a quorum. When `cordwood explain` no longer reports PAGES_UNVERIFIED ' +
+      'on any node, wait one minute, stop the nodes, and run this command again.',
   );
   if (ranked.length > 1)
     printLine(
-      'If data is still missing then, go on, and keep the other directories. Recover one of them alone to other addresses, start it, and run ' +
-        '`cordwood backup FILE` there. `cordwood restore FILE --lost` brings keys of maps into the new cluster, and --as other data.',
+      'If data is still missing after that, continue with the recovery, and keep the other directories. ' +
+        'Recover one of them into a separate cluster with different addresses, start that cluster, ' +
+        'and run `cordwood backup FILE` against it. Then copy lost map keys into the new cluster ' +
+        'with `cordwood restore FILE --lost`, and other data with --as.',
     );
 }

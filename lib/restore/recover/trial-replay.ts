@@ -141,7 +141,8 @@ class Replay {
             commands: state.refusals.recorded.commands.filter((each) => each.index > index),
           };
           if (this.#refused.get(index)?.some(isOfTick)) list('timers', new Uint8Array(0));
-          if (pager.memoryBytes > this.#maxMemoryBytes) throw new Error('it needs a host with more memory');
+          if (pager.memoryBytes > this.#maxMemoryBytes)
+            throw new Error('the replay needs a host with more memory');
         }
     } catch (error) {
       if (pager.lost === null || !this.#getPast(state, pager.lost, bodies.has(pager.lost))) throw error;

@@ -50,13 +50,15 @@ const SAME_MS = 5000;
 const MOST_REPEATS = 5;
 
 const LOST_REMEDY =
-  'undo cannot take that back, because the cluster could not read those keys: cordwood restore --lost, or --as, brings back what the backup has';
+  'undo cannot reverse it, because the cluster could not read those keys. To restore ' +
+  'the keys that the backup contains, use cordwood restore --lost, or --as';
 
 /** The backup has only occasional copies of the CRDTs, so nothing says exactly what a drop has removed. */
 function crdtRemedy(index: Index): string {
   return (
-    'undo cannot take that back, because changes of CRDTs are not in the log. For their last copy before the drop, restore the backup ' +
-    `into a spare cluster (--to ${index - 1} --cluster ADDRESS --data DIR), start that without --backup-to, and read them there with cordwood merged`
+    'undo cannot reverse it, because CRDT changes are not in the log. To get the last copy from before ' +
+    `the drop, restore the backup into a temporary cluster (--to ${index - 1} --cluster ADDRESS --data ` +
+    'DIR), start that cluster without --backup-to, and read the CRDT from it with cordwood merged'
   );
 }
 

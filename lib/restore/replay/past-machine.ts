@@ -20,7 +20,7 @@ import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 const [FIRST_OWN_OP, LAST_OP] = [500, 1023];
 
 export const GIVE_MACHINE =
-  'Give --machine FILE, a module whose default export is a function that returns the machine of your nodes';
+  "Give --machine FILE, a module whose default export is a function that returns your nodes' state machine";
 
 export function knownFeatures(machine: StateMachine): string[] {
   return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
@@ -40,10 +40,11 @@ export async function importMachine(
     const module = (await import(pathToFileURL(path.resolve(file)).href)) as { default?: unknown };
     if (typeof module.default !== 'function') throw new Error('its default export is not a function');
     const machine = (await (module.default as () => unknown)()) as Partial<StateMachine> | undefined;
-    if (typeof machine?.snapshot !== 'function') throw new Error('its function returns no machine');
+    if (typeof machine?.snapshot !== 'function')
+      throw new Error('the exported function does not return a state machine');
     if (!anyVersion && Array.isArray(machine.pools) && machine.pools.some(isPoolOfOtherVersion))
       throw new Error(
-        `it imports another version of cordwood than this command's. Install ${VERSION} for it`,
+        `the module imports a different version of cordwood than this command uses. Install ${VERSION} for the module`,
       );
     return machine as StateMachine;
   } catch (error) {

@@ -84,7 +84,8 @@ function temporaryDirectory(): string {
   } catch (cause) {
     throw new CordwoodError(
       'BAD_OPTION',
-      `${tmpdir()} cannot be written to: set TMPDIR to a directory with room for the data`,
+      `the temporary directory ${tmpdir()} is not writable: set TMPDIR ` +
+        'to a writable directory with enough space for the data',
       { cause },
     );
   }
@@ -113,9 +114,11 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
     // Only gaps have no file.
     if (state.pager.lost?.file.number !== 0) throw cause;
     const text =
-      `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} restores the state before it. ` +
-      'For what was written later, restore the backup into a new cluster (--cluster, --data), and start that. If it waits at such ' +
-      'a command, cordwood recover lists and drops them. Then run cordwood backup FILE there, and repeat this command with FILE';
+      `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} ` +
+      'restores the state before that entry. To get later writes, restore the backup into ' +
+      'a new cluster (--cluster, --data) and start it. If that cluster blocks on commands ' +
+      'that need the missing data, use cordwood recover to list and drop them. Then run cordwood ' +
+      'backup FILE against that cluster, and run this command again with FILE';
     throw new CordwoodError('DATA_LOST', text, { cause });
   }
 }
@@ -136,11 +139,14 @@ export class PastState {
     // Even a stand-in that is never active makes the state compute digests.
     const machine = given ?? (hasStandIns ? withStandIns([...own, 'stand-in']) : builtInMachine());
     const state = (this.#state = new ReplicatedState(machine));
-    const advice = given === undefined ? GIVE_MACHINE : 'Give --machine the code of the restored time';
+    const advice =
+      given === undefined
+        ? GIVE_MACHINE
+        : 'Set --machine to the code that the nodes ran at the restore point';
     const unfit = (fault: string): CordwoodError =>
       new CordwoodError('INCOMPATIBLE_VERSION', `${fault}. Nothing was changed. ${advice}`);
     if (backup.machine !== state.machine.name)
-      throw unfit(`the backup is of the machine "${backup.machine}"`);
+      throw unfit(`the backup was written by the state machine "${backup.machine}"`);
     const { effects } = state;
     const comparison = new AnswerComparison(hasStandIns);
     if (effects !== null) state.observe(comparison);
@@ -170,8 +176,12 @@ export class PastState {
           }
           const digests = effects?.digests.buffer.subarray(0, effects.digests.position);
           if (digests === undefined || comparison.agrees(digests, records.get(state.appliedIndex))) continue;
-          const how = hasStandIns ? "without the cluster's own parts" : 'with this machine';
-          throw unfit(`${how}, entry ${state.appliedIndex} may not do what it did in the cluster`);
+          const how = hasStandIns
+            ? "without the cluster's custom state machine parts"
+            : 'with this state machine';
+          throw unfit(
+            `when replayed ${how}, entry ${state.appliedIndex} may have a different result than it had in the cluster`,
+          );
         }
       }
       unwatch?.();
@@ -180,7 +190,8 @@ export class PastState {
     }
     if (comparison.unchecked > 0)
       toStderr(
-        `the backup lacks the answers to ${comparison.unchecked} of its entries, so their replay was not checked`,
+        `the backup lacks the recorded results of ${comparison.unchecked} ` +
+          'of its entries, so the replay of those entries was not verified',
       );
     const known = knownFeatures(state.machine);
     const leftOut = hasStandIns ? ownPartsIn(state.features) : [];
@@ -188,7 +199,10 @@ export class PastState {
       (feature) => !covers(known, feature) && !leftOut.includes(feature.split('.')[0]!),
     );
     if (unknown !== undefined)
-      throw unfit(`the backup needs "${unknown}", which is a user's or of a later version`);
+      throw unfit(
+        `the backup needs "${unknown}", which is a feature of a ` +
+          'custom state machine or of a later version of Cordwood',
+      );
     // Older data is read with today's operations.
     for (const feature of known) if (!isOfEngine(feature)) state.machine.activate?.(feature);
   }

@@ -61,19 +61,22 @@ export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promi
     const { as, copy, name, notes } = item;
     const runnable = [...ids].filter((id) => !failed.has(id));
     const back = [...failed].filter((id) => ids.has(id));
-    if (back.length > 0) notes.push(`removed since, and back as failed: ${jobsText(back)}`);
+    if (back.length > 0)
+      notes.push(`removed after the restore point, and restored as failed: ${jobsText(back)}`);
     if (isCurrent || runnable.length === 0) continue;
     const hasFinished = isInPlace && (await copy.jobs!.finishedOn?.(source, name, client));
     if (hasFinished) for (const id of runnable.filter(hasFinished)) item.jobs!.spent.add(id);
     else
       doubts.push(
-        `this backup does not reach the present, so ${counted(runnable.length, 'job')} of the ${copy.noun} ${oneLine(as)} may have finished since, and run again`,
+        `this backup is not up to date, so ${counted(runnable.length, 'job')} of the ${copy.noun} ` +
+          `${oneLine(as)} may have finished since the backup, and will run again`,
       );
   }
   for (const { jobs, notes } of items)
     if (jobs?.spent.size)
       notes.push(
-        `left out, as finished since or restored before: ${jobsText([...jobs.spent])}. --repeat-jobs brings them back, too`,
+        `skipped, because already finished or restored earlier: ${jobsText([...jobs.spent])}. ` +
+          'Use --repeat-jobs to restore these jobs too',
       );
   return doubts;
 }
@@ -130,19 +133,20 @@ async function markEnded(
     const ids = [...failed].filter((id) => missing.get(item)!.has(id) && !queues.get(item)!.failed.has(id));
     if (ids.length > 0)
       doubts.push(
-        `${jobsText(ids)} of the ${item.copy.noun} ${oneLine(item.as)} had a failed attempt since, which may have been the last, and will run again`,
+        `${jobsText(ids)} of the ${item.copy.noun} ${oneLine(item.as)} had a failed attempt ` +
+          'after the restore point, and will run again even if that was the final attempt',
       );
   }
   for (const [item, cancelled] of ended.cancelled) {
     const ids = [...cancelled].filter((id) => missing.get(item)!.has(id));
     if (ids.length > 0)
       toStderr(
-        `this takes back the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
+        `this restore reverses the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
       );
   }
   if (ended.namespaceDrops > 1 && ended.withOthers.size > 0)
     doubts.push(
-      'the namespace has been dropped more than once, so jobs that were restored in between run again',
+      'the namespace has been dropped more than once, so jobs that were restored between the drops will run again',
     );
   return doubts;
 }
@@ -150,6 +154,7 @@ async function markEnded(
 function withAdvice(error: unknown): never {
   if (!CordwoodError.is(error) || error.code !== 'BACKUP_DAMAGED') throw error;
   const advice =
-    'So it is not known which jobs have finished, and nothing was changed: --repeat-jobs restores them all';
+    'As a result, it is not known which jobs have finished, and nothing was ' +
+    'changed. Use --repeat-jobs to restore all jobs, including finished ones';
   throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
 }

@@ -66,7 +66,9 @@ export async function refillMap(refill: Refill, name: string): Promise<Refilled>
       return 'other';
     }
     if (loss === 'another value')
-      result.left.push(`the key ${JSON.stringify(key)}, of which this backup has another revision`);
+      result.left.push(
+        `the key ${JSON.stringify(key)}, because this backup contains another revision of it, not the lost revision`,
+      );
     else if (loss === 'this value') {
       const written = put(client, name, entry, entry['revision'] as number);
       // The write may need a lost page, such as the list of maps. The other keys must get their notes before that is discarded.
@@ -87,13 +89,16 @@ export async function refillMap(refill: Refill, name: string): Promise<Refilled>
   if (notes.size > 0) {
     const entries = [...new Set(notes.values())].join(', ');
     result.left.push(
-      `${counted(notes.size, 'key')} that the backup at entry ${entries} has, and this state has not: restore that entry (--to), ` +
-        `or delete the counters that begin with ${prefix}`,
+      `${counted(notes.size, 'key')} found in the backup at entry ${entries}, ` +
+        'but not at this restore point: select that entry with --to, or abandon ' +
+        `those keys by deleting the counters that begin with ${prefix}`,
     );
   }
   // The backup's own gaps matter only where the cluster has one, too. The last scan finds that, unless a discard comes first.
   for (const what of result.noted > 0 ? gaps : [])
-    result.left.push(`perhaps ${what}, which this backup lacks: try an older one before the discard`);
+    result.left.push(
+      `possibly ${what}, which this backup lacks: try an older backup before the discard (cordwood discard)`,
+    );
   const rest = result.noted + result.left.length === 0 ? await firstLoss() : null;
   if (rest !== null) result.left.push(`data that this backup lacks. ${rest}`);
   return result;

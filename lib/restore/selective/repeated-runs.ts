@@ -43,7 +43,8 @@ export async function repeatedRuns(items: readonly Item[], facts: JobFacts): Pro
     .map(([name, keys]) => {
       const ids = [...keys].slice(0, 10).map((key) => JSON.stringify(idOf(key as string)));
       return oneLine(
-        `this repeats the later steps of ${counted(keys.size, 'run')} of ${name as string} that ${isCurrent ? '' : 'may have '}ended since, such as ${ids.join(', ')}`,
+        `this restore repeats the later steps of ${counted(keys.size, 'run')} of ${name as string} that ` +
+          `${isCurrent ? '' : 'may have '}ended since the restore point, such as ${ids.join(', ')}`,
       );
     });
 }

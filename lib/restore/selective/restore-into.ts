@@ -59,8 +59,9 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
 }
 
 const WITHOUT_NOTES =
-  `this token may not use the map ${NOTES_MAP}, so the restore is not recorded: another restore or undo may add the ` +
-  `same data again. To record restores, add {"kind":"maps","name":"${NOTES_MAP}"} to its "only"`;
+  `this token has no permission for the map ${NOTES_MAP}, so the restore is not recorded, ` +
+  'and a later restore or undo may add the same data again. To record restores, add ' +
+  `{"kind":"maps","name":"${NOTES_MAP}"} to the "only" list of the token's identity`;
 
 /** The state that was read. */
 interface Read extends Origin {
@@ -81,7 +82,9 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
     if (options.repeatJobs === true) throw new UsageError('give --lost or --repeat-jobs, not both');
     if (other !== undefined) throw new UsageError(`give --lost or --${other}, not both`);
     if ((kind ?? 'map') !== 'map')
-      throw new UsageError(`--lost is for maps: restore the ${kind!} with --as, and copy what you need`);
+      throw new UsageError(
+        `--lost is for maps only: restore the ${kind!} under another name with --as, and copy the data that you need`,
+      );
   }
   const named = connectOptions(options).namespace;
   try {
@@ -94,7 +97,9 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
     if (named !== undefined) {
       // With `--replace`, another namespace would overwrite the data of whoever the token belongs to.
       const other =
-        kind === undefined ? `restore into ${own} with --as, if that is meant` : `give --namespace ${own}`;
+        kind === undefined
+          ? `restore into ${own} with --as, if that is the intended namespace`
+          : `give --namespace ${own}`;
       const advice = `use a token that may write to ${kind === undefined ? (options.as ?? named) : named}${options.replace === true ? '' : `, or ${other}`}`;
       throw new CordwoodError(error.code, `${error.message}: ${advice}`, { cause: error });
     }
@@ -122,7 +127,7 @@ async function restorePart(
       );
       if (origin.clusterId !== client.clusterId)
         toStderr(
-          `this is the backup of another cluster, ${origin.clusterId}, and not of ${client.clusterId}`,
+          `this is the backup of another cluster, ${origin.clusterId}; the destination cluster is ${client.clusterId}`,
         );
       const source = past.source(from, Date.now());
       const lost: string[] = [];
@@ -157,7 +162,10 @@ async function restorePart(
       };
       if (options.replace === true) await preview(true);
       if (done === null) await makeRoom(client, source, items, options, failed);
-      else toStderr('this continues a restore that was interrupted; --replace would begin anew');
+      else
+        toStderr(
+          'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
+        );
       await warnOfPieces(
         origin,
         from,
@@ -206,24 +214,28 @@ async function restorePart(
       if (options.replace === true && !isBeside)
         for (const { jobs, notes, written } of items)
           if (jobs !== undefined && written > 0)
-            notes.push('with --replace, jobs that have finished since run again');
+            notes.push('with --replace, jobs that finished after the restore point will run again');
       if (options.merge === true && to === from) await mergeLostValues(read).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
         toStderr(
-          `${messageOf(error)}. All was restored, but do this: ${commandIn(destination, 'counter', 'delete', progress.name)}`,
+          `${messageOf(error)}. All data was restored, but the restore's progress counter may still ` +
+            `exist. Delete it with: ${commandIn(destination, 'counter', 'delete', progress.name)}`,
         );
       });
       report(origin.text, to, items, lost, options.json === true);
       if (options.json !== true)
         printLine(
-          `Not restored: what was written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`,
+          `Not restored: data written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`,
         );
       if (kind === undefined && options.replace === true && options.json !== true)
-        printLine('All other data in the namespace is as it was, also maps that were empty at that time.');
+        printLine(
+          'All other data in the namespace is unchanged, including maps that were empty at the restore point.',
+        );
       if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
         toStderr(
-          'nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it',
+          "nothing was added from the backup's latest state. To restore the state " +
+            'before a mistake, give --to with the entry that cordwood inspect shows',
         );
       return ExitCode.ok;
     } finally {
@@ -248,8 +260,8 @@ async function warnOfPieces(
           items.some(({ kind, name }) => kind === next.kind && name === next.name)
         )
           toStderr(
-            `"${oneLine(next.text)}" may also have removed what was written while it ran, which this state lacks. ` +
-              `To bring back exactly what it removed: ${undoCommand}`,
+            `"${oneLine(next.text)}" may also have removed data that was written while it ran, and this restore ` +
+              `point does not contain that data. To restore exactly the removed data, run: ${undoCommand}`,
           );
   } catch (error) {
     // The state right before damage, or before two branches part, can still be restored.
@@ -278,7 +290,8 @@ async function withContent(
     if (shortfall !== null && options.replace === true)
       throw new CordwoodError(
         'NOT_FOUND',
-        `${shortfall}. Nothing was changed: --to ${point.end.index} replaces the data with that state`,
+        `${shortfall}. Nothing was changed. To replace the data with ` +
+          `the backup's last state, use --to ${point.end.index}`,
       );
     if (shortfall !== null) toStderr(shortfall);
     const { base } = point;
@@ -303,19 +316,22 @@ async function withContent(
     if ((origin.namespace ?? from) !== from)
       throw new CordwoodError(
         'NOT_FOUND',
-        `${given} holds only the namespace ${origin.namespace!}: name that with --namespace`,
+        `${given} holds only the namespace ${origin.namespace!}: select it with --namespace`,
       );
     const { clusterId } = origin;
     const index = lastIndexIn(backup, given, options);
     const entries = describeLostEntries(backup, index);
     if (entries !== null)
-      toStderr(`this backup lacks ${entries}: ${WITHOUT_ENTRIES}. --to can stop before them`);
+      toStderr(
+        `this backup lacks ${entries}: ${WITHOUT_ENTRIES}. Use --to to stop before the missing entries`,
+      );
     // An amendment comes after the commands that it refuses, so those beyond `index` count, too.
     const amendments = amendmentsIn(backup.entries());
     const last = amendments.at(-1)?.config.amendment;
     if (last?.outcome === null && last.index <= index)
       toStderr(
-        `the cluster may have refused commands from entry ${last.index} on, which run here: --to ${last.index - 1} stops before them`,
+        `this restore applies commands at or after entry ${last.index} that the original ` +
+          `cluster may have rejected: --to ${last.index - 1} stops before those commands`,
       );
     const refused = [...refusedBy(amendments).values()].flat();
     const content = (): AsyncIterable<Uint8Array> => Readable.from(backup.content());
@@ -367,13 +383,15 @@ async function makeRoom(
       if (typeof obstacle === 'string')
         throw new CordwoodError(
           'CONFLICT',
-          `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: --as restores beside it`,
+          `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: use --as to restore under another name`,
         );
     }
   } else if (replace !== true)
     await forAll(items, async ({ copy, as }) => {
       if (!(await copy.exists(client, as))) return;
-      const choices = '--as restores beside it, --merge adds to it, and --replace deletes it first';
+      const choices =
+        'use --as to restore under another name, --merge to add to the ' +
+        'existing data, or --replace to delete the existing data first';
       throw new CordwoodError(
         'CONFLICT',
         `the ${copy.noun} ${as} is not empty, and nothing was changed: ${choices}`,
@@ -393,15 +411,19 @@ async function makeRoom(
 /** `origin` is null for a file, which has only one state. */
 function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreIntoOptions): never {
   const pinned = origin === null || to !== undefined ? '' : ` with --to ${origin.index}`;
-  const effect = replace === true ? 'begins anew' : 'continues, and adds nothing twice';
+  const effect =
+    replace === true
+      ? 'restarts the restore from the beginning'
+      : 'continues the restore without adding duplicates';
   // The running cluster has lost data under that name, so a repeat would stop at the same place.
   const isLost = CordwoodError.is(error) && error.code === 'DATA_LOST';
   const isRefused =
     CordwoodError.is(error) && ['DISK_FULL', 'MEMORY_FULL', 'UNAUTHORIZED'].includes(error.code);
   const advice = isLost
-    ? 'for the keys of maps, use --lost first. Otherwise remove the lost data and repeat the command, or restore under another name (--as)'
-    : `${isRefused ? 'remove that obstacle, and ' : ''}repeat the command${pinned}, which ${effect}`;
-  const message = `${messageOf(error).replace(/\.$/, '')}. A part may have been restored: ${advice}`;
+    ? 'for map keys, use --lost first. For other data types, remove the lost ' +
+      'data and repeat the command, or restore under another name (--as)'
+    : `${isRefused ? 'fix the cause of this error, and ' : ''}repeat the command${pinned}, which ${effect}`;
+  const message = `${messageOf(error).replace(/\.$/, '')}. Some data may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause: error,
@@ -420,7 +442,10 @@ function report(
     ...items.flatMap((item) => item.lost.map((what) => `${item.copy.noun} ${item.name}: ${what}`)),
   ];
   if (lost.length > 0)
-    toStderr('all was restored but this, which the cluster had lost when the backup was made:');
+    toStderr(
+      'everything was restored except the following data, which ' +
+        'the cluster had already lost when the backup was made:',
+    );
   for (const text of lost) toStderr(oneLine(text));
   if (json) {
     const restored = items.map(({ kind, name, as, written, kept, jobs, notes }) => ({

@@ -33,13 +33,14 @@ export async function restoreLost(
   const ofWorkflows = items.filter((item) => item.kind === 'map' && !isPlainMap(item));
   if (ofWorkflows.length > 0) {
     const names = oneLine(ofWorkflows.map(({ name }) => name).join(', '));
-    const text = `--lost does not look at the maps of workflows (${names}): restore lost runs with --workflow`;
+    const text = `--lost skips maps that belong to workflows (${names}): restore lost runs with --workflow`;
     if (ofWorkflows.length === items.length) throw new UsageError(text);
     toStderr(text);
   }
   if (origin.clusterId !== client.clusterId)
     toStderr(
-      'this is a backup of another cluster: equal revisions mean equal values only if this one was made from that',
+      'this is a backup of another cluster. Lost values are matched by revision, which ' +
+        "is reliable only if the destination cluster was created from that cluster's data",
     );
   const maps: Refilled[] = [];
   for (const { name } of items.filter(isPlainMap)) {
@@ -58,7 +59,8 @@ export async function restoreLost(
   }
   if (isLeft)
     toStderr(
-      'for what is still lost, try another backup, or restore this one with --as and copy what you need. cordwood explain lists all of it',
+      'some data is still lost, and cordwood explain lists it. Try another backup, or restore ' +
+        'this backup under another name with --as and copy the data that you need',
     );
   if (isNoted)
     toStderr(
@@ -74,7 +76,7 @@ export async function mergeLostValues({ client, source, origin, items }: LostRes
     const { exact, left, noted } = await refillMap({ client, source, index: origin.index }, item.name);
     item.kept -= exact.length;
     item.written += exact.length;
-    if (noted > 0) left.push(`${counted(noted, 'key')} behind lost pages: restore with --lost`);
+    if (noted > 0) left.push(`${counted(noted, 'key')} on lost pages: restore with --lost`);
     for (const what of left) item.notes.push(oneLine(`STILL LOST: ${what}`));
   }
 }
@@ -89,8 +91,9 @@ function* linesOf({ exact, asInBackup, noted, absent, left }: Refilled): Generat
   for (const key of asInBackup) yield `restored ${JSON.stringify(key)}, as it was at the time of the backup`;
   for (const { first, last, count } of absent)
     yield (
-      `CHECK: ${counted(count, 'key')} next to these, ${JSON.stringify(first)} to ${JSON.stringify(last)}, left absent as deleted since the backup. ` +
-      'If the discard has named that range, restore with --as, and copy it'
+      `CHECK: ${counted(count, 'key')} next to the restored keys, ${JSON.stringify(first)} to ` +
+      `${JSON.stringify(last)}, not restored because presumably deleted after the backup. If ` +
+      'cordwood discard listed this key range, restore the map with --as, and copy the range'
     );
   if (noted > 0) yield `NOT YET RESTORED: ${counted(noted, 'key')} on lost pages`;
   for (const what of left) yield `STILL LOST: ${what}`;
@@ -100,8 +103,9 @@ function interrupted(cause: unknown, repeat: string): never {
   const code = CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN';
   const advice =
     code === 'DATA_LOST'
-      ? `run cordwood discard, and ${repeat}. For the ranges of keys that the discard prints, restore with --as, and copy them`
-      : `${repeat} before any discard`;
+      ? `run cordwood discard, and ${repeat}. Then restore the map under another ` +
+        'name with --as, and copy the key ranges that cordwood discard printed'
+      : `${repeat} before you run cordwood discard`;
   const message = `${messageOf(cause).replace(/\.$/, '')}. Some keys may have been restored: ${advice}`;
   throw new CordwoodError(code, message, { outcome: 'unknown', cause });
 }

@@ -5,7 +5,7 @@ import { counted } from '../../util/text.ts';
 export function describeGaps(backup: BackupFile): string | null {
   const entries = describeLostEntries(backup);
   if (backup.gaps === 0) return entries;
-  const data = `data that could not be read when it was made (${counted(backup.gaps, 'gap')})`;
+  const data = `data that could not be read when the backup was made (${counted(backup.gaps, 'gap')})`;
   return entries === null ? data : `${data}, and ${entries}`;
 }
 
@@ -18,4 +18,5 @@ export function describeLostEntries({ lostEntries }: BackupFile, through: number
   return `${counted(count, 'damaged entry', 'damaged entries')} of its log (${names.join(', ')})`;
 }
 
-export const WITHOUT_ENTRIES = 'any key may lack a change, and later commands may have other results';
+export const WITHOUT_ENTRIES =
+  'any key may be missing an update, and later commands may have different results when replayed';

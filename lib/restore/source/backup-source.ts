@@ -49,7 +49,8 @@ export function isContinuous(given: string): boolean {
   const histories = isFolder(path.join(folder, 'sources')) ? path.dirname(folder) : folder;
   if (path.basename(histories) !== 'histories') return false;
   throw new UsageError(
-    `${given} is a part of a backup: give ${path.dirname(histories)}, where --history chooses among histories`,
+    `${given} is a subdirectory of a backup: specify ${path.dirname(histories)} ` +
+      'instead, and use --history to select a history',
   );
 }
 
@@ -66,10 +67,10 @@ export function refuseDirectory(given: string): void {
         `use: cordwood recover ${shellCommand(...nodes)}${file === undefined ? '' : `. Or restore the file ${file}`}`,
     );
   if (file !== undefined)
-    throw new UsageError(`${given} is a directory of backup files: name one, such as ${file}`);
+    throw new UsageError(`${given} is a directory of backup files: specify one file, such as ${file}`);
   throw new UsageError(
-    `${given} is a directory without a continuous backup, which has a folder "histories": check that it is mounted, ` +
-      'and give the directory of --backup-to, or a file of cordwood backup',
+    `${given} does not contain a continuous backup, because it has no folder "histories". Check that the ` +
+      'volume is mounted, and specify the --backup-to directory or a file created by cordwood backup',
   );
 }
 
@@ -105,7 +106,9 @@ export function targetOf({ to, history, acceptGaps: acceptsGaps }: SourceOptions
   const wallMs = parseTime(to, '--to', ', or the index of an entry');
   // With a wrong zone, the mistake that was to be taken back would be restored.
   if (wallMs > Date.now() + 60_000)
-    throw new UsageError(`--to ${to} is in the future: check its zone, or leave it out for the latest state`);
+    throw new UsageError(
+      `--to ${to} is in the future: check the time zone, or omit --to to restore the latest state`,
+    );
   return { wallMs, history, acceptsGaps };
 }
 
@@ -117,8 +120,9 @@ export function describePoint({ base, end, extent }: RestorePoint): string {
 export function shortfallOf({ end, extent }: RestorePoint, { wallMs }: Target): string | null {
   if (wallMs === undefined || clusterTimeOf(extent, wallMs) <= extent.toMs) return null;
   return (
-    `the backup ends at ${wallText(extent, extent.toMs)}, with entry ${end.index}, which is before ${isoTime(wallMs)}: ` +
-    'the cluster has written nothing since, or its backup has stopped, or the time has the wrong zone'
+    `the backup ends at ${wallText(extent, extent.toMs)}, with entry ${end.index}, ` +
+    `which is before ${isoTime(wallMs)}. Either the cluster has written nothing since ` +
+    'then, the backup has stopped, or the requested time has the wrong time zone'
   );
 }
 
@@ -128,12 +132,14 @@ export function checkOthers(
   { isUnattended }: Target,
   shown: string,
 ): void {
-  if (outlived.length > 0) toStderr(`${outlivedText(history, outlived)}. --history chooses`);
+  if (outlived.length > 0)
+    toStderr(`${outlivedText(history, outlived)}. Use --history to select a different history`);
   if (passedOver.length === 0) return;
   if (isUnattended !== true) throw severalHistories(shown, [extent, ...passedOver]);
   toStderr(
-    `this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
-      `${listText(passedOver)}. --history chooses`,
+    `using the history ${history.name}, which began first. A copy of the cluster, ` +
+      `or another cluster, has written to the same backup location: ${listText(passedOver)}. ` +
+      'Use --history to select a different history',
   );
 }
 
@@ -150,7 +156,8 @@ export async function checkHeirs(
   if (successors.length > 0 && isUnattended !== true)
     throw new CordwoodError(
       'CONFLICT',
-      `${text}. Nothing was written: leave out --history for the latest state, or add --to ${end.index} for this one`,
+      `${text}. Nothing was written: omit --history to restore the latest ` +
+        `state, or add --to ${end.index} to restore the end of this history`,
     );
   toStderr(text);
 }

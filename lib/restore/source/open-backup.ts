@@ -22,7 +22,10 @@ async function readBackup(disk: ProgressDisk, file: string): Promise<CheckedBack
   try {
     const state = await describeState(Readable.from(opened.content()));
     if (state.appliedIndex !== opened.meta.index)
-      throw new CordwoodError('SNAPSHOT_DAMAGED', `${file}: the state in it is that of another entry`);
+      throw new CordwoodError(
+        'SNAPSHOT_DAMAGED',
+        `${file} is damaged: its state and its header have different log indexes. Use another backup`,
+      );
     return { backup: opened, state };
   } catch (error) {
     opened.close();

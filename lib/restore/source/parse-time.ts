@@ -26,7 +26,8 @@ export function parseTime(given: string, flag: string, others = '', nowMs: numbe
   const text = given.trim().toLowerCase();
   const refusal = (why: string): UsageError =>
     new UsageError(
-      `${flag} must be a time with its zone, such as 2030-01-31T14:05:09Z or "10m ago"${others}, not "${given}"${why}`,
+      `${flag} must be a time with a time zone, such as 2030-01-31T14:05:09Z ` +
+        `or "10m ago"${others}, not "${given}"${why}`,
     );
   if (EPOCH_MS.test(text)) return Number(text);
   const ago = AGO.exec(text);
@@ -39,7 +40,7 @@ export function parseTime(given: string, flag: string, others = '', nowMs: numbe
   >;
   const [, hours, minutes = '00'] = OFFSET.exec(['z', 'utc', 'gmt'].includes(zone) ? '+00' : zone) ?? [];
   if (zone === '') throw refusal(': without a zone, it may be UTC or any local time');
-  if (hours === undefined) throw refusal(': names of zones are ambiguous, so give an offset such as +01:00');
+  if (hours === undefined) throw refusal(': time zone names are ambiguous, so give an offset such as +01:00');
   const date = `${year}-${String(MONTHS.indexOf(month) + 1 || month).padStart(2, '0')}-${day.padStart(2, '0')}`;
   const timeMs = Date.parse(`${date}T${clock.replace(',', '.').replace(/^\d:/, '0$&')}${hours}:${minutes}`);
   // `Date.parse` takes February 31 for a day in March.

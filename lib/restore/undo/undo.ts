@@ -82,7 +82,7 @@ const UNDONE = 'undone/';
 export async function undo(url: string, entry: string, options: UndoOptions): Promise<number> {
   if (!/^[1-9]\d{0,14}(\.[1-9]\d*)?$/.test(entry))
     throw new UsageError(
-      `"${entry}" is not the index of an entry: cordwood inspect prints the command for each deletion`,
+      `"${entry}" is not a log entry index: cordwood inspect prints the undo command for each deletion`,
     );
   if (!isContinuous(url))
     throw new UsageError(`undo needs a continuous backup (--backup-to), and ${url} is not one`);
@@ -134,14 +134,14 @@ async function findMistake(repository: Repository, entry: string, options: UndoO
     const choices = deletions.map(({ text }, i) => `${index}.${i + 1} (${text})`);
     throw new CordwoodError(
       'CONFLICT',
-      `entry ${index} has several deletions. Name one: ${choices.join(', ')}`,
+      `entry ${index} contains several deletions. Specify one of: ${choices.join(', ')}`,
     );
   }
   const deletion = deletions[(number ?? 1) - 1];
   if (deletion === undefined)
     throw new CordwoodError(
       'NOT_FOUND',
-      `no deletion that can be undone begins at entry ${entry}: cordwood inspect lists them`,
+      `no deletion that can be undone begins at entry ${entry}: run cordwood inspect to list the deletions`,
     );
   const namespace = deletion.kind === undefined ? deletion.name : deletion.namespace;
   // Equal commands in one entry share a note, because a replay finds the first of them.
@@ -182,7 +182,7 @@ class Undo {
       'undo',
       `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`,
     );
-    if (await this.#isUndone()) return this.#end('undoneBefore', 'it has been undone before');
+    if (await this.#isUndone()) return this.#end('undoneBefore', 'this deletion has already been undone');
     const isCurrent = await this.#awaitBackup();
     const [past, scratch] = [this.#host.newState(), this.#host.newState()];
     try {
@@ -196,9 +196,11 @@ class Undo {
       if (replay.isOpen)
         this.#say(
           'but not',
-          `what further pieces remove: repeat this command when ${isCurrent ? 'the deletion has ended' : 'the backup has caught up'}`,
+          'data removed by later batches of this deletion: repeat this command when ' +
+            (isCurrent ? 'the deletion has ended' : 'the backup has caught up'),
         );
-      if (this.#items.length === 0) return this.#end('nothing', 'it has removed nothing that can come back');
+      if (this.#items.length === 0)
+        return this.#end('nothing', 'the deletion removed nothing that can be restored');
       for (const { copy, name, removed } of this.#items)
         this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
       if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
@@ -209,11 +211,13 @@ class Undo {
       if (this.#caution !== undefined && this.#options.acceptCancelled !== true)
         throw new CordwoodError(
           'CONFLICT',
-          `${this.#caution}. Nothing was changed. To let it go on, first delete its children and restore their workflow ` +
-            `(${this.#restoreCommand('--workflow', 'NAME', '--merge')}, with its name). Then, or to accept the failure, add --accept-cancelled`,
+          `${this.#caution}. Nothing was changed. To let the run continue, first delete its ` +
+            `child runs and restore their workflow (${this.#restoreCommand('--workflow', 'NAME', '--merge')}, ` +
+            'where NAME is that workflow), and then repeat this command with --accept-cancelled. ' +
+            'To accept that the run fails, only add --accept-cancelled',
         );
-      if (this.#options.yes !== true && !(await confirm('Bring it back?')))
-        return this.#end('declined', 'the answer was not yes');
+      if (this.#options.yes !== true && !(await confirm('Restore this data?')))
+        return this.#end('declined', 'the undo was not confirmed');
       return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));
     } finally {
       await Promise.all([past.close(), scratch.close()]);
@@ -223,11 +227,14 @@ class Undo {
   #checkCluster(): void {
     const { base } = this.#mistake.before;
     if (base.about.clusterId === this.#client.clusterId) return;
-    const text = `this is the backup of another cluster, ${base.about.clusterId}, and not of ${this.#client.clusterId}`;
+    const text =
+      `this is the backup of another cluster, ${base.about.clusterId}; ` +
+      `the destination cluster is ${this.#client.clusterId}`;
     if (this.#options.otherCluster !== true)
       throw new CordwoodError(
         'CONFLICT',
-        `${text}. Check --addr. If this cluster was restored to a state after the deletion, add --other-cluster; from an earlier one, it would get the data twice`,
+        `${text}. Check --addr. If the destination was restored from a state after the deletion, add ` +
+          '--other-cluster. If it was restored from an earlier one, the undo would duplicate the data',
       );
     this.#host.warn(text);
   }
@@ -237,11 +244,12 @@ class Undo {
     const { before, repository } = this.#mistake;
     if (await awaitShipped(this.#client, repository, before.history, this.#options.timeout)) return true;
     const text =
-      'this history does not reach the present, so it may lack pieces of the deletion, and what happened since';
+      'this backup history is not up to date, so it may lack part of the deletion and later changes';
     if (this.#options.acceptStale !== true && before.base.about.clusterId === this.#client.clusterId)
       throw new CordwoodError(
         'BACKUP_UNAVAILABLE',
-        `${text}. Nothing was changed: cordwood explain says whether the backup is behind. If a later history has begun, add --accept-stale`,
+        `${text}. Nothing was changed. Run cordwood explain to check whether the ` +
+          'backup is lagging. If a newer history has started, add --accept-stale',
       );
     this.#host.warn(text);
     return false;
@@ -300,7 +308,7 @@ class Undo {
       return stash;
     }
     const source = past.source(namespace, Date.now());
-    const onGap = (what: string): void => this.#leave(`what the backup lacks: ${what}`);
+    const onGap = (what: string): void => this.#leave(`data that the backup lacks: ${what}`);
     const items = await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
       noneIfAbsent,
     );
@@ -309,7 +317,7 @@ class Undo {
     for (const item of items) {
       const obstacle =
         item.copy.accumulates === true && isRestored(item)
-          ? 'has been restored since'
+          ? 'has been restored since the deletion'
           : await item.copy.obstacle?.(source, item.name, this.#client, item.as);
       if (typeof obstacle !== 'string')
         this.#items.push({
@@ -365,7 +373,7 @@ class Undo {
     // Somebody else may have undone it while this command was reading, or waiting for its answer.
     if (await this.#isUndone()) {
       await progress.forget();
-      return this.#end('undoneBefore', 'it has been undone before');
+      return this.#end('undoneBefore', 'this deletion has already been undone');
     }
     const receipts = this.#receipts(replay);
     await this.#skipRestoredJobs(receipts);
@@ -399,7 +407,7 @@ class Undo {
       this.#say('restored', `${copy.noun} ${name}: ${counted(written, copy.item)}`);
       for (const note of notes) this.#say('', note);
     }
-    if (hasRest) this.#say('', 'repeat this command later for the rest');
+    if (hasRest) this.#say('', 'repeat this command later to restore the remaining data');
     return this.#end(hasRest ? 'partly' : 'undone');
   }
 
@@ -477,9 +485,11 @@ function noneIfAbsent(error: unknown): Item[] {
 
 function partly(cause: unknown, items: readonly Item[]): never {
   const paused = items.some(({ kind }) => kind === 'bullmq')
-    ? '. Until then, its BullMQ queues stay paused'
+    ? '. Until then, the affected BullMQ queues stay paused'
     : '';
-  const message = `${messageOf(cause).replace(/\.$/, '')}. A part may be back: repeat the command, which continues, and adds nothing twice${paused}`;
+  const message =
+    `${messageOf(cause).replace(/\.$/, '')}. Some data may have been restored: repeat ` +
+    `the command, which continues the undo without adding duplicates${paused}`;
   throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause,

@@ -221,5 +221,5 @@ await t.test('a machine whose data is held by another version is refused', async
   const file = `${modules}/other-version.mjs`;
   const pool = "{ pageTo() {}, [Symbol.for('cordwood.SlabPool@0.0.0')]: true }";
   fs.writeFileSync(file, `export default () => ({ snapshot() {}, pools: [${pool}] });`);
-  t.match(await recover(`${modules}/old`, '--machine', file), { code: 2, stderr: 'another version' });
+  t.match(await recover(`${modules}/old`, '--machine', file), { code: 2, stderr: 'a different version' });
 });

@@ -133,7 +133,7 @@ await t.test('lost keys come back, and nothing else changes', async (t) => {
   await keys.put(keyOf(newer), 'newer');
   // As if another leader had discarded one key more.
   await keys.delete(keyOf(newer - 1));
-  t.match(await refill(gaps), { code: 1, maps: [{ left: [/this state has not/] }] });
+  t.match(await refill(gaps), { code: 1, maps: [{ left: [/but not at this restore point/] }] });
   t.match(await refill(whole), {
     code: 0,
     maps: [

@@ -140,7 +140,7 @@ await t.test(
     const args = ['--namespace', 'shop', '--as', 'busy', '--merge'];
     t.match(await into('--to', before, ...args), {
       stderr:
-        /the queue mails: .*limit of 3 jobs.*repeat the command, which continues, and adds nothing twice/,
+        /the queue mails: .*limit of 3 jobs.*repeat the command, which continues the restore without adding duplicates/,
     });
     t.equal(await busy.pop('undo'), 3, 'a client takes what has arrived');
     t.match(await into('--to', String(Number(before) - 1), ...args), {
@@ -224,7 +224,10 @@ await t.test('a second name, a folder within the backup, and a forgotten --to ge
   t.match(await into('--map', 'orders', '--map', 'other'), { code: 2, stderr: /--map takes one name/ });
   const [history] = readdirSync(`${backup}/histories`);
   for (const folder of ['histories', `histories/${history!}`])
-    t.match(await cordwood(['inspect', `${backup}/${folder}`]), { code: 2, stderr: `give ${backup},` });
+    t.match(await cordwood(['inspect', `${backup}/${folder}`]), {
+      code: 2,
+      stderr: `specify ${backup} instead`,
+    });
   t.match(await into('--map', 'other', '--merge'), { code: 0, stderr: /nothing was added.*give --to/ });
 });
 
@@ -421,8 +424,8 @@ await t.test('a missing or altered object, or a wrong key, gives an error and no
   const args = ['restore', backup, '--cluster', cluster[0]!, '--data', `${dir}/refused`];
   t.match(await cordwood(args), { code: 2, stderr: /WRONG_KEY/ });
   writeFileSync(pieces[0]!, readFileSync(pieces[0]!).subarray(0, -1));
-  t.match(await withKey(...args), { code: 5, stderr: /BACKUP_DAMAGED .* cut short or altered/ });
-  t.match(await withKey('inspect', backup, '--verify'), { code: 1, stdout: /^DAMAGED .* cut short/m });
+  t.match(await withKey(...args), { code: 5, stderr: /BACKUP_DAMAGED .* truncated or modified/ });
+  t.match(await withKey('inspect', backup, '--verify'), { code: 1, stdout: /^DAMAGED .* truncated/m });
   rmSync(pieces[0]!);
   t.match(await withKey(...args), { code: 5, stderr: /BACKUP_DAMAGED the entries \d+ to \d+ are missing/ });
   t.strictSame(readdirSync(`${dir}/refused`), []);

@@ -88,7 +88,7 @@ await t.test('a deleted run goes on where it was', async (t) => {
 
   await workflow.delete('a');
   const { stderr } = await restore(parseInt(entries[0]!) - 1, 'runs', '--workflow', 'order', '--merge');
-  t.match(stderr, /later steps of 1 run of workflow:order that ended since, such as "a"/);
+  t.match(stderr, /later steps of 1 run of workflow:order that ended since the restore point, such as "a"/);
 });
 
 await t.test(
@@ -128,7 +128,7 @@ await t.test('a restore runs no finished job again, unless it is told to', async
   const job = (await queue.take())!;
   await client.transaction((tx) => tx.ack(job));
   await queue.drop();
-  t.match(await restore(to, 'part', '--queue', 'pay'), { code: 0, stdout: /1 job\n.*left out.*2 jobs/ });
+  t.match(await restore(to, 'part', '--queue', 'pay'), { code: 0, stdout: /1 job\n.*skipped.*2 jobs/ });
   const back = (await queue.take())!;
   t.equal(back.value, 'dropped');
   await back.ack();
@@ -179,7 +179,7 @@ await t.test('an undo adds nothing that a restore has added, even one that was i
   const to = node.status().commitIndex;
   await Promise.all([queue.drop(), counter.delete(), queue.set({ maxJobs: 200 })]);
   const entries = await deletions('both');
-  t.match(await restore(to, 'both', '--queue', 'mail'), { stderr: /A part may have been restored/ });
+  t.match(await restore(to, 'both', '--queue', 'mail'), { stderr: /Some data may have been restored/ });
   t.match(await restore(to, 'both', '--counter', 'n'), { code: 0 });
   await queue.set({ maxJobs: 1000 });
   for (const entry of entries) await undo(entry);
@@ -223,7 +223,7 @@ await t.test('a failure in the log proves no end, so its job comes back with a w
   t.match(await queue.status(), { failed: 1 }, 'none of them has failed permanently');
   await queue.drop();
   t.match(await restore(to, 'failed', '--queue', 'pay'), {
-    stdout: `back as failed: 1 job (${old})`,
+    stdout: `restored as failed: 1 job (${old})`,
     stderr: `3 jobs (${ids.join(', ')}) of the queue pay had a failed attempt`,
   });
   t.match(await queue.status(), { waiting: 3, failed: 1 });
@@ -242,7 +242,7 @@ await t.test('from a file, jobs that may have finished come back once, with a wa
   t.match(await cordwood(...part, '--merge'), warned);
   t.match(await queue.status(), { delayed: 2 });
   await cancel();
-  t.match(await cordwood(...part, '--merge'), { code: 0, stdout: /pay: 0 jobs\n.*left out.*2 jobs/ });
+  t.match(await cordwood(...part, '--merge'), { code: 0, stdout: /pay: 0 jobs\n.*skipped.*2 jobs/ });
 
   await queue.drop();
   t.match(await atTerminal(...part), warned, 'a terminal is asked nothing');

@@ -197,7 +197,7 @@ await t.test('an altered object does not stop the node with the data, which repl
   t.equal(end.index, indexes[0], 'the state right before it can be restored');
   await t.rejects(start(t, `${dir}/2`, settings), {
     code: 'BACKUP_DAMAGED',
-    message: /altered.*stop it in an orderly way/,
+    message: /modified.*stop it in an orderly way/,
   });
   await first.client.map('orders').put('a', 4);
   t.equal(first.node.failure, null);
@@ -234,7 +234,7 @@ await t.test('wrong settings are refused, and repeat no secret', async (t) => {
   const store = new MemoryStore();
   const wrong: [unknown, RegExp][] = [
     ['s3://id:hunter2@bucket/path', /no credentials/],
-    ['s3://bucket/path?secret=hunter2', /a setting other than/],
+    ['s3://bucket/path?secret=hunter2', /a query parameter other than/],
     ['ftp://hunter2/path', /s3:\/\/bucket\/path or a directory/],
     [`${dataDir}/backup`, /outside the data directory/],
     [{ store, key: 'hunter2' }, /line 1 of backupTo.key/],

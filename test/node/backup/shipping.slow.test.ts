@@ -100,7 +100,7 @@ await t.test(
     t.equal((await findRestorePoint(repository, {})).end.index, last);
     await t.rejects(findRestorePoint(repository, { timeMs: after!.fromMs - 1000 }), {
       code: 'NOT_FOUND',
-      message: /lacks what happened between/,
+      message: /has no record of the changes between/,
     });
   },
 );
