@@ -57,7 +57,7 @@ function bareIPv6(text: string, authority: string): readonly (string | undefined
   const [host, port] = [authority.slice(0, end), authority.slice(end + 1)];
   const hasPort = isIPv6(host) && /^\d{1,5}$/.test(port);
   if (!isIPv6(authority)) return hasPort ? [authority, host, port] : null;
-  if (hasPort) throw notAnAddress(text, `: it can be read in two ways; write [${host}]:${port}`);
+  if (hasPort) throw notAnAddress(text, `: this IPv6 address is ambiguous; write [${host}]:${port}`);
   return [authority, authority];
 }
 

@@ -186,10 +186,13 @@ export function errorCodeOfStatus(status: number): ErrorCode | undefined {
 
 /** Texts for statuses of the session layer, whose answers carry none: all replicas must answer with the same bytes. */
 const textOfStatus = new Map<number, string>([
-  [Status.sessionExpired, 'the session has ended'],
-  [Status.alreadyAcked, 'the answer was acknowledged before and is gone'],
-  [Status.sessionFull, 'too many answers of the session wait to be taken'],
-  [Status.unknown, 'it was passed to the machine, but the answer was too large to be sent'],
+  [Status.sessionExpired, "the client's session has expired or was closed"],
+  [
+    Status.alreadyAcked,
+    'the client has already acknowledged this response, so the cluster no longer stores it',
+  ],
+  [Status.sessionFull, 'the session has too many unread responses: read them before you send more commands'],
+  [Status.unknown, 'the command was passed to the state machine, but the response was too large to be sent'],
   [Status.keyReused, 'the idempotency key was used for another command'],
 ]);
 

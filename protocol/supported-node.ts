@@ -9,5 +9,5 @@
 export function nodeProblem(version: string): string | null {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   const runs = major === 20 ? minor >= 15 : major === 22 ? minor >= 2 : major > 22;
-  return runs ? null : `Node ${version} is not supported: use 20.19 or a later 20, or 22.12 or later`;
+  return runs ? null : `Node ${version} is not supported: use Node 20.x from 20.19, or Node 22.12 or later`;
 }

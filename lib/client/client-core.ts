@@ -186,8 +186,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     if (dropped === 0 || !this.warnsOfDropped) return;
     warnBeforeExit(
       'CORDWOOD_CALLS_DROPPED',
-      `${counted(dropped, 'command')} had no answer yet, and may not have run: ${reason.message}. ` +
-        'Await your calls, or client.drain(), before you close',
+      `${counted(dropped, 'command')} had no response yet, and may not have run: ${reason.message}. ` +
+        'Await your calls, or client.drain(), before you close the client',
     );
   }
 
@@ -343,7 +343,9 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     const ended = new Promise<CordwoodError | null>((resolve) => (this.#endWait = resolve));
     const listener: AbortListener = {
       onAbort: () =>
-        this.#endWait(new CordwoodError('ABORTED', 'connecting was aborted', { cause: signal?.reason })),
+        this.#endWait(
+          new CordwoodError('ABORTED', 'the connection attempt was aborted', { cause: signal?.reason }),
+        ),
     };
     const cancelTimer = runningTimer(runtime, settings.connectTimeoutMs, () => {
       this.#endWait(

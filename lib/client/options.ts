@@ -150,7 +150,7 @@ export interface ClientSettings {
 const callMs = wholeNumber(1, MAX_TIMER_MS);
 
 const RULES: Rules<ClientOptions> = {
-  addresses: required(texts('a list of client addresses, one or more', 1)),
+  addresses: required(texts('a list of one or more client addresses', 1)),
   timeoutMs: callMs,
   connectTimeoutMs: callMs,
   session: flag,

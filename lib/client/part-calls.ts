@@ -158,7 +158,7 @@ export function runSteps<Options extends CommandOptions>(
       });
     } catch (error) {
       if (taken === 0 || !CordwoodError.is(error) || error.outcome === 'unknown') throw error;
-      const message = `only a part was done; repeat the request for the rest (${error.code}: ${error.message})`;
+      const message = `the request was only partly applied; retry it to complete the rest (${error.code}: ${error.message})`;
       throw new CordwoodError('OUTCOME_UNKNOWN', message, { cause: error });
     }
   });
@@ -228,12 +228,12 @@ function assertSameRange({ right }: Operation, fields: Fields, options: object |
   const { prefix, after } = Object(options) as Fields;
   const given = (fields['prefix'] ?? '') as string;
   if (prefix !== undefined && prefix !== given) {
-    const advice = 'if it takes a prefix, that is its first argument';
+    const advice = 'methods that accept a prefix take it as their first argument';
     if (given === '') throw cannotObey('prefix', advice);
     warnIgnored('prefix', advice);
   }
   if (after !== undefined && after !== fields['after']) {
-    const advice = 'use it with list or pages of a map';
+    const advice = "use it with a map's list() or pages()";
     // A number is the revision of a watch, and says nothing about keys.
     if (typeof after === 'string') throw cannotObey('after', advice);
     warnIgnored('after', advice);
@@ -284,7 +284,7 @@ export function askAgain(error: unknown): undefined {
 /** Returns the `limit` for the option `pageSize`. */
 export function limitOfPages({ pageSize = 1000 }: { readonly pageSize?: number | undefined }): number {
   if (Number.isSafeInteger(pageSize) && pageSize >= 1) return pageSize;
-  throw badArgument(new RangeError(`pageSize must be a whole number from 1 up, not ${String(pageSize)}`));
+  throw badArgument(new RangeError(`pageSize must be a positive integer, not ${String(pageSize)}`));
 }
 
 /** For `catch`: lets a call resolve to undefined if there is nothing of that name. */

@@ -39,7 +39,7 @@ export function encodeKeyedCommand(
 ): void {
   if (key.length === 0 || key.length > Limits.maxIdempotencyKeyBytes) {
     throw new RangeError(
-      `idempotency key of ${key.length} bytes; 1 to ${Limits.maxIdempotencyKeyBytes} are allowed`,
+      `an idempotency key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${key.length}`,
     );
   }
   const frame = beginWrite(out, Kind.keyedCommand, requestId);

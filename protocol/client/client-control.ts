@@ -236,7 +236,7 @@ export function decodeErrorBody(bytes: Uint8Array, start: number, end: number): 
       ...(fields.get('recorded') === true && { recorded: true }),
     };
   } catch {
-    return { code, message: 'an error was reported in a form that cannot be read' };
+    return { code, message: 'the node sent an error response that cannot be decoded' };
   }
 }
 

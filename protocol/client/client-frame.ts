@@ -89,8 +89,9 @@ export function writeMistake(bytes: Uint8Array, start: number, end: number): Hea
   // Flags and reserved bytes are for later versions. If a node ignored them, it would carry out such a request
   // incorrectly.
   if (bytes[start + 5] !== 0 && (bytes[start + 5] !== DEFERRABLE || bytes[start + 4] !== Kind.command))
-    return malformed('flags is not 0');
-  if (bytes[start + 6] !== 0 || bytes[start + 7] !== 0) return malformed('the reserved bytes are not 0');
+    return malformed('the flags field of the frame header must be 0');
+  if (bytes[start + 6] !== 0 || bytes[start + 7] !== 0)
+    return malformed('the reserved bytes of the frame header must be 0');
   const window = readU32(bytes, start + 12);
   const session = readU64(bytes, start + 16);
   const seq = readU64(bytes, start + 24);
@@ -106,15 +107,17 @@ export function writeMistake(bytes: Uint8Array, start: number, end: number): Hea
     case Kind.openSession:
       return session + seq + window === 0
         ? null
-        : malformed('session, seq and window of openSession are not 0');
+        : malformed('the session, seq and window fields of openSession must be 0');
     case Kind.closeSession:
     case Kind.keepAlive:
-      if (session === 0) return malformed('session is 0');
-      if (end > bodyAt) return malformed('there is a body, and this kind has none');
+      if (session === 0) return malformed('the session field must not be 0 in this kind of frame');
+      if (end > bodyAt) return malformed('this kind of frame must not have a body');
       if (kind === Kind.closeSession)
-        return seq + window === 0 ? null : malformed('seq and window of closeSession are not 0');
+        return seq + window === 0 ? null : malformed('the seq and window fields of closeSession must be 0');
       // `seq` is the next number the client will use, so the unanswered ones begin at `seq` − `window`; both may be 0.
-      return window > seq ? malformed('window is above seq') : windowMistake(window);
+      return window > seq
+        ? malformed('the window field must not be greater than seq')
+        : windowMistake(window);
     default:
       return unsupported(`write of kind 0x${kind.toString(16)}`);
   }
@@ -122,9 +125,12 @@ export function writeMistake(bytes: Uint8Array, start: number, end: number): Hea
 
 /** A command without a session has no sequence number either: it runs each time it is sent, or once for its key. */
 function numbersMistake(session: number, seq: number, window: number): HeaderMistake | null {
-  if (session === 0) return seq + window === 0 ? null : malformed('seq and window are not 0, but session is');
+  if (session === 0)
+    return seq + window === 0 ? null : malformed('the seq and window fields must be 0 if session is 0');
   if (seq > window) return windowMistake(window);
-  return malformed(seq === 0 ? 'seq is 0: in a session it begins at 1' : 'window is not below seq');
+  return malformed(
+    seq === 0 ? "seq is 0, but a session's numbering begins at 1" : 'the window field must be less than seq',
+  );
 }
 
 function windowMistake(window: number): HeaderMistake | null {
@@ -136,22 +142,24 @@ function keyMistake(bytes: Uint8Array, at: number, end: number): HeaderMistake |
   const max = Limits.maxIdempotencyKeyBytes;
   const keyBytes = at + 2 <= end ? readU16(bytes, at) : 0;
   if (keyBytes > 0 && keyBytes <= max && at + 2 + keyBytes <= end) return null;
-  return malformed(`the key must have 1 to ${max} bytes, and its length before it as a little-endian u16`);
+  return malformed(
+    `the idempotency key must have 1 to ${max} bytes, and must be preceded by its length as a little-endian u16`,
+  );
 }
 
 /** Like `checkReadFrame`, but says what is wrong; null if nothing is. */
 export function readMistake(bytes: Uint8Array, start: number, end: number): HeaderMistake | null {
-  if (end - start < FRAME_HEADER_BYTES) return malformed('the header is cut off');
+  if (end - start < FRAME_HEADER_BYTES) return malformed('the frame header is truncated');
   const kind = bytes[start + 4]!;
   const flags = bytes[start + 5]!;
   const isBounded = kind === Kind.query && flags === ReadLevel.bounded;
   if (!isBounded && (bytes[start + 6] !== 0 || bytes[start + 7] !== 0))
-    return malformed('the reserved bytes are not 0, which only a query of level 2 may have');
+    return malformed('the reserved bytes must be 0, except in a query with consistency level 2');
   if (kind === Kind.query) return flags <= ReadLevel.local ? null : unsupported(`consistency level ${flags}`);
   if (!isReadKind(kind)) return unsupported(`request of kind 0x${kind.toString(16)}`);
   return flags === 0 || (kind === Kind.ping && flags === WANTS_POSITIONS)
     ? null
-    : malformed('flags is not 0');
+    : malformed('the flags field of the frame header must be 0');
 }
 
 function malformed(message: string): HeaderMistake {
@@ -159,7 +167,7 @@ function malformed(message: string): HeaderMistake {
 }
 
 function unsupported(what: string): HeaderMistake {
-  return { status: Status.unsupported, message: `this node knows no ${what}` };
+  return { status: Status.unsupported, message: `unsupported ${what}` };
 }
 
 /**

@@ -25,7 +25,7 @@ export function encodePositions(out: ByteWriter, positions: readonly Position[])
 export function decodePositions(bytes: Uint8Array, start: number, end: number): Position[] {
   const positions: Position[] = [];
   for (let at = start + FRAME_HEADER_BYTES; at < end; at += POSITION_BYTES) {
-    if (at + POSITION_BYTES > end) throw new CordwoodError('PROTOCOL_ERROR', 'a position frame is cut short');
+    if (at + POSITION_BYTES > end) throw new CordwoodError('PROTOCOL_ERROR', 'a position frame is truncated');
     positions.push({ index: readU64(bytes, at), timeMs: readU64(bytes, at + 8) });
   }
   return positions;

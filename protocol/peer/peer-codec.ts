@@ -106,7 +106,7 @@ export function isMessageKind(kind: number): boolean {
  * @throws CordwoodError `PROTOCOL_ERROR` for anything else
  */
 export function decodeMessage(bytes: Uint8Array, start: number, end: number): Message {
-  if (end - start < 16) throw peerError('frame is cut short');
+  if (end - start < 16) throw peerError('frame is truncated');
   const kind = peerFrameKind(bytes, start);
   if (kind === PeerKind.append) return decodeAppend(bytes, start, end);
   if (kind === PeerKind.appendAck) return decodeAppendAck(bytes, start, end);
@@ -123,7 +123,7 @@ export function decodeMessage(bytes: Uint8Array, start: number, end: number): Me
   for (const [bit, flag] of flags.entries()) values[flag] = (bits & (1 << bit)) !== 0;
   const message = values as unknown as SmallMessage;
   if (message.kind === 'heartbeat' && message.restMs > MAX_REST_MS)
-    throw peerError(`heartbeat: a rest of ${message.restMs} ms is too long`);
+    throw peerError(`heartbeat: restMs of ${message.restMs} ms is too long`);
   return message;
 }
 
@@ -168,20 +168,21 @@ function decodeAppend(bytes: Uint8Array, start: number, end: number): Append {
   const commit = readField(bytes, start + 40);
   const last = readField(bytes, start + 48);
   if (prevIndex + count !== last) throw peerError('append: record count does not match the indexes');
-  if (prevTerm > term) throw peerError('append: entries of a later term');
+  if (prevTerm > term) throw peerError('append: the entries have a later term than the message');
 
   const entries: EntryMeta[] = [];
   let at = start + APPEND_HEADER_BYTES;
   let lastTerm = prevTerm;
   for (let index = prevIndex + 1; index <= last; index++) {
     const header = at + RECORD_HEADER_BYTES <= end ? readRecordHeader(bytes, at) : null;
-    if (header === null) throw peerError(`append: record of entry ${index} is cut short or damaged`);
-    if (header.index !== index) throw peerError(`append: entry ${header.index} in the place of ${index}`);
+    if (header === null) throw peerError(`append: record of entry ${index} is truncated or damaged`);
+    if (header.index !== index)
+      throw peerError(`append: expected entry ${index}, but got entry ${header.index}`);
     // Terms along a log never decrease and never exceed the leader's (Raft figure 3, log matching).
     if (header.term < lastTerm || header.term > term)
       throw peerError(`append: entry ${index} has term ${header.term}`);
     if (!bodyIsWhole(bytes, at, end, header))
-      throw peerError(`append: body of entry ${index} is cut short or damaged`);
+      throw peerError(`append: body of entry ${index} is truncated or damaged`);
     const sizeBytes = recordBytes(header.bodyBytes);
     if (header.kind === CONFIG_ENTRY) {
       const body = at + RECORD_HEADER_BYTES;

@@ -34,7 +34,7 @@ export function sealPeerFrame(out: ByteWriter, start: number, attachedBytes = 0)
  * @throws CordwoodError `PROTOCOL_ERROR`
  */
 export function checkPeerFrame(bytes: Uint8Array, start: number, end: number, coveredEnd: number): void {
-  if (coveredEnd > end || coveredEnd - start < PEER_HEADER_BYTES) throw peerError('frame is cut short');
+  if (coveredEnd > end || coveredEnd - start < PEER_HEADER_BYTES) throw peerError('frame is truncated');
   if (readU32(bytes, start) !== end - start - 4) throw peerError('frame length does not match');
   if (readU32(bytes, start + 8) !== peerFrameCrc(bytes, start, coveredEnd))
     throw peerError('frame checksum does not match');

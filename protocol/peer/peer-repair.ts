@@ -121,7 +121,7 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
   const pieces = fields.list('pieces', MAX_REPAIR_RANGES).map((piece) => {
     const [why, rest] = [oneOf(piece, 'end', ENDS), piece.fields('rest')];
     if ((rest === null) !== (why === 'all' || why === 'absent'))
-      throw peerError('repairAnswer: the rest is wrong');
+      throw peerError('repairAnswer: the fields "rest" and "end" are inconsistent');
     const stub = piece.fields('stub');
     const entry = stub && {
       stub: { head: bytesOf(stub, 'head'), valueBytes: stub.integer('valueBytes', 1 << 30) },

@@ -77,7 +77,7 @@ export function encodeReport(out: ByteWriter, report: PeerReport): void {
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeReport(bytes: Uint8Array, start: number, end: number): PeerReport {
   const isLong = end - start === LONG_REPORT_BYTES;
-  if (end - start !== REPORT_BYTES && !isLong) throw peerError('a report has another length');
+  if (end - start !== REPORT_BYTES && !isLong) throw peerError('a report frame has an invalid length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
   if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL | WORKERS | FINISHING)) !== 0)
@@ -135,7 +135,7 @@ export function encodeClock(out: ByteWriter, { wallMs, clusterMs, question, answ
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeClock(bytes: Uint8Array, start: number, end: number): ClockReading {
-  if (end - start !== CLOCK_BYTES) throw peerError('a clock frame has another length');
+  if (end - start !== CLOCK_BYTES) throw peerError('a clock frame has an invalid length');
   checkPeerFrame(bytes, start, end, end);
   const field = (place: number): number => readField(bytes, start + PEER_HEADER_BYTES + 8 * place);
   return { wallMs: field(0), clusterMs: field(1), question: field(2), answers: field(3) };

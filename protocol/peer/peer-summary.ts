@@ -150,7 +150,7 @@ export function decodeSummary(
   start: number,
   end: number,
 ): [summary: NodeSummary, nowMs: number] {
-  if (end - start < PEER_HEADER_BYTES + 8) throw peerError('a summary is cut short');
+  if (end - start < PEER_HEADER_BYTES + 8) throw peerError('a summary frame is truncated');
   checkPeerFrame(bytes, start, end, end);
   const fields = decodeFields(bytes, start + PEER_HEADER_BYTES + 8, end, 'summary');
   const summary: NodeSummary = {

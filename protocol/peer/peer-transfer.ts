@@ -86,7 +86,7 @@ function encodeRun(
  * @throws CordwoodError `PROTOCOL_ERROR`
  */
 export function decodeForward(bytes: Uint8Array, start: number, end: number): number {
-  if (end - start < FORWARD_HEADER_BYTES) throw peerError('forward is cut short');
+  if (end - start < FORWARD_HEADER_BYTES) throw peerError('a forward frame is truncated');
   checkPlainFrame(bytes, start, end);
   const mostMore = bytes[start + 4] === PeerKind.forwardReply ? 1 : 0;
   if (bytes[start + 5] !== 0 || readU32(bytes, start + PEER_HEADER_BYTES + 4) > mostMore) {
@@ -134,7 +134,7 @@ export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest)
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: number): SnapshotManifest {
-  if (end - start < PEER_HEADER_BYTES) throw peerError('snapshotBegin is cut short');
+  if (end - start < PEER_HEADER_BYTES) throw peerError('a snapshotBegin frame is truncated');
   checkPlainFrame(bytes, start, end);
   const fields = decodeFields(bytes, start + PEER_HEADER_BYTES, end, 'snapshotBegin', MAX_PEER_BODY_BYTES);
   const config = fields.get('config');
@@ -157,11 +157,11 @@ export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: numbe
   };
   if (!fields.has('pages')) return manifest;
   const pages = fields.get('pages');
-  if (!(pages instanceof Uint8Array)) throw peerError('snapshotBegin: the page files are no list');
+  if (!(pages instanceof Uint8Array)) throw peerError('snapshotBegin: the list of page files is malformed');
   const damaged = fields.get('damaged');
   if (damaged === undefined) return { ...manifest, pageList: copyOf(pages) };
   if (!Array.isArray(damaged) || !damaged.every(Number.isInteger))
-    throw peerError('snapshotBegin: the damaged files are no list');
+    throw peerError('snapshotBegin: the list of damaged files is malformed');
   return { ...manifest, pageList: copyOf(pages), damagedSlots: damaged as number[] };
 }
 
@@ -197,7 +197,7 @@ export function snapshotChunkFrame(chunk: SnapshotChunk, content: Uint8Array): U
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeSnapshotChunk(bytes: Uint8Array, start: number, end: number): SnapshotChunk {
-  if (end - start < CHUNK_HEADER_BYTES) throw peerError('snapshotChunk is cut short');
+  if (end - start < CHUNK_HEADER_BYTES) throw peerError('a snapshotChunk frame is truncated');
   checkPlainFrame(bytes, start, end);
   if (bytes[start + 5] !== 0) throw peerError('unknown flags');
   return {

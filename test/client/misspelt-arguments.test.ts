@@ -135,7 +135,11 @@ t.test('a call refuses an option of another call without which it would do somet
     for (const [name, value] of Object.entries(refused))
       await t.rejects(
         call(any({ [name]: value })),
-        { code: 'BAD_OPTION', outcome: 'not_applied', message: `this call cannot obey ${name}: ` },
+        {
+          code: 'BAD_OPTION',
+          outcome: 'not_applied',
+          message: `this call does not support the option ${name}: `,
+        },
         `${name} of ${String(call)}`,
       );
   t.strictSame(

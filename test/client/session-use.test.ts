@@ -151,7 +151,7 @@ t.test('a command that timed out waiting for its session says that the cluster i
   await t.rejects(client.push('a', 1, { timeoutMs: 100 }), {
     code: 'TIMEOUT',
     outcome: 'not_applied',
-    message: 'the cluster did not answer in time, so the command was not sent; it did not run',
+    message: 'the cluster did not answer in time, so the command was not sent; the request did not run',
   });
 });
 

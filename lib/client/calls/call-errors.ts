@@ -11,7 +11,7 @@ export function unwritable(error: unknown): Error {
 export function truthful(error: unknown): unknown {
   if (CordwoodError.is(error) && error.code !== 'PROTOCOL_ERROR') return error;
   const known = CordwoodError.is(error);
-  const what = known ? error.message : 'the answer cannot be read';
+  const what = known ? error.message : 'its response cannot be decoded';
   return new CordwoodError('PROTOCOL_ERROR', `the command ran, but ${what}`, {
     outcome: 'unknown',
     encoded: known ? error.encoded : undefined,

@@ -21,7 +21,9 @@ import { faultOfCall } from './check-call.ts';
 import { commandWatch } from './command-watch.ts';
 
 /** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
-const NESTED = 'a call was made while the body of another was being written';
+const NESTED =
+  'a client call was made while the body of another call was being encoded: do ' +
+  'not call the client from code that runs during encoding, such as a getter';
 
 /** See `Channel.queryNow`. */
 type QueryNow = (bytes: Uint8Array, start: number, end: number) => ByteWriter | null;
@@ -233,13 +235,15 @@ export class CallMaker {
     if (bytes > this.maxFrameBytes) {
       return new CordwoodError(
         'TOO_LARGE',
-        `the request has ${bytes} bytes; the cluster accepts at most ${this.maxFrameBytes}`,
+        `the request has ${bytes} bytes, but the cluster accepts at ` +
+          `most ${this.maxFrameBytes}: split it into smaller requests`,
       );
     }
     if (held + allBytes > this.#settings.maxQueuedBytes && !route.queue.urgent) {
       return new CordwoodError(
         'BUSY',
-        `the client already holds ${held} bytes of requests: await earlier calls or client.whenWritable() first`,
+        `the client has queued ${held} bytes of requests, and this call would exceed ` +
+          'maxQueuedBytes: await earlier calls or client.whenWritable() first',
       );
     }
     return null;

@@ -27,11 +27,11 @@ const CALL_OPTIONS: ReadonlySet<string> = new Set([
  * `CONDITIONS` and `refusalOf`.
  */
 const OF_SOME_CHANGES = {
-  ifLock: 'put or delete of a map',
-  ifRevision: 'put or delete of a map',
-  ttlMs: 'put of a map or add of a counter',
-  delayMs: 'push of a queue',
-  key: 'push of a queue',
+  ifLock: "a map's put() or delete()",
+  ifRevision: "a map's put() or delete()",
+  ttlMs: "a map's put() or a counter's add()",
+  delayMs: "a queue's push()",
+  key: "a queue's push()",
 } as const;
 type ChangeOption = keyof typeof OF_SOME_CHANGES;
 
@@ -120,7 +120,7 @@ export function warnIgnored(name: string, advice: string): void {
 
 /** Returns the error for an option of another call, without which this call would do something else. */
 export function cannotObey(name: string, advice: string): TypeError {
-  return badArgument(new TypeError(`this call cannot obey ${name}: ${advice}`));
+  return badArgument(new TypeError(`this call does not support the option ${name}: ${advice}`));
 }
 
 /**

@@ -37,7 +37,7 @@ export function writeKey(out: ByteWriter, key: string): void {
   if (bytes.length === 0 || bytes.length > Limits.maxIdempotencyKeyBytes) {
     throw badArgument(
       new RangeError(
-        `an idempotency key has 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${bytes.length}`,
+        `an idempotency key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${bytes.length}`,
       ),
     );
   }

@@ -74,7 +74,7 @@ export class CallOutcomes {
     for (const route of [routes.adminWait, routes.adminWorkerWait, routes.queries[ReadLevel.local]])
       for (const call of route.queue)
         if (call.route === route)
-          this.end(call, call.failure('UNAUTHENTICATED', `the login is refused: ${link.book.describe()}`));
+          this.end(call, call.failure('UNAUTHENTICATED', `authentication failed: ${link.book.describe()}`));
   }
 
   /** The call's connection ended before the answer came. */
@@ -98,7 +98,8 @@ export class CallOutcomes {
         call,
         call.failure(
           'SESSION_EXPIRED',
-          'the session ended before the answer came; the command may have run in it',
+          "the client's session expired before the response arrived; the " +
+            'command may have run, so check its effect before you retry',
         ),
       );
       return;
@@ -239,15 +240,16 @@ function whyHeld({ queue, wantsSession, session }: Call, routes: Routes): ErrorC
 }
 
 function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): string {
-  const end = call.mayHaveRun ? 'it may still run' : 'it did not run';
+  const end = call.mayHaveRun ? 'the request may still run' : 'the request did not run';
   if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
   if (refusal === 'NO_LEADER')
     return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;
-  if (refusal === 'BUSY') return `refused until the time limit (BUSY); ${end}; ${link.whyBusy}`;
-  if (refusal !== null) return `refused until the time limit (${refusal}); ${end}`;
+  if (refusal === 'BUSY')
+    return `every attempt was rejected until the timeout (BUSY); ${end}; ${link.whyBusy}`;
+  if (refusal !== null) return `every attempt was rejected until the timeout (${refusal}); ${end}`;
   if (call.connection !== null) return `no answer in time; ${end}`;
   // The first command waits for a session, for which a majority must answer.
   return call.wantsSession && call.session === null
     ? `the cluster did not answer in time, so the command was not sent; ${end}`
-    : `not sent in time; ${end}`;
+    : `the call timed out before it could be sent; ${end}`;
 }

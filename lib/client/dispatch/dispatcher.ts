@@ -75,7 +75,14 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       this.link,
       this.#sessions,
       new Pace(this),
-      (call) => this.#outcomes.end(call, call.failure('UNSUPPORTED', 'the node has an earlier version')),
+      (call) =>
+        this.#outcomes.end(
+          call,
+          call.failure(
+            'UNSUPPORTED',
+            'the node runs an earlier version that does not support this request: upgrade the node',
+          ),
+        ),
     );
     this.maker = new CallMaker(
       settings,
@@ -306,7 +313,11 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     const { maxResponseBytes } = this.settings;
     this.#outcomes.end(
       call,
-      call.failure('TOO_LARGE', `the answer has ${bytes} bytes; maxResponseBytes is ${maxResponseBytes}`),
+      call.failure(
+        'TOO_LARGE',
+        `the response has ${bytes} bytes, but maxResponseBytes is ${maxResponseBytes}: ` +
+          'raise that option, or request less data',
+      ),
     );
   }
 
@@ -323,7 +334,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   sessionRefused(error: CordwoodError): void {
     // A client without permission to write needs that message, not one about opening a session.
     const isRight = error.code === 'UNAUTHORIZED' || error.code === 'UNAUTHENTICATED';
-    const message = isRight ? error.message : `no session: ${error.message}`;
+    const message = isRight ? error.message : `the client could not open a session: ${error.message}`;
     for (const call of this.routes.commands()) {
       if (call.wantsSession && call.session === null)
         this.#outcomes.end(call, call.failure(error.code, message, error));

@@ -144,7 +144,10 @@ export class RequestWriter {
     return this.#admin({ ...request, idempotencyKey }, route, options).catch((error: unknown) => {
       // Earlier versions refuse the field, and programs have always been able to pass the option.
       if (!CordwoodError.is(error) || !error.message.includes('unknown field "idempotencyKey"')) throw error;
-      warnIgnored('idempotencyKey', 'the node runs a version that remembers no keys of admin requests');
+      warnIgnored(
+        'idempotencyKey',
+        'the node runs an earlier version that does not support idempotency keys for admin requests',
+      );
       return this.#admin(request, route, options);
     });
   }

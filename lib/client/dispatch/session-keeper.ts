@@ -183,7 +183,7 @@ function decodeSessionNumber(status: number, bytes: Uint8Array, start: number, e
   }
   const id = decodeValue(bytes, start, end);
   if (typeof id !== 'number' || !Number.isSafeInteger(id) || id < 1) {
-    throw new CordwoodError('PROTOCOL_ERROR', 'the answer to openSession has no session number');
+    throw new CordwoodError('PROTOCOL_ERROR', 'the response to openSession contains no valid session ID');
   }
   return id;
 }

@@ -201,7 +201,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       connection.leaving = true;
       // A node may say so for long, as while it repairs its data. Without a pause, the client would switch between two such
       // addresses without end. Within one process, it would not even let the event loop run.
-      this.book.failed(connection.address, this.#runtime.now(), 'it takes no requests now');
+      this.book.failed(connection.address, this.#runtime.now(), 'the node is not accepting requests');
       this.pump();
     }
   };
@@ -232,7 +232,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
       if (this.active !== null) this.#events.onAbandoned(connection);
       return;
     }
-    const error = new CordwoodError('UNAUTHENTICATED', `${connection.address} no longer accepts the login`);
+    const error = new CordwoodError(
+      'UNAUTHENTICATED',
+      `${connection.address} no longer accepts the client's credentials`,
+    );
     this.active = null;
     this.#revokedSince = this.#runtime.now();
     connection.retiring = true;

@@ -37,7 +37,7 @@ export function unreadableError(address: string, cause: unknown, first: Uint8Arr
   if (CordwoodError.is(cause) && !foreign) return cause;
   return new CordwoodError(
     'PROTOCOL_ERROR',
-    `answers of ${address} cannot be read${foreign ? ': is it the client port of a node?' : ''}`,
+    `the responses from ${address} cannot be decoded${foreign ? ': is it the client port of a node?' : ''}`,
     foreign ? {} : { cause },
   );
 }
@@ -51,7 +51,7 @@ export function whyEnded({ message, cause }: CordwoodError): string {
 }
 
 function reasonOf(error: Error | undefined): string {
-  if (error === undefined) return 'the other side closed it';
+  if (error === undefined) return 'closed by the remote side';
   // An AggregateError of several failed addresses has an empty message.
   return error.message !== '' ? error.message : ((error as NodeJS.ErrnoException).code ?? error.name);
 }

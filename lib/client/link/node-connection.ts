@@ -328,7 +328,8 @@ export class NodeConnection {
       // Unknown kinds are ignored: they are for clients newer than this one (PROTOCOL.md, 1).
       throw new CordwoodError(
         'PROTOCOL_ERROR',
-        `${this.address} sent a frame of kind ${kind} (request ${frameRequestId(bytes, at)}) that no node sends`,
+        `${this.address} sent a frame of kind ${kind} (request ${frameRequestId(bytes, at)}), ` +
+          'which a node must not send to a client',
       );
     }
   }
@@ -340,7 +341,10 @@ export class NodeConnection {
    */
   #readWelcome(bytes: Uint8Array, at: number, end: number): Welcome | null {
     if (frameKind(bytes, at) !== Kind.welcome)
-      throw new CordwoodError('PROTOCOL_ERROR', `${this.address} sent no welcome`);
+      throw new CordwoodError(
+        'PROTOCOL_ERROR',
+        `${this.address} sent no welcome frame: check that this address is a node's client port`,
+      );
     const welcome = decodeWelcome(bytes, at, end);
     const { token, namespace } = this.#settings;
     const asked = welcome.auth === undefined ? null : token;
@@ -383,7 +387,10 @@ export class NodeConnection {
     if (login !== null || frameFlags(bytes, at) === Status.unsupported) {
       // An earlier version ignores the choice, and would carry out all requests in `default`.
       if (namespace !== undefined && (login?.namespace ?? DEFAULT_NAMESPACE) !== namespace)
-        throw new CordwoodError('UNAUTHENTICATED', `${this.address} has no namespaces: upgrade it`);
+        throw new CordwoodError(
+          'UNAUTHENTICATED',
+          `${this.address} runs a version that does not support namespaces: upgrade it`,
+        );
       return login === null
         ? welcome
         : { ...welcome, leader: login.leader, levels: login.levels, limited: login.limited };

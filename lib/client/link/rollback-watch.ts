@@ -16,9 +16,10 @@ export class RollbackWatch {
       if (position.timeMs <= seen.timeMs) return;
       warnOfFault(
         'CORDWOOD_WENT_BACK',
-        `the cluster ${clusterId} has gone back in time: this client has seen entry ${seen.index}, and entry ${position.index} ` +
-          'has been written since. Acknowledged writes may be lost, and ids and fencing tokens may repeat. If its disks were ' +
-          'rolled back by mistake, stop the nodes and put the newer data back, or restore a backup',
+        `the cluster ${clusterId} has gone back in time: this client had already seen log entry ` +
+          `${seen.index}, but the cluster has since written a new entry ${position.index}. Acknowledged ` +
+          'writes may be lost, and IDs and fencing tokens may repeat. If the disks were rolled back ' +
+          'by mistake, stop the nodes and put the newer data back, or restore a backup',
       );
     }
     this.#clusterId = clusterId;

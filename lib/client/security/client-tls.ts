@@ -116,19 +116,23 @@ function faultOf(
   // would not issue such a certificate, but this client would also trust that CA for all other names.
   if (hasAuthority && nodeId !== null && (own === null || cluster === own)) return null;
   const names = hosts.length === 0 ? 'no address' : hosts.join(', ');
-  return `is for ${names}, not for ${host}: connect to an address in it, or issue one for this address`;
+  return (
+    `is for ${names}, not for ${host}: connect to an address that the ` +
+    'certificate lists, or issue a certificate for this address'
+  );
 }
 
 function invalidText(leaf: X509Certificate, code: string, hasAuthority: boolean): string {
   if (code === 'CERT_HAS_EXPIRED' || code === 'CERT_NOT_YET_VALID')
     return (
       dateFault({ validFrom: Date.parse(leaf.validFrom), validTo: Date.parse(leaf.validTo) }) ??
-      'comes from a CA that is not valid now: renew the CA, or correct the clock'
+      'was issued by a CA that has expired or is not valid yet: renew the CA, or correct the clock'
     );
-  if (code === 'INVALID_PURPOSE') return 'is not a server certificate: give the node the one made for it';
+  if (code === 'INVALID_PURPOSE')
+    return 'is not a server certificate: start the node with the certificate that was issued for that node';
   return hasAuthority
     ? `does not come from a CA in tls.ca (${code}): use the ca.crt of this cluster`
-    : `does not come from a public CA (${code}): name the ca.crt of this cluster in tls.ca`;
+    : `does not come from a public CA (${code}): specify this cluster's ca.crt in tls.ca`;
 }
 
 function isFor(leaf: X509Certificate, host: string): boolean {
@@ -208,7 +212,7 @@ export function tlsError({ host, port }: Address, error: Error): Error {
   const fault = PLAIN.has(code)
     ? 'does not speak TLS: connect without https:// and tls, or start the node with --certs'
     : WANTS_CERTIFICATE.has(code)
-      ? 'requires a client certificate: name its directory in tls.certs'
+      ? 'requires a client certificate: specify the certificate directory in tls.certs'
       : `refuses the TLS connection (${code})`;
   return new CordwoodError('PROTOCOL_ERROR', `${address} ${fault}`, { cause: error });
 }

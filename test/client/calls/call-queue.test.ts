@@ -100,7 +100,7 @@ t.test('without a leader, all commands fail with NO_LEADER, whether they were se
   const told = {
     code: 'NO_LEADER',
     outcome: 'not_applied',
-    message: 'no leader was found in time; it did not run',
+    message: 'no leader was found in time; the request did not run',
   };
   for (const call of calls) await t.rejects(call, told);
 });

@@ -38,7 +38,7 @@ t.test('an old refusal does not explain why a node is silent', async (t) => {
   const rejected = t.rejects(read, {
     code: 'TIMEOUT',
     outcome: 'not_applied',
-    message: 'no answer in time; it did not run',
+    message: 'no answer in time; the request did not run',
   });
   await Promise.all([rejected, client.pass(5500)]);
 });

@@ -170,7 +170,7 @@ t.test('frames from a node are decoded unchanged', async (t) => {
     t.strictSame(codec.decodeErrorBody(frame, 0, frame.length), { code: 'LIMIT', message });
   }
   const wild = written((out) => codec.encodeResponse(out, 1, Status.limit, Uint8Array.of(0xc1)));
-  t.match(codec.decodeErrorBody(wild, 0, wild.length), { code: 'LIMIT', message: /cannot be read/ });
+  t.match(codec.decodeErrorBody(wild, 0, wild.length), { code: 'LIMIT', message: /cannot be decoded/ });
   t.throws(() => codec.decodeWelcome(new Uint8Array(20), 0, 20), { code: 'PROTOCOL_ERROR' });
 });
 

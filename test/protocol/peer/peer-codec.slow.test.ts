@@ -137,7 +137,7 @@ function appendOf(entries: readonly Entry[], header: Partial<Append> = {}): Uint
 
 t.test('appends that break the rules of a log are refused even if their checksums are correct', async (t) => {
   t.equal((decode(appendOf([{}, { term: 5 }])) as Append).entries.length, 2);
-  t.throws(() => decode(appendOf([{ index: 6 }])), /entry 6 in the place of 5/);
+  t.throws(() => decode(appendOf([{ index: 6 }])), /expected entry 5, but got entry 6/);
   t.throws(() => decode(appendOf([{ term: 4 }, { term: 3 }])), /entry 6 has term 3/, 'terms never decrease');
   t.throws(() => decode(appendOf([{ term: 1 }])), /entry 5 has term 1/, 'not below the entry before');
   t.throws(() => decode(appendOf([{ term: 6 }])), /entry 5 has term 6/, 'not above the leader’s term');

@@ -66,7 +66,10 @@ t.test('errors tell the developer of a client what is wrong', async (t) => {
   flagged[5] = 1;
   const first = new BinaryClient(port);
   first.socket.write(flagged);
-  t.match((await first.frame(2)).value, { code: 'MALFORMED', message: 'flags is not 0' });
+  t.match((await first.frame(2)).value, {
+    code: 'MALFORMED',
+    message: 'the flags field of the frame header must be 0',
+  });
   first.destroy();
 
   const backwards = pushFrame(1, 'h', 'x');
