@@ -382,7 +382,10 @@ export class SlabPool implements PagedPool, TabledPool {
   lose(slab: Slab): void {
     const files = this.#pager?.files ?? null;
     if (files === null)
-      throw new CordwoodError('DATA_LOST', 'Only a node can restore a backup that lacks data.');
+      throw new CordwoodError(
+        'DATA_LOST',
+        'This backup lacks data, so only a node with page files can load it, not a standalone state machine.',
+      );
     this.willChange(slab);
     const frame = this.#places.frame(slab);
     this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));

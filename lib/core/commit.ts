@@ -50,6 +50,12 @@ function quorumIndex(s: CoreState, own: Index): Index {
 
 export function advanceCommit(s: CoreState, index: Index): void {
   invariant(index >= s.commitIndex, 'COMMIT_REGRESSED', '% to %', s.commitIndex, index);
-  invariant(index <= s.log.lastIndex, 'COMMIT_BEYOND_LOG', '%, log ends at %', index, s.log.lastIndex);
+  invariant(
+    index <= s.log.lastIndex,
+    'COMMIT_BEYOND_LOG',
+    'commit index % is beyond the last log index %',
+    index,
+    s.log.lastIndex,
+  );
   s.commitIndex = index;
 }

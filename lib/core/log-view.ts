@@ -67,12 +67,23 @@ export class LogView {
 
   /** Returns the size in bytes of a kept entry. */
   sizeAt(index: Index): number {
-    invariant(index > this.#prevIndex && index <= this.#lastIndex, 'LOG_RANGE', 'no size for entry %', index);
+    invariant(
+      index > this.#prevIndex && index <= this.#lastIndex,
+      'LOG_RANGE',
+      'no size is recorded for log entry %',
+      index,
+    );
     return this.#sizes[index - this.#sizesBase]!;
   }
 
   append(term: Term, sizeBytes: number): Index {
-    invariant(term >= this.lastTerm, 'TERM_REGRESSED', 'entry of term % after one of %', term, this.lastTerm);
+    invariant(
+      term >= this.lastTerm,
+      'TERM_REGRESSED',
+      'a log entry of term % cannot follow an entry of term %',
+      term,
+      this.lastTerm,
+    );
     const index = ++this.#lastIndex;
     if (this.#runTerm.length === 0 || term > this.lastTerm) {
       this.#runFirst.push(index);
@@ -90,7 +101,7 @@ export class LogView {
     invariant(
       index > this.#prevIndex,
       'LOG_RANGE',
-      'truncation at %, compacted to %',
+      'cannot truncate the log at index %: it is compacted up to index %',
       index,
       this.#prevIndex,
     );
@@ -108,7 +119,7 @@ export class LogView {
     invariant(
       index <= this.#lastIndex,
       'LOG_RANGE',
-      'compaction to %, log ends at %',
+      'cannot compact the log up to index %: it ends at index %',
       index,
       this.#lastIndex,
     );

@@ -73,7 +73,13 @@ function offerAck(s: CoreState): AckOffer | null {
  * if none has.
  */
 export function durable(s: CoreState, ticket: number, acked: number): void {
-  invariant(ticket < s.nextTicket, 'TICKET_ORDER', 'durable %, next is %', ticket, s.nextTicket);
+  invariant(
+    ticket < s.nextTicket,
+    'TICKET_ORDER',
+    'write ticket % was reported as durable, but the next ticket to be issued is %',
+    ticket,
+    s.nextTicket,
+  );
   const { pendingPersists } = s;
   if (pendingPersists.length === 0 || pendingPersists[0]!.ticket > ticket) return;
   while (pendingPersists.length > 0 && pendingPersists[0]!.ticket <= ticket) {

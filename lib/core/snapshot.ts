@@ -11,7 +11,13 @@ import type { Index, NodeId, SnapshotMeta, Term } from './types.ts';
 
 /** Drops the entries up to `index`, which a durable snapshot covers. */
 export function compact(s: CoreState, index: Index): void {
-  invariant(index <= s.commitIndex, 'LOG_RANGE', 'compaction to %, committed %', index, s.commitIndex);
+  invariant(
+    index <= s.commitIndex,
+    'LOG_RANGE',
+    'cannot compact the log up to index %: the commit index is %',
+    index,
+    s.commitIndex,
+  );
   if (index <= s.log.prevIndex) return;
   s.log.compactTo(index);
   s.configs.compactTo(index);
@@ -55,7 +61,13 @@ export function snapshotInstalled(s: CoreState, keepsCovered: boolean): void {
     }
   } else {
     // Otherwise committed entries would go with the log, as after a compaction in the middle of a rewind.
-    invariant(meta.index >= s.commitIndex, 'LOG_RANGE', 'reset to %, committed %', meta.index, s.commitIndex);
+    invariant(
+      meta.index >= s.commitIndex,
+      'LOG_RANGE',
+      'cannot reset the log to index %: the commit index is %',
+      meta.index,
+      s.commitIndex,
+    );
     dropCreated(s, 0);
     for (const p of s.pendingPersists) p.lastIndex = 0;
     s.log.reset(meta.index, meta.term);

@@ -244,7 +244,7 @@ export class CoreState {
     invariant(
       this.commitIndex >= stored.prevIndex && this.commitIndex <= this.log.lastIndex,
       'COMMIT_BEYOND_LOG',
-      'snapshot at %, log %…%',
+      'the snapshot index % is outside the log range %…%',
       this.commitIndex,
       stored.prevIndex + 1,
       this.log.lastIndex,
@@ -252,7 +252,7 @@ export class CoreState {
     invariant(
       this.term >= this.log.lastTerm,
       'TERM_REGRESSED',
-      'term %, log at %',
+      'the current term % is older than the last log term %',
       this.term,
       this.log.lastTerm,
     );

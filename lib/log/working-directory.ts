@@ -34,6 +34,6 @@ export function hasSubstitute(): boolean {
 /** Wraps the system's error about a working directory that has been removed. */
 export function removedDirectory(cause: unknown): CordwoodError {
   const message =
-    'the directory in which this process was started has been removed: start it again in one that exists';
+    'the working directory of this process has been removed: start it again from an existing directory';
   return new CordwoodError('BAD_OPTION', message, { cause });
 }

@@ -250,8 +250,8 @@ export function supportedFeatures(machine: StateMachine): readonly string[] {
   const named = own.filter((name) => !isLevel(name) || isOfEngine(name));
   if (named.length > MAX_OWN_FEATURES || !named.every(isFit)) {
     const message =
-      `machine: it can have ${MAX_OWN_FEATURES} features, with names of 1 to ${MAX_NAME_BYTES} bytes other than ` +
-      RESERVED.join(', ');
+      `machine: at most ${MAX_OWN_FEATURES} features are allowed, and each name must have ` +
+      `1 to ${MAX_NAME_BYTES} bytes and must not be one of ${RESERVED.join(', ')}`;
     throw new CordwoodError('BAD_OPTION', message);
   }
   return [

@@ -40,7 +40,7 @@ export function announce({ name, keeps }: Holdings): {
 /** Returns the sentence for a request that a machine would take for one of its own. */
 export function lacking({ name }: Holdings, type: string): string {
   return (
-    `the cluster runs the machine "${name}", which has no ${type}: ` +
-    'use client.send() and client.ask(), or add their part to the machine with combine()'
+    `the cluster runs the machine "${name}", which has no ${type}: use client.send() and ` +
+    'client.ask(), or add the part for that data type to the machine with combine()'
   );
 }

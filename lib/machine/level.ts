@@ -18,7 +18,7 @@ export class Level {
 
   /** `oldNames` is only for the data types that had upgrades before there were levels. */
   constructor(newest: number, oldNames: readonly string[] = []) {
-    if (!Number.isInteger(newest) || newest < 1) throw new RangeError('A level is a whole number from 1.');
+    if (!Number.isInteger(newest) || newest < 1) throw new RangeError('A level must be a positive integer.');
     this.newest = newest;
     this.#oldNames = oldNames;
   }

@@ -147,7 +147,7 @@ class RollOut {
 
     const hasBegun = ({ raft }: SimNode): boolean =>
       versionFeatures(versions).every((feature) => covers(raft!.state.features, feature));
-    await this.#until('the new version begins', () => nodes.every(hasBegun));
+    await this.#until('the new version is active', () => nodes.every(hasBegun));
     await this.#pass(LOAD_MS);
     this.#isLoaded = false;
     await this.#until('every client has its answers', () => this.#active === 0);
@@ -187,7 +187,8 @@ class RollOut {
 
   async #until(what: string, done: () => boolean): Promise<void> {
     for (let waitedMs = 0; !done(); waitedMs += SLICE_MS) {
-      if (waitedMs >= TIMEOUT_MS) throw new Error(`no progress: ${what} not within ${TIMEOUT_MS} ms`);
+      if (waitedMs >= TIMEOUT_MS)
+        throw new Error(`no progress: timed out after ${TIMEOUT_MS} ms waiting until ${what}`);
       await this.#pass(SLICE_MS);
     }
   }
@@ -210,8 +211,9 @@ class RollOut {
       if (known === undefined) this.#entries.set(entry.index, { digest: entry.digest, changes });
       else
         throw new SafetyViolation(
-          `between two nodes, ${firstDifference(changes, known.changes, entry.index)}. Raise the version, let the new code ` +
-            'do as the old one did while meta.version is the old one, and use no clock or random numbers',
+          `between two nodes, ${firstDifference(changes, known.changes, entry.index)}. ` +
+            'Raise the version of the machine, keep the old behaviour while meta.version ' +
+            'is the old version, and do not use the system clock or random numbers',
         );
     }
   }

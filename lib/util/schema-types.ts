@@ -152,8 +152,8 @@ export function warnOfLostTypes(
   if (path === null) return;
   warnOnce(
     'CORDWOOD_SCHEMA_TYPES',
-    `${['value', ...path].join('.')} of ${what} will be read as a number, text or plain object, and not with the type ` +
-      'that its schema gives it: see docs/schemas.md',
+    `${['value', ...path].join('.')} of ${what} will be read as a number, text or plain ` +
+      'object instead of the type that the schema declares: see docs/schemas.md',
   );
 }
 

@@ -78,7 +78,9 @@ export function checkNow(schema: StandardSchema | undefined, value: unknown, wha
     warnOfLostTypes(schema, output, what, true);
     return output;
   }
-  const message = `the schema of ${what} is asynchronous, and changes in a transaction are not: check the value first`;
+  const message =
+    `the schema of ${what} is asynchronous, but changes in a transaction ` +
+    'are validated synchronously: validate the value beforehand';
   throw new CordwoodError('BAD_OPTION', message);
 }
 

@@ -73,7 +73,7 @@ t.test('a sick disk costs one node, and metrics show the data on disk and the mi
   for (let i = 0; i < COUNT; i++) await readOn();
   await map.put('after', 1);
   await until('the node to give up', () =>
-    /has not answered for 10000 ms/.test(readFileSync(hung.logFile, 'utf8')),
+    /has not responded for 10000 ms/.test(readFileSync(hung.logFile, 'utf8')),
   );
   rmSync(`${hung.dataDir}.delay`);
   t.not((await hung.exited).code, 0);

@@ -36,9 +36,9 @@ export class Gaps {
   setLost(key: Uint8Array, value: Uint8Array): boolean {
     const { entry, memory } = this.#map;
     const bytes = value.length === 4 ? readU32(value, 0) : Infinity;
-    if (bytes > MAX_VALUE_BYTES) throw damaged('a lost value has no length');
+    if (bytes > MAX_VALUE_BYTES) throw damaged('the placeholder for a lost value has no valid length');
     if (!this.#map.set(key, 0, key.length, new Uint8Array(bytes), 0, bytes)) return false;
-    if (entry.valueSlab < 0) throw damaged('a lost value is too short');
+    if (entry.valueSlab < 0) throw damaged('the placeholder for a lost value is too short');
     memory.longValues.lose(entry.valueSlab, bytes);
     return true;
   }

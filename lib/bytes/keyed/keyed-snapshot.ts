@@ -45,7 +45,7 @@ export async function readMap(reader: ChunkReader, map: KeyedMap): Promise<void>
   await reader.fill(MAP_HEADER_BYTES);
   const first = await reader.u32();
   if ((first & ~(BY_REFERENCE | WITH_PAGES)) !== map.headBytes)
-    throw damaged('the heads of a map have another length');
+    throw damaged("a map's entry headers have an unexpected length");
   const count = await reader.u64();
   if (first & WITH_PAGES) await map.memory.readPages(reader);
   if (first & BY_REFERENCE) {
@@ -89,7 +89,7 @@ function readEntries(reader: ChunkReader, map: KeyedMap, count: number, gaps: Ga
       gap === Gap.value
         ? gaps.setLost(buffer.subarray(head - keyBytes, head), buffer.subarray(value, next))
         : map.set(buffer, head - keyBytes, head, buffer, value, next);
-    if (!isNew) throw damaged('a key is there twice');
+    if (!isNew) throw damaged('a key is duplicated');
     const { page, headAt } = map.entry;
     for (let i = 0; i < map.headBytes; i++) page.setUint8(headAt + i, buffer[head + i]!);
   }

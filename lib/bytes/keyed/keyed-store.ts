@@ -50,7 +50,7 @@ export class KeyedStore {
   /** Creates an empty map. `headBytes`: size of each entry's head, which the owner of the map can use. */
   map(headBytes = 0): KeyedMap {
     if (!(headBytes >= 0 && headBytes <= MAX_HEAD_BYTES))
-      throw new RangeError(`A head has at most ${MAX_HEAD_BYTES} bytes.`);
+      throw new RangeError(`An entry header (headBytes) must have 0 to ${MAX_HEAD_BYTES} bytes.`);
     const map = new KeyedMap(this.#memory, this.#journal, headBytes);
     this.#maps.push(map);
     return map;
@@ -124,7 +124,7 @@ export class KeyedView {
       return taken;
     };
     const whileOpen = (): KeyedMemory => {
-      if (!memory.views.isOpen(this.#id)) throw new TypeError('The view was released.');
+      if (!memory.views.isOpen(this.#id)) throw new TypeError('The snapshot view has already been released.');
       return memory;
     };
     this.maps = maps.map(({ count, bytes, headBytes, tree: { root, height } }) => {

@@ -62,7 +62,7 @@ export class Checkpoint {
     if (slot >= NARROW_SLOTS && !this.files.mayBeMany)
       throw new CordwoodError(
         'DISK_FULL',
-        `it would have more than ${NARROW_SLOTS - 1} page files, which needs a finalized upgrade`,
+        `the snapshot would have more than ${NARROW_SLOTS - 1} page files, which requires a finalized upgrade`,
       );
     this.#named.set(file, { slot, unpin: this.#pager.pin([file.number]) });
     if (!this.#kept.has(file)) this.#unsynced.add(file);
@@ -143,5 +143,8 @@ function named({ number, slot, seed }: PageFile, bytes: number): NamedPageFile {
 }
 
 function damagedFile({ number }: PageFile): CordwoodError {
-  return new CordwoodError('SNAPSHOT_DAMAGED', `page file ${number} was found damaged meanwhile`);
+  return new CordwoodError(
+    'SNAPSHOT_DAMAGED',
+    `page file ${number} was found to be damaged while the snapshot was being written`,
+  );
 }

@@ -325,7 +325,8 @@ export class PageFiles {
     this.skipNumbers(number);
     // The node's own snapshot shares its files with the state that it replaces.
     const file = this.byNumber.get(number) ?? this.#add(number, seed, bytes, 'loading');
-    if (file.seed !== seed || file.syncedBytes < bytes) throw new Error(`page file ${number} is another one`);
+    if (file.seed !== seed || file.syncedBytes < bytes)
+      throw new Error(`page file ${number} does not match the file that the snapshot refers to`);
     if (file.use === 'retained') this.#countRetained(file, -1);
     file.use = 'loading';
     file.isRestored = true;

@@ -127,7 +127,8 @@ export async function readSlabTable(reader: ChunkReader, pool: TabledPool): Prom
     for (; done < count && reader.available >= RUN_BYTES; reader.at += RUN_BYTES) {
       const sizeClass = buffer[reader.at]!;
       const length = buffer[reader.at + 1]!;
-      if ((done += length) > count) throw damaged('a table has more slabs than it says');
+      if ((done += length) > count)
+        throw damaged('a slab table contains more slabs than its header declares');
       if (sizeClass === UNUSED_NUMBER) {
         pool.addUnused(length);
         continue;
@@ -143,7 +144,8 @@ export async function readSlabTable(reader: ChunkReader, pool: TabledPool): Prom
       }
       const file = loading.get(slotOf(address));
       const end = positionOf(address) + length * recordBytes(SLAB_BYTES[sizeClass] ?? Infinity);
-      if (file === undefined || end > file.bytes) throw damaged('a slab is in none of its page files');
+      if (file === undefined || end > file.bytes)
+        throw damaged("a slab's address is outside the snapshot's page files");
       pool.addRun(sizeClass, length, addressOf(file.slot, positionOf(address)));
     }
   }

@@ -44,7 +44,13 @@ export function leaderAlive(s: CoreState): boolean {
 
 /** Makes this node a follower in `term`. `leader` is 0 if the leader is not known. */
 export function becomeFollower(s: CoreState, term: Term, leader: NodeId): void {
-  invariant(term >= s.term, 'TERM_REGRESSED', 'asked to follow in %, at %', term, s.term);
+  invariant(
+    term >= s.term,
+    'TERM_REGRESSED',
+    'asked to become a follower in term %, but the current term is %',
+    term,
+    s.term,
+  );
   if (term > s.term) {
     s.term = term;
     s.vote = 0;

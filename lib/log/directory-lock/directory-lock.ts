@@ -22,17 +22,21 @@ const REMARKS: Readonly<Record<ClaimKind | 'none', LockRemark | null>> = {
   socket: null,
   flock: {
     level: 'info',
-    text: 'the data directory is locked with flock: other hosts may see it, or it cannot hold sockets',
+    text:
+      'the data directory is locked with flock, because its file system ' +
+      'may be shared with other hosts or does not support Unix sockets',
   },
   process: {
     level: 'warn',
     text:
-      'the data directory can hold neither sockets nor locks: after a crash, a start in another container or on ' +
-      'another host is refused until LOCK.* is removed',
+      "the data directory's file system supports neither Unix sockets nor file locks. After a crash, " +
+      'you must remove LOCK.* before the node can start in another container or on another host',
   },
   none: {
     level: 'warn',
-    text: 'the disk has no space for the lock: other containers do not see that the data directory is in use',
+    text:
+      'the disk has no space for the lock file, so other containers cannot ' +
+      'detect that the data directory is in use. Free disk space',
   },
 };
 
@@ -128,7 +132,10 @@ function unchangedSince(path: string): () => Promise<void> {
   const before = changed();
   return async () => {
     if (changed() === before) return;
-    throw new CordwoodError('DIRECTORY_LOCKED', `${path} was used by another process while it was read`);
+    throw new CordwoodError(
+      'DIRECTORY_LOCKED',
+      `${path} was used by another process while it was being read: stop that process, and retry`,
+    );
   };
 }
 

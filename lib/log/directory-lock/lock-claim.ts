@@ -335,7 +335,7 @@ async function inUse(directory: string, name: string): Promise<CordwoodError> {
   const host = readLockNote(directory)?.host ?? os.hostname();
   const user = host === os.hostname() ? nameOf(pid) : `process ${pid} on ${host.replace(/[^\w.-]/g, '?')}`;
   const isCertain = (await isClaimAlive(directory, name)) !== null;
-  const advice = isCertain ? ': stop it first' : `; if that has ended, remove ${directory}/${name}`;
+  const advice = isCertain ? ': stop it first' : `; if that process has exited, remove ${directory}/${name}`;
   return new CordwoodError('DIRECTORY_LOCKED', `${directory} is in use by ${user}${advice}`);
 }
 

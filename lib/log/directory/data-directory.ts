@@ -214,7 +214,9 @@ export class DataDirectory {
     try {
       if (this.#isClosed || (await this.#lock.isVisible())) return null;
       if (!(await this.#isInPlace())) {
-        const message = `${this.path} was moved, removed or replaced while its node ran; start the node where its data is`;
+        const message =
+          `${this.path} was moved, removed or replaced while the node was running; ` +
+          'restart the node with the current path of its data directory';
         return new CordwoodError('LOG_FAILED', message);
       }
       await this.#lock.renew();
@@ -330,7 +332,9 @@ export function refuseForeign(disk: Disk, directory: string): void {
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
   const snapshotDirectory = `${directory}/${SNAPSHOT_DIRECTORY}`;
   if (disk.exists(`${directory}/${UNFINISHED}`)) {
-    const message = `${directory} was not completed: run 'cordwood restore' or 'recover' again`;
+    const message =
+      `${directory} is incomplete because a restore or recovery was interrupted: ` +
+      "run 'cordwood restore' or 'cordwood recover' again";
     throw new CordwoodError('LOG_DAMAGED', message);
   }
   refuseWrongLevel(disk, directory);
@@ -347,8 +351,8 @@ export function refuseForeign(disk: Disk, directory: string): void {
     );
   }
   const remedy = disk.exists(`${directory}/${IDENTITY_FILE}${PARITY_SUFFIX}`)
-    ? ': create it as an empty file, and the next start rebuilds it from its parity'
-    : ': put it back, or save the data with `cordwood recover`';
+    ? ': create it as an empty file, and the node will rebuild it from its parity file at the next start'
+    : ': put the file back, or salvage the data with `cordwood recover`';
   throw new CordwoodError(
     'LOG_DAMAGED',
     `${directory} holds a log, but its file 'identity' is missing${remedy}`,
@@ -369,7 +373,8 @@ function refuseWrongLevel(disk: Disk, directory: string): void {
   if (found.length === 0) return;
   throw new CordwoodError(
     'BAD_OPTION',
-    `${directory} is not the data directory of a node, but ${found.join(' or ')} is: give that one, or an empty directory elsewhere`,
+    `${directory} is not the data directory of a node, but ${found.join(' or ')} ` +
+      'is: specify that directory, or an empty directory elsewhere',
   );
 }
 

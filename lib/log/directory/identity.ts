@@ -65,11 +65,15 @@ function formatOf({ features = [] }: Identity): number | string {
 /** Decodes the output of `encodeIdentity`; throws `LOG_DAMAGED` or `INCOMPATIBLE_VERSION`. */
 export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
   const value = decodeCheckedLine(bytes) as (Identity & { readonly format: unknown }) | undefined;
-  if (value === undefined) throw new CordwoodError('LOG_DAMAGED', `${file} does not verify`);
+  if (value === undefined)
+    throw new CordwoodError('LOG_DAMAGED', `${file} is damaged: it does not match its checksum`);
   const { format } = value;
   const hasFeatures = [WITH_FEATURES, WITH_NEWER_SNAPSHOTS].some((start) => String(format).startsWith(start));
   if (format !== IDENTITY_VERSION && !hasFeatures) {
-    throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
+    throw new CordwoodError(
+      'INCOMPATIBLE_VERSION',
+      `${file} has format ${String(format)}, which this version of Cordwood does not support`,
+    );
   }
   const { clusterId, nodeId, incarnation, members, createdMs, machine, joined, origin, parent, features } =
     value;

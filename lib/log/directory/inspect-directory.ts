@@ -50,7 +50,8 @@ import {
 } from '../directory-layout.ts';
 
 /** The reason of a problem that costs no data. */
-export const REPAIRABLE = 'it is damaged, but a start repairs it, and nothing is lost';
+export const REPAIRABLE =
+  'the file is damaged, but the node repairs it at the next start, and nothing is lost';
 
 /** Everything that can be found out about a data directory without changing it. Offsets and sizes in bytes. */
 export interface DirectoryReport {
@@ -179,7 +180,7 @@ function inspectFiles(
   if (covered !== null)
     problems.push({
       ...covered,
-      reason: `${covered.reason} (a snapshot covers it: a start removes the file)`,
+      reason: `${covered.reason} (a snapshot covers it, so the node removes the file at the next start)`,
     });
   for (const { path: file, reason } of unreadable) {
     if (log?.file !== file) problems.push({ file, offset: 0, reason });
@@ -225,7 +226,7 @@ export function refuseOtherDirectory(disk: Disk, path: string): void {
       .map((name) => `${path}/${name}`)
       .filter(isOfNode),
   );
-  const hint = inside?.length ? `. Those of its nodes are ${inside.sort().join(' ')}` : '';
+  const hint = inside?.length ? `. It contains these node data directories: ${inside.sort().join(' ')}` : '';
   throw new CordwoodError(
     'BAD_OPTION',
     `${path} is not a data directory: it contains neither an identity file nor a log${hint}`,
@@ -339,7 +340,7 @@ function inspectSegment(
 ): SegmentReport {
   const reader = new SegmentReader(disk, path);
   const counts = { noop: 0, batch: 0, config: 0, hardState: 0, unknown: 0 };
-  let header: SegmentHeader | string = 'it cannot be read';
+  let header: SegmentHeader | string = 'the segment cannot be read';
   let blocks = 0;
   let firstIndex = 0;
   let lastIndex = 0;

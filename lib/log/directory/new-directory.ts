@@ -275,7 +275,10 @@ export function checkEmpty(directory: string): void {
       !(isUnfinished && [UNFINISHED, ...PARTS].includes(name)),
   );
   if (strange === undefined) return;
-  throw new CordwoodError('NOT_EMPTY', `${directory} already exists and is not empty: it was not changed`);
+  throw new CordwoodError(
+    'NOT_EMPTY',
+    `${directory} already exists and is not empty: it was not changed. Specify a new or empty directory`,
+  );
 }
 
 function snapshotFilesIn(disk: Disk, directory: string, owner: number): SnapshotFiles {

@@ -138,6 +138,9 @@ function read(disk: Disk, directory: string): Remembered | string {
   if (stored === undefined) return `${file} does not verify`;
   const { format, peers, given = [] } = stored;
   if (format !== VERSION)
-    throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
+    throw new CordwoodError(
+      'INCOMPATIBLE_VERSION',
+      `${file} has format ${String(format)}, which this version of Cordwood does not support`,
+    );
   return { peers: new Map(peers), given: new Map(given), bytes, isPartial: stored.isPartial };
 }

@@ -71,7 +71,8 @@ export class SavedStates {
   /** Throws unless `bytes` are free. */
   checkRoom(bytes: number): void {
     const missing = bytes - (attempt(() => this.#disk.space(this.#directory))?.freeBytes ?? Infinity);
-    if (missing > 0) throw new Error(`its disk needs at least ${Math.ceil(missing / 2 ** 20)} MiB more`);
+    if (missing > 0)
+      throw new Error(`the node's disk needs at least ${Math.ceil(missing / 2 ** 20)} MiB more free space`);
   }
 
   /** Resolves when the file is durable, and leaves `spareBytes` free. After a failure, call `removeUnfinished`. */

@@ -82,7 +82,7 @@ export function lackedDescriptors(error: unknown): boolean {
 /** The reason reported for data that the disk cannot read. It counts as damaged although its bytes were never seen. */
 export const UNREADABLE = 'the disk cannot read it (EIO)';
 /** The same for a page whose error is not known, and may pass. */
-export const NOT_DELIVERED = 'the disk has not delivered a record';
+export const NOT_DELIVERED = 'the disk failed to read a page record';
 
 /**
  * Returns the reason for a read error that counts as damage: a sector that cannot be read is as bad as one that reads

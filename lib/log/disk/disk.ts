@@ -64,7 +64,7 @@ export function writeFully(disk: Disk, fd: number, parts: readonly Uint8Array[],
   let done = disk.write(fd, parts, position);
   while (done < total) {
     const more = disk.write(fd, partsAfter(parts, done), position + done);
-    if (more <= 0) throw systemError('EIO', 'the disk accepts no more bytes');
+    if (more <= 0) throw systemError('EIO', 'a disk write made no progress (0 bytes written)');
     done += more;
   }
   return done;

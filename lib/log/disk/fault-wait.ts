@@ -27,7 +27,7 @@ export async function outlastFault<T>(
       if (!isPassingFault(error) || performance.now() >= untilMs || !mayRepeat()) throw error;
     }
     await pause(systemRuntime, 2 * RETRY_MS);
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, "the node's startup was aborted");
   }
 }
 

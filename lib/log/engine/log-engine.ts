@@ -247,13 +247,13 @@ export class LogEngine {
   vacuum(begins: boolean): Index | null | CordwoodError {
     return this.#run(() => {
       const { segments, lastIndex, lastTerm } = this.image;
-      if (this.#damage !== null) return new CordwoodError('LOG_DAMAGED', 'its log is being repaired');
+      if (this.#damage !== null) return new CordwoodError('LOG_DAMAGED', "the node's log is being repaired");
       if (begins) {
         // A spare holds the entries of its last use, and so does the rest of a segment that was made of one.
         this.#preallocation.spares.giveUp();
         this.#preallocation.check();
         if (this.#preallocation.isScarce || this.#preallocation.spares.bytes > 0)
-          return new CordwoodError('DISK_FULL', 'its disk has no space for new files');
+          return new CordwoodError('DISK_FULL', "the node's disk has no space for new log files");
         this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
         this.#firstFresh = this.image.current.header.sequence;
       }
@@ -386,7 +386,7 @@ function rewriteLastBlock(disk: Disk, directory: string, recovered: RecoveredLog
     const length = segment.writeOffset - lastBlockOffset;
     const bytes = readAt(disk, fd, lastBlockOffset, length);
     if (bytes.length < length)
-      throw new CordwoodError('LOG_FAILED', `${segment.path} became shorter while it was read`);
+      throw new CordwoodError('LOG_FAILED', `${segment.path} was truncated while it was being read`);
     untilRoom(
       () => writeFully(disk, fd, [bytes], lastBlockOffset),
       () => new Reserve(disk, directory, 0).release(),

@@ -111,7 +111,10 @@ export class LogMender {
     }
     const recovered = findLog(disk, directory, owner);
     if (recovered.damage !== null)
-      throw new CordwoodError('LOG_FAILED', `the repaired log does not verify: ${recovered.damage.reason}`);
+      throw new CordwoodError(
+        'LOG_FAILED',
+        `the repaired log failed verification: ${recovered.damage.reason}`,
+      );
     engine.adopt(recovered);
     this.release();
     const guessed = entries.flatMap(({ index, size, doubt }) =>

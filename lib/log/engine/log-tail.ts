@@ -158,20 +158,23 @@ export class LogTail {
   #addRecords(write: LogWrite, segment: Segment): void {
     const { image } = this.#deps;
     if (write.first === 0) {
-      if (write.records.length > 0) throw new RangeError('records without an index');
+      if (write.records.length > 0)
+        throw new RangeError('the log write contains records but has no first index');
       return;
     }
     if (write.first <= image.prevIndex) throw new RangeError(`entry ${write.first} is covered by a snapshot`);
     let expected = write.first;
     this.#builder.addRecords(write, (index, term, offset, size) => {
-      if (index !== expected) throw refusedWrite(`entry ${index} is not ${expected}`);
+      if (index !== expected) throw refusedWrite(`expected entry ${expected}, but got entry ${index}`);
       const refusal = image.refusal(index, term);
       if (refusal !== null) throw refusedWrite(refusal);
       image.add(index, term, segment.writeOffset + offset, size);
       expected++;
     });
     if (expected !== write.last + 1)
-      throw new RangeError(`the write ends at ${expected - 1}, not at ${write.last}`);
+      throw new RangeError(
+        `the log write ends at entry ${expected - 1}, but should end at entry ${write.last}`,
+      );
   }
 
   #put(): void {

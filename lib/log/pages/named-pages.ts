@@ -302,7 +302,8 @@ export class PageStreamWriter {
     const disk = this.#disk;
     while (bytes.length > 0) {
       const file = this.#files[this.#index];
-      if (file === undefined) throw new RangeError('more bytes than the page files have');
+      if (file === undefined)
+        throw new RangeError("the received data exceeds the total size of the snapshot's page files");
       if (this.#fd === null) {
         disk.mkdir(`${this.#dataPath}/${PAGE_DIRECTORY}`);
         const path = pageFilePath(this.#dataPath, file.number);

@@ -89,7 +89,10 @@ export function writeParity(disk: Disk, path: string, verify?: () => unknown): s
     ];
     const layout = layouts.find((one) => SPARE_FACTOR * parityBytesOf(one) <= freeBytes);
     if (layout === undefined)
-      return `it is written only while ${SPARE_FACTOR * parityBytesOf(layouts[1]!)} bytes of the disk are free`;
+      return (
+        `a parity file is written only if at least ${SPARE_FACTOR * parityBytesOf(layouts[1]!)} ` +
+        'bytes of the disk are free'
+      );
     verify?.();
     withFile(disk, disk.openDirect(path, 'read'), (source) =>
       withFile(disk, disk.openDirect(temporary, 'create'), (target) => encode(disk, source, target, layout)),

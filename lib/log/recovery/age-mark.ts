@@ -55,7 +55,8 @@ export function writeAgeMark(disk: Disk, path: string, { owner, term, index }: A
 
 export function describeForeignPages(dataPath: string): string {
   return (
-    `${dataPath}/${PAGE_DIRECTORY} belongs to another node. Mount or copy this node's own, and start it again. ` +
-    `If you are sure that these are its page files, delete ${ageMarkPath(dataPath)}`
+    `${dataPath}/${PAGE_DIRECTORY} belongs to another node. Mount or copy this ` +
+    "node's own page directory, and start the node again. If you are sure that " +
+    `these page files belong to this node, delete ${ageMarkPath(dataPath)}`
   );
 }

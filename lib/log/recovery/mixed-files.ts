@@ -64,21 +64,24 @@ export function whyNotAlone(found: FoundFiles, log: RecoveredLog, absentPages: s
   if (outdated !== null) return outdated.reason;
   if (absentPages !== null)
     return (
-      `the snapshot cannot be used: ${absentPages}. Check that the whole directory is mounted or copied, and start the node again. ` +
-      `If page files are gone for good, restore a backup, or create the empty file ${path}/${PAGES_GONE_FILE} to go on without their data`
+      `the snapshot cannot be used: ${absentPages}. Check that the whole directory is mounted ` +
+      'or copied, and start the node again. If page files are permanently lost, restore a backup, ' +
+      `or create the empty file ${path}/${PAGES_GONE_FILE} to continue without their data`
     );
   if (log.damage !== null) return null;
   const logIndex = Math.max(log.image.lastIndex, typeof votes === 'string' ? 0 : (votes.note?.index ?? 0));
   // Only a leader's snapshot can be ahead of the log.
   if ((snapshots.latest?.meta.index ?? 0) > logIndex)
     return (
-      `${path}/${LOG_DIRECTORY} is older than the snapshot: it ends with entry ${logIndex}, and the snapshot with ` +
-      `${snapshots.latest!.meta.index}. ${PUT_BACK}. To go on from the snapshot, use \`cordwood recover --force\``
+      `${path}/${LOG_DIRECTORY} is older than the snapshot: the log ends with entry ${logIndex}, ` +
+      `and the snapshot with entry ${snapshots.latest!.meta.index}. ${PUT_BACK}. To continue ` +
+      'from the snapshot instead, use `cordwood recover --force`'
     );
   if (votes === MISSING && !log.clean)
     return (
-      `${path}/${VOTE_FILE} is missing, and nothing else shows that the log is complete. Check that the whole directory is ` +
-      'copied, and start the node again. If only that file is gone, `cordwood recover` saves the whole log'
+      `${path}/${VOTE_FILE} is missing, so the node cannot confirm that its log is ` +
+      'complete. Check that the whole directory was copied, and start the node again. ' +
+      'If only that file is lost, `cordwood recover` salvages the whole log'
     );
   return null;
 }

@@ -46,7 +46,7 @@ export class BlockBuilder {
     for (const part of write.records) {
       for (let at = 0; at < part.length;) {
         const size = measureRecord(part, at, part.length);
-        if (size === 0) throw refusedWrite('a record is cut short');
+        if (size === 0) throw refusedWrite('a record is truncated');
         onRecord(recordIndex(part, at), recordTerm(part, at), this.blockBytes + at, size);
         this.#checksum.record(part, at);
         this.count++;
@@ -72,5 +72,5 @@ export class BlockBuilder {
 }
 
 export function refusedWrite(why: string): RangeError {
-  return new RangeError(`the log cannot take this write: ${why}`);
+  return new RangeError(`invalid log write: ${why}`);
 }

@@ -18,7 +18,7 @@ const MAX_BLANK_BODY_BYTES = 4 << 10;
 
 /** Says how sure the correction of a bit in a record of this size is. */
 export function describeChance(bytes: number): string {
-  return `other damage passes for one bit in 1 of ${Math.floor(2 ** 29 / bytes)} cases`;
+  return `the chance of mistaking other damage for a single flipped bit is 1 in ${Math.floor(2 ** 29 / bytes)}`;
 }
 
 const SECTOR_BYTES = 512;

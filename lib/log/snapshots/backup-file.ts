@@ -68,7 +68,10 @@ export class BackupFile {
     let second: SnapshotFileReader | null = null;
     try {
       if (reader.origin === undefined)
-        throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: a node's own snapshot, not a backup`);
+        throw new CordwoodError(
+          'SNAPSHOT_DAMAGED',
+          `${path} is a node's own snapshot, not a backup: use a file created by cordwood backup`,
+        );
       reader.verify(true);
       if (parts.second !== undefined) second = new SnapshotFileReader(disk, path, false, parts.second);
       second?.verify(true);

@@ -96,7 +96,9 @@ export function inspectSnapshots(disk: Disk, directory: string, owner: number): 
   const reports = paths.map((path) => readSnapshot(disk, path, owner, true));
   const file = disk.exists(directory) ? missingSnapshot(disk, directory) : null;
   if (file === null) return reports;
-  const problem = 'it is missing, but its parity is there: start the node once, which rebuilds it if it can';
+  const problem =
+    'the snapshot is missing, but its parity file exists: start ' +
+    'the node once, and it will try to rebuild the snapshot';
   return [{ file, fileBytes: 0, snapshot: null, problem, damagedPages: [] }, ...reports];
 }
 
@@ -286,7 +288,7 @@ export class SnapshotFiles {
       if (stored.digest !== digest) {
         throw new CordwoodError(
           'SNAPSHOT_DAMAGED',
-          `${file.path}: what was read back is not what was written`,
+          `${file.path}: the data read back differs from the data written. Check the disk`,
         );
       }
       if (pages.length > 0) this.#disk.syncDirectory(`${this.#dataPath}/${PAGE_DIRECTORY}`);

@@ -186,8 +186,8 @@ export class PageThread implements PageDevice {
       if (slice < SLICES) continue;
       this.#isHung = true;
       const message =
-        `The disk has not answered for ${this.#timeoutMs} ms, and a command needs data from the page files in ` +
-        `${this.#path}. No data is lost: look at the disk of this node, then restart it.`;
+        `The disk has not responded for ${this.#timeoutMs} ms, and a command needs data from the page ` +
+        `files in ${this.#path}. No data is lost: check this node's disk, then restart the node.`;
       throw (this.#failure = new CordwoodError('LOG_FAILED', message));
     }
     const stage = Atomics.load(channel.words, word);

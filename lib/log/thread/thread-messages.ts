@@ -244,6 +244,6 @@ function channelOf(
 
 function bufferOf(id: number, shared: ReadonlyMap<number, SharedArrayBuffer>): SharedArrayBuffer {
   const buffer = shared.get(id);
-  if (buffer === undefined) throw new TypeError(`buffer ${id} was never announced`);
+  if (buffer === undefined) throw new TypeError(`shared buffer ${id} was never registered with this thread`);
   return buffer;
 }

@@ -135,8 +135,8 @@ function newThread(name: WorkerName): TaskThread {
     const reason = (error as Error).message;
     if (!/\b(?:EAGAIN|ENOMEM)\b/.test(reason)) throw error;
     const message =
-      `the thread '${name}' cannot start: the system gives this process no more threads or memory. Look at the limits ` +
-      'of its container or service, and at ulimit -a';
+      `the thread '${name}' cannot start: the process has reached a thread or memory ` +
+      'limit. Check the limits of its container or service, and ulimit -a';
     throw new CordwoodError('LOG_FAILED', message, { cause: error });
   }
 }

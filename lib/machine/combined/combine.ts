@@ -205,9 +205,11 @@ class CombinedMachine implements StateMachine {
     Object.assign(this, { nested: this[NESTED], versions: this[VERSIONS] });
     const names = new Set([name]);
     for (const part of parts) {
-      if (part.name.includes('.')) throw badOption(`the name of the part "${part.name}" has a dot`);
+      if (part.name.includes('.')) throw badOption(`the part name "${part.name}" must not contain a dot`);
       if (names.has(part.name))
-        throw badOption(`the name "${part.name}" is taken: give the part none of ${[...names].join(', ')}`);
+        throw badOption(
+          `the name "${part.name}" is taken: choose a part name other than ${[...names].join(', ')}`,
+        );
       names.add(part.name);
       this.#assign(part);
     }
@@ -415,13 +417,17 @@ class CombinedMachine implements StateMachine {
     const isNamed = !Array.isArray(part.ops);
     if (isNamed && (this.#partOf[NAMED] !== undefined || (this.#base !== null && !isPart(this.#base))))
       throw badOption(
-        `another machine gets the calls that begin with a name: make "${part.name}" with definePart`,
+        'only one machine can receive commands of the form [name, input], ' +
+          `and another already does: define "${part.name}" with definePart`,
       );
     if (!isNamed && !(first >= 0 && first <= last && last <= MAX_OP))
       throw badOption(`the ops of the part "${part.name}" must lie between 0 and ${MAX_OP}`);
     for (let op = first; op <= last; op++) {
       const other = this.#partOf[op];
-      if (other !== undefined) throw badOption(`op ${op} belongs to "${other.name}" and to "${part.name}"`);
+      if (other !== undefined)
+        throw badOption(
+          `op ${op} belongs to "${other.name}" and to "${part.name}": each part needs its own op codes`,
+        );
       this.#partOf[op] = part;
     }
   }
@@ -468,13 +474,16 @@ function checkMembers({ name, base, parts }: CombineOptions): void {
     !parts.every((part) => isPart(part) || (hasNamedCalls(part) && !(part instanceof CombinedMachine)))
   )
     throw badOption(
-      'give the parts as a list, such as [new MapPart()], and a machine of your own as the base',
+      'pass the parts as a list, such as [new MapPart()], and pass a custom state machine as the base',
     );
   if (base === undefined) return;
-  if (!isMachine(base)) throw badOption('the base must be a machine; if a function makes it, call it first');
+  if (!isMachine(base))
+    throw badOption('the base must be a state machine; if you have a factory function, call it first');
   if (base.name !== name) {
-    const other = isPart(base) ? ', or make it one of the parts' : '';
-    throw badOption(`the name must be that of the base, "${base.name}", whose data it reads${other}`);
+    const other = isPart(base) ? ', or pass that machine as one of the parts' : '';
+    throw badOption(
+      `the combined machine reads the data of its base, so use the name of the base, "${base.name}"${other}`,
+    );
   }
 }
 

@@ -94,7 +94,7 @@ export async function readSections(
       await machine.restore(ownedChunks(pieces.read()), version);
       await pieces.end(name);
     }
-    if (!(await reader.atEnd())) throw damaged('bytes after the last part');
+    if (!(await reader.atEnd())) throw damaged('there are unexpected bytes after the last part');
     return names === '' ? [] : names.split('\n');
   } finally {
     await reader.close();
@@ -102,7 +102,9 @@ export async function readSections(
 }
 
 export function unknownVersion(name: string, version: number): CordwoodError {
-  const message = `The snapshot has the part "${name}" version ${version}, which this node does not know.`;
+  const message =
+    `The snapshot has the part "${name}" version ${version}, which this node ` +
+    'does not support. Start the node with the code that wrote the snapshot.';
   return new CordwoodError('INCOMPATIBLE_VERSION', message);
 }
 

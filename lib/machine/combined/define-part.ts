@@ -59,14 +59,17 @@ export function definePart<
 >(definition: PartDefinition<Types, Commands, Queries>): MachinePart & TypedCalls<Commands, Queries> {
   // eslint-disable-next-line @typescript-eslint/no-deprecated -- parts that have features must keep them
   const { op, commands, features = {} } = definition;
-  if (!Number.isInteger(op)) throw invalid('A part needs an op, a whole number.');
+  if (!Number.isInteger(op))
+    throw invalid('A part needs an op (its operation code), which must be an integer.');
   const untyped = definition as unknown as CollectionDefinition;
   checkCollectionDefinition(untyped);
   if (!isPlainObject(features) || !Object.values(features).every(Array.isArray))
     throw invalid('Give features as { name: [command, …] }.');
   for (const [feature, names] of Object.entries(features)) {
     if (feature.includes('.') || isShared(feature) || isLevel(feature) || isOfEngine(`.${feature}`))
-      throw invalid(`features: "${feature}" has a dot, or belongs to this package.`);
+      throw invalid(
+        `features: "${feature}" has a dot in its name, or is reserved by Cordwood. Choose another name.`,
+      );
     for (const name of names)
       if (!Object.hasOwn(commands, name))
         throw invalid(`features: there is no command ${JSON.stringify(name)}.`);

@@ -54,7 +54,7 @@ function emptyLike(machine: Askable, features: readonly string[]): Askable {
   if (empty === undefined)
     throw new CordwoodError(
       'UNSUPPORTED',
-      'a machine with a class of your own can be backed up only as a whole',
+      'a state machine that uses a custom class can be backed up only as a whole: omit the namespace',
     );
   for (const feature of features) empty.activate?.(feature);
   return empty;

@@ -28,13 +28,18 @@ const wrapped = new WeakSet<object>();
 export function wrapMachine(inner: MachinePart, own: Partial<MachinePart>): MachinePart;
 export function wrapMachine(inner: StateMachine, own: Partial<StateMachine>): StateMachine;
 export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): Askable {
-  if (!having(...METHODS)(inner)) throw badOption('give a machine; if a function makes it, call it first');
+  if (!having(...METHODS)(inner))
+    throw badOption(
+      'the first argument must be a state machine; if you have a factory function, call it first',
+    );
   if (typeof own !== 'object' || (own as unknown) === null)
     throw badOption('give the members to replace as an object, such as { apply }');
   const unknown = Object.keys(own).find((name) => !MEMBERS.includes(name));
   if (unknown !== undefined) throw badOption(`a machine has no member "${unknown}"`);
   if (wrapped.has(inner))
-    throw badOption('this machine has a wrapper already, and holds its state: make a new one for each start');
+    throw badOption(
+      'this machine is already wrapped, and keeps its state: make a new one for each start of a node',
+    );
   wrapped.add(inner);
   const child: Askable = adapt(inner);
   const contents: Contents = {

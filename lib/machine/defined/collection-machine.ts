@@ -360,14 +360,14 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
         hasOwnData = true;
         await readMap(reader, map);
       }
-      if (!(await reader.atEnd())) throw damaged('bytes after the last collection');
+      if (!(await reader.atEnd())) throw damaged('there are unexpected bytes after the last collection');
     } catch (error) {
       // The node has verified the checksums, so under this name these are the stacks of the default machine.
       const isForeign = this.name === SERVER_MACHINE && !hasOwnData && CordwoodError.is(error);
       throw isForeign
         ? new CordwoodError(
             'INCOMPATIBLE_VERSION',
-            `This is the data of the default machine. ${ADD_TO_DEFAULT}`,
+            `This data was written by the default machine. ${ADD_TO_DEFAULT}`,
             { cause: error },
           )
         : error;

@@ -108,7 +108,7 @@ export function checkCollectionDefinition(given: CollectionDefinition): void {
   if (!isPlainObject(collections)) throw invalid('Give collections as { name: collection() }.');
   // A snapshot with such a name could not be restored.
   if (!Object.keys(collections).every((one) => isWellFormed(one) && Buffer.byteLength(one) <= MAX_NAME_BYTES))
-    throw invalid(`The name of a collection is Unicode text of at most ${MAX_NAME_BYTES} bytes.`);
+    throw invalid(`The name of a collection must be well-formed Unicode of at most ${MAX_NAME_BYTES} bytes.`);
   for (const [kind, calls] of Object.entries({ commands, queries })) {
     if (!isPlainObject(calls)) throw invalid(`Give ${kind} as { name: function }.`);
     for (const [call, run] of Object.entries(calls)) assertSynchronous(call, run);
@@ -145,7 +145,7 @@ function assertTimers(definition: { readonly dueMs?: unknown; readonly tick?: un
 function assertSynchronous(name: string, given: unknown): void {
   if (typeof given !== 'function') throw invalid(`A machine needs ${name}().`);
   if (Object.prototype.toString.call(given) !== '[object Function]')
-    throw invalid(`${name}() must answer at once: it can be neither async nor a generator.`);
+    throw invalid(`${name}() must be synchronous: it cannot be an async function or a generator.`);
 }
 
 /** @internal */

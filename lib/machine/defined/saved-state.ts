@@ -109,7 +109,7 @@ export function assertValuesOnly(state: unknown): void {
     if (Array.isArray(state) && key === 'length') continue;
     const property = Object.getOwnPropertyDescriptor(state, key)!;
     if (typeof key === 'symbol' || property.enumerable !== true || !('value' in property))
-      throw new TypeError(`the property ${String(key)} would be lost, or come back as a value`);
+      throw new TypeError(`the property ${String(key)} would be lost, or restored as a plain value`);
     assertValuesOnly(property.value);
   }
 }
@@ -153,7 +153,7 @@ class SavedWriter extends ValueWriter {
   }
 
   protected override bigint(): void {
-    throw new Misfit(TypeError, 'a BigInt would come back as a number: use a string');
+    throw new Misfit(TypeError, 'a BigInt would be restored as a number: use a string');
   }
 
   protected override nothing(out: ByteWriter): void {
@@ -168,7 +168,7 @@ class SavedWriter extends ValueWriter {
     if (prototype === null || isPlainPrototype(prototype) || Array.isArray(object)) return;
     if (isBytes(object) || isDate(object) || object instanceof ExtData) return;
     const name = String((object.constructor as { name?: unknown } | undefined)?.name);
-    const fault = faultOfInstance(object) ?? `an instance of ${name} would come back as a plain object`;
+    const fault = faultOfInstance(object) ?? `an instance of ${name} would be restored as a plain object`;
     throw new Misfit(TypeError, fault);
   }
 
@@ -186,19 +186,22 @@ class StateWriter extends SavedWriter {
     if (prototype !== Object.prototype) {
       super.check(object, prototype);
       if (prototype === null)
-        throw new Misfit(TypeError, 'an object without a prototype would come back with one');
+        throw new Misfit(TypeError, 'an object without a prototype would be restored with one');
       if (Array.isArray(object)) {
         if (!holdsItemsOnly(object)) {
-          const fault = 'an array would come back without its holes, and without properties of its own';
+          const fault = 'an array would be restored without its holes, and without properties of its own';
           throw new Misfit(TypeError, fault);
         }
       } else if (isBytes(object) && !Object.hasOwn(prototype, 'BYTES_PER_ELEMENT')) {
         // `in` and `toString` would give other results, and a Buffer has methods of its own.
-        throw new Misfit(TypeError, `a ${object.constructor.name} would come back as a Uint8Array`);
+        throw new Misfit(TypeError, `a ${object.constructor.name} would be restored as a Uint8Array`);
       }
     }
     if (Visit.isSecond(object, this.#visit))
-      throw new Misfit(TypeError, 'an object that can be reached by two paths would come back as two');
+      throw new Misfit(
+        TypeError,
+        'an object that can be reached by two paths would be restored as two separate objects',
+      );
   }
 }
 

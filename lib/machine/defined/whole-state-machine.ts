@@ -178,11 +178,13 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
       const saved = this.#save(state);
       const loaded = this.#load(decodeState(saved), this.version);
       if (!isDeepStrictEqual(decodeState(saved), decodeState(this.#save(loaded))))
-        throw new TypeError('the state that load() returns is saved differently');
+        throw new TypeError(
+          'saving the state that load() returns does not reproduce the data that was loaded',
+        );
       // Without `load`, the saved form of a `Map` would become the state itself, and the first command would find no
       // `get`.
       if (this.#definition.load === undefined && !isPlainState(state))
-        throw new TypeError('it is not a plain object: define load() for it');
+        throw new TypeError('the state is not a plain object: define load() for it');
       // Check this last: by now it is certain that no object in the state contains itself.
       if (this.#definition.save === undefined) assertValuesOnly(state);
       return loaded;

@@ -79,8 +79,8 @@ function* misfitsOf(machine: Members): Generator<[string, null]> {
     if (value === undefined || value === null || fits(value)) continue;
     warnOnce(
       'CORDWOOD_MEMBER_IGNORED',
-      `"${name}" of the machine "${String(machine['name'])}" is ignored: it is not what StateMachine describes by that name. ` +
-        'If it is meant for something else, rename it.',
+      `"${name}" of the machine "${String(machine['name'])}" is ignored, because it does not ` +
+        'match the StateMachine member of that name. If it serves another purpose, rename it.',
     );
     yield [name, null];
   }

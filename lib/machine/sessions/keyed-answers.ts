@@ -129,7 +129,7 @@ export class KeyedAnswers {
     const { entry } = this.#answers;
     for (;;) {
       if (!this.#answers.seek(this.#keyOf(share.oldestId), 0, ID_BYTES))
-        throw new Error('a keyed answer is missing');
+        throw new Error('the stored response for an idempotency key is missing');
       share.oldestId = this.#foundId + 1;
       if (getU64(entry.page, entry.headAt + Head.owner) === share.owner) break;
     }

@@ -381,7 +381,7 @@ export class StateFailure {
 
   /** Returns the error to throw. */
   record(reason: string, cause?: unknown): CordwoodError {
-    this.#error = new CordwoodError('MACHINE_FAILED', `The replicated state cannot go on: ${reason}.`, {
+    this.#error = new CordwoodError('MACHINE_FAILED', `The state machine cannot continue: ${reason}.`, {
       cause,
     });
     return this.#error;
@@ -394,8 +394,9 @@ export class StateFailure {
   recordOldLog(): CordwoodError {
     this.#error = new CordwoodError(
       'INCOMPATIBLE_VERSION',
-      'This log was written by a version that numbered sessions from 1, and reads differently now. Start the nodes with that ' +
-        'version again, make a backup (cordwood backup), and restore it with this one.',
+      'This log was written by an earlier version that numbered sessions from 1, and the current ' +
+        'version would replay it incorrectly. Start the nodes with the earlier version again, ' +
+        'make a backup (cordwood backup), and restore it with the current version.',
     );
     return this.#error;
   }

@@ -491,7 +491,8 @@ export class ReplicatedState {
   async restoreWithPages(chunks: AsyncIterable<Uint8Array>, pages: readonly NamedPageFile[]): Promise<void> {
     const { pager } = this;
     const paging = pager.isConnected ? pager : null;
-    const markBroken = (): void => void this.#failure.record('a restore was begun and did not end well');
+    const markBroken = (): void =>
+      void this.#failure.record('a snapshot restore was started but did not complete');
     if (pager.lost !== null) markBroken();
     // They may need the page that was lost.
     if (this.#isBroken) this.views.closeAll();

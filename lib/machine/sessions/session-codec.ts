@@ -57,7 +57,7 @@ export class FieldReader {
 
   #advance(length: number): number {
     const at = this.#at;
-    if (length > this.#end - at) throw damaged('a record is cut off');
+    if (length > this.#end - at) throw damaged('a record is truncated');
     this.#at = at + length;
     return at;
   }
@@ -95,14 +95,14 @@ export function writeSession(session: Session, out: ByteWriter): void {
 export function readSession(fields: FieldReader, mark: number): Session {
   const id = fields.u64();
   const ttlMs = fields.u64();
-  if (!SESSION_TTLS_MS.includes(ttlMs)) throw damaged('the lifetime of a session is wrong');
+  if (!SESSION_TTLS_MS.includes(ttlMs)) throw damaged('a session has an invalid TTL');
   const lastUsedMs = fields.u64();
   const useOrder = fields.u64();
   const low = fields.u64();
   const next = fields.u64();
   const nonce = fields.bytes(fields.u8()).toString('latin1');
   if (id < 1 || low < 1 || next < low || next - low > Limits.maxSessionWindow)
-    throw damaged('a session is impossible');
+    throw damaged('a session has an invalid ID or invalid sequence numbers');
   const session = new Session(id, ttlMs, nonce, mark);
   session.lastUsedMs = lastUsedMs;
   session.useOrder = useOrder;
@@ -115,11 +115,12 @@ export function readSession(fields: FieldReader, mark: number): Session {
     const distance = fields.u32();
     const status = fields.u8();
     const body = fields.bytes(fields.u32());
-    if (distance <= before || low + distance >= next) throw damaged('an answer is out of order');
+    if (distance <= before || low + distance >= next)
+      throw damaged("a session's stored responses are out of order");
     before = distance;
     session.record(low + distance, status, body, 0, body.length);
   }
-  if (session.next !== next) throw damaged('a session lacks an answer');
+  if (session.next !== next) throw damaged('a session is missing a stored response');
   fields.done();
   return session;
 }

@@ -202,7 +202,7 @@ export async function readState(
     onMachine();
     machine.restoreFeatures?.(head.features);
     await restoreMachine(machine, ownedChunks(rest(reader)), head.version);
-    if (!(await reader.atEnd())) throw damaged('the machine left bytes unread');
+    if (!(await reader.atEnd())) throw damaged("the state machine's restore() left bytes unread");
     return { head, sessions, keyed };
   } catch (error) {
     if (CordwoodError.is(error)) throw error;
@@ -238,10 +238,12 @@ function mustFit(head: StateHead, { name, version, oldestVersion = version }: St
   const known = oldestVersion === version ? `version ${version}` : `versions ${oldestVersion} to ${version}`;
   throw new CordwoodError(
     'INCOMPATIBLE_VERSION',
-    `The snapshot is of machine "${head.machine}" version ${head.version}, this node knows "${name}" ${known}. ` +
-      (head.machine === name && head.version < oldestVersion
-        ? `Start the node with the code that wrote it, or with later code whose oldestVersion is at most ${head.version}.`
-        : 'Start the node with the code that wrote it, or with later code.'),
+    `The snapshot was written by machine "${head.machine}" version ${head.version}, but this node supports ` +
+      `"${name}" ${known}. ${
+        head.machine === name && head.version < oldestVersion
+          ? `Start the node with the code that wrote it, or with later code whose oldestVersion is at most ${head.version}.`
+          : 'Start the node with the code that wrote it, or with later code.'
+      }`,
   );
 }
 
@@ -281,7 +283,7 @@ async function readFields(reader: ChunkReader, maxBytes: number): Promise<FieldR
 /** @throws CordwoodError `SNAPSHOT_DAMAGED` */
 async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
-  if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
+  if (fields.u32() !== MAGIC) throw damaged('it does not begin with a snapshot header');
   const format = fields.u32();
   if (format < FORMAT || format > FORMAT_AGES) throw damaged(`format ${format} is unknown`);
   const numbers = {
@@ -346,7 +348,7 @@ async function readSessions(
   for (let i = 0; i < count; i++) {
     const session = readSession(await readFields(reader, MAX_RECORD_BYTES), 0);
     if (session.id >= nextId || ids.has(session.id) || session.useOrder > useOrder) {
-      throw damaged('the number of a session is wrong');
+      throw damaged('a session ID is invalid or duplicated');
     }
     ids.add(session.id);
     sessions.push(session);
@@ -364,7 +366,7 @@ async function readKeyed(reader: ChunkReader, head: StoredHead, pager: Pager | n
   for (let i = 0; i < count; i++) {
     const answer = readKeyedAnswer(await readFields(reader, MAX_RECORD_BYTES));
     if (answer.id >= nextId || keyed.get(answer.key) !== undefined || !keyed.insert(answer))
-      throw damaged('an idempotency key is there twice');
+      throw damaged('an idempotency key is duplicated');
   }
   return keyed;
 }

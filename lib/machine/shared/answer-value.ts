@@ -56,7 +56,7 @@ export function machineError(
   bytes: Uint8Array,
   start: number,
   end: number,
-  notFound = 'there is nothing of that name',
+  notFound = 'the requested item does not exist',
 ): CordwoodError {
   const code = errorCodeOfStatus(status);
   if (code === undefined)
@@ -74,8 +74,9 @@ function textOf(bytes: Uint8Array, start: number, end: number): string | undefin
 
 function defaultText(status: number, notFound: string): string {
   if (status === Status.notFound) return notFound;
-  if (status === Status.conflict) return 'something is no longer as the command expects';
+  if (status === Status.conflict)
+    return 'a precondition of the command no longer holds: read the current data before you retry';
   return status === Status.limit
-    ? 'a limit of the machine forbids it'
-    : 'the machine does not know this command';
+    ? 'the request would exceed a limit of the state machine'
+    : 'the state machine does not recognise this command';
 }

@@ -53,7 +53,7 @@ export async function readSnapshot(
     const format = await reader.u32();
     if (format < 1 || format > newest) throw damaged(`format ${format} of the ${what} is unknown`);
     for (const map of await readHeader(reader, format)) await readMap(reader, map);
-    if (!(await reader.atEnd())) throw damaged(`bytes after the end of the ${what}`);
+    if (!(await reader.atEnd())) throw damaged(`there are unexpected bytes after the end of the ${what}`);
   } finally {
     await reader.close();
   }

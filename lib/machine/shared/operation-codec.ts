@@ -166,12 +166,15 @@ export function eachElement(
   for (let i = 1, at = start + headerBytes(bytes[start]!); i <= count; i++) {
     // The last element is often a large value, and need not be walked through.
     const next = i === count ? end : skipValue(bytes, at, end);
-    if (next <= at) throw unexpected('it is cut off');
+    if (next <= at) throw unexpected('it is truncated');
     visit(at, next);
     at = next;
   }
 }
 
 function unexpected(why: string): CordwoodError {
-  return new CordwoodError('PROTOCOL_ERROR', `the answer does not fit the request: ${why}`);
+  return new CordwoodError(
+    'PROTOCOL_ERROR',
+    `the response does not have the format that the request expects: ${why}`,
+  );
 }

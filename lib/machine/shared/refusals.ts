@@ -45,7 +45,7 @@ const CORRECTED: readonly (readonly [RegExp, string])[] = [
   [/^Unknown operation\.$/, `the machine does not know this operation: upgrade all nodes, or ${GIVE_PART}`],
   [/^The command has too many fields\.$/, '$& If it uses a new feature, upgrade all nodes.'],
   // A machine of the user's gets the operations for which there is no part.
-  [/^Not a (command|query)\. Send .*$/s, `$& If a data type has sent this, ${GIVE_PART}.`],
+  [/^Not a (command|query)\. Send .*$/s, `$& If this request came from a built-in data type, ${GIVE_PART}.`],
   [
     /^((?:Condition \d+ does not hold: )?the key has revision \d+), and it was to be new$/,
     '$1, but it must not exist yet',

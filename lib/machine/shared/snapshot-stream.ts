@@ -61,12 +61,12 @@ export async function* readBlocks(
       await reader.fill(length);
       const payload = reader.buffer.subarray(reader.at, reader.at + length);
       crc = crc32(payload, crc);
-      if (crc !== expected) throw damaged('a checksum is wrong');
+      if (crc !== expected) throw damaged('a checksum does not match');
       reader.at += length;
       if (length === 0) break;
       yield payload;
     }
-    if (!(await reader.atEnd())) throw damaged('bytes after its end');
+    if (!(await reader.atEnd())) throw damaged('there are unexpected bytes after its end');
   } finally {
     await reader.close();
   }

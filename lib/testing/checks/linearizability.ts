@@ -195,7 +195,8 @@ class Search<S, I, O> {
     const stuck = left.filter((i) => this.#operations[i]!.callMs <= end);
     return [
       `${undecided ? `undecided after ${this.steps} steps` : 'not linearizable'}${part === '' ? '' : `: ${part}`}`,
-      `of ${this.#sure} operations that took place at most ${this.#best.length} can be put in order; it ends with`,
+      `at most ${this.#best.length} of the ${this.#sure} operations that ` +
+        'took effect can be linearized; the longest valid order ends with',
       ...this.#best.slice(-8).map(tell),
       model.describeState
         ? `which leaves ${model.describeState(this.#bestState)}, where none of these can come next:`

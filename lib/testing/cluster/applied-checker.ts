@@ -56,7 +56,8 @@ export class AppliedChecker implements ChangeObserver {
     if (place === known.length) known.push(digest);
     else if (known[place] !== digest) {
       throw new Error(
-        `entry ${index}, command ${place}: another replica ran something else or answered otherwise. ${DIVERGENCE_HINT}`,
+        `entry ${index}, command ${place}: another replica applied a different ` +
+          `command or returned a different result. ${DIVERGENCE_HINT}`,
       );
     }
     this.#events.onApplied(index);

@@ -252,21 +252,21 @@ export class ClusterScenario<I, O> {
   async #chooseQuorum(): Promise<void> {
     const { operator } = this.nemesis;
     const rng = rngFor(this.#options.seed, 0);
-    await this.simulation.until('a first leader that all follow', () => this.#led(), 8000);
+    await this.simulation.until('all nodes follow a first leader', () => this.#led(), 8000);
     const isChosen = (): boolean => {
       if (operator.quorums === 0) operator.reconfigure(rng, this.#options.copies);
       return operator.quorums > 0;
     };
-    await this.simulation.until('a first choice of copies', isChosen, 8000);
+    await this.simulation.until('the initial number of copies is set', isChosen, 8000);
   }
 
   async #settle(): Promise<void> {
     const { simulation } = this;
-    await simulation.until('a leader that all follow', () => this.#led(), 8000);
+    await simulation.until('all nodes follow one leader', () => this.#led(), 8000);
     await simulation.until('every client has its answers', () => this.#active === 0, 8000);
     const { last } = this.#options;
     if (last !== undefined) {
-      await simulation.until('nodes that know that their disks have room', () => this.#haveRoom(), 8000);
+      await simulation.until('all nodes have detected free disk space', () => this.#haveRoom(), 8000);
       // The first members may all have been replaced, so the new client gets the addresses of all nodes.
       const addresses = simulation.nodes.map(({ id }) => clientAddressOf(id));
       void this.#carryOut(() => last(this.#actor('last', { timeoutMs: 5000, addresses })), false);
@@ -276,20 +276,22 @@ export class ClusterScenario<I, O> {
     let digests: Set<string | null>;
     for (;;) {
       await simulation.until(
-        'equal logs and states',
+        'all logs and states are equal',
         () => this.#equal(),
         Math.round(deadlineMs - simulation.nowMs),
       );
       digests = new Set(await Promise.all(this.#members().map(hashOf)));
       if (!digests.has(null)) break;
       if (simulation.nowMs >= deadlineMs)
-        throw new Error('no progress: equal logs and states not within 8000 ms');
+        throw new Error('no progress: timed out after 8000 ms waiting until all logs and states are equal');
       await simulation.run(20);
     }
     // The state includes sessions and the answers they keep: if replicas differed in them, one might run a repeated
     // command that another recognises.
     if (digests.size > 1)
-      throw new SafetyViolation(`the same entries were applied, the states differ. ${DIVERGENCE_HINT}`);
+      throw new SafetyViolation(
+        `the replicas applied the same entries, but the states differ. ${DIVERGENCE_HINT}`,
+      );
     for (const client of this.#clients) await client.close();
   }
 

@@ -216,7 +216,8 @@ export class Simulation extends World<SimNode> {
   async until(what: string, done: () => boolean, limitMs: number): Promise<void> {
     const end = this.nowMs + limitMs;
     while (!done()) {
-      if (this.nowMs >= end) throw new Error(`no progress: ${what} not within ${limitMs} ms`);
+      if (this.nowMs >= end)
+        throw new Error(`no progress: timed out after ${limitMs} ms waiting until ${what}`);
       await this.run(20);
     }
   }

@@ -28,7 +28,7 @@ t.test('recover saves a whole log, whichever small file is missing beside it', a
   });
   fs.cpSync(`${dir}/whole`, `${dir}/replicas/1`, { recursive: true });
   t.match(await run(['recover', `${dir}/replicas`, '--dry-run']), {
-    stderr: `its nodes are ${dir}/replicas/1`,
+    stderr: `node data directories: ${dir}/replicas/1`,
   });
   for (const [i, missing] of [/\/identity$/, /\/(identity|vote|.*\.parity)$/].entries()) {
     const [old, made] = [`${dir}/old${i}`, `${dir}/new${i}`];

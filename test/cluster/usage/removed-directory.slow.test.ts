@@ -49,8 +49,8 @@ t.test('a start in a directory that is gone', { skip: process.platform === 'win3
   mkdirSync(dir);
   const inIt = 'cd "$1" && rmdir "$1" && shift && exec "$@"';
   const line =
-    'cordwood: BAD_OPTION the directory in which this process was started has been removed: ' +
-    'start it again in one that exists (not_applied)\n';
+    'cordwood: BAD_OPTION the working directory of this process has been removed: ' +
+    'start it again from an existing directory (not_applied)\n';
   for (const args of [
     ['--id', '1', '--cluster', '127.0.0.1:1', '--port', '0', '--data', '/x'],
     ['local', 'up'],

@@ -119,7 +119,7 @@ t.test('a process that cannot be checked keeps the directory until its file is r
   const name = `LOCK.7.${'0'.repeat(20)}`;
   const dir = testDir(t, { [name]: JSON.stringify(elsewhere) });
   fs.chmodSync(`${dir}/${name}`, 0o744);
-  const message = new RegExp(`process 7; if that has ended, remove .*${name}$`);
+  const message = new RegExp(`process 7; if that process has exited, remove .*${name}$`);
   await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED', message });
   fs.rmSync(`${dir}/${name}`);
   await (await lockDirectory(dir)).release();

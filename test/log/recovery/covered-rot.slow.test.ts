@@ -220,7 +220,7 @@ t.test('recovering a cluster keeps the entries after rot that a snapshot covers'
   const { lastIndex, lost, report } = new SalvagedLog(hurt, '/d');
   t.equal(lastIndex, ENTRIES);
   t.match(lost, { length: 1, 0: { first: ENTRIES - 1, last: ENTRIES - 1 } });
-  t.notMatch(report.problems.map(({ reason }) => reason).join('\n'), /a start removes/);
+  t.notMatch(report.problems.map(({ reason }) => reason).join('\n'), /removes the file at the next start/);
   const survivor = new SalvagedLog(hurt, '/d');
   const kept = [
     ...survivor.beginning({ term: 9, vote: 0 }, { first: 99, last: 99, bytes: new Uint8Array() }).entries(),

@@ -80,6 +80,6 @@ t.test('an error of the disk reaches the command that waits', async (t) => {
 t.test('the wait for a disk that hangs is bounded', async (t) => {
   const thread = new PageThread(testDir(t), 1);
   // A thread that is still starting answers no more than one whose disk hangs.
-  t.throws(() => thread.read(1, 0, 10), { code: 'LOG_FAILED', message: /has not answered for 1 ms/ });
+  t.throws(() => thread.read(1, 0, 10), { code: 'LOG_FAILED', message: /has not responded for 1 ms/ });
   await thread.close();
 });

@@ -113,7 +113,8 @@ t.test('a snapshot of a newer base is refused, whether or not a part is active',
     if (isActive) newer.activate!('notes');
     await t.rejects(copy(newer, counting(2)), {
       code: 'INCOMPATIBLE_VERSION',
-      message: 'The snapshot has the part "n" version 3, which this node does not know.',
+      message:
+        'The snapshot has the part "n" version 3, which this node does not support. Start the node with the code that wrote the snapshot.',
     });
     const newest = counting(4);
     await copy(newer, newest);

@@ -110,7 +110,7 @@ t.test('an invalid definition is refused at once', async (t) => {
   t.throws(() => define({ ...good, name: '' }), /1 to 255 bytes/);
   t.throws(() => define({ ...good, collections: ['a'] }), /\{ name: collection\(\) \}/);
   t.throws(() => define({ ...good, commands: undefined }), /Give commands as/);
-  t.throws(() => define({ ...good, commands: { b: async () => 1 } }), /b\(\) must answer at once/);
+  t.throws(() => define({ ...good, commands: { b: async () => 1 } }), /b\(\) must be synchronous/);
   t.throws(() => define({ ...good, queries: { c: 7 } }), /needs c\(\)/);
 });
 

@@ -175,7 +175,7 @@ t.test('an invalid definition is refused', async (t) => {
     for (const odd of [async () => 1, function* () {}, async function* () {}])
       t.throws(() => defineMachine({ ...definition, [name]: odd }), {
         name: 'TypeError',
-        message: /at once/,
+        message: /must be synchronous/,
       });
   const { apply: _, ...without } = definition;
   t.throws(() => defineMachine(without as typeof definition), /needs apply\(\)/);
@@ -191,12 +191,12 @@ t.test('a state that a snapshot would change is refused, both initially and late
   const states: [unknown, RegExp][] = [
     [new Map([['a', 1]]), /a Map is not a msgpack value/],
     [{ deep: [{ set: new Set([1]) }] }, /a Set is not/],
-    [{ counter: new Counter() }, /an instance of Counter would come back as a plain object/],
+    [{ counter: new Counter() }, /an instance of Counter would be restored as a plain object/],
     [{ big: 1n }, /BigInt/],
     [{ floats: new Float64Array(1) }, /only a Uint8Array/],
     [{ log: () => {} }, /Function/],
-    [{ bytes: Buffer.from('b') }, /a Buffer would come back as a Uint8Array/],
-    [{ map: Object.create(null) as object }, /without a prototype would come back with one/],
+    [{ bytes: Buffer.from('b') }, /a Buffer would be restored as a Uint8Array/],
+    [{ map: Object.create(null) as object }, /without a prototype would be restored with one/],
     [{ list: Object.assign([1], { index: 0 }) }, /properties of its own/],
     [{ list: /b/.exec('abc') }, /properties of its own/],
     [{ list: [1, , 2] }, /without its holes/],

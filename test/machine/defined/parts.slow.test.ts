@@ -118,7 +118,7 @@ t.test('the first entry of a range is the one that a visit begins with', async (
 
 t.test('a definition that cannot work is refused', async (t) => {
   const parts = { name: 'part', collections: {}, commands: {} };
-  t.throws(() => definePart({ ...parts, op: 1.5 }), /a whole number/);
+  t.throws(() => definePart({ ...parts, op: 1.5 }), /must be an integer/);
   t.throws(() => combine({ name: 'all', parts: [definePart({ ...parts, op: 1024 })] }), /between 0 and 1023/);
   t.throws(() => combine({ name: 'all', parts: [log(), log(500, 'same')] }), /op 500 belongs to/);
   const features = { refunds: ['refund'] } as never;

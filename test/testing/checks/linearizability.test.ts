@@ -87,7 +87,10 @@ t.test('a long history is checked and explained', (t) => {
   }));
   t.ok(checkLinearizable(counter, calls).ok);
   const verdict = checkLinearizable(counter, calls.toSpliced(3, 1));
-  t.match(!verdict.ok && verdict.explanation, /at most 3 can be put in order/);
+  t.match(
+    !verdict.ok && verdict.explanation,
+    /at most 3 of the \d+ operations that took effect can be linearized/,
+  );
   t.end();
 });
 
