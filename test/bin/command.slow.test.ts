@@ -223,11 +223,11 @@ t.test('if a directory is started with another list, the error names the right c
   t.match(await start(`127.0.0.1:${two}`), {
     code: 5,
     stderr:
-      /^cordwood: WRONG_CLUSTER .*; is the directory another cluster’s\? .*--peer-listen .*If the directory contains no data yet .*, remove the directory/m,
+      /^cordwood: WRONG_CLUSTER .*; check whether the directory belongs to another cluster\. .*--peer-listen .*If the directory contains no data yet .*, remove the directory/m,
   });
   const grown = await start(`127.0.0.1:${one},127.0.0.1:${two}`);
   t.equal(grown.code, 5);
-  const lists = `--cluster 127.0.0.1:${one}, and this start says 127.0.0.1:${one},127.0.0.1:${two}; to add nodes`;
+  const lists = `--cluster 127.0.0.1:${one}, but the node was started with 127.0.0.1:${one},127.0.0.1:${two}; to add nodes`;
   t.match(grown.stderr, lists);
   t.match(grown.stderr, `member add 2 127.0.0.1:${two} --addr 127.0.0.1:${port}`);
 });

@@ -34,7 +34,7 @@ t.test('a fourth node joins under load, one is removed, and the joined one resta
   });
 
   const dry = await cordwood(['member', 'add', '4', `127.0.0.1:${peerPort}`, '--dry-run', '--addr', addr]);
-  t.match(dry, { code: 0, stdout: /1\. ask node 4.*nothing was changed/s });
+  t.match(dry, { code: 0, stdout: /1\. verify the identity of node 4.*nothing was changed/s });
   const added = await underLoad('member', 'add', '4', `127.0.0.1:${peerPort}`);
   // Not "done": should the leader be lost before it answers, the next one is asked and has nothing left to do.
   t.match(added, { code: 0, stdout: /Voters: 1, 2, 3, 4$/m }, added.stderr);
@@ -82,7 +82,7 @@ t.test('an emptied node is refused, and says what to do', async (t) => {
   // The node falls silent after the first refusal, so the third node may never meet it.
   await until('the node that refused it logs why', () =>
     cluster.nodes.some(
-      (node) => node !== emptied && node.logTail().includes('comes with the data directory'),
+      (node) => node !== emptied && node.logTail().includes('connected with the data directory'),
     ),
   );
   const client = await cluster.client();

@@ -61,11 +61,14 @@ t.test('a node that lost its directory is replaced by one command, under load', 
 
   const stdout = await until('node 1 to hear of it', async () => {
     const { stdout } = await cordwood(['explain', '--addr', one.address]);
-    return stdout.includes('node 4 waits') && stdout;
+    return stdout.includes('node 4 is waiting') && stdout;
   });
-  t.match(stdout, /node 4 waits to be added: .*member replace 3 4/);
+  t.match(stdout, /node 4 is waiting to be added: .*member replace 3 4/);
   const plan = await cordwood(['member', 'replace', '3', '--dry-run', '--addr', addr]);
-  t.match(plan, { code: 0, stdout: /from 1, 2, 3 to 1, 2, 4.*remove node 3 for good.*nothing was changed/s });
+  t.match(plan, {
+    code: 0,
+    stdout: /from 1, 2, 3 to 1, 2, 4.*remove node 3 permanently.*nothing was changed/s,
+  });
   const done = await pushes.rush(() => cordwood(['member', 'replace', '3', '--addr', addr]));
   t.match(done, { code: 0, stdout: /Voters: 1, 2, 4$/m }, done.stderr);
   const again = await cordwood(['member', 'replace', '3', '--addr', addr]);
@@ -112,7 +115,7 @@ t.test('nodes that ask at once get different numbers, also while the leader is l
     [...numbers].sort(),
   );
   const vague = await cordwood(['member', 'replace', String(leader.id), '--addr', addr]);
-  t.match(vague, { code: 2, stderr: /could take the place: name one of them/ });
+  t.match(vague, { code: 2, stderr: /could each be the replacement: name one of them/ });
   const named = await cordwood(['member', 'replace', String(leader.id), String(numbers[1]), '--addr', addr]);
   t.match(named, { code: 0, stdout: new RegExp(`Voters: .*\\b${numbers[1]}$`, 'm') }, named.stderr);
 });

@@ -143,7 +143,7 @@ t.test('a StatefulSet: a pod beyond the list, and one that comes back empty', as
   fs.rmSync(pods.volume('data-0'), { recursive: true });
   t.equal((await served(pod(0))).id, 5);
   await until('it to vote', () =>
-    first.some((one) => /node 5 (gets a vote|is in the list)/.test(one.stderr())),
+    first.some((one) => /node 5 (becomes a voter|is in the cluster list)/.test(one.stderr())),
   );
   await end(first[1]!);
   t.equal(await pods.count(1), 2, 'another of the first three may go now');

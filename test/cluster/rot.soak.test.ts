@@ -133,7 +133,10 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
   t.strictSame(await unread(other), { [lost]: 'DATA_LOST' });
   await node.signal('SIGTERM');
   node.start();
-  await t.rejects(other.map('m').get(`${lost}`), { code: 'DATA_LOST', message: /the backup .* lacked it/ });
+  await t.rejects(other.map('m').get(`${lost}`), {
+    code: 'DATA_LOST',
+    message: /was missing from the backup/,
+  });
   await other.map('m').put(`${lost}`, valueOf(lost));
   t.strictSame(await unread(other), {});
 });

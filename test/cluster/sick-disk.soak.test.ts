@@ -61,7 +61,7 @@ t.test('a sick disk costs one node, and metrics show the data on disk and the mi
   // Too short for an election, or for a stall of its own.
   writeFileSync(`${slow.dataDir}.delay`, '60');
   while ((await slow.status())?.role === 'leader') await readOn();
-  t.match(readFileSync(slow.logFile, 'utf8'), /hands over leadership: its disk is slow to read/);
+  t.match(readFileSync(slow.logFile, 'utf8'), /is transferring leadership: its disk reads are slow/);
   rmSync(`${slow.dataDir}.delay`);
 
   const hung = await until('a new leader', async () => {

@@ -67,7 +67,7 @@ t.test('a second call for a change that is under way waits until its own time li
   const second = add(leader, { timeoutMs: 500 });
   const third = add(leader, { timeoutMs: 30_000 });
   await simulation.until('the second call to give up', () => second.error !== null, 1000);
-  t.match(second.error, { code: 'TIMEOUT', outcome: 'unknown', message: /it goes on/ });
+  t.match(second.error, { code: 'TIMEOUT', outcome: 'unknown', message: /the change continues/ });
   t.match(
     [first, third],
     [

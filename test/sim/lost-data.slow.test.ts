@@ -45,14 +45,14 @@ for (const [nodes, bad, good, owner] of [
     await simulation.run(16_000);
     t.equal(ended(), 1);
     t.match(await cluster.one(client.queue('q').take()), { value: 1 });
-    t.match(findingOf(cluster, /stand still/), `timers of ${owner} stand`);
+    t.match(findingOf(cluster, /are suspended, because/), `timers of ${owner} are suspended`);
     const rewinds = cluster.count('rewinds');
     for (const node of cluster.nodes) node.crash(true);
     t.strictSame(await cluster.done([client.push('s', 2)]), [1]);
     t.equal(cluster.count('rewinds'), rewinds);
 
     t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 3 }, left: { length: 0 } });
-    t.equal(findingOf(cluster, /stand still/), undefined);
+    t.equal(findingOf(cluster, /are suspended, because/), undefined);
     await simulation.run(6000);
     const before = ended();
     await put(bad, 100);

@@ -244,6 +244,6 @@ t.test(
     node.run(() => node.raft!.snapshot());
     await cluster.simulation.run(100);
     const finding = node.raft!.explain().findings.find(({ code }) => code === 'SNAPSHOT_FAILED');
-    t.match(finding?.message, /it needs about \d+ MiB/);
+    t.match(finding?.message, /the snapshot needs about \d+ MiB/);
   },
 );

@@ -106,7 +106,7 @@ t.test('a machine that is used for two nodes is reported as such', async (t) => 
       seeds: 10,
       step: ({ client }) => client.send(1),
     });
-    await t.rejects(simulated, /make a new one for each start/);
+    await t.rejects(simulated, /create a new state machine for each start/);
   }
 });
 

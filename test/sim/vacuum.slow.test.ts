@@ -84,7 +84,7 @@ t.test('a member that is down is named, and a repeat with the index concerns onl
   const [first] = await cluster.done([follower.raft!.vacuum()], false);
   t.strictSame(
     first!.members.filter(({ state }) => state !== 'done'),
-    [{ id: away.id, state: 'failed', reason: 'it does not answer' }],
+    [{ id: away.id, state: 'failed', reason: 'the node does not respond' }],
   );
   t.strictSame([first!.done, grep(leader), grep(follower)], [false, [], []]);
   const files = leader.storage.disk.files();

@@ -25,7 +25,8 @@ import { UncheckedTails } from './unchecked-tails.ts';
 /** A question is lost if the data lane of a peer that has just started is not connected yet. */
 const MAX_QUESTIONS = 5;
 
-const FETCHING = "this node's state differs from what clients were told, so it fetches the leader's";
+const FETCHING =
+  "this node's state does not match the answers that clients received, so it is fetching the leader's state";
 
 export interface AnswerCheckDeps extends Pick<
   CommonDeps,
@@ -282,7 +283,7 @@ export class AnswerCheck {
       const { report, difference, isOfMachine = false } = dispute;
       if (isPaused(dispute))
         return problem('node', 'ANSWERS_DIFFER', this.#whyPaused(id, dispute), { peer: id });
-      const cause = isOfMachine ? advice.allDiffer() : 'one of the two is faulty';
+      const cause = isOfMachine ? advice.allDiffer() : 'one of the two nodes is faulty';
       const text = `the answers of this node and of node ${id} differ at entry ${report.checkIndex}: ${cause}`;
       return warning('peer', 'ANSWERS_DIFFER', text + detailOf(difference), { peer: id });
     });
@@ -351,7 +352,9 @@ export class AnswerCheck {
       dispute.isUnanswered = gap !== undefined;
       // One that abstains knows that its own state is wrong.
       if (gap !== 'unanswered') dispute.isWithLeader = false;
-      const text = 'the answers of this node and of another differ: one of the two is faulty';
+      const text =
+        'the answers of this node and of another differ: the same commands ' +
+        'gave different results, so one of the two nodes is faulty';
       logger.error({ peer, index }, text + detailOf(difference));
       this.#judge(peer, dispute);
       wake();

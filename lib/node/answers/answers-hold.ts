@@ -8,7 +8,7 @@ import type { CommandCheck, NodeHold, RequestRefusal } from '../holds/node-hold.
 const DIVERGED: RequestRefusal = {
   status: Status.unsupported,
   message:
-    'the replicas of this machine disagree, so its commands are refused: cordwood explain names the next step',
+    'the replicas of this state machine disagree, so its commands are refused: run cordwood explain for the next step',
 };
 
 export interface AnswersHoldDeps extends Pick<CommonDeps, 'core' | 'machine' | 'reports'> {
@@ -35,7 +35,9 @@ export function answersHold(answers: AnswerFacts, deps: AnswersHoldDeps): NodeHo
     descend(machine, PREFETCH, bytes, start, end).machine.isStable !== true ? DIVERGED : null;
   return {
     name: 'answers',
-    why: () => 'the nodes compare their answers, until they agree or the wrong state has been replaced',
+    why: () =>
+      'the nodes are comparing the results of their commands; the hold ' +
+      'ends when they agree or the incorrect state has been replaced',
     applyLimit: () => (answers.holdsState ? 0 : answers.limit),
     stopsReads: () => answers.holdsState,
     stopsSnapshots: () => answers.holdsSnapshots,

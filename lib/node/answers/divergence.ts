@@ -71,52 +71,62 @@ const SETTLE =
 export const advice = {
   /** No node stops for this, so it is only logged and explained. */
   allDiffer: (): string =>
-    'no two nodes agree, so the machine does not do the same on every node. Each node keeps and serves data of its own, and ' +
-    'a new leader would contradict what clients were told. Make a backup at the leader now. Let commands use meta.timeMs ' +
-    'in place of a clock, and take random values as input. Then close all nodes, run cordwood settle --keep ID DIR on the ' +
-    'data directory of each, with the id of the leader, and start the new code',
+    'no two nodes agree, so the state machine is not deterministic. Each node stores and serves ' +
+    'different data, and a new leader would contradict the answers that clients received. Make ' +
+    'a backup at the leader now. Change the commands to use meta.timeMs instead of a clock, and ' +
+    'to take random values as input. Then close all nodes, run cordwood settle --keep ID DIR on ' +
+    "the data directory of each, where ID is the leader's ID, and start the new code",
 
   /** No node stops for this either. */
   paused: (peer: NodeId, awaited: readonly NodeId[]): string =>
-    `this node and node ${peer} differ, and node ${awaited.join(' or ')} may have answered clients, so this node ` +
-    `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
-    `good, choose the node whose history is to stay: ${SETTLE}`,
+    `this node and node ${peer} have diverged, and node ${awaited.join(' or ')} may ` +
+    'have answered clients, so this node serves no requests. Nothing was deleted. Start ' +
+    `node ${awaited.join(' and ')} with the code that it ran before. If it is permanently ` +
+    `lost, choose the node whose history you want to keep: ${SETTLE}`,
 
   settled: (chosen: NodeId): string =>
-    `this node takes the state of node ${chosen} once that leads. Start it, or run cordwood transfer ${chosen}`,
+    `this node takes the state of node ${chosen} as soon as that node is ` +
+    `the leader. Start that node, or run cordwood transfer ${chosen}`,
 
   betweenVersions: (peer: NodeId): string =>
-    `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
-    `begun. Start this node with the code of node ${peer}. Then let the new code do as the old one did while meta.version ` +
-    'is the old one, and roll it out again',
+    `this node and node ${peer} run different versions of the state machine, which gave different results ` +
+    `before the new version was activated. Start this node with the code of node ${peer}. Then change the ` +
+    'new code to keep the old behaviour while meta.version is the old version, and deploy it again',
 
   outvoted: (against: number, index: number): string =>
-    `the answers of this node differ from those of ${against} others at entry ${index}: its memory is faulty, or ` +
-    'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
-    'the member with a new one. If it has new code, start it with that of the others, then raise version and roll it out again. ' +
-    'But if the directories of the others were replaced by older copies, keep this one: it has the newer history',
+    `the answers of this node differ from those of ${against} other nodes at entry ${index}: ` +
+    'its memory is faulty, or its state machine is not deterministic. Restart the node. If ' +
+    'it stops again, fix the state machine or replace the member. If the node runs new code, ' +
+    "start it with the code of the other nodes, then increase the state machine's version and " +
+    'deploy the new code again. However, if the data directories of the other nodes were replaced ' +
+    "by older copies, keep this node's directory: it has the newer history",
 
   contradicted: (peer: NodeId): string =>
-    `node ${peer} has told a client something else than this node has done: the two run different code under one version, ` +
-    `or the machine does not do the same on every node. Start this node again with the code of node ${peer}. Then raise ` +
-    'version, and let the new code do as the old one did while meta.version is the old one',
+    `node ${peer} gave a client a result that differs from this node's result: the two nodes run ` +
+    'different code under the same version, or the state machine is not deterministic. Restart ' +
+    `this node with the code of node ${peer}. Then increase the state machine's version, and change ` +
+    'the new code to keep the old behaviour while meta.version is the old version',
 
   /** The `peer` is this node itself if it has lost its records, and others remember what it has answered. */
   noSource: (peer: NodeId, own: NodeId): string =>
-    'the state of this node differs from what clients were told, and no node with the right one leads. ' +
+    "this node's state does not match the answers that clients received, " +
+    'and no node with the correct state is the leader. ' +
     (peer === own
-      ? 'Start this node with the code that it ran when it led. '
-      : `Start node ${peer}, and then this node again. If node ${peer} is lost or cannot start, start this node with its code. `) +
-    'If that ends here too, as it does if a command uses a clock or random numbers, the answers that differ are lost. To go ' +
-    `on without them, choose a node: ${SETTLE}. Add --accept-other-replay`,
+      ? 'Start this node with the code that it ran when it was the leader. '
+      : `Start node ${peer}, and then restart this node. If node ${peer} ` +
+        "is lost or cannot start, start this node with that node's code. ") +
+    'If this error then recurs, as it does if a command uses a clock or random numbers, ' +
+    'the answers that differ cannot be reproduced. To continue without them, choose ' +
+    `a node: ${SETTLE}. Add --accept-other-replay to the settle command`,
 
   undecidable: ({ peer, lateNode }: Divergence): string =>
     lateNode === undefined
-      ? `this node and node ${peer} have both answered clients, and contradict each other. Nothing was deleted. Choose the ` +
-        `node whose history is to stay: ${SETTLE}`
-      : `this node and node ${peer} contradict each other: node ${lateNode} has told a client something else than the others ` +
-        'have done, and they have compacted their logs since. Nothing was deleted. Choose the history that is to stay. ' +
-        `For that of the others, choose one of them: ${SETTLE}. For that of node ${lateNode}, which lacks all ` +
-        'later writes, stop all nodes, run cordwood recover with its data directory alone, and start the new cluster with ' +
-        'the code that gave the answer',
+      ? `this node and node ${peer} have both answered clients, and their answers contradict each ` +
+        `other. Nothing was deleted. Choose the node whose history you want to keep: ${SETTLE}`
+      : `this node and node ${peer} contradict each other: node ${lateNode} gave a client a result ` +
+        "that differs from the other nodes' result, and those nodes have since compacted their " +
+        'logs. Nothing was deleted. Decide which history to keep. To keep the history of the ' +
+        `other nodes, choose one of them: ${SETTLE}. To keep the history of node ${lateNode}, ` +
+        'which lacks all later writes, stop all nodes, run cordwood recover with its data directory ' +
+        'alone, and start the new cluster with the code that gave the answer',
 };

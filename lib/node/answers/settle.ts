@@ -23,8 +23,8 @@ export function settle(
   if (nodes.some(({ answers }) => answers.readDivergence()?.lateNode === keep))
     throw new CordwoodError(
       'STATE_DIVERGED',
-      `nothing was changed: the others have compacted the entries that node ${keep} lacks. To keep its history without ` +
-        'the later writes, run cordwood recover with its data directory alone',
+      `nothing was changed: the other nodes have compacted the log entries that node ${keep} lacks. To keep ` +
+        "that node's history without the later writes, run cordwood recover with its data directory alone",
     );
   for (const { id, answers } of nodes) {
     const lateNode = answers.readDivergence()?.lateNode;

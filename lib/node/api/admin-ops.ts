@@ -195,7 +195,7 @@ function change(
           throw error;
         throw unknownAfter(
           error,
-          'an earlier attempt with this idempotency key may have changed the members',
+          'an earlier attempt with this idempotency key may have changed the membership',
         );
       });
     },
@@ -225,13 +225,13 @@ function rolesOf(request: DecodedMap, config: Config): Pick<Config, 'voters' | '
   if (request.has('voters')) return { voters: idsOf(request.get('voters'), 'voters'), learners };
   // Some languages send an empty list for a field that was not set, so only a learner that would be missing counts.
   if (learners.some((id) => !config.learners.includes(id)))
-    throw badValue('to add learners, name the voters, too');
+    throw badValue('to add learners, the request must also list the voters');
   return { voters: config.voters, learners: config.learners };
 }
 
 function idsOf(value: unknown, what: string): NodeId[] {
   if (!Array.isArray(value) || value.length > MAX_MEMBERS || !value.every((id) => Number.isSafeInteger(id)))
-    throw badValue(`${what} must be a list of node ids`);
+    throw badValue(`${what} must be a list of node IDs`);
   return value as NodeId[];
 }
 

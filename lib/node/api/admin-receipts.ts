@@ -123,7 +123,8 @@ export class AdminReceipts {
     if (request.awaitsKeys && mayRecord() && state.appliedIndex < core.state.termStartIndex)
       throw new CordwoodError(
         'NO_LEADER',
-        'the leader has committed nothing yet, so it cannot tell whether the key was used',
+        'the new leader has not committed an entry yet, so it cannot ' +
+          'tell whether the idempotency key was used: retry the request',
       );
     const [firstNonce, first] = begun === null ? [nonce] : (decodeValue(begun) as [number, unknown]);
     const answer = await request.run(firstNonce === nonce ? before : first);
@@ -138,7 +139,8 @@ export class AdminReceipts {
     if (begun === null)
       logger.warn(
         {},
-        'the idempotency key of an admin request cannot be replicated now: only this node knows it',
+        'the idempotency key of an admin request cannot be replicated ' +
+          'now: only this node will recognize a retry of the request',
       );
     return answer;
   }
@@ -189,5 +191,8 @@ function sha256(content: Uint8Array | string): Buffer {
 }
 
 function keyReused(): CordwoodError {
-  return new CordwoodError('KEY_REUSED', 'this idempotency key was used for another request');
+  return new CordwoodError(
+    'KEY_REUSED',
+    'this idempotency key was used for another request: use a new key for each distinct request',
+  );
 }

@@ -157,7 +157,10 @@ export class Admin {
     const name = request.string('op', 32);
     const op = this.ops.get(name);
     if (op === undefined)
-      throw new CordwoodError('UNSUPPORTED', `admin: this node does not know ${JSON.stringify(name)}`);
+      throw new CordwoodError(
+        'UNSUPPORTED',
+        `admin: this node does not know the operation ${JSON.stringify(name)}`,
+      );
     // If a misspelt `dryrun` were ignored, the change itself would be made.
     request.only(['op', 'idempotencyKey', ...op.fields]);
     const run = async (checkpoint?: unknown): Promise<Uint8Array> =>
@@ -169,7 +172,7 @@ export class Admin {
     if (key === '' || Buffer.byteLength(key) > Limits.maxIdempotencyKeyBytes)
       throw new CordwoodError(
         'MALFORMED',
-        `an idempotency key has 1 to ${Limits.maxIdempotencyKeyBytes} bytes`,
+        `an idempotency key must be 1 to ${Limits.maxIdempotencyKeyBytes} bytes long`,
       );
     // A repeat may have less time left, and a flag that is false is like one that is left out.
     const values = op.fields.map((field) => (field === 'timeoutMs' ? false : (request.get(field) ?? false)));
@@ -292,7 +295,7 @@ class AdminRelay {
   /** Called when the connection to `peer` is lost. It may have carried out the requests that were sent to it. */
   lost(peer: NodeId): void {
     for (const [token, { leader }] of this.#passed)
-      if (leader === peer) this.#giveUp(token, 'the leader was lost before it answered');
+      if (leader === peer) this.#giveUp(token, 'the connection to the leader was lost before it answered');
   }
 
   /**
@@ -303,7 +306,7 @@ class AdminRelay {
   endWaits(mayBeLost: (leader: NodeId) => boolean): void {
     for (const [token, { leader, end }] of this.#passed)
       if (end !== null && mayBeLost(leader))
-        this.#giveUp(token, 'the answer of the leader may have been lost');
+        this.#giveUp(token, "the leader's response to the forwarded request may have been lost");
   }
 
   /** Called periodically. Gives up the requests to a node that has not answered for `graceMs` since it was deposed. */
@@ -312,7 +315,8 @@ class AdminRelay {
     for (const [token, passed] of this.#passed) {
       if (leader === 0 || leader === passed.leader) passed.deposedMs = Infinity;
       else passed.deposedMs = Math.min(passed.deposedMs, nowMs);
-      if (nowMs - passed.deposedMs > graceMs) this.#giveUp(token, 'the former leader does not answer');
+      if (nowMs - passed.deposedMs > graceMs)
+        this.#giveUp(token, 'the request was forwarded to the former leader, which has not answered');
     }
   }
 

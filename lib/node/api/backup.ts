@@ -104,11 +104,17 @@ export class Backups {
         await readBarrier(this.#deps, { deadlineMs, signal: stop });
         // In a cluster that is restored from this state, the refusals would hit other commands.
         if ((state.refusals.recorded.commands.at(-1)?.index ?? 0) > state.appliedIndex)
-          throw new CordwoodError('BUSY', 'this node has yet to apply commands that were refused: try again');
+          throw new CordwoodError(
+            'BUSY',
+            'the backup cannot start until this node has applied the log entries that contain refused commands: try again',
+          );
         // While a leader's snapshot is replacing the state, there is no state to look at.
         if (!core.installing) return this.#freeze(options);
         if (loop.now >= deadlineMs)
-          throw new CordwoodError('TIMEOUT', 'a snapshot was being installed the whole time');
+          throw new CordwoodError(
+            'TIMEOUT',
+            'the backup timed out while this node was installing a snapshot: try again, or use another node',
+          );
       } catch (error) {
         const again = CordwoodError.is(error) && (error.code === 'NO_LEADER' || error.code === 'BUSY');
         if (!again || loop.now >= deadlineMs) throw error;

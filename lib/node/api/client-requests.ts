@@ -81,7 +81,14 @@ export class ClientRequests {
         break;
       case Kind.login:
         // The server answers this frame if it checks identities. Callers in the same process need no identity.
-        replies.refuseRun(bytes, start, end, sink, Status.unsupported, 'this node checks no identities');
+        replies.refuseRun(
+          bytes,
+          start,
+          end,
+          sink,
+          Status.unsupported,
+          'this node does not authenticate clients, so it does not support login',
+        );
         break;
       default:
         if (kind !== Kind.query && this.#deps.services.handleClientFrame(kind, bytes, start, end, sink))

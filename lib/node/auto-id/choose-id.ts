@@ -106,7 +106,7 @@ class IdSearch {
   async run(): Promise<NodeId | JoiningIdentity> {
     const { guide, logger, peerAddress, signal } = this.#options;
     await this.#look();
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, 'startup was aborted');
     if (this.#position > 0 && this.#others.length === 0) return this.#position;
     const network = await this.#host.openNetwork(this.#options);
     // All addresses are asked at once, and Node warns of more than ten listeners on the caller's signal.
@@ -181,15 +181,16 @@ class IdSearch {
     if (next.kind === 'wait') {
       const isAlone = position > 0 && answers.every(({ said }) => typeof said === 'string');
       const advice = isAlone && guide?.adviceIfAlone !== undefined ? `. ${guide.adviceIfAlone}` : '';
-      return `this node has no data, and waits to learn its id: ${next.why}${advice}`;
+      return `this node has no data, and is waiting to learn its node ID: ${next.why}${advice}`;
     }
-    const waits = 'this node has no data, and waits for an id';
+    const waits = 'this node has no data, and is waiting to be assigned a node ID';
     const members = next.members.filter((member) => guide?.trusts(member) ?? true);
-    if (members.length === 0) return `${waits}: the members have moved, and need a leader to record that`;
+    if (members.length === 0)
+      return `${waits}: the members' addresses have changed, and the cluster needs a leader to record the new ones`;
     const claimed = await claim.attempt(members);
     if (claimed.id === null) return `${waits}: ${claimed.why}`;
     const { id } = claimed;
-    logger.info({ id }, `the cluster runs without the data of this node, which is node ${id} from now on`);
+    logger.info({ id }, `this node has no data and the cluster already exists, so it joins as node ${id}`);
     const { clusterId, config } = members[0]!;
     return { nodeId: id, clusterId, members: config.members, incarnation: this.#incarnation };
   }

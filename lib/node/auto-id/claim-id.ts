@@ -43,7 +43,7 @@ export class IdClaim {
     const refusals: string[] = [];
     for (const voter of voters) {
       if (isSameAddress(voter.peerAddress, this.#claimant.peerAddress)) {
-        refusals.push(`node ${voter.id} had its data here`);
+        refusals.push(`node ${voter.id} used to run at this address`);
         continue;
       }
       const answer = await this.#askOne(voter);
@@ -54,11 +54,11 @@ export class IdClaim {
         if (highestOf(answer) < this.#wanted) continue;
         // Another new node has the id.
         this.#wanted = highestOf(answer) + 1;
-        return { id: null, why: `the number ${this.#wanted - 1} is taken` };
+        return { id: null, why: `node ID ${this.#wanted - 1} is already taken` };
       }
     }
     if (canElect(config, (id) => giving.has(id))) return { id: this.#wanted };
-    const why = `a majority of the voters has to give this node its id: ${refusals.join('; ')}`;
+    const why = `a majority of the voters must grant this node its ID: ${refusals.join('; ')}`;
     return { id: null, why };
   }
 
@@ -68,7 +68,7 @@ export class IdClaim {
     );
     if (typeof answer === 'string' || answer.nodeId === id) return answer;
     if (answer.nodeId === 0)
-      return `an empty replica answers at the address of node ${id}: put its directory back`;
+      return `an empty replica answers at the address of node ${id}: put that node's data directory back`;
     return `node ${answer.nodeId} answers at the address of node ${id}`;
   }
 }
@@ -79,6 +79,6 @@ function highestOf({ highestId = 0, config }: Introduction): NodeId {
 
 function refusalOf({ id }: Member, { isGiven }: Introduction): string {
   return isGiven === undefined
-    ? `node ${id} runs a version that gives no ids: upgrade it, or choose the id yourself (--id N --join)`
-    : `node ${id} has not heard of a leader yet`;
+    ? `node ${id} runs a version that cannot assign node IDs: upgrade it, or choose the ID yourself (--id N --join)`
+    : `node ${id} has not heard from a leader yet`;
 }

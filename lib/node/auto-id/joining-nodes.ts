@@ -136,7 +136,7 @@ export class JoiningNodes {
     try {
       return memory.give(id, incarnation);
     } catch (error) {
-      logger.error({ err: error }, 'cannot store which id a new node gets');
+      logger.error({ err: error }, 'cannot store the ID assigned to a new node');
       return false;
     }
   }
@@ -195,7 +195,7 @@ export function aboutJoiningNodes({ members }: Config, waiting: readonly Joining
     info(
       'members',
       'WAITS_TO_JOIN',
-      `node ${node.id} waits to be added: ${shellCommand(...joinCommand(node, members))}`,
+      `node ${node.id} is waiting to be added: ${shellCommand(...joinCommand(node, members))}`,
       { peer: node.id },
     ),
   );

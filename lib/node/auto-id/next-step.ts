@@ -71,12 +71,14 @@ function strangeness(
   { clusterId, nodeId }: Introduction,
   { position }: OwnPosition,
 ): string {
-  if (nodeId !== 0) return `node ${nodeId} at ${address} waits to be added itself`;
+  if (nodeId !== 0) return `node ${nodeId} at ${address} is itself waiting to be added`;
   if (clusterId === NO_NEW_CLUSTER)
-    return `the node at ${address} has no data either, and can only join a cluster`;
+    return `the node at ${address} has no data either, and can only join an existing cluster`;
   return position === 0
-    ? `the node at ${address} has no data either, and a new cluster begins only with nodes that are all in cluster`
-    : `the node at ${address} was started with another list: give all nodes the same one, in the same order`;
+    ? `the node at ${address} has no data either, and a new cluster ` +
+        'can be formed only by nodes that are all in the cluster list'
+    : `the node at ${address} was started with a different cluster ` +
+        'list: give all nodes the same list, in the same order';
 }
 
 /** Returns the position of `address` in the list, from 1; 0 if it is not in it. */

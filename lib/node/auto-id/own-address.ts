@@ -35,7 +35,7 @@ export const ownHost: OwnHost = {
   },
 };
 
-const REMEDY = 'name this node’s address with --peer-address';
+const REMEDY = 'specify this node’s address with --peer-address';
 const WAITING = 'waiting for the address of this host';
 
 /**
@@ -55,7 +55,7 @@ export async function findOwnAddress(
   if (found.length === 1) return { address: found[0]! };
   if (unknown.length > 0) return `${WAITING}: ${unknown.join('; ')}`;
   // The address may still come, by DHCP or as a floating one.
-  return `${WAITING}: none of ${list.join(', ')} is this host: if that is final, ${REMEDY}`;
+  return `${WAITING}: none of ${list.join(', ')} is an address of this host: if that is not going to change, ${REMEDY}`;
 }
 
 /**
@@ -81,7 +81,9 @@ export async function findReplicaAddresses(
   const continued = labelOf(name) + first.slice(labelOf(first).length);
   if (named.length === 0 && stemOf(name) !== undefined && stemOf(name) === stemOf(first) && fits(continued))
     return [formatAddress(continued, parseAddress(list[0]!).port)];
-  const none = `${WAITING}: none of ${list.join(', ')} is this host: if that is final, set peerAddress`;
+  const none =
+    `${WAITING}: none of ${list.join(', ')} is an address of this ` +
+    'host: if that is not going to change, set peerAddress';
   return [none, ...unknown].join('; ');
 }
 

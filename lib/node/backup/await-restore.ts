@@ -52,7 +52,7 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
   let joinMs: number | undefined;
   for (let lookMs = 0, pauseMs = POLL_MS, round = 0; ; round++) {
     if (round > 0) await pause(systemRuntime, POLL_MS, signal);
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, 'startup was aborted');
     if (await isLocked(path.join(dataDir, RESTORING))) continue;
     if (told !== '' && (await isLocked(dataDir))) continue;
     const { identified, unidentified } = findStoredData(settings.dataDir);
@@ -186,7 +186,8 @@ function describeMissing(
       ? `. To add this node as a new member instead, first run: ${shellCommand('cordwood', 'member', 'remove', id, ...addr)}`
       : '';
   return (
-    `the other nodes have been restored, but node ${id} has not. Repeat their restore here, with the --history and --to ` +
-    `that it printed, and with ${shellCommand(...memberOptions(layout, id))}${alternative}`
+    `the other nodes have been restored, but node ${id} has not. Run the same restore ` +
+    'command here, with the --history and --to values that it printed on those nodes, ' +
+    `and with ${shellCommand(...memberOptions(layout, id))}${alternative}`
   );
 }

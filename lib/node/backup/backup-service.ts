@@ -33,9 +33,10 @@ const PEEK_MS = 10_000;
 const FIRST_PEEK_MS = 250;
 /** By then, a leader that ships to the same place has begun a history there. */
 const UNSEEN_MS = 60_000;
-const FINDING = 'finding the place in the backup';
+const FINDING = 'finding the position at which to continue the backup';
 const BESIDE_DATA =
-  'backup: its directory is on the same file system as the data, and would be lost with that. Is its volume mounted? A bucket is written as s3://bucket/path';
+  'backup: the backup directory is on the same file system as the data, and would be lost together ' +
+  'with it. Check that the backup volume is mounted. To use a bucket, specify s3://bucket/path';
 
 /** Ships the leader's state and log to a store (docs/backup.md). No write ever waits for it. */
 export function backupService(settings: ResolvedBackup): ServiceDefinition {
@@ -93,7 +94,8 @@ class BackupService implements NodeService {
     if (mayBeMistyped)
       this.#node.logger.warn(
         { needsOperator: true },
-        `backup: it goes to the local directory ${shown}, which looks like a mistyped address. Write a bucket as s3://bucket/path, or this directory as a file:// URL`,
+        `backup: the destination is the local directory ${shown}, which looks like a mistyped ` +
+          'URL. Specify a bucket as s3://bucket/path, or this directory as a file:// URL',
       );
     // Not awaited: a network file system may hang.
     void this.#settings.isBesideData().then((isBeside) => {
@@ -172,11 +174,13 @@ class BackupService implements NodeService {
       // Without a writer, a new leader has yet to learn from the store whether there is a base.
       const slow =
         this.#writer !== null && shippedIndex === 0
-          ? 'the first base is not complete yet'
-          : 'the store is slow';
-      const other = isShipping ? slow : 'this node could not ship that while it led, and no later leader has';
+          ? 'the first base snapshot is not complete yet'
+          : 'the backup store is slow';
+      const other = isShipping
+        ? slow
+        : 'this node could not upload those entries while it was the leader, and no later leader has uploaded them';
       const why = trouble ?? this.#troubles.lastReason ?? other;
-      const message = `the backup lacks the last ${Math.round(lagMs / 1000)} s: ${why}`;
+      const message = `the backup lacks the last ${Math.round(lagMs / 1000)} s of writes: ${why}`;
       yield (lagMs > STOPPED_MS ? problem : warning)('backup', 'BACKUP_BEHIND', message, { data });
     } else if (trouble !== null) yield warning('backup', 'BACKUP_FAILING', `backup: ${trouble}`, { data });
     else if (isShipping && shippedIndex > 0)
@@ -186,8 +190,9 @@ class BackupService implements NodeService {
     const { base, others = null } = this.#writer ?? {};
     if (base?.gaps) {
       const message =
-        'the newest base of the backup lacks data that no node can read. Until that is restored, overwritten or removed, ' +
-        'the last base that had it does not expire, nor does the log since';
+        'the newest base snapshot in the backup lacks data that no node can read. ' +
+        'Until that data is restored, overwritten or removed, the last base snapshot ' +
+        'that contains it and the log after that snapshot do not expire';
       yield warning('backup', 'DATA_LOST', message);
     }
     if (others !== null) yield warning('backup', 'BACKUP_SHARED', others);
@@ -202,10 +207,10 @@ class BackupService implements NodeService {
   async close(): Promise<void> {
     const isShipped = (await Promise.all(this.#shipments)).every(Boolean);
     if (!isShipped) {
-      const reason = this.#troubles.lastReason ?? 'the store is slow';
+      const reason = this.#troubles.lastReason ?? 'the backup store is slow';
       this.#node.logger.warn(
         { reason, needsOperator: true },
-        'backup: this node stops before it has shipped its last entries',
+        'backup: this node is stopping before it has uploaded its last log entries',
       );
     }
     await this.#claims?.close(isShipped);
@@ -282,7 +287,7 @@ class BackupService implements NodeService {
       if (why === null) return writer.restorableIndex >= leader.lastIndex && !signal.aborted;
       logger.warn(
         { history: history.name, why },
-        'backup: the history ends here, and a new one begins with a base',
+        'backup: the current backup history cannot be continued, so a new history starts with a base snapshot',
       );
       if (leader === this.#leader) this.#writeWith(null);
       // Two clusters that leave one history must not drive each other through ever new ones at full speed.
@@ -313,7 +318,10 @@ class BackupService implements NodeService {
     const { clock, core } = this.#node;
     if (history.isEncrypted && base.takenMs !== this.#readableMs) {
       if (!(await hasKeyOf(repository, history, base)))
-        return 'this node lacks the key of the newest base. Give all nodes the same key file, and restart this one';
+        return (
+          'this node lacks the encryption key of the newest base snapshot. ' +
+          'Give all nodes the same key file, and restart this node'
+        );
       this.#readableMs = base.takenMs;
     }
     const waiting = shipped < core.commitIndex ? await log.markOf(shipped + 1) : null;
@@ -323,7 +331,10 @@ class BackupService implements NodeService {
   }
 
   #unseen(what: string): string {
-    return `the leader has shipped ${what} to ${this.#settings.shown}. If it reports no fault itself, give all nodes the same --backup-to`;
+    return (
+      `the leader has uploaded ${what} to ${this.#settings.shown}. If the ` +
+      'leader reports no backup error, give all nodes the same --backup-to'
+    );
   }
 
   /** A follower may lead next, so it keeps its log until the store has it. Only the store can say how far that is. */

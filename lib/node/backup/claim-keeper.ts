@@ -8,7 +8,7 @@ import type { Troubles } from './troubles.ts';
 
 /** How often a node looks whether it has a successor. */
 export const CLAIM_POLL_MS = 1_000;
-const TASK = 'checking the claim';
+const TASK = 'checking whether another node has taken over the backup';
 
 /** Keeps the claim of a node that restores itself, and stops the node when another has taken its place. */
 export class ClaimKeeper {
@@ -97,7 +97,7 @@ export class ClaimKeeper {
 export function superseded(shown: string): CordwoodError {
   return new CordwoodError(
     'SUPERSEDED',
-    `another node has taken over ${shown}, so the data here is out of date. To take over again, start with an empty ` +
-      'data directory',
+    `another node has taken over ${shown}, so this node's data is out ` +
+      'of date. To take over again, start with an empty data directory',
   );
 }

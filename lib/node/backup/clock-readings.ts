@@ -3,7 +3,7 @@ import { CLOCK_STEP_MS, wallTimeOf } from '../../backup/wall-times.ts';
 import { pause } from '../../util/runtime.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
-const TASK = 'recording the time';
+const TASK = 'recording clock readings';
 const LOOK_MS = 1_000;
 const RETRY_MS = 5_000;
 

@@ -96,7 +96,7 @@ async function hasUndone(
   head: Mark,
 ): Promise<boolean> {
   while (node.applier.applied < head.index) {
-    if (ended.aborted) throw new CordwoodError('NOT_LEADER', 'this node no longer leads');
+    if (ended.aborted) throw new CordwoodError('NOT_LEADER', 'this node is no longer the leader');
     await pause(node.runtime, POLL_MS, ended);
   }
   const { recorded, unsaved } = node.state.refusals;

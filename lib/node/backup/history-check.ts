@@ -35,14 +35,14 @@ export async function checkRestorable(
 ): Promise<number | string> {
   try {
     const { about, parts } = await readBase(repository, history, base);
-    if (about.keyId !== repository.keyId) return 'the key has changed';
+    if (about.keyId !== repository.keyId) return 'the encryption key has changed';
     const { takenMs, writer, kind } = partsOfBase(base);
     let found = 0;
     for await (const part of parts === 0 ? [] : Parts.list(repository, history, takenMs)) {
       if (part.takenMs > takenMs) break;
       if (part.writer === writer && part.kind === kind) found++;
     }
-    if (found < parts) return 'parts of the last base are missing';
+    if (found < parts) return 'parts of the last base snapshot are missing';
   } catch (error) {
     if (!CordwoodError.is(error) || (error.code !== 'WRONG_KEY' && error.code !== 'BACKUP_DAMAGED'))
       throw error;

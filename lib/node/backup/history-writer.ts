@@ -157,7 +157,7 @@ export class HistoryWriter {
     const base = (await Bases.all(this.#repository, this.history)).at(-1);
     const why =
       base === undefined
-        ? 'the store has none'
+        ? 'the backup store has no base snapshot'
         : await this.#inspect(this.#repository, base, this.head!.index);
     if (typeof why !== 'string') {
       if (why > 0 && this.#leader.node.state.effects !== null) await this.#tryLastBase(base!);
@@ -175,12 +175,13 @@ export class HistoryWriter {
     try {
       if (bytes > CHEAP_BASE_BYTES) throw new Error('the data is too large');
       await this.#images.shipBase(over.signal, { taken: () => undefined, read: () => undefined });
-      logger.info({ history: this.history.name }, 'backup: a last base was shipped');
+      logger.info({ history: this.history.name }, 'backup: a final base snapshot was uploaded');
     } catch (error) {
-      const reason = over.signal.aborted ? 'the store is slow' : messageOf(error);
+      const reason = over.signal.aborted ? 'the backup store is slow' : messageOf(error);
       logger.warn(
         { reason },
-        'backup: there is no last base, so the next node must replay commands as they ran',
+        'backup: no final base snapshot was uploaded, so the node that restores ' +
+          'this backup must replay the log with code that gives the same results',
       );
     } finally {
       over.abort();
@@ -252,7 +253,7 @@ export class HistoryWriter {
       } else if (runtime.now() < dueMs) await this.#pieceBell.wait(dueMs - runtime.now());
       else if (runtime.now() < lastMs + this.#periodMs) {
         signMs = clock.read();
-        await leader.persist('shipping the log', PIECE_RETRY_MS, signal, () => sign(1));
+        await leader.persist('uploading the log', PIECE_RETRY_MS, signal, () => sign(1));
         isResting = true;
         this.#askForLook();
       } else {
@@ -299,7 +300,9 @@ export class HistoryWriter {
     const { runtime } = leader.node;
     const cut = await (this.#next ?? this.#cutAfter(this.head!));
     if (cut === null) {
-      this.#leave(`this node no longer has entry ${this.head!.index + 1}, or what was refused of it`);
+      this.#leave(
+        `this node no longer has entry ${this.head!.index + 1}, or the record of which of its commands were refused`,
+      );
       return false;
     }
     const { mark, piece, sealed, last, cutMs } = cut;
@@ -316,7 +319,7 @@ export class HistoryWriter {
       await Promise.all(sending);
       await this.#repository.putSealed(sealed.own);
     };
-    await leader.persist('shipping the log', PIECE_RETRY_MS, this.#left.signal, put);
+    await leader.persist('uploading the log', PIECE_RETRY_MS, this.#left.signal, put);
     this.head = mark;
     this.shippedBytes += piece.bytes;
     this.#weight += weightOf(piece);
@@ -341,15 +344,19 @@ export class HistoryWriter {
     const ageMs = clock.read() - base.takenMs;
     // Copies of the journal count as changes, because only a newer base lets them expire.
     if (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)
-      return ageMs >= OLDEST_BASE_MS * Math.max(1, base.bytes / 2 ** 30) ? 'the last one is old' : null;
-    if (base.gaps && state.pager.bad.isEmpty) return 'the last one has gaps, and no data is lost now';
+      return ageMs >= OLDEST_BASE_MS * Math.max(1, base.bytes / 2 ** 30)
+        ? 'the last base snapshot is old'
+        : null;
+    if (base.gaps && state.pager.bad.isEmpty)
+      return 'the last base snapshot has gaps, and no data is lost now';
     // The next release may lack the old behaviour.
-    if (versionsIn(state.features) !== this.#baseVersions) return 'a version of the machine has begun';
+    if (versionsIn(state.features) !== this.#baseVersions)
+      return 'a new version of the state machine was activated';
     // After a restart from a snapshot, code may differ without a new version. Then no code can replay the whole log.
     const isOfOtherCode = state.effects !== null && base.index < (log.recovery.snapshot?.index ?? 0);
-    if (isOfOtherCode && base.bytes <= CHEAP_BASE_BYTES) return 'the code of the machine may have changed';
-    if (this.#isOutgrown) return 'the log has outgrown the last one';
-    return ageMs >= this.#periodMs ? 'the last one is old' : null;
+    if (isOfOtherCode && base.bytes <= CHEAP_BASE_BYTES) return "the state machine's code may have changed";
+    if (this.#isOutgrown) return 'the log has outgrown the last base snapshot';
+    return ageMs >= this.#periodMs ? 'the last base snapshot is old' : null;
   }
 
   /** It runs only after a piece and when the cluster falls idle, and then makes one request an hour. */
@@ -357,7 +364,7 @@ export class HistoryWriter {
     const leader = this.#leader;
     const { clock, runtime } = leader.node;
     // The first base may go on after the term, or a program that runs for a moment would leave no backup.
-    if (!this.#hasBase) await this.#shipBase('it is the first', this.#left.signal);
+    if (!this.#hasBase) await this.#shipBase('this history has no base snapshot yet', this.#left.signal);
     const { signal } = this.#ended;
     const repository = leader.repository.with({ signal });
     await leader.persist(CHECKING, BASE_RETRY_MS, signal, () => this.#lookAtOthers(repository));
@@ -399,7 +406,7 @@ export class HistoryWriter {
     const { index: shipped } = this.head!;
     await this.#lookAtOthers(repository);
     const bases = await Bases.all(repository, history);
-    if (bases.length === 0) return 'the store has none';
+    if (bases.length === 0) return 'the backup store has no base snapshot';
     const pieces = await leader.log.lastPieces(repository, history);
     if ((await leader.log.compare(pieces, bases, this.claim)).is === 'foreign') {
       await leader.confirm();
@@ -407,7 +414,7 @@ export class HistoryWriter {
       return null;
     }
     const base = bases.findLast(({ index }) => index <= leader.node.core.commitIndex);
-    if (base === undefined) return 'the store has none';
+    if (base === undefined) return 'the backup store has no base snapshot';
     const weight = await this.#inspect(repository, base, shipped);
     if (typeof weight === 'string') return weight;
     const isKnown = versionsIn(leader.node.state.features) === '' || base.takenMs === this.base?.takenMs;
@@ -426,7 +433,7 @@ export class HistoryWriter {
     };
     let weightBefore = 0;
     let versions = '';
-    const base = await leader.persist('shipping a base', BASE_RETRY_MS, signal, () =>
+    const base = await leader.persist('uploading a base snapshot', BASE_RETRY_MS, signal, () =>
       this.#images.shipBase(signal, {
         taken: (mark, features) => {
           versions = versionsIn(features);
@@ -437,7 +444,10 @@ export class HistoryWriter {
       }),
     );
     const { index, bytes } = (this.base = base);
-    leader.node.logger.info({ history: this.history.name, index, bytes, why }, 'backup: a base was shipped');
+    leader.node.logger.info(
+      { history: this.history.name, index, bytes, why },
+      'backup: a base snapshot was uploaded',
+    );
     this.#baseVersions = versions;
     this.shippedBytes += bytes;
     this.#weight -= weightBefore;
@@ -452,7 +462,7 @@ function versionsIn(features: readonly string[] = []): string {
 }
 
 /** The one reason for leaving a history after which that goes on. */
-export const SHARED = 'a copy of this cluster writes to it';
+export const SHARED = 'a copy of this cluster writes to the same backup history';
 const REPORTED = 'another node could not read the backup';
 const CHECKING = 'checking the backup';
 const DELETING = 'deleting old objects';

@@ -70,7 +70,8 @@ export class ImageShipper {
       const view = state.snapshot();
       views.push(view);
       const mark = await leader.log.markOf(index);
-      if (mark === null) throw new CordwoodError('BUSY', 'the log was compacted while a base was taken');
+      if (mark === null)
+        throw new CordwoodError('BUSY', 'the log was compacted while a base snapshot was being taken');
       events.taken(mark, meta.config.features);
       const copy = { takenMs, ...this.#writer };
       if (journal !== null)
@@ -103,9 +104,11 @@ export class ImageShipper {
     const { core, state } = this.#leader.node;
     // They would also hit other commands, in a cluster that is restored to a time before them.
     if (state.refusals.recorded.commands.some(({ index }) => index > state.appliedIndex))
-      return 'this node has yet to apply commands that were refused';
+      return 'this node has not yet applied the log entries that contain refused commands';
     const isCompacted = state.appliedIndex <= core.prevIndex || core.installing;
-    return isCompacted ? 'a base needs an entry that is still in the log' : null;
+    return isCompacted
+      ? 'a base snapshot must wait until the last applied entry is one that is still in the log'
+      : null;
   }
 
   /** Being early is no fault: it happens after a start or a snapshot, and passes by itself. */
@@ -129,7 +132,7 @@ export class ImageShipper {
       // The partial copy of a new member would take the place of its predecessor's whole one.
       const ships = isChanged && !services.isBackupPartial();
       if (ships) {
-        bytes = await leader.persist('shipping the CRDTs', 5_000, signal, () =>
+        bytes = await leader.persist('uploading the CRDTs', 5_000, signal, () =>
           this.#shipJournal(repository, signal),
         );
         this.#shippedVersion = version;
@@ -184,7 +187,10 @@ export class ImageShipper {
       throwIfAborted(signal);
       // What changes while a view is open is kept twice, and a slow upload must not fill the disk with it.
       if (node.space.low && !wasLow)
-        throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
+        throw new CordwoodError(
+          'DISK_FULL',
+          'the disk is filling up while the state is being read for the backup',
+        );
     };
     let bytes = 0;
     for await (const chunk of viewChunks(node, view, check, lost)) {

@@ -3,7 +3,7 @@ import { readBase } from '../../backup/images.ts';
 import { type Base, Bases, type History } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 
-const START_ANEW = 'To go on without that key, give --backup-to another path';
+const START_ANEW = 'To continue without that key, set --backup-to to another path';
 
 /**
  * Refuses a node that has none of the keys of the latest of `histories`, which are its cluster's. It would ship all data in
@@ -18,14 +18,15 @@ export async function checkKeys(repository: Repository, histories: readonly Hist
     if (repository.keyId === null)
       throw new CordwoodError(
         'WRONG_KEY',
-        `${lacks} has no key, so it ships nothing. Start it with --backup-key-file. ${START_ANEW}`,
+        `${lacks} has no key, so it uploads nothing. Start it with --backup-key-file. ${START_ANEW}`,
       );
     const bases = await Bases.all(repository, history);
     for (const base of bases.toReversed()) if (await hasKeyOf(repository, history, base)) return;
     if (bases.length > 0)
       throw new CordwoodError(
         'WRONG_KEY',
-        `${lacks} has none of its keys, so it ships nothing. Add the key to its key file, and restart it. ${START_ANEW}`,
+        `${lacks} has none of the backup's keys, so it uploads nothing. Add ` +
+          `the key to the node's key file, and restart the node. ${START_ANEW}`,
       );
   }
 }

@@ -82,7 +82,7 @@ export class LeaderTerm {
     if (!this.ended.aborted)
       await readBarrier(this.node, { deadlineMs: loop.now + 2 * electionTimeoutMs, signal: this.ended });
     if (this.ended.aborted || core.term !== this.term)
-      throw new CordwoodError('NOT_LEADER', 'this node no longer leads');
+      throw new CordwoodError('NOT_LEADER', 'this node is no longer the leader');
   }
 
   /** Has an entry without commands committed. */

@@ -70,13 +70,14 @@ export async function describeOthers(
         repository,
         newer,
         layout,
-        `To return to those writes, without the ones since this start, ${steps}`,
+        `To restore those writes and discard the writes made since this start, ${steps}`,
       )
     );
   }
   return (
-    `${repository.shown} also holds the backup of a copy or of another cluster (${others.at(-1)!.history.name}), so a restore ` +
-    `of this one may need --history ${history.name}. Give each cluster a path of its own`
+    `${repository.shown} also holds the backup of a copy or of another cluster ` +
+    `(${others.at(-1)!.history.name}), so a restore of this cluster may need ` +
+    `--history ${history.name}. Give each cluster its own backup path`
   );
 }
 

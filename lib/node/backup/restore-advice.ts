@@ -59,9 +59,12 @@ export function describeRestore(
   return [
     `${shown} has a backup with data: ${listText(current)}`,
     targets.length === 0
-      ? 'This node has no address in the cluster list: run cordwood restore for the listed nodes, whose warnings have the command'
+      ? 'This node has no address in the cluster list: run cordwood restore ' +
+        'for the listed nodes, whose warnings show the full command'
       : `${instruction}: ${commands.join('. Or, for the next history: ')}`,
-    ...(keyId !== null && layout.keyFile === undefined ? ['FILE must contain the key of the backup'] : []),
+    ...(keyId !== null && layout.keyFile === undefined
+      ? ['FILE must contain the encryption key of the backup']
+      : []),
     ...(isPerNode ? ['Restore every node with the same options, except for its own --id and --data'] : []),
     ...(isPerNode && layout.isReplica
       ? ['Once a majority is running, the remaining replicas join automatically and need no restore']

@@ -29,15 +29,20 @@ const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
 const LATEST = { isUnattended: true };
 const RELEASE_POLL_MS = 200;
 const STOP_PREDECESSOR =
-  'If the node before this one is still running, stop it in an orderly way, which ships a new base';
-const BY_HAND = "write this node's directory with cordwood restore --id, and start it with the same settings";
+  'If the previous node is still running, shut it down cleanly, which uploads a new base snapshot';
+const BY_HAND =
+  "create this node's data directory with cordwood restore --id, and start the node with the same settings";
 /** These errors speak of the command's options, which a node does not have. */
 const ADVICE: Readonly<Record<ObstacleReason, string>> = {
-  severalHistories: 'A node has no such option: move the folders of the other histories out of the backup',
-  severalBranches: `To go on, ${BY_HAND}`,
+  severalHistories:
+    'That option exists only for cordwood restore, not for a node: ' +
+    'move the folders of the other histories out of the backup',
+  severalBranches: `To continue, ${BY_HAND}`,
   badObject: `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`,
-  noBase: `${STOP_PREDECESSOR}. A node has no --history: to begin with the older state, move the newer history's folder out of the backup`,
-  notEncrypted: `To go on, ${BY_HAND}`,
+  noBase:
+    `${STOP_PREDECESSOR}. A node has no --history option: to begin with ` +
+    "the older state, move the newer history's folder out of the backup",
+  notEncrypted: `To continue, ${BY_HAND}`,
 };
 
 /**
@@ -75,7 +80,7 @@ export async function restoreIfEmpty(
     );
     const point = await latestPoint(repository).catch(withAdvice);
     if (point === null) {
-      logger.info({ from: repository.shown }, 'there is no backup yet, so this node begins empty');
+      logger.info({ from: repository.shown }, 'there is no backup yet, so this node starts with no data');
       const empty = { hardState: { term: 0, vote: 0 }, snapshot: null, entries: () => [] };
       writeNewDirectory(new NodeDisk(), directory, { ...whose, clusterId: clusterIdOf(resolved) }, empty);
       return;
@@ -142,7 +147,7 @@ async function checkBackup(
   if (about.machine !== machine)
     throw new CordwoodError(
       'INCOMPATIBLE_VERSION',
-      `the backup is of the machine "${about.machine}", not "${machine}"`,
+      `the backup is from the state machine "${about.machine}", but this node runs "${machine}"`,
     );
   check(about.meta.config);
   if (!readsAll) return;
@@ -154,7 +159,7 @@ function checkConfig(config: Config, { features }: ResolvedOptions): void {
   mustKnowFeatures(config, features);
   if (config.members.length === 1) return;
   const message =
-    'the backup is of several nodes, of which others may be running: restore it with cordwood restore';
+    'this backup is from a multi-node cluster that may still be running: restore it with cordwood restore';
   throw new CordwoodError('UNSUPPORTED', message);
 }
 
@@ -175,7 +180,7 @@ async function claim(
   }
   logger.warn(
     { needsOperator: true },
-    'the node before this one did not stop in an orderly way: its last writes may be lost',
+    'the previous node did not shut down cleanly: its last writes may be lost',
   );
 }
 
@@ -195,7 +200,8 @@ async function checkNeverShipped(repository: Repository): Promise<void> {
   if (!isUsed || (await listExtents(repository)).length > 0) return;
   throw new CordwoodError(
     'BACKUP_DAMAGED',
-    `${repository.shown} has been shipped to, but has no base to restore. ${STOP_PREDECESSOR}. To begin without the data, give another path`,
+    `${repository.shown} contains backup objects, but has no base snapshot to restore. ` +
+      `${STOP_PREDECESSOR}. To start without the data, use another backup path`,
   );
 }
 

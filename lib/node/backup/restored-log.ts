@@ -102,13 +102,13 @@ export function beginningAt(
       check?.(config);
       if (steps.isUnchecked === true && base.about.hasAnswers === true && end.index > base.about.meta.index)
         warn?.(
-          `acceptOtherReplay is set, so ${end.index - base.about.meta.index} entries are replayed without a check: ` +
-            'remove it unless the machine needs it',
+          `acceptOtherReplay is set, so ${end.index - base.about.meta.index} entries are replayed ` +
+            'without checking their results: remove the option unless the state machine needs it',
         );
       if (base.about.hasAnswers === true && unchecked > 0)
         warn?.(
-          `the backup lacks the answers to ${unchecked} of its entries, so their replay cannot be checked: ` +
-            'start first with the code that ran them',
+          `the backup lacks the answers to ${unchecked} of its entries, so their replay cannot ` +
+            'be checked: for the first start, use the code that originally applied them',
         );
       yield firstEntries(successor, config, term, end);
     },
@@ -117,7 +117,7 @@ export function beginningAt(
       if (journal === null) return null;
       throw new CordwoodError(
         'INCOMPATIBLE_VERSION',
-        'the backup has CRDTs, and this program runs without them',
+        'the backup contains CRDT data, but this program runs without CRDT support',
       );
     },
   };

@@ -28,7 +28,7 @@ export class Troubles {
   failed(task: string, error: unknown): void {
     // Only the message: the error of a user's store may have its request attached, with the credentials.
     const reason = messageOf(error);
-    if (!this.#reasons.has(task)) this.#logger.warn({ reason }, `backup: ${task} fails, and is tried again`);
+    if (!this.#reasons.has(task)) this.#logger.warn({ reason }, `backup: ${task} failed and will be retried`);
     this.#reasons.set(task, reason);
   }
 

@@ -138,14 +138,14 @@ export class WallClocks {
         warning(
           node === id ? 'node' : 'peer',
           'CLOCK_DIFFERS',
-          `the clock of node ${node} is ${distance(offsetMs)} the time that the cluster goes by`,
+          `the clock of node ${node} is ${distance(offsetMs)} the cluster's reference time`,
           { ...(node === id ? {} : { peer: node }), data: { offsetMs: Math.round(offsetMs) } },
         ),
       );
     if (Math.abs(clusterMs) < SAME_CLOCK_MS) return findings;
     const message =
-      `the cluster's clock is ${distance(clusterMs)} the wall clocks, because these were set: ` +
-      'durations are right, but the dates that the cluster reports are off by that much';
+      `the cluster's clock is ${distance(clusterMs)} the wall clocks, because the hosts' clocks were ` +
+      'adjusted: durations are correct, but the dates that the cluster reports are off by that much';
     const data = { offsetMs: clusterMs };
     return [...findings, info('node', 'CLOCK_WAS_SET', message, { data })];
   }

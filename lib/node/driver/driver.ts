@@ -420,7 +420,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     const { loss } = this.fileWatch;
     if (loss === null || this.failure !== null) return;
     this.failure = failureOf(loss);
-    this.logger.error({ err: loss }, 'the node has stopped without all of its files');
+    this.logger.error({ err: loss }, 'the node has stopped while some of its files were missing or damaged');
   }
 
   /** Transfers leadership, if this node has it. Services go first, because they may need a leader. */

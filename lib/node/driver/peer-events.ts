@@ -250,7 +250,7 @@ export class PeerEvents implements TransportEvents {
           !isReceipt(bytes, at, next) &&
           !isDiscard(bytes, at, next))
       ) {
-        throw new CordwoodError('PROTOCOL_ERROR', 'peer: a forwarded run is malformed');
+        throw new CordwoodError('PROTOCOL_ERROR', 'peer: a forwarded batch of requests is malformed');
       }
       at = next;
     }
@@ -259,7 +259,14 @@ export class PeerEvents implements TransportEvents {
     if (core.role !== 'leader') {
       // Do not pass the run on a second time: two nodes that take each other for the leader would pass it back and
       // forth forever.
-      replies.refuseRun(bytes, runStart, end, sink, Status.noLeader, 'the node asked does not lead');
+      replies.refuseRun(
+        bytes,
+        runStart,
+        end,
+        sink,
+        Status.noLeader,
+        'the request was forwarded to a node that is not the leader',
+      );
       loop.wake();
     } else if (admission.uncommittedBytes > limit) {
       replies.refuseRun(bytes, runStart, end, sink, Status.busy, 'too many requests are in flight');

@@ -101,7 +101,7 @@ export class RoleWatcher {
       // several turns, and the node that sent the run would forget it after the first of them: the rest would be
       // applied and never answered.
       if (sink.forwarded === true)
-        replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'another node leads now');
+        replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'another node is now the leader');
       else admission.submit(bytes, start, end, sink);
     });
   }

@@ -74,7 +74,7 @@ export class FileWatch {
     // Entries of such a segment have been replaced, and no snapshot can cover it until the log is as long again.
     if (missed.length === 0 || missed.some(({ coveredBy = 0 }) => coveredBy > this.#deps.core.lastIndex))
       return null;
-    return `${describe(missed)}, and this node has not saved its data again yet`;
+    return `${describe(missed)}, and this node has not yet rewritten its data to disk`;
   }
 
   /** Whether the refusal has lasted so long that another node should lead. */
@@ -93,13 +93,15 @@ export class FileWatch {
     const missed = this.#missed();
     if (this.#lost !== null || missed.length === 0) return this.#lost;
     const advice =
-      'Put the files back before the next start. Otherwise it needs the other nodes, or `cordwood recover`';
+      'Put the files back before the next start. Otherwise the node must ' +
+      'be repaired from the other nodes, or with `cordwood recover`';
     return new CordwoodError('LOG_FAILED', `${describe(missed)}, and could not be replaced. ${advice}`);
   }
 
   findings(): Finding[] {
     const missed = this.#missed();
-    const text = 'Keep the node running: it takes no writes as a leader until it has saved its data again';
+    const text =
+      'Keep the node running: it accepts no writes as the leader until it has rewritten its data to disk';
     return missed.length === 0 ? [] : [problem('disk', 'FILES_MISSING', `${describe(missed)}. ${text}`)];
   }
 
@@ -203,11 +205,11 @@ export class FileWatch {
     const small = await environment.checkDirectory!();
     const { gone, rewritten } = await log.checkFiles(Math.min(core.commitIndex, core.durableIndex), allPages);
     for (const file of [...small.rewritten, ...rewritten])
-      logger.error({ code: 'FILES_MISSING', file }, 'a file was gone or damaged, and has been written again');
+      logger.error({ code: 'FILES_MISSING', file }, 'a file was missing or damaged, and has been rewritten');
     if (this.#missed().length === 0) this.#missedSinceMs = this.#deps.runtime.now();
     this.#gone = [
       ...gone,
-      ...small.gone.map((file) => ({ file, offset: 0, reason: 'it cannot be written' })),
+      ...small.gone.map((file) => ({ file, offset: 0, reason: 'the file cannot be written' })),
     ];
     // A snapshot may have the name of the one that it has replaced, and be deleted in its turn.
     const keyOf = ({ file }: LogDamage): string =>
@@ -222,5 +224,5 @@ export class FileWatch {
 }
 
 function describe(missed: readonly LogDamage[]): string {
-  return `${missed[0]!.file} is gone or damaged${missed.length > 1 ? `, like ${missed.length - 1} more` : ''}`;
+  return `${missed[0]!.file} is missing or damaged${missed.length > 1 ? ` (along with ${missed.length - 1} more)` : ''}`;
 }

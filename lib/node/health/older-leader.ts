@@ -89,13 +89,14 @@ function checksumOf({ cache, log }: OwnRecords, index: Index, term: Term): numbe
 function twoHistories(id: NodeId, leader: NodeId, index: Index): CordwoodError {
   return new CordwoodError(
     'LOG_DAMAGED',
-    `node ${leader} leads without entry ${index}, which was committed: some directories were replaced by older copies, so there ` +
-      'are two histories. Nothing was deleted. If the newest directories still exist, stop all nodes and put them back. ' +
-      'Otherwise there are two ways forward. (1) Keep the other nodes serving, which loses the acknowledged writes that only ' +
-      'this node has: move its directory aside, start it with --id auto and an empty directory, and run ' +
-      `\`cordwood member replace ${id}\`; replicas with autopilot need only the empty directory. (2) Keep the history of this node, ` +
-      'which loses everything that the other nodes have written since they were started: stop all nodes, and run ' +
-      '`cordwood recover` with only this directory. `cordwood inspect` shows how far each directory reaches ' +
-      '(docs/recovery.md, “Volume snapshots”)',
+    `node ${leader} is the leader but lacks entry ${index}, which was committed: some data directories ` +
+      'were replaced by older copies, so there are two histories. Nothing was deleted. If the newest ' +
+      'directories still exist, stop all nodes and put them back. Otherwise there are two ways forward. ' +
+      '(1) Keep the other nodes serving, which loses the acknowledged writes that only this node has: ' +
+      'move its directory aside, start it with --id auto and an empty directory, and run `cordwood member ' +
+      `replace ${id}\`; replicas with autopilot need only the empty directory. (2) Keep the history of ` +
+      'this node, which loses everything that the other nodes have written since they were started: stop ' +
+      'all nodes, and run `cordwood recover` with only this directory. `cordwood inspect` shows where ' +
+      'the log in each directory ends (docs/recovery.md, “Volume snapshots”)',
   );
 }

@@ -16,12 +16,13 @@ const LONELY_TIMEOUTS = 10;
 /** This status makes clients try another node. */
 const IN_QUARANTINE: RequestRefusal = {
   status: Status.noLeader,
-  message: 'this node is in quarantine and does not serve',
+  message: 'this node is in quarantine and does not serve requests: use another node',
 };
 
 const UNUSABLE_SNAPSHOT =
-  'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again. ' +
-  'If page files are gone for good, restore a backup, or save the rest with `cordwood recover --force`';
+  'the snapshot cannot be used. Check that the whole directory is mounted and ' +
+  'readable, and start the node again. If page files are permanently lost, restore ' +
+  'a backup, or save the remaining data with `cordwood recover --force`';
 
 /** Returns `<file> at offset <n>: <reason>`, the form of all reports of damage. */
 export function describeDamage(damage: LogDamage): string {
@@ -67,7 +68,10 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
   }
   const where = describeDamage(damage);
   if (!recovery.hardStateKnown) {
-    const text = `the log is damaged, and so is the second record of its votes; if files were replaced, identity among them, put them back; otherwise ${alone ? 'try `cordwood recover`, or restore a backup' : 'remove this node and add it again'}`;
+    const text =
+      "the log is damaged, and so is the second copy of this node's vote record; if files " +
+      'were replaced (including the identity file), put them back; otherwise ' +
+      (alone ? 'try `cordwood recover`, or restore a backup' : 'remove this node and add it again');
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone && parseSnapshotName(basename(damage.file)) !== undefined) {
@@ -168,7 +172,8 @@ export class QuarantineGuard {
     holds.register({
       name: 'outdated log',
       why: () =>
-        'the log is older than the other files, until the right one is back or a leader has replaced it',
+        "the log is older than the node's other files; the hold ends " +
+        'when the correct log is put back or a leader has replaced it',
       // A snapshot of an outdated state would free page files that are needed once an operator has restored the right log.
       stopsSnapshots: () =>
         core.quarantined && log.recovery.isOutdated === true && log.snapshots.commits === 0,
@@ -205,7 +210,7 @@ export class QuarantineGuard {
    */
   async #lossNoticed(index: number): Promise<void> {
     const { core, failed, log, options } = this.#deps;
-    this.#reason = `entry ${index}, which this node has acknowledged, is not in its log: the files are older than that`;
+    this.#reason = `entry ${index}, which this node has acknowledged, is not in its log: the files are older than that entry`;
     this.#sinceMs = options.runtime.now();
     options.logger.error({ code: 'QUARANTINED', reason: this.#reason }, 'the node is in quarantine');
     try {
@@ -245,8 +250,8 @@ export class QuarantineGuard {
     if (this.#toldLonely || nowMs - this.#sinceMs < LONELY_TIMEOUTS * options.electionTimeoutMs) return;
     this.#toldLonely = true;
     const text =
-      'no leader is known, and this node has not been repaired: start the members that are down. If ' +
-      'they are lost for good, or all are running, see "Quorum lost" in docs/recovery.md';
+      'no leader is known, and this node has not been repaired: start the members that are down. ' +
+      'If they are permanently lost, or all are running, see "Quorum lost" in docs/recovery.md';
     options.logger.error({ reason: this.reason }, text);
   }
 

@@ -33,7 +33,7 @@ export class HoldWatch {
     return this.#lasting.flatMap((hold) => {
       const stops = this.#stoppedBy(hold);
       if (stops.length === 0) return [];
-      const message = `on hold at entry ${index} (${stops.join(', ')}): ${hold.why!()}`;
+      const message = `on hold at entry ${index} (suspended: ${stops.join(', ')}): ${hold.why!()}`;
       return info('node', 'ON_HOLD', message, { data: { hold: hold.name, index, stops: stops.join() } });
     });
   }

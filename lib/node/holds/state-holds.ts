@@ -10,21 +10,23 @@ export function stateHolds(
   return [
     {
       name: 'installation',
-      why: () => 'a snapshot is replacing the state, until it has been read',
+      why: () => 'a snapshot is replacing the state; the hold ends when the snapshot has been loaded',
       applyLimit: () => (core.installing ? 0 : Infinity),
       stopsReads: () => core.installing,
       stopsSnapshots: () => core.installing,
     },
     {
       name: 'half a command',
-      why: () => 'a command has met a bad page, until a snapshot has replaced the state',
+      why: () =>
+        'a command was interrupted by an unreadable page; the hold ends when a snapshot has replaced the state',
       applyLimit: () => (pager.lost !== null ? 0 : Infinity),
       stopsReads: () => pager.lost !== null,
       stopsSnapshots: () => pager.failure !== null,
     },
     {
       name: 'page writes',
-      why: () => 'changed pages fill the cache, until the disk has taken them',
+      why: () =>
+        'the page cache is full of modified pages; the hold ends when they have been written to disk',
       applyLimit: () => (pager.isBehind ? 0 : Infinity),
     },
   ];

@@ -109,7 +109,8 @@ export class AnswerRecorder {
       this.#isUnreadable = false;
       return records;
     } catch (error) {
-      const text = 'the answers of commands cannot be read, so a restore would not check them';
+      const text =
+        'the recorded results of commands cannot be read, so a restore could not verify its replay against them';
       if (!this.#isUnreadable) this.#deps.logger.warn({ err: error, first, last }, text);
       this.#isUnreadable = true;
       return [];
@@ -196,7 +197,8 @@ export class AnswerRecorder {
       this.#isFailing = false;
     } catch (error) {
       const text =
-        'the answers of commands cannot be recorded, so a restart with other code would not check them';
+        'the results of commands cannot be recorded, so a restart with ' +
+        'different code could not verify its replay against them';
       if (!this.#isFailing) this.#deps.logger.warn({ err: error }, text);
       this.#isFailing = true;
     }

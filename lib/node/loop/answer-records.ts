@@ -34,7 +34,8 @@ function differs(
   const keys = (change?.writes ?? []).slice(0, 3).map(([key]) => key);
   return new CordwoodError(
     'INCOMPATIBLE_VERSION',
-    `With this code, ${nameOfChange(change, place, index)} would answer or write something else than when it ran` +
-      `${keys.length > 0 ? `; it now writes ${keys.join(', ')}` : ''}. Nothing was changed. ${nextStep}`,
+    `With this code, ${nameOfChange(change, place, index)} would answer or write ` +
+      `something different from when it first ran${keys.length > 0 ? `; it now writes ${keys.join(', ')}` : ''}. ` +
+      `Nothing was changed. ${nextStep}`,
   );
 }

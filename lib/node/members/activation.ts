@@ -123,7 +123,10 @@ export class Activation {
     if (core.config.members.some(({ id }) => id !== own && this.#deps.holds.newVersionAwaits(id, isLate)))
       return isLate
         ? null
-        : { status: Status.busy, message: 'a new version of the machine is about to begin' };
+        : {
+            status: Status.busy,
+            message: 'a new version of the state machine is about to be activated: retry shortly',
+          };
     // In one entry, so that no command of the new version finds its timers missing.
     const timers =
       this.#deps.machine.featureOf === undefined ? this.#missing.filter((one) => !isHeldBack(one)) : [];
@@ -190,7 +193,7 @@ export class Activation {
       if (refusal?.status === Status.unsupported) throw new CordwoodError('UNSUPPORTED', refusal.message);
       return refusal === null;
     };
-    await waitUntil(loop, isProposed, waiting, 'timed out waiting for other changes of the members to end');
+    await waitUntil(loop, isProposed, waiting, 'timed out waiting for other membership changes to finish');
     const { config, configIndex, term } = core;
     if (!dryRun)
       await untilCommitted(core, loop, configIndex, term, waiting, () => isCommitted(core, config));
@@ -214,8 +217,9 @@ export class Activation {
     const knowsConfig = core.leader !== 0 && core.termAt(core.commitIndex) === core.term;
     if (older.length > 0 || inactive.length === 0 || !knowsConfig) return older;
     const message =
-      `not active yet: ${inactive.join(', ')}. The nodes can still go back to the version before, but the first use of ` +
-      'these is refused while a node is down. To finalize the upgrade, run: cordwood activate';
+      `not active yet: ${inactive.join(', ')}. The nodes can still be rolled back ` +
+      'to the previous version, but the first use of these features is refused ' +
+      'while a node is down. To finalize the upgrade, run: cordwood activate';
     return [info('members', 'FEATURES_INACTIVE', message)];
   }
 
@@ -235,8 +239,8 @@ export class Activation {
     if (typeof index !== 'number') {
       const message =
         index === 'changePending'
-          ? 'another change of the members is under way'
-          : 'this node has only just become the leader';
+          ? 'another membership change is in progress: retry when it has finished'
+          : 'this node has only just become the leader: retry shortly';
       return { status: Status.busy, message };
     }
     return null;
@@ -324,8 +328,9 @@ export class Activation {
     const name = features.at(-1)!;
     if (away.length > 0) {
       const message =
-        `"${name}" is not active yet, and cannot be activated while ${namedNodes(away)} cannot be reached, because a node ` +
-        'may return with an older version. Try again when all nodes run; "cordwood activate" then prevents this for good';
+        `"${name}" is not active yet, and cannot be activated while ${namedNodes(away)} cannot ` +
+        'be reached, because a node may return with an older version. Try again when all nodes ' +
+        'are running; "cordwood activate" then prevents this error permanently';
       // Members need a moment to connect to a node that has just begun to lead.
       const isNew = loop.now - this.#ledSinceMs < 3 * options.electionTimeoutMs;
       return { status: isNew ? Status.busy : Status.unsupported, message };
@@ -363,4 +368,5 @@ export function announcedFeatures(features: readonly string[], holdVersion = fal
 }
 
 const UNCHECKED =
-  'the new version of the machine has not been checked against the log yet: try again when the leader has repaired its data';
+  'the new version of the state machine has not been checked against ' +
+  'the log yet: try again when the leader has repaired its data';

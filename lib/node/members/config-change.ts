@@ -49,13 +49,13 @@ export async function untilCommitted(
     if (core.commitIndex >= index && core.prevIndex < index && core.termAt(index) !== term) {
       throw new CordwoodError(
         'NOT_LEADER',
-        'leadership was lost, and with it this step of the change: it did not happen',
+        'leadership was lost, so this step of the membership change did not take effect: retry the change',
       );
     }
     return false;
   };
   try {
-    await waitUntil(loop, isSettled, waiting, 'timed out waiting for the change to be committed');
+    await waitUntil(loop, isSettled, waiting, 'timed out waiting for the membership change to be committed');
   } catch (error) {
     if (!CordwoodError.is(error) || error.outcome === 'unknown' || error.code === 'NOT_LEADER') throw error;
     throw unknownAfter(error, 'the change is in the log and may yet take effect');
@@ -70,7 +70,7 @@ export function isChanging({ config, configIndex, commitIndex }: RaftCore): bool
 /** @throws CordwoodError `NOT_LEADER` */
 export function mustLead({ role }: RaftCore): void {
   if (role !== 'leader')
-    throw new CordwoodError('NOT_LEADER', 'this node does not lead; no voter was changed');
+    throw new CordwoodError('NOT_LEADER', 'this node is not the leader; no voter was changed');
 }
 
 /** Whether `target` is the configuration in force, and committed. */
@@ -96,15 +96,28 @@ export function unknownAfter(error: CordwoodError, happened: string): CordwoodEr
 }
 
 export function changePending(): CordwoodError {
-  return new CordwoodError('CHANGE_PENDING', 'another change of the members is under way');
+  return new CordwoodError(
+    'CHANGE_PENDING',
+    'another membership change is in progress: retry when it has finished',
+  );
 }
 
 function refusalError(refusal: ConfigRefusal): CordwoodError {
   if (refusal === 'changePending') return changePending();
   if (refusal === 'unsafeCopies')
-    return new CordwoodError('BAD_OPTION', 'these voters cannot make the copies that a write needs');
-  if (refusal === 'indexMismatch') return new CordwoodError('CONFIG_MISMATCH', 'another change came first');
-  return new CordwoodError('NOT_LEADER', 'leadership was lost before the change began');
+    return new CordwoodError(
+      'BAD_OPTION',
+      'these voters cannot store the number of copies that a write needs: change the voters or the copies setting',
+    );
+  if (refusal === 'indexMismatch')
+    return new CordwoodError(
+      'CONFIG_MISMATCH',
+      'another membership change was made first: check the members, and retry',
+    );
+  return new CordwoodError(
+    'NOT_LEADER',
+    'leadership was lost before the membership change began: retry the change',
+  );
 }
 
 /**

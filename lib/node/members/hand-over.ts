@@ -95,9 +95,9 @@ export class HandOver {
 
   #trouble(): string | null {
     const { diskStalled, readsSlowly, stalls } = this.#deps.health;
-    if (diskStalled) return 'its disk does not answer in time';
+    if (diskStalled) return 'its disk does not respond in time';
     if (stalls < MAX_STALLS) return null;
-    return readsSlowly ? 'its disk is slow to read' : 'its process keeps stalling';
+    return readsSlowly ? 'its disk reads are slow' : 'its process keeps stalling';
   }
 
   /** A leader that cannot sync, or whose process keeps stalling, slows down the cluster although its heartbeats look fine. */
@@ -110,7 +110,7 @@ export class HandOver {
     );
     if (!this.#transfer('unwell', target, now)) return;
     this.#unwellTenure *= TENURE_GROWTH;
-    this.#deps.options.logger.warn({ target }, `this leader hands over leadership: ${trouble}`);
+    this.#deps.options.logger.warn({ target }, `this leader is transferring leadership: ${trouble}`);
   }
 
   #forPriority(now: number): void {
@@ -125,7 +125,7 @@ export class HandOver {
       (!registry.supports(id, PeerFeature.summaries) || this.#canLead(id));
     const target = this.#best(isBetter, priorityOf);
     if (this.#transfer('priority', target, now))
-      options.logger.info({ target }, 'this leader hands over leadership to a node of higher priority');
+      options.logger.info({ target }, 'this leader is transferring leadership to a node of higher priority');
   }
 
   #forSpace(now: number): void {
@@ -137,7 +137,10 @@ export class HandOver {
       (id) => reports.of(id)!.freeBytes,
     );
     if (this.#transfer('space', target, now))
-      options.logger.info({ target }, 'this leader hands over leadership to a node with more disk space');
+      options.logger.info(
+        { target },
+        'this leader is transferring leadership to a node with more disk space',
+      );
   }
 
   /** A leader that is busy with a repair answers nothing. See `Successors` for who does better. */
@@ -149,7 +152,7 @@ export class HandOver {
       (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)),
     );
     if (this.#transfer('damage', target, now))
-      options.logger.warn({ target }, 'this leader hands over leadership: its data is being repaired');
+      options.logger.warn({ target }, 'this leader is transferring leadership: its data is being repaired');
   }
 
   /**
@@ -167,7 +170,7 @@ export class HandOver {
     if (this.#transfer('reach', target, now))
       options.logger.warn(
         { target },
-        'this leader hands over leadership: it reaches too few nodes for a write',
+        'this leader is transferring leadership: it reaches too few nodes to commit a write',
       );
   }
 

@@ -56,9 +56,9 @@ export class Leadership {
         loop,
         () => this.#canChoose(),
         limits,
-        `no voter answers; node ${options.id} is still the leader`,
+        `no other voter responds; node ${options.id} is still the leader`,
       );
-    if (core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
+    if (core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node is not the leader');
     throwIfAborted(signal);
     if (target === options.id) return target;
     if (target !== 0 && !isVoter(core.config, target))
@@ -79,9 +79,13 @@ export class Leadership {
       const message = `node ${to} did not take over; node ${options.id} is still the leader`;
       if (!core.hasHandedOver) throw new CordwoodError('TIMEOUT', message);
       // The request has been sent, and a node that gets it late still takes over.
-      throw new CordwoodError('TIMEOUT', `${message}, and a node that was asked may yet take over`, {
-        outcome: 'unknown',
-      });
+      throw new CordwoodError(
+        'TIMEOUT',
+        `${message}, but a node that received the transfer request may yet take over`,
+        {
+          outcome: 'unknown',
+        },
+      );
     };
     try {
       await waitUntil(loop, taken, limits, 'no new leader was elected in time');

@@ -130,7 +130,7 @@ export class MembershipChange {
     const { core } = this.#deps;
     const isReady = (): boolean => core.termCommitted || this.#letsTermBegin(targetOf);
     try {
-      await this.#until('the leader’s term to begin', isReady);
+      await this.#until('the leader to commit the first entry of its term', isReady);
     } catch (error) {
       const [why] = aboutMissingVoters(this.#deps);
       if (why === undefined || !CordwoodError.is(error) || error.code !== 'TIMEOUT') throw error;
@@ -160,7 +160,7 @@ export class MembershipChange {
     const { deadlineMs, signal } = this.#waiting;
     const limits = { deadlineMs: Math.min(deadlineMs, loop.now + electionTimeoutMs), signal };
     try {
-      await this.#until('the change under way', () => !isChanging(core), limits);
+      await this.#until('the membership change in progress', () => !isChanging(core), limits);
     } catch (error) {
       throw CordwoodError.is(error) && error.code === 'TIMEOUT' ? changePending() : error;
     }
@@ -171,7 +171,8 @@ export class MembershipChange {
     if (expectedConfigIndex !== undefined && expectedConfigIndex !== core.configIndex) {
       throw new CordwoodError(
         'CONFIG_MISMATCH',
-        `the configuration in force is that of entry ${core.configIndex}, not ${expectedConfigIndex}`,
+        `the current configuration has index ${core.configIndex}, not the ` +
+          `expected ${expectedConfigIndex}: check the members, and retry`,
       );
     }
     if (core.termCommitted ? isChanging(core) : core.config.outgoing.length > 0) throw changePending();
@@ -191,7 +192,10 @@ export class MembershipChange {
     if (core.config.members === members) await this.#settle();
     if (core.config.members === members) return core.configIndex;
     mustLead(core);
-    throw new CordwoodError('CONFIG_MISMATCH', 'another change came first');
+    throw new CordwoodError(
+      'CONFIG_MISMATCH',
+      'another membership change was made first: check the members, and retry',
+    );
   }
 
   /** Makes sure that every member understands the quorum settings of the next configuration. */
@@ -203,7 +207,7 @@ export class MembershipChange {
     if (refusal !== null) throw new CordwoodError('UNSUPPORTED', refusal.message);
     const { configIndex: index, term } = core;
     const isCommitted = (): boolean => core.term !== term || core.commitIndex >= index;
-    await this.#until('all members to be told of the new setting', isCommitted);
+    await this.#until('the activation of the new setting to be committed', isCommitted);
     if (core.term !== term)
       throw new CordwoodError('NOT_LEADER', 'leadership was lost; no voter was changed');
   }
@@ -263,7 +267,7 @@ export class MembershipChange {
       await this.#until(`node ${id} to catch up (no voter was changed)`, () => has(lastIndex));
       if (loop.now - startMs < electionTimeoutMs) return;
     }
-    throw new CordwoodError('TIMEOUT', `node ${id} does not keep up with the writes; no voter was changed`);
+    throw new CordwoodError('TIMEOUT', `node ${id} cannot keep up with the write rate; no voter was changed`);
   }
 
   /** Waits until `done` returns true, as long as this node leads. */
@@ -297,7 +301,8 @@ export function checkVoters(plan: MembershipPlan, config: Config, canVote: (id: 
     const verb = absent.length === 1 ? 'does' : 'do';
     throw new CordwoodError(
       'UNREACHABLE',
-      `${namedNodes(absent)} ${verb} not answer, or cannot vote yet, and would be missing as a voter; no voter was changed`,
+      `${namedNodes(absent)} ${verb} not answer, or cannot vote yet, ` +
+        'and would be unavailable as a voter; no voter was changed',
     );
   }
   const dead = plan.voters.filter((id) => !canVote(id));
@@ -306,13 +311,15 @@ export function checkVoters(plan: MembershipPlan, config: Config, canVote: (id: 
   const count = plan.voters.length;
   const needed = Math.max(votesNeeded(count, next.copies), next.copies ?? 0);
   if (count - dead.length >= needed) {
-    const message = `writes need copies in ${plan.zones} zones, and ${namedNodes(dead)} cannot be reached: none could be committed`;
+    const message =
+      `writes need copies in ${plan.zones} zones, and ${namedNodes(dead)} ` +
+      'cannot be reached: no write could be committed';
     throw new CordwoodError('WOULD_LOSE_QUORUM', message);
   }
   throw new CordwoodError(
     'WOULD_LOSE_QUORUM',
-    `${needed} of the ${count} voters must be up and intact, but ${namedNodes(dead)} cannot be reached, or ` +
-      `${dead.length === 1 ? 'is' : 'are'} in quarantine: the cluster could no longer decide anything`,
+    `${needed} of the ${count} voters must be up and intact, but ${namedNodes(dead)} cannot be reached, ` +
+      `or ${dead.length === 1 ? 'is' : 'are'} in quarantine: the cluster would lose its quorum`,
   );
 }
 
@@ -341,15 +348,15 @@ function checkRoom(plan: MembershipPlan, config: Config, hasRoom: (id: NodeId) =
   const disks = `the disk${full.length === 1 ? '' : 's'} of ${namedNodes(full)} ${full.length === 1 ? 'is' : 'are'}`;
   throw new CordwoodError(
     'WOULD_LOSE_QUORUM',
-    `${quorumOf(next).copies} of the ${plan.voters.length} voters must have space, but ${disks} nearly full: ` +
-      'all writes would be refused',
+    `${quorumOf(next).copies} of the ${plan.voters.length} voters must have ` +
+      `free disk space, but ${disks} nearly full: all writes would be refused`,
   );
 }
 
 const PROBE_TIMEOUT_MS = 3_000;
 
 /** Advice for a node that `member add` does not accept. Its number may be one that other nodes already know. */
-const AS_JOINING = 'start it with --join, an empty directory and an id that was never used';
+const AS_JOINING = 'start it with --join, an empty directory and an ID that was never used';
 
 /** Asks the new and the moved nodes of a plan who they are. Returns the members, completed with the answers. */
 async function probeMembers(
@@ -395,7 +402,7 @@ async function probeOne(
     throw new CordwoodError('BAD_OPTION', message, { cause: error });
   }
   if (who.clusterId !== clusterId) {
-    const message = `the node ${where} belongs to cluster ${who.clusterId}, this is ${clusterId}`;
+    const message = `the node ${where} belongs to cluster ${who.clusterId}, but this cluster is ${clusterId}`;
     const advice = plan.joining.includes(member.id) ? `: ${AS_JOINING}` : '';
     throw new CordwoodError('WRONG_CLUSTER', message + advice);
   }
@@ -409,7 +416,7 @@ async function probeOne(
   // The node may have its data from a leader of this cluster that was lost before the node's addition was committed.
   const isKnown = registry.incarnationOf(member.id) === who.incarnation;
   if (plan.joining.includes(member.id) && !who.empty && !isKnown) {
-    throw new CordwoodError('NOT_EMPTY', `node ${member.id} ${where} has data: ${AS_JOINING}`);
+    throw new CordwoodError('NOT_EMPTY', `node ${member.id} ${where} already has data: ${AS_JOINING}`);
   }
   return who.incarnation;
 }

@@ -29,7 +29,9 @@ export function mustNotUndo(
     if (!name.startsWith(ROLE) && wanted[name] === undefined) continue;
     // New voters join as learners, so this is the change's own first step.
     if (value === 'learner' && wanted[name] === 'voter' && checkpoint[name] === undefined) continue;
-    const message = `${name} has changed since this request was first made, and repeating it would undo that: check the members, and use a new idempotency key`;
+    const message =
+      `${name} has changed since this request was first made, and repeating the request ` +
+      'would undo that change: check the members, and use a new idempotency key';
     throw new CordwoodError('CONFIG_MISMATCH', message, { outcome: 'unknown' });
   }
 }

@@ -54,7 +54,7 @@ export interface MembershipPlan {
 /** A plan without its texts. */
 type Effects = Omit<MembershipPlan, 'steps' | 'warnings'>;
 
-const ids: Rule = { form: 'an array of node ids', fits: Array.isArray };
+const ids: Rule = { form: 'an array of node IDs', fits: Array.isArray };
 const members: Rule = {
   form: 'an array of { id, peerAddress, zone }',
   fits: (value) =>
@@ -90,15 +90,15 @@ export function checkTarget(target: MembershipTarget): void {
 export function planMembership(config: Config, target: MembershipTarget): MembershipPlan {
   const voters = idsOf(target.voters, 'voters');
   const learners = idsOf(target.learners ?? [], 'learners');
-  if (voters.length === 0) throw badValue('voters: a cluster without a voter cannot decide anything');
+  if (voters.length === 0) throw badValue('voters: a cluster needs at least one voter');
   if (voters.length + learners.length > MAX_MEMBERS)
-    throw badValue(`a cluster has at most ${MAX_MEMBERS} members`);
+    throw badValue(`a cluster can have at most ${MAX_MEMBERS} members`);
   const both = voters.find((id) => learners.includes(id));
-  if (both !== undefined) throw badValue(`node ${both} cannot be voter and learner at once`);
+  if (both !== undefined) throw badValue(`node ${both} cannot be both a voter and a learner`);
   const wanted = [...voters, ...learners];
   for (const id of wanted) {
     if (config.retired?.includes(id) !== true) continue;
-    throw new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new id`);
+    throw new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new ID`);
   }
 
   const old = new Map(config.members.map((member) => [member.id, member]));
@@ -108,7 +108,8 @@ export function planMembership(config: Config, target: MembershipTarget): Member
   // and the last one must still be removable.
   if (joining.length > 0 && (config.retired?.length ?? 0) + old.size + joining.length > MAX_RETIRED)
     throw badValue(
-      `a cluster has at most ${MAX_RETIRED} members in its life: restore a backup as a new cluster`,
+      `a cluster can have at most ${MAX_RETIRED} members over its lifetime, ` +
+        'including removed ones: restore a backup as a new cluster',
     );
   const moved = members.filter((m) => old.has(m.id) && old.get(m.id)!.peerAddress !== m.peerAddress);
   const promoted = voters.filter((id) => !config.voters.includes(id));
@@ -176,7 +177,7 @@ function addressesOf(
 function normal(address: string): string {
   // Text that cannot be encoded as UTF-8 could not be written into the log.
   if (address.length > MAX_ADDRESS_LENGTH || !isWellFormed(address))
-    throw badValue(`an address is Unicode text of at most ${MAX_ADDRESS_LENGTH} characters`);
+    throw badValue(`an address must be valid Unicode text of at most ${MAX_ADDRESS_LENGTH} characters`);
   try {
     return normalAddress(address);
   } catch (cause) {
@@ -186,7 +187,7 @@ function normal(address: string): string {
 
 function idsOf(ids: readonly NodeId[], what: string): NodeId[] {
   if (!ids.every((id) => Number.isSafeInteger(id) && id >= 1))
-    throw badValue(`${what}: ids are positive integers`);
+    throw badValue(`${what}: node IDs must be positive integers`);
   if (new Set(ids).size !== ids.length) throw badValue(`${what} names a node twice`);
   return [...ids].sort((a, b) => a - b);
 }
@@ -207,11 +208,11 @@ export function badValue(message: string): CordwoodError {
 /** Describes the steps that lead from `config` to the configuration `next` of a plan, as text for people. */
 function stepsOf(plan: Effects, config: Config, next: Config): string[] {
   const { probe, joining, promoted, voters, learners } = plan;
-  const steps = probe.map(({ id, peerAddress }) => `ask node ${id} at ${peerAddress} who it is`);
+  const steps = probe.map(({ id, peerAddress }) => `verify the identity of node ${id} at ${peerAddress}`);
   for (const { id, peerAddress } of probe)
-    if (!joining.includes(id)) steps.push(`note that node ${id} is at ${peerAddress} from now on`);
+    if (!joining.includes(id)) steps.push(`record the new address of node ${id}, ${peerAddress}`);
   if (joining.length > 0) steps.push(`add ${namedNodes(joining)} as learner${joining.length > 1 ? 's' : ''}`);
-  if (promoted.length > 0) steps.push(`wait until ${namedNodes(promoted)} caught up`);
+  if (promoted.length > 0) steps.push(`wait for ${namedNodes(promoted)} to catch up`);
   if (!sameIds(voters, config.voters)) {
     steps.push(
       `change the voters from ${config.voters.join(', ')} to ${voters.join(', ')}, by joint consensus`,
@@ -220,11 +221,11 @@ function stepsOf(plan: Effects, config: Config, next: Config): string[] {
   const zoned = next.members.filter(
     ({ id, zone }) => zone !== undefined && zone !== config.members.find((old) => old.id === id)?.zone,
   );
-  for (const { id, zone } of zoned) steps.push(`note that node ${id} is in zone ${zone!}`);
+  for (const { id, zone } of zoned) steps.push(`record that node ${id} is in zone ${zone!}`);
   if (plan.needsQuorums || config.copies !== undefined || config.zones !== undefined)
     steps.push(quorumStep(config, next));
   const gone = config.members.filter(({ id }) => !voters.includes(id) && !learners.includes(id));
-  if (gone.length > 0) steps.push(`remove ${namedNodes(gone.map(({ id }) => id))} for good`);
+  if (gone.length > 0) steps.push(`remove ${namedNodes(gone.map(({ id }) => id))} permanently`);
   steps.push('verify that the new configuration is committed');
   return steps;
 }
@@ -235,10 +236,10 @@ function warningsOf(voters: readonly NodeId[], config: Config): string[] {
   const survives = voters.length - majority(voters.length);
   if (survives === 0 && config.voters.length > voters.length) {
     const many = voters.length === 1 ? 'one voter' : `${voters.length} voters`;
-    warnings.push(`a cluster of ${many} does not survive the loss of any`);
+    warnings.push(`a cluster of ${many} does not survive the loss of any voter`);
   } else if (voters.length % 2 === 0) {
     warnings.push(
-      `${voters.length} voters survive the loss of ${survives}, no more than ${voters.length - 1} would`,
+      `${voters.length} voters survive the loss of ${survives}, which is no better than with ${voters.length - 1}`,
     );
   }
   return warnings;

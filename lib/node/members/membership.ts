@@ -102,7 +102,8 @@ export class Membership {
     const late = pause(this.#deps.loop.runtime, timeoutMs, over.signal).then(() => null);
     const result = await Promise.race([end, late]).finally(() => over.abort());
     if (result !== null) return result;
-    const message = 'timed out waiting for this change, which was already under way; it goes on';
+    const message =
+      'timed out waiting for this membership change, which was already in progress; the change continues';
     throw new CordwoodError('TIMEOUT', message, { outcome: 'unknown' });
   }
 
@@ -130,7 +131,7 @@ export interface Candidates {
   readonly recent: readonly NodeId[];
 }
 
-const START_ONE = 'start it with --id auto and an empty directory';
+const START_ONE = 'start the new node with --id auto and an empty directory';
 
 /**
  * Returns the members after a replacement. The new node gets the role of the old one. If the old one is gone already,
@@ -175,14 +176,17 @@ function named({ learners }: Config, id: NodeId, address: string | undefined, { 
 }
 
 function theOnly({ waiting, recent }: Candidates, address: string | undefined): Next {
-  if (address !== undefined) throw badValue('an address needs the number of the new node');
+  if (address !== undefined)
+    throw badValue('an address was given without the ID of the new node: specify both');
   const all: Next[] = [
     ...waiting.map(({ id, peerAddress }) => ({ id, peerAddress })),
     ...recent.map((id) => ({ id })),
   ];
   const [first] = all;
   if (first === undefined)
-    throw new CordwoodError('UNREACHABLE', `no node waits to be added: ${START_ONE}, or name a learner`);
+    throw new CordwoodError('UNREACHABLE', `no node is waiting to be added: ${START_ONE}, or name a learner`);
   if (all.length === 1) return first;
-  throw badValue(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: name one of them`);
+  throw badValue(
+    `nodes ${all.map(({ id }) => id).join(', ')} could each be the replacement: name one of them`,
+  );
 }

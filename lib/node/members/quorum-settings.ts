@@ -59,7 +59,7 @@ export function settingsAfter(
       const example = `--zone ${voters.map((id, i) => `${id}=${'abc'[i % 3]!}`).join(',')}`;
       throw new CordwoodError(
         'BAD_OPTION',
-        `no voter has a zone: say where each of them is, as in ${example}`,
+        `no voter has a zone: specify the zone of each voter, as in ${example}`,
       );
     }
     const where = names.length === 0 ? 'no voter has a zone' : `the voters are in ${names.join(', ')}`;
@@ -87,7 +87,7 @@ export function quorumStep(config: Config, next: Config): string {
   const { copies, isMajority, text } = quorumOf(next);
   const before = quorumOf(config).copies;
   const disks = copies === 2 ? 'any one disk' : `any ${copies - 1} disks`;
-  const survives = copies === 1 ? '' : `; answered writes survive the loss of ${disks}`;
+  const survives = copies === 1 ? '' : `; acknowledged writes survive the loss of ${disks}`;
   const then = `from then on, ${text}${survives}`;
   if (copies !== before) return `change the copies that a write needs from ${before} to ${copies}: ${then}`;
   if (isMajority || next.voters.length === config.voters.length) return then;
@@ -103,13 +103,13 @@ export function quorumWarnings(config: Pick<Config, 'voters' | 'members' | 'copi
   const warnings: string[] = [];
   if (copies !== undefined && copies < majority(count)) {
     warnings.push(
-      `if the leader fails, ${votesNeeded(count, copies)} of the ${count} voters must be there to elect another one, and ` +
-        `the latest writes are lost if ${copies} disks are`,
+      `if the leader fails, ${votesNeeded(count, copies)} of the ${count} voters must be available ` +
+        `to elect a new leader, and the latest writes are lost if ${copies} disks are lost`,
     );
   }
   if (copies === count && count > 1) warnings.push('writes stop as soon as one voter fails');
   if (zones > 1 && zonesOf(voters, members).size === zones)
-    warnings.push('writes stop as soon as a whole zone fails, until --zones is lower');
+    warnings.push('writes stop as soon as a whole zone fails, until --zones is lowered');
   return warnings;
 }
 

@@ -83,8 +83,10 @@ function whoIsMissing(config: Voters, { isUp, leader, runs = () => false }: Vote
 function whoMayFail(any: number, besidesLeader: number, unread: number): string {
   const whichever =
     any === 0 ? 'no voter may fail' : any === 1 ? 'any one voter may fail' : `any ${any} voters may fail`;
-  if (besidesLeader > any) return `${whichever}, or ${besidesLeader} as long as the leader lives`;
-  return unread > any ? `${whichever}; reads go on without ${unread} as long as the leader lives` : whichever;
+  if (besidesLeader > any) return `${whichever}, or ${besidesLeader} as long as the leader stays up`;
+  return unread > any
+    ? `${whichever}; reads continue without ${unread} as long as the leader stays up`
+    : whichever;
 }
 
 /** How many more voters may fail. If negative, at least that many must come back first. */
@@ -165,15 +167,16 @@ export function spareText({ any, besidesLeader, missingZones }: SpareVoters, lea
   if (others < 0) return `${-any} more must come back${missingZones > 0 ? ', in another zone' : ''}`;
   if (any < 0) return `the leader must not fail until ${-any} more ${any === -1 ? 'comes' : 'come'} back`;
   const count = others === 1 ? 'one' : `${others}`;
-  if (any === 0) return others === 0 ? 'none may fail' : `${count} more may fail as long as the leader lives`;
+  if (any === 0)
+    return others === 0 ? 'none may fail' : `${count} more may fail as long as the leader stays up`;
   const more = `${any === 1 ? 'one' : any} more may fail`;
-  return others > any ? `${more}, or ${count} as long as the leader lives` : more;
+  return others > any ? `${more}, or ${count} as long as the leader stays up` : more;
 }
 
 const READS_WAIT: Finding = problem(
   'reads',
   'READS_WAIT',
-  'reads wait, too: a new leader learns with its first write what was written before',
+  'reads are also blocked: a new leader must commit an entry before it knows which earlier writes are committed',
 );
 
 /** The parts of a node that know its voters. */
@@ -213,14 +216,15 @@ export function aboutMissingVoters({ core, liveness }: Omit<CountingNode, 'optio
     const where =
       zones === 1 ? '' : `, in ${[...zonesOf(up, config.members).keys()].join(', ') || 'no zone'}`;
     const message =
-      `writes wait: they need ${copies} copies${places}, and only ${namedNodes(up)} can make one${where}` +
+      `writes are blocked: they need ${copies} copies${places}, and only ${namedNodes(up)} can store a copy${where}` +
       adviceFor(config, up);
     const copiesMissing: Finding = problem('writes', 'COPIES_UNREACHABLE', message, { data: { missing } });
     return core.termCommitted ? [copiesMissing] : [copiesMissing, READS_WAIT];
   }
   if (canElect(config, isUp)) return [];
   const message =
-    `if this leader stops, no node can be elected: that takes ${votes} votes, and only ${namedNodes(up)} can vote` +
+    'if this leader stops, no node can be elected: an election ' +
+    `needs ${votes} votes, and only ${namedNodes(up)} can vote` +
     adviceFor(config, up);
   return [warning('leader', 'NO_SUCCESSOR', message, { data: { missing } })];
 }

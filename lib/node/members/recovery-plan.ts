@@ -75,14 +75,15 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
   const { clusterId } = best.identity;
   for (const { identity, report } of ranked) {
     if (identity.clusterId !== clusterId) {
-      const message = `${report.path} belongs to cluster ${identity.clusterId}, ${best.report.path} to ${clusterId}`;
+      const message = `${report.path} belongs to cluster ${identity.clusterId}, but ${best.report.path} belongs to ${clusterId}`;
       throw new CordwoodError('WRONG_CLUSTER', message);
     }
     const twin = ranked.find((other) => other.identity.nodeId === identity.nodeId);
     if (twin !== undefined && twin.identity !== identity)
       throw new CordwoodError(
         'BAD_OPTION',
-        `${report.path} and ${twin.report.path} are both of node ${identity.nodeId}`,
+        `${report.path} and ${twin.report.path} are both data directories ` +
+          `of node ${identity.nodeId}: specify only one of them`,
       );
   }
   const config = configOf(best);

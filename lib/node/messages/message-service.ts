@@ -150,7 +150,8 @@ class MessageService implements NodeService, SubscribersHost {
         return [
           Status.unsupported,
           'UNSUPPORTED',
-          `node ${id} has an earlier version: publish through the log`,
+          `node ${id} runs an earlier version that does not support direct ` +
+            'messages: publish through the log, or upgrade that node',
         ];
       if (transport.faultOf?.(id) === undefined && runtime.now() - this.#firstPublishMs < HANDSHAKE_WAIT_MS)
         refusal = CONNECTING;

@@ -96,7 +96,7 @@ const RULES: Rules<NodeOptions> = {
   // An empty path would be the current directory of the process.
   dataDir: required(filledText),
   takeoverMs: wholeNumber(0, MAX_TIMER_MS),
-  slot: having('left out: it is internal', 'noteVoters'),
+  slot: having('omitted: it is internal', 'noteVoters'),
   // Without its machine, a node would start and then answer nothing.
   machine: required(having('a state machine', 'apply', 'query', 'snapshot', 'restore')),
   // That class has taken `true` out of the options.
@@ -129,11 +129,11 @@ const RULES: Rules<NodeOptions> = {
   minFreeBytes: positive,
   maxMemoryBytes: positive,
   backupTo: {
-    form: 'a URL, a directory or settings',
+    form: 'a URL, a directory or a settings object',
     fits: (value) => filledText.fits(value) || object.fits(value),
   },
   onProgress: callback,
-  observer: having('left out: it is internal', 'onCommand'),
+  observer: having('omitted: it is internal', 'onCommand'),
   logger,
   runtime: having('a runtime', 'now', 'wallNow', 'defer', 'timer', 'random'),
 };
@@ -161,7 +161,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (options.tls !== undefined) checkOptions(options.tls, TLS_RULES, 'tls.');
   const fault = faultOfName(options.machine);
   // Snapshots name their machine. If they cannot, the node could not start from its own snapshots.
-  if (fault !== null) throw badOption('machine', `cannot be kept in a snapshot: ${fault}`);
+  if (fault !== null) throw badOption('machine', `cannot be stored in a snapshot: ${fault}`);
   const { id, cluster } = options;
   const addresses = cluster.map((given) => address('cluster', given));
   const portless = addresses.find((given) => given.endsWith(':0'));
@@ -171,12 +171,15 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (new Set(addresses).size !== addresses.length) throw badOption('cluster', 'names an address twice');
   const joins = options.join === true;
   if (!joins && id > addresses.length)
-    throw badOption('id', `must be a position in cluster, 1 to ${addresses.length}`);
+    throw badOption('id', `must be a position in the cluster list, 1 to ${addresses.length}`);
   const listed = addresses[id <= addresses.length ? id - 1 : addresses.length - 1]!;
   const peerAddress =
     options.peerAddress === undefined ? listed : address('peerAddress', options.peerAddress);
   if (!joins && !isSameAddress(peerAddress, listed))
-    throw badOption('peerAddress', `must be ${listed}, which cluster says, unless the node joins`);
+    throw badOption(
+      'peerAddress',
+      `must be ${listed}, this node's address in the cluster list, unless join is set`,
+    );
   const members = joins
     ? [{ id, peerAddress }]
     : addresses.map((own, i): Member => ({ id: i + 1, peerAddress: own }));
@@ -197,8 +200,8 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (backup?.restoreIfEmpty === true && (joins || addresses.length > 1 || options.slot !== undefined))
     throw badOption(
       'backupTo.restoreIfEmpty',
-      "is for a single node with a fixed id and without autopilot, such as { id: 1, cluster: ['127.0.0.1:0'] }: " +
-        'one of several cannot know that all have lost their disks',
+      "is for a single node with a fixed id and without autopilot, such as { id: 1, cluster: ['127.0.0.1:0'] " +
+        '}: a node of a larger cluster cannot know whether all nodes have lost their disks',
     );
   const log = loggerOf(options.logger, id);
   return {

@@ -92,8 +92,8 @@ export function checkOrWarn(
   )
     options.logger.warn(
       { code: 'WRONG_CLUSTER' },
-      `${path} was created with the list ${listText(identity.members)}, which stays in force: from ` +
-        `${listText(options.members)}, the node takes only its own address`,
+      `${path} was created with the cluster list ${listText(identity.members)}, which remains in effect: ` +
+        `from the given list ${listText(options.members)}, the node uses only its own address`,
     );
 }
 
@@ -109,10 +109,10 @@ export function checkList(path: string, identity: Identity, options: ResolvedOpt
   // Earlier versions calculated another id for the same list written in another way.
   if (isSame && clusterId === clusterIdOf({ clusterName: options.clusterName, members })) return;
   const what = isSame
-    ? `${path} belongs to cluster ${clusterId}, which has this list and another name: start the node with the name ` +
-      '(--cluster-name) that the cluster was created with'
-    : `${path} belongs to a cluster that was created with --cluster ${listText(members)}, and this start says ` +
-      `${listText(options.members)}; ${adviceOn(members, options)}`;
+    ? `${path} belongs to cluster ${clusterId}, which has the same cluster list but another ` +
+      'name: start the node with the name (--cluster-name) that the cluster was created with'
+    : `${path} belongs to a cluster that was created with --cluster ${listText(members)}, but ` +
+      `the node was started with ${listText(options.members)}; ${adviceOn(members, options)}`;
   throw new CordwoodError('WRONG_CLUSTER', what);
 }
 
@@ -124,7 +124,10 @@ export function checkList(path: string, identity: Identity, options: ResolvedOpt
 export function mustBeOneCluster(nodes: readonly Introduction[]): void {
   if (new Set(nodes.map(({ clusterId }) => clusterId)).size <= 1) return;
   const list = nodes.map(({ nodeId, clusterId }) => `node ${nodeId} to ${clusterId}`).join(', ');
-  throw new CordwoodError('WRONG_CLUSTER', `the addresses in cluster belong to different clusters: ${list}`);
+  throw new CordwoodError(
+    'WRONG_CLUSTER',
+    `the addresses in the cluster list belong to different clusters: ${list}`,
+  );
 }
 
 function adviceOn(old: readonly Member[], { members, clientAddress }: ResolvedOptions): string {
@@ -133,16 +136,16 @@ function adviceOn(old: readonly Member[], { members, clientAddress }: ResolvedOp
   const added = members.filter((member) => !isOld(member));
   if (members.length - added.length < old.length)
     return (
-      'is the directory another cluster’s? If a node has moved, keep the list as it was, and start the one that moved with ' +
-      '--peer-listen (docs/members.md, “A new address”)'
+      'check whether the directory belongs to another cluster. If a node has moved, keep the original ' +
+      'list, and start the node that moved with --peer-listen (docs/members.md, “A new address”)'
     );
   const addr = clientAddress === '' ? [] : ['--addr', clientAddress];
   const commands = added.map(({ peerAddress }, i) =>
     shellCommand('cordwood', 'member', 'add', old.length + 1 + i, peerAddress, ...addr),
   );
   return (
-    'to add nodes, start this one with the list as it was and each new one with --join and an empty directory ' +
-    `(docs/members.md, “Add or remove a node”), and then run: ${commands.join(' && ')}`
+    'to add nodes, start this node with the original list and each new node with --join and an empty ' +
+    `directory (docs/members.md, “Add or remove a node”), and then run: ${commands.join(' && ')}`
   );
 }
 
@@ -172,7 +175,7 @@ export function movedAddress(
     `${id}=${reached}`,
   );
   return (
-    `the members look for this node at ${known}, and it listens at ${listenAddress}: correct its command line, ` +
-    `or give them the new address: ${command}`
+    `the members look for this node at ${known}, but it listens at ${listenAddress}: ` +
+    `correct its command line, or give the members the new address: ${command}`
   );
 }

@@ -50,7 +50,7 @@ export async function askMembers(
       if (!CordwoodError.is(answer.reason)) throw answer.reason;
       reasons.push(answer.reason.message);
     } else if (isFromMember(answer.value)) members.push(answer.value);
-    else reasons.push(`node ${answer.value.nodeId} waits to be added itself`);
+    else reasons.push(`node ${answer.value.nodeId} is itself waiting to be added`);
   }
   return { members, reasons };
 }
@@ -73,11 +73,11 @@ export async function keepAsking<Result extends object | number>(
   for (let said = ''; ;) {
     const result = await attempt();
     if (typeof result !== 'string') return result;
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, 'startup was aborted');
     if (result !== said) logger[level]({}, (said = result));
     // The pause differs between nodes, so that two do not keep asking at the same time.
     await pause(runtime, PAUSE_MS * (1 + runtime.random() / 2 ** 32), signal);
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, 'startup was aborted');
   }
 }
 

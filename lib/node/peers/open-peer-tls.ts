@@ -38,8 +38,8 @@ export async function openPeerTls(
       );
     },
     onFault: (fault) => {
-      if (fault === null) logger.info({}, 'the certificate files for other nodes are in order again');
-      else logger.warn({}, `the certificate for other nodes stays as it was: ${fault}`);
+      if (fault === null) logger.info({}, 'the certificate files for peer connections are valid again');
+      else logger.warn({}, `the certificate for peer connections was not reloaded: ${fault}`);
     },
   });
   warnOfOldTls(logger);

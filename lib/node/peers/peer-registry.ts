@@ -117,7 +117,7 @@ export class PeerRegistry {
     if (this.#options.memory.incarnationOf(this.#options.id) === ANOTHER)
       this.evict({
         code: 'INCARNATION_CHANGED',
-        message: this.#replacedMessage('this was found at an earlier start'),
+        message: this.#replacedMessage('this was detected at an earlier startup'),
       });
     this.#connect = connect;
     this.#update();
@@ -164,7 +164,10 @@ export class PeerRegistry {
   judge(other: PeerIntroduction): PeerRefusal | null {
     if (this.#eviction !== null) {
       // Do not use this node's own reason as the code: the peer would apply it to itself.
-      return { code: 'UNKNOWN_PEER', message: `node ${this.#options.id} takes no part any more` };
+      return {
+        code: 'UNKNOWN_PEER',
+        message: `node ${this.#options.id} no longer participates in the cluster`,
+      };
     }
     const refusal =
       this.#judgeIncarnation(other) ??
@@ -179,11 +182,11 @@ export class PeerRegistry {
       // This node could not recognise a peer that it cannot record, so it refuses the peer until the disk works.
       this.#options.logger.error(
         { err: cause, peer: other.from },
-        'cannot store the data directory of a peer',
+        "cannot store the ID of a peer's data directory",
       );
       return {
         code: 'DISK_FULL',
-        message: `node ${this.#options.id} cannot record who node ${other.from} is`,
+        message: `node ${this.#options.id} cannot write the identity of node ${other.from} to its disk`,
       };
     }
     if (this.locator === null) this.#noteAddress(other);
@@ -226,7 +229,7 @@ export class PeerRegistry {
     } else if (code === 'NODE_REMOVED') {
       this.evict({ code, message: removedMessage(this.#options.id) });
     } else {
-      this.#options.logger.warn({ peer, code }, `node ${peer} refuses this node: ${message}`);
+      this.#options.logger.warn({ peer, code }, `node ${peer} refuses this node's connection: ${message}`);
     }
   }
 
@@ -245,7 +248,7 @@ export class PeerRegistry {
     try {
       memory.remember(id, ANOTHER);
     } catch (cause) {
-      logger.error({ err: cause }, 'cannot store that this node must not take part');
+      logger.error({ err: cause }, 'cannot store the record that excludes this node from the cluster');
     }
   }
 
@@ -264,13 +267,13 @@ export class PeerRegistry {
   /** Returns why a node must not be added under `id` with this incarnation; null if there is no objection. */
   objectionTo(id: NodeId, incarnation: string): CordwoodError | null {
     if (this.config.retired?.includes(id) === true) {
-      return new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new id`);
+      return new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new ID`);
     }
     const known = this.#knownIncarnation(id);
     if (known === undefined || known === incarnation) return null;
     return new CordwoodError(
       'INCARNATION_CHANGED',
-      `node ${id} is known by another data directory (${known})`,
+      `node ${id} is registered with another data directory (${known}): start it with that directory, or use a new ID`,
     );
   }
 
@@ -280,9 +283,10 @@ export class PeerRegistry {
     return {
       code: 'INCARNATION_CHANGED',
       message:
-        `node ${other.from} comes with the data directory ${other.incarnation}, but is known by ${known}: it gets no ` +
-        'votes and no entries. Start it with its old directory. If that is lost and a majority is intact, remove it and add ' +
-        'it under another number; without a majority use cordwood recover',
+        `node ${other.from} connected with the data directory ${other.incarnation}, but ` +
+        `is registered with ${known}: it gets no votes and no log entries. Start it with ` +
+        'its old directory. If that directory is lost and a majority is intact, remove ' +
+        'the node and add it under a new ID; without a majority use cordwood recover',
     };
   }
 
@@ -405,16 +409,19 @@ export class PeerRegistry {
  * @param hasServed whether the node has taken part in decisions since it started with its empty directory
  */
 function replacedMessage(id: NodeId, why: string, hasServed: boolean): string {
-  const what = `the cluster knows node ${id} by another data directory: this one has forgotten what the other promised. `;
+  const what =
+    `the cluster knows node ${id} by another data directory: this directory ` +
+    'lacks the votes and log entries that the node acknowledged before. ';
   // Nodes that know the old directory would have refused this one. So the nodes with which it made decisions had lost
   // theirs, too.
   const way = hasServed
-    ? 'Nodes with empty directories have begun a new cluster beside the old data, and what was written since is in their ' +
-      'directories only. Nothing is deleted. Stop all nodes and keep all directories; if the old ones are lost for good, ' +
-      'cordwood recover makes one cluster out of what is left (docs/recovery.md, “Two histories”)'
-    : 'Start the node with its old directory. If that is lost and a majority of the nodes is intact, start this one with --id ' +
-      `auto and an empty directory, and run: cordwood member replace ${id}. Without a majority use cordwood recover ` +
-      '(docs/recovery.md, “Quorum lost”)';
+    ? 'Nodes with empty directories have begun a new cluster beside the old data, and what ' +
+      'was written since is in their directories only. Nothing is deleted. Stop all nodes and ' +
+      'keep all directories; if the old ones are permanently lost, cordwood recover builds ' +
+      'one cluster from the remaining directories (docs/recovery.md, “Two histories”)'
+    : 'Start the node with its old directory. If that directory is lost and a majority of the nodes ' +
+      'is intact, start this node with --id auto and an empty directory, and run: cordwood member ' +
+      `replace ${id}. Without a majority use cordwood recover (docs/recovery.md, “Quorum lost”)`;
   return `${what}${way}. ${firstSentence(why)}`;
 }
 
@@ -424,9 +431,10 @@ function replacedMessage(id: NodeId, why: string, hasServed: boolean): string {
  */
 function supersededMessage(id: NodeId, why: string): string {
   return (
-    `the cluster knows node ${id} by another data directory, and refuses this one. If the cluster was restored or recovered ` +
-    'since, this directory is one of the old cluster: stop this node. Otherwise, nodes with empty directories have begun a ' +
-    'new cluster beside the old data: stop all nodes and keep all directories (docs/recovery.md, “Two histories”). ' +
+    `the cluster knows node ${id} by another data directory, and refuses this directory. If the ` +
+    'cluster was restored or recovered since, this directory belongs to the old cluster: stop ' +
+    'this node. Otherwise, nodes with empty directories have begun a new cluster beside the old ' +
+    'data: stop all nodes and keep all directories (docs/recovery.md, “Two histories”). ' +
     firstSentence(why)
   );
 }
@@ -439,8 +447,8 @@ function firstSentence(why: string): string {
 /** Returns the message of a removed node about itself. */
 function removedMessage(id: NodeId): string {
   return (
-    `node ${id} was removed from the cluster and takes no part any more. Stop it; to use the host again, start it ` +
-    'with an empty directory, an id never used before, and --join'
+    `node ${id} was removed from the cluster and no longer participates. Stop it; to use the ` +
+    'host again, start a node with an empty directory, an ID never used before, and --join'
   );
 }
 
@@ -452,7 +460,9 @@ export function lacksFeatures(
 ): (PeerRefusal & { readonly code: 'INCOMPATIBLE_VERSION' }) | null {
   const missing = features.filter((feature) => !covers(supported, feature));
   if (missing.length === 0) return null;
-  const message = `the cluster uses ${missing.join(', ')}, which node ${id} lacks: start node ${id} with the same version as the others`;
+  const message =
+    `the cluster uses ${missing.join(', ')}, which node ${id} does not ` +
+    `support: start node ${id} with the same version as the others`;
   return { code: 'INCOMPATIBLE_VERSION', message };
 }
 
@@ -464,6 +474,8 @@ export function lacksFeatures(
 export function mustKnowFeatures({ features = [] }: Config, supported: readonly string[]): void {
   const missing = features.filter((feature) => !covers(supported, feature));
   if (missing.length === 0) return;
-  const message = `the cluster uses ${missing.join(', ')}, which this program lacks: start the node with the version that the other nodes run`;
+  const message =
+    `the cluster uses ${missing.join(', ')}, which this program does not ` +
+    'support: start the node with the version that the other nodes run';
   throw new CordwoodError('INCOMPATIBLE_VERSION', message);
 }

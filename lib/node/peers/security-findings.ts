@@ -26,11 +26,11 @@ export function aboutCertificates(
   now: number = Date.now(),
 ): Finding[] {
   const topic = port === 'peer' ? 'node' : 'clients';
-  const whose = port === 'peer' ? 'for other nodes' : 'for clients';
+  const whose = port === 'peer' ? 'for peer connections' : 'for clients';
   const findings: Finding[] = [];
   if (filesFault !== null)
     findings.push(
-      warning(topic, 'CERT_FILES', `the certificate ${whose} stays as it was: ${filesFault}`, {
+      warning(topic, 'CERT_FILES', `the certificate ${whose} was not reloaded: ${filesFault}`, {
         data: { port },
       }),
     );
@@ -97,13 +97,34 @@ export function aboutNodeName({ leaf, names, origin }: Named, id: number, peerAd
   const remedy = newCertificate(names.hosts, id, host);
   if (names.nodeId !== null && names.nodeId !== id) {
     const text = `${origin} is the certificate of node ${names.nodeId}, and this is node ${id}: the other nodes refuse it`;
-    return [misfit('peer', 'warning', `${text}. Give each node its own, or make one: ${remedy}`, host)];
+    return [
+      misfit(
+        'peer',
+        'warning',
+        `${text}. Give each node its own certificate, or create one: ${remedy}`,
+        host,
+      ),
+    ];
   }
   if (isFor(leaf, host)) return [];
-  const text = `${origin} does not name ${host}, where the other nodes reach this one`;
+  const text = `${origin} does not name ${host}, the host at which the other nodes reach this node`;
   return names.nodeId === id
-    ? [misfit('peer', 'info', `${text}; they accept it for its node id. To add it: ${remedy}`, host)]
-    : [misfit('peer', 'warning', `${text}: they refuse it. Make one that does: ${remedy}`, host)];
+    ? [
+        misfit(
+          'peer',
+          'info',
+          `${text}; they accept the certificate because it has the correct node ID. To add the host: ${remedy}`,
+          host,
+        ),
+      ]
+    : [
+        misfit(
+          'peer',
+          'warning',
+          `${text}: they refuse the certificate. Create one that names the host: ${remedy}`,
+          host,
+        ),
+      ];
 }
 
 /** Returns the finding about a certificate that lacks a name. */
@@ -160,9 +181,9 @@ export interface ListeningPort {
 export function aboutOpenPeerPort({ host, port }: ListeningPort): Finding[] {
   if (isLoopback(host)) return [];
   const text =
-    'is open to the network without TLS: anyone who can reach it can pose as a node. Allow only the other nodes there, or ' +
-    'start all nodes with --certs (cordwood cert new)';
-  return [openPort('node', `the port for other nodes, ${formatAddress(host, port)}, ${text}`, 'peer')];
+    'is open to the network without TLS: anyone who can reach it can pose as a node. Restrict ' +
+    'the port to the other nodes, or start all nodes with --certs (cordwood cert new)';
+  return [openPort('node', `the peer port, ${formatAddress(host, port)}, ${text}`, 'peer')];
 }
 
 /** An update of Cordwood must not change whether a node counts as healthy, so this finding only informs. */

@@ -30,7 +30,7 @@ import { waysOut } from './loss/ways-out.ts';
 import { nextStep, type RepairFacts, type RepairState, type RepairStep, STATE_DURING } from './next-step.ts';
 
 export const REPAIRING =
-  'a page on the disk cannot be read, and this node answers again when it can, or has repaired it';
+  'a page on disk cannot be read; this node will serve requests again once it has read or repaired the page';
 
 /** In election timeouts: how long a command that has met an error of the disk waits for it to pass, before the rewind. */
 const PASSING = 2;
@@ -116,8 +116,8 @@ export class PageRepair {
       name: 'page repair',
       why: () =>
         this.state === 'healthy'
-          ? 'a peer may need an earlier state, until its repair has ended'
-          : `the repair of pages is in the state "${this.state}", until the pages are back or known to be lost`,
+          ? 'a peer may need an earlier state for its repair; the hold ends when that repair has ended'
+          : `page repair is in the state "${this.state}"; the hold ends when the pages are repaired or known to be lost`,
       applyLimit: () => this.limit,
       stopsReads: () => this.isOutOfService,
       stopsSnapshots: () => this.holdsSnapshots,
@@ -396,8 +396,9 @@ export class PageRepair {
     const end =
       late === undefined
         ? 'until all members have looked for a copy'
-        : `while node ${late} is held up at an earlier one: see cordwood explain there, or give up its copy with cordwood member remove ${late}`;
-    return `entry ${index} needs a damaged page that no node has supplied, and nothing after it is applied ${end}`;
+        : `while node ${late} is blocked at an earlier entry: run cordwood explain ` +
+          `on that node, or abandon its copy with cordwood member remove ${late}`;
+    return `entry ${index} needs a damaged page that no node has supplied, and no later entry is applied ${end}`;
   }
 
   #findSuccessors(now: number): void {

@@ -91,7 +91,10 @@ class Autopilot implements NodeService {
       throwIfAborted(signal);
       if (this.#closed.signal.aborted) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
       if (runtime.now() >= deadlineMs)
-        throw new CordwoodError('TIMEOUT', `node ${id} has caught up, but still waits for its vote`);
+        throw new CordwoodError(
+          'TIMEOUT',
+          `node ${id} has caught up, but has not been promoted to voter yet`,
+        );
       await pause(runtime, ASK_EVERY * electionTimeoutMs, signal);
     }
     this.#isSettled = true;
@@ -127,8 +130,9 @@ class Autopilot implements NodeService {
     const silent = core.config.voters.filter((id) => !liveness.isLive(id));
     if (core.leader === 0 && 2 * silent.length >= core.config.voters.length && silent.length > 0)
       messages.push(
-        `no replica can get a vote while the voters ${silent.join(', ')} are away: start replicas with their data. ` +
-          'If that data is lost, stop all replicas and run cordwood recover (docs/recovery.md, “Quorum lost”)',
+        `no replica can become a voter while the voters ${silent.join(', ')} are ` +
+          'unreachable: start replicas with their data. If that data is lost, stop ' +
+          'all replicas and run cordwood recover (docs/recovery.md, “Quorum lost”)',
       );
     const advice = this.#adviceOnClosedVoters();
     if (advice !== null) messages.push(advice);
@@ -147,10 +151,12 @@ class Autopilot implements NodeService {
     if (areOnVolume && this.#slot.standIns !== null) return null;
     const cure = areOnVolume
       ? 'pass a function that creates the machine as `machine`, and restart this replica'
-      : 'start them again, restart all replicas with a `cluster` of only those that stay, and close the others when they no longer vote';
+      : 'start the closed replicas again, restart all replicas with a `cluster` that lists ' +
+        'only the replicas to keep, and close the others when they are no longer voters';
     return (
-      `the majority was closed (${namedNodes(closed)}) and has kept its votes, because a whole cluster stops in the ` +
-      `same way. To go on with fewer replicas, ${cure} (docs/replicas.md, “Scaling down to one”)`
+      `a majority of the voters was closed (${namedNodes(closed)}). They remain voters, ` +
+      'because scaling down cannot be distinguished from stopping the whole cluster. To ' +
+      `continue with fewer replicas, ${cure} (docs/replicas.md, “Scaling down to one”)`
     );
   }
 
@@ -250,7 +256,9 @@ class Autopilot implements NodeService {
     const advice = this.#adviceOnClosedVoters();
     if (advice !== null && advice !== this.#loggedAdvice) this.#deps.logger.warn({}, advice);
     this.#loggedAdvice = advice;
-    this.#giveWayToVoter().catch((err: unknown) => this.#deps.logger.warn({ err }, 'cannot read the volume'));
+    this.#giveWayToVoter().catch((err: unknown) =>
+      this.#deps.logger.warn({ err }, 'cannot read the data volume'),
+    );
   }
 
   /**
@@ -267,7 +275,9 @@ class Autopilot implements NodeService {
     if (runtime.now() < this.#uselessAtMs) return;
     this.#uselessAtMs = runtime.now() + electionTimeoutMs;
     if (!(await this.#slot.isVoterWaiting()) || !isUseless()) return;
-    const message = `node ${id} has no vote, and no replica runs with the directory of a voter on its volume`;
-    failed(new CordwoodError('NO_LEADER', `${message}. Restart this replica: it takes that directory`));
+    const message = `node ${id} is not a voter, and its volume has a voter's data directory that no replica is using`;
+    failed(
+      new CordwoodError('NO_LEADER', `${message}. Restart this replica so that it takes over that directory`),
+    );
   }
 }

@@ -67,7 +67,7 @@ export class LastReplica {
       if (ids === null || !this.#canElectWith(ids)) return;
       logger.info(
         {},
-        `all other replicas were closed: this one runs ${namedNodes(ids)} until it has all votes`,
+        `all other replicas were closed: this replica temporarily runs ${namedNodes(ids)} until it is the only voter`,
       );
       const deadlineMs = runtime.now() + CHANGE_LIMIT * electionTimeoutMs;
       const isOver = (): boolean =>

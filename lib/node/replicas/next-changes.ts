@@ -102,7 +102,7 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
   // Once those that leave have gone, nothing could be changed any more. So this cannot wait for `replaceAfterMs`.
   const isAtRisk = spareOf(voters) < 0;
   const whyGone = ({ id, leaves }: SeenMember): string =>
-    `node ${id} ${leaves ? 'stops' : 'does not answer'}`;
+    `node ${id} ${leaves ? 'is stopping' : 'does not answer'}`;
   function* change(text: string, out: SeenMember | null, into: SeenMember | null, mayWeaken = false) {
     const next = [...voters.filter((one) => one !== out), ...(into === null ? [] : [into])];
     const answering = next.filter(({ silentMs }) => silentMs === null);
@@ -113,23 +113,33 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
   }
 
   for (const out of voters.filter((one) => one.leaves || isOverdue(one) || (isAtRisk && !isUp(one))))
-    for (const spare of spares) yield* change(`${whyGone(out)}: node ${spare.id} gets its vote`, out, spare);
+    for (const spare of spares)
+      yield* change(`${whyGone(out)}: node ${spare.id} replaces it as a voter`, out, spare);
   const mayShrinkNow = isAtRisk && voters.filter(isUp).length >= majority(LEAST_VOTERS);
   if (voters.length > LEAST_VOTERS)
     for (const out of voters.filter((one) => isOverdue(one) || (mayShrinkNow && !isUp(one))))
-      yield* change(`${whyGone(out)}, and loses its vote`, out, null);
+      yield* change(`${whyGone(out)}, and is demoted to learner`, out, null);
   // A voter that has just fallen silent may be back in a moment. Nothing below is urgent enough to risk a change now.
   if (!voters.every(isUp)) return;
   if (voters.length < wanted)
-    for (const spare of spares) yield* change(`node ${spare.id} gets a vote`, null, spare);
+    for (const spare of spares) yield* change(`node ${spare.id} becomes a voter`, null, spare);
   const unlisted = voters.filter(({ isListed }) => !isListed);
   if (voters.length > wanted)
     for (const out of [...unlisted, ...voters.toReversed()])
-      yield* change(`node ${out.id} loses its vote, because ${wanted} voters are wanted`, out, null, true);
+      yield* change(
+        `node ${out.id} is demoted to learner, because the target is ${wanted} voters`,
+        out,
+        null,
+        true,
+      );
   // Scaling down ends the replicas beyond the list, all at once.
   for (const out of unlisted)
     for (const spare of spares.filter(({ isListed }) => isListed))
-      yield* change(`node ${spare.id} is in the list, and gets the vote of node ${out.id}`, out, spare);
+      yield* change(
+        `node ${spare.id} is in the cluster list, and replaces node ${out.id} as a voter`,
+        out,
+        spare,
+      );
 }
 
 /**
@@ -146,7 +156,7 @@ function* lastVoter({ areLeaversKnown, members, voters: wanted }: Situation): Ge
 
 function* onlyVoter(last: SeenMember, members: readonly SeenMember[]): Generator<AutopilotChange> {
   if (!last.isReady || !staysAnchored(members, [last])) return;
-  const text = `all other replicas stop, so node ${last.id} is the only voter`;
+  const text = `all other replicas are stopping, so node ${last.id} becomes the only voter`;
   yield { text, target: targetOf([last], members), isUrgent: true };
 }
 
@@ -163,7 +173,9 @@ function* removals({ members, joining, replaceAfterMs }: Situation): Generator<A
     const voters = rest.filter(({ votes }) => votes);
     if (!staysAnchored(members, voters)) continue;
     const why =
-      heir === undefined ? 'has not answered for a long time' : `has left its address to node ${heir.id}`;
+      heir === undefined
+        ? 'has not answered for a long time'
+        : `has been replaced at its address by node ${heir.id}`;
     yield { text: `node ${old.id} ${why}, and is removed`, target: targetOf(voters, rest), removes: old.id };
   }
 }
@@ -176,7 +188,12 @@ function* arrivals({ members, joining }: Situation): Generator<AutopilotChange> 
     if (holder === undefined) yield { text: `node ${id} joins as a learner`, target };
     // Reached only if the holder cannot be removed, for example because it may have the only copy of CRDT data.
     else if (holder.foundAt === null)
-      yield readdressed(`node ${holder.id} has left its address to node ${id}`, members, [], [holder]);
+      yield readdressed(
+        `node ${holder.id} has been replaced at its address by node ${id}`,
+        members,
+        [],
+        [holder],
+      );
   }
 }
 

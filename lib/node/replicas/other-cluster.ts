@@ -56,10 +56,14 @@ export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files:
     if (sign.isCertain)
       throw new CordwoodError(
         'WRONG_CLUSTER',
-        `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir of its own. If it is ` +
-          'the same cluster, give this replica the name of the data, as clusterName or, to change it, as formerClusterName',
+        `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir ` +
+          'of its own. If it is the same cluster, set clusterName to the name that the data ' +
+          'was created with or, to rename the cluster, set formerClusterName to that name',
       );
-    warning ??= `this replica uses the data in ${directory}, although ${sign.why}. If that is another cluster, stop this replica, and give each cluster a dataDir and a clusterName of its own, with strictClusterName`;
+    warning ??=
+      `this replica uses the data in ${directory}, although ${sign.why}. If the ` +
+      'data belongs to another cluster, stop this replica, and give each cluster ' +
+      'a dataDir and a clusterName of its own, and set strictClusterName';
   }
   return warning;
 }
@@ -90,20 +94,27 @@ function signOfOther(
     if (first === null || wasCreatedAs(own.clusterName)) return null;
     // A directory that was copied or mounted by itself has no note either.
     if (own.isStrict === true && !isVouchedFor && !wasCreatedAs(''))
-      return { why: 'it was created with another clusterName', isCertain: true };
+      return { why: 'the directory was created with another clusterName', isCertain: true };
     if (own.hasNames)
-      return { why: 'it was created with other settings or another clusterName', isCertain: false };
+      return {
+        why: 'the directory was created with other settings or another clusterName',
+        isCertain: false,
+      };
     const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
-    const why = 'it was created with another clusterName and other addresses';
+    const why = 'the directory was created with another clusterName and other addresses';
     if (isApart(known)) return { why, isCertain: isCurrent };
     // Earlier versions ignored a change of the name.
-    return wasCreatedAs('') ? null : { why: 'it was created with another clusterName', isCertain: false };
+    return wasCreatedAs('')
+      ? null
+      : { why: 'the directory was created with another clusterName', isCertain: false };
   }
   if (name === own.clusterName) {
     const isDoubtful = name === '' && isCurrent && isApart(list);
-    return isDoubtful ? { why: `its replica runs with the list ${list!.join(',')}`, isCertain: false } : null;
+    return isDoubtful
+      ? { why: `the directory's replica runs with the cluster list ${list!.join(',')}`, isCertain: false }
+      : null;
   }
-  const why = `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`;
+  const why = `the directory has ${nameText(name)}, but this replica has ${nameText(own.clusterName)}`;
   if (name !== '' && (note.isStrict === true || own.isStrict === true)) return { why, isCertain: true };
   // Without two lists to compare, a cluster that gets its first name, or takes that back, looks the same as a stranger.
   const mayBeRenamed = name === '' || (own.clusterName === '' && note.wasUnnamed === true);

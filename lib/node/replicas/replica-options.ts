@@ -86,8 +86,8 @@ const RULES: Rules<
     'autopilot' | 'id' | 'voters' | 'instance' | 'replaceAfterMs' | 'formerClusterName' | 'strictClusterName'
   >
 > = {
-  autopilot: { form: 'true, or left out', fits: (value) => value === true },
-  id: { form: "'auto' or left out, because the autopilot chooses it", fits: (value) => value === 'auto' },
+  autopilot: { form: 'true, or omitted', fits: (value) => value === true },
+  id: { form: "'auto' or omitted, because the autopilot chooses it", fits: (value) => value === 'auto' },
   voters: wholeNumber(1, MAX_MEMBERS),
   instance: wholeNumber(0, MAX_MEMBERS - 1),
   replaceAfterMs: timeMs,
@@ -120,7 +120,8 @@ export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
   if (strictClusterName === true && (options.clusterName ?? '') === '')
     throw badOption('strictClusterName', 'needs a clusterName');
   for (const name of ['join', 'joinTimeoutMs', 'waitForAddress'])
-    if (Reflect.get(options, name) !== undefined) throw badOption(name, 'has no meaning for replicas');
+    if (Reflect.get(options, name) !== undefined)
+      throw badOption(name, 'does not apply to replicas with autopilot: remove the option');
   if ((cluster === undefined) === (voters === undefined))
     throw badOption(
       id === undefined ? 'autopilot' : "id 'auto'",
@@ -129,10 +130,13 @@ export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
   if (cluster === undefined && peerAddress !== undefined)
     throw badOption(
       'peerAddress',
-      'needs cluster: replicas that share dataDir are found at their peerListen',
+      'needs the cluster option: replicas that share dataDir are found at their peerListen address',
     );
   if (cluster === undefined && options.tls !== undefined)
-    throw badOption('tls', 'needs cluster, because certificates are checked against its addresses');
+    throw badOption(
+      'tls',
+      'needs the cluster option, because certificates are checked against its addresses',
+    );
   const common = { ...rest, machine: typeof rest.machine === 'function' ? rest.machine() : rest.machine! };
   resolveOptions({ ...common, id: 1, cluster: cluster ?? ['127.0.0.1:0'] });
   if (peerAddress !== undefined)

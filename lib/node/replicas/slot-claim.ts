@@ -44,7 +44,10 @@ export class SlotClaim {
   async tell(fields: Note): Promise<void> {
     if (this.#released !== null) return;
     await this.write(fields).catch((err: unknown) =>
-      this.#deps.logger.warn({ err }, 'cannot leave a note for the other replicas'),
+      this.#deps.logger.warn(
+        { err },
+        'cannot write the file that describes this replica to the other replicas',
+      ),
     );
   }
 

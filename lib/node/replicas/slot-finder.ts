@@ -135,7 +135,10 @@ export class SlotFinder {
       ...(takesAny ? furtherEmptySlots(slots, placement) : []),
     ]);
     if (claim !== null) return claim;
-    throw new CordwoodError('DIRECTORY_LOCKED', `other replicas have all slots in ${volume.files.path}`);
+    throw new CordwoodError(
+      'DIRECTORY_LOCKED',
+      `all slots (replica data directories) in ${volume.files.path} are in use by other replicas`,
+    );
   }
 
   async #claimAny(candidates: readonly Candidate[]): Promise<SlotClaim | null> {
@@ -215,7 +218,7 @@ export class SlotFinder {
       const occupant = await this.#ask([node.peerAddress], { waits: node });
       if (occupant !== null && occupant.nodeId !== 0) return null;
       await pause(host.runtime, RETRY_MS);
-      throwIfAborted(signal, 'the start was given up');
+      throwIfAborted(signal, 'startup was aborted');
     }
   }
 

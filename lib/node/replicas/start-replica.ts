@@ -60,7 +60,7 @@ class OtherSlot extends Error {
   readonly next: SlotClaim | null;
 
   constructor(next: SlotClaim | null) {
-    super('the replica takes another slot');
+    super('the replica is switching to another slot (data directory)');
     this.next = next;
   }
 }
@@ -224,7 +224,7 @@ class ReplicaStart<Node extends Closable> {
       if (isAlone && error !== null) throw error;
       if (this.#reported.has(slot)) continue;
       this.#reported.add(slot);
-      const advice = 'It is left as it is: delete it when the cluster works again';
+      const advice = 'The directory is left unchanged: delete it when the cluster works again';
       logger.error({}, `${volume.files.directoryOf(slot)} is damaged: ${damage}. ${advice}`);
     }
   }

@@ -217,7 +217,7 @@ export class Steering {
       if (isOvertaken || signal.aborted) return;
       const command =
         removes === undefined ? '' : `: ${shellCommand('cordwood', 'member', 'remove', removes, '--force')}`;
-      const message = `this change of the members has to wait: ${text}. ${error.message}${command}`;
+      const message = `this membership change is postponed: ${text}. ${error.message}${command}`;
       if (this.#refused.get(text)?.message !== message) logger.warn({ code: error.code }, message);
       this.#refused.set(text, { untilMs: runtime.now() + REFUSED_FOR * electionTimeoutMs, message });
     }

@@ -67,7 +67,10 @@ export class SystemVolumeFiles implements VolumeFiles {
     const single = identityIn(this.path);
     if (single === null) return;
     const advice = `move its files to ${this.directoryOf(single.nodeId)}`;
-    throw badOption('dataDir', `is the directory of one node: ${advice}`);
+    throw badOption(
+      'dataDir',
+      `is the data directory of a single node, but replicas use one subdirectory each: ${advice}`,
+    );
   }
 
   directoryOf(slot: number): string {

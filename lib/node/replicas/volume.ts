@@ -152,7 +152,7 @@ export class Volume {
     const why =
       note === undefined
         ? `is not running on ${this.files.path}`
-        : `is on the loopback of ${note.machine!}: give all replicas a peerListen that the others can reach`;
+        : `listens on the loopback interface of ${note.machine!}: give all replicas a peerListen that the others can reach`;
     const listened = this.describe(name);
     const who = listened === undefined ? name.replace(/\..*\.invalid:1$/, '') : `the replica at ${listened}`;
     throw new CordwoodError('UNREACHABLE', `${who} ${why}`);

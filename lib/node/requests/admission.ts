@@ -250,7 +250,14 @@ export class Admission {
     const known = state.answerOfKey(key, state.digestOf(bytes, at + KEY_AT + key.length, next));
     if (known === undefined) return false;
     if (sink.out.position > MAX_REPEATED_BYTES) {
-      replies.refuseRun(bytes, at, next, sink, Status.busy, 'too many answers wait to be sent');
+      replies.refuseRun(
+        bytes,
+        at,
+        next,
+        sink,
+        Status.busy,
+        'too many responses are waiting to be sent to this client: read them, and retry',
+      );
     } else {
       encodeResponse(sink.out, frameRequestId(bytes, at), known.status as Status, known.body);
       replies.touch(sink);

@@ -138,6 +138,14 @@ export class DeferredWrites {
     const { connected, replies } = this.#deps;
     if (sink.peer === undefined || (connected.has(sink.peer) && this.#leads))
       this.#passOn(frame, 0, frame.length, sink);
-    else replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'the take must be sent again');
+    else
+      replies.refuseRun(
+        frame,
+        0,
+        frame.length,
+        sink,
+        Status.noLeader,
+        'the leader changed or was disconnected while the take request was waiting: send it again',
+      );
   }
 }

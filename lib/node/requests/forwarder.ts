@@ -115,7 +115,8 @@ export class Forwarder {
    */
   lost(leader: NodeId): void {
     for (const [token, run] of this.#runs) {
-      if (run.leader === leader) this.#giveUp(token, run, 'the leader was lost before it answered');
+      if (run.leader === leader)
+        this.#giveUp(token, run, 'the connection to the leader was lost before it answered');
     }
   }
 
@@ -224,7 +225,9 @@ function framesOf(bytes: Uint8Array, start: number, end: number): Uint8Array[] {
 /** Returns an error that replaces the answer at `at`. Without it, the answers after it would not arrive, either. */
 function tooLarge(answers: Uint8Array, at: number): Uint8Array {
   const out = new ByteWriter(64);
-  const text = 'it ran, and only the leader can answer: the answer is too large to be passed on';
+  const text =
+    'the request ran, but its response is too large to be forwarded: ' +
+    'only a client connected to the leader can receive it';
   encodeErrorResponse(out, frameRequestId(answers, at), Status.unknown, 'TOO_LARGE', text);
   return out.take();
 }

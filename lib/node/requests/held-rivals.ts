@@ -119,7 +119,8 @@ export class HeldRivals {
       this.#bytes -= frame.length + OVERHEAD_BYTES;
       if (sink === null) continue;
       if (core.role === 'leader') this.#passOn(frame, 0, frame.length, sink);
-      else replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'this node no longer leads');
+      else
+        replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'this node is no longer the leader');
       loop.wake();
     }
   }

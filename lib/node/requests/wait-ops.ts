@@ -44,7 +44,7 @@ export function beginWait(
   const ticket = request.string('ticket', MAX_TICKET_LENGTH);
   const command = request.get('command');
   if (!(command instanceof Uint8Array) || command.length > MAX_COMMAND_BYTES)
-    throw badValue(`command must be bytes, at most ${MAX_COMMAND_BYTES}`);
+    throw badValue(`command must be a byte string of at most ${MAX_COMMAND_BYTES} bytes`);
   const wait = {
     command: copyOf(command, 0, command.length),
     waitMs: request.integer('waitMs', MAX_ADMIN_WAIT_MS),

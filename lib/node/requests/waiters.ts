@@ -75,7 +75,7 @@ export class Waiters {
         return;
       }
       const message =
-        "clients cannot wait for what this command takes, or the machine lacks the command's part";
+        'this command does not support blocking waits, or the state machine lacks the part that handles it';
       throw new CordwoodError('UNSUPPORTED', message);
     }
     // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be
@@ -83,7 +83,7 @@ export class Waiters {
     this.leave(request.ticket);
     const namespace = namespaceOfRequest(request.command, 0, request.command.length);
     if (!this.#bytes.hasRoomFor(namespace))
-      throw new CordwoodError('BUSY', 'too many clients wait for something to take');
+      throw new CordwoodError('BUSY', 'too many clients are waiting in blocking take requests: retry later');
     const { command, waitMs, waitedMs, ticket, key, isGone, settle, fail } = request;
     const watch = this.#lineOf(command, namespace);
     const line = watch.item;
@@ -207,5 +207,5 @@ function bytesOf({ command, key, ticket }: Waiter | TakeRequest): number {
 }
 
 function notLeader(): CordwoodError {
-  return new CordwoodError('NOT_LEADER', 'this node does not lead');
+  return new CordwoodError('NOT_LEADER', 'this node is not the leader');
 }

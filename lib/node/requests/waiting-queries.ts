@@ -69,7 +69,14 @@ export class WaitingQueries {
     if (!(waitMs > 0)) return false;
     const namespace = namespaceOfRequest(bytes, start + FRAME_HEADER_BYTES, end);
     if (!this.#bytes.hasRoomFor(namespace)) {
-      replies.refuseRun(bytes, start, end, sink, Status.busy, 'too many queries wait for changes');
+      replies.refuseRun(
+        bytes,
+        start,
+        end,
+        sink,
+        Status.busy,
+        'too many queries are waiting for changes: retry later',
+      );
       return true;
     }
     const dueMs = clock.now + waitMs;
@@ -132,7 +139,7 @@ export class WaitingQueries {
     if (sink === null) return 0;
     const given = sink as { mayRead?: boolean | Sink['mayRead'] };
     if ((typeof given.mayRead === 'function' ? given.mayRead(frame) : given.mayRead) === false) {
-      const message = 'permission to read was taken away while this query waited';
+      const message = 'read permission was revoked while this query was waiting';
       replies.refuseRun(frame, 0, frame.length, sink, Status.unauthorized, message);
       return 0;
     }
@@ -145,7 +152,14 @@ export class WaitingQueries {
     if (query.isHeld) return nowMs + FULL_MS;
     // "Nothing has changed" would be false on a node that is cut off: its clients must look for another one.
     if (nowMs >= dueMs && core.leader === 0) {
-      replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'this node may miss changes');
+      replies.refuseRun(
+        frame,
+        0,
+        frame.length,
+        sink,
+        Status.noLeader,
+        'this node has no leader, so it may miss changes: retry on another node',
+      );
       return 0;
     }
     state.query(frame, 0, frame.length, sink.out, checked);

@@ -14,7 +14,7 @@ import { namedNodes } from '../../util/text.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { NodeService, ServiceDefinition, ServiceDeps } from './node-service.ts';
 
-const ADVICE = "start it with RaftNode of 'cordwood'";
+const ADVICE = "start the node with the RaftNode of 'cordwood', which includes CRDTs";
 
 /**
  * Stands in when no service of a node owns the journal. The journal's files and frames are released formats of the
@@ -61,8 +61,8 @@ class UnownedJournal implements NodeService {
     const others = leaving.filter((id) => id !== this.#node.id);
     if (others.length === 0 || this.#holders.size === 0) return;
     const message =
-      `${namedNodes(others)} may have changes of CRDTs that no other node has, and the leader runs without CRDTs: ` +
-      'transfer leadership to a node with them, or use --force to give them up';
+      `${namedNodes(others)} may have CRDT changes that no other node has, and the leader runs without ` +
+      'CRDTs: transfer leadership to a node with CRDTs, or use --force to discard those changes';
     throw new CordwoodError('UNSUPPORTED', message);
   }
 
@@ -73,7 +73,7 @@ class UnownedJournal implements NodeService {
 
   findings(): Finding[] {
     if (this.#holders.size === 0) return [];
-    const message = `this node runs without CRDTs, and keeps no copy of those of ${namedNodes([...this.#holders])}: ${ADVICE}`;
+    const message = `this node runs without CRDTs, and keeps no copy of the CRDT data of ${namedNodes([...this.#holders])}: ${ADVICE}`;
     return [warning('node', 'SETUP', message)];
   }
 

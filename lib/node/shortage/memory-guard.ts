@@ -136,8 +136,8 @@ export class MemoryGuard {
     if (this.#status === undefined || this.#status.fill < LOW_FILL) return [];
     const { fill, limitBytes } = this.#status;
     const message =
-      `with room for snapshots, this node needs ${Math.floor(100 * fill)} % of its memory of ` +
-      `${Math.round(limitBytes / MIB)} MiB, and refuses more data at 100 %: ${advice}`;
+      `including headroom for snapshots, this node needs ${Math.floor(100 * fill)} % of its memory ` +
+      `limit of ${Math.round(limitBytes / MIB)} MiB, and refuses more data at 100 %: ${advice}`;
     return [warning('node', 'MEMORY_LOW', message, { data: { fill, limitBytes } })];
   }
 

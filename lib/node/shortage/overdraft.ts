@@ -5,7 +5,7 @@ import type { CommonDeps } from '../common-deps.ts';
 /** In election timeouts: how long the cleaner must have lacked room. It doubles with each rewind that has not helped. */
 const PATIENCE = 5;
 
-const GOING_BACK = 'the changed pages do not fit on the disk, so the log is applied again in steps';
+const GOING_BACK = 'the modified pages do not fit on the disk, so the node replays its log in smaller steps';
 
 export interface OverdraftDeps extends Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> {
   readonly applier: { readonly applied: Index };

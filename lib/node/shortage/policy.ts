@@ -62,9 +62,10 @@ const SHORT_BYTES = 1024;
 
 const REASONS = {
   addsData: 'so commands that add data are refused, while those that remove data are accepted',
-  addedData: 'and commands of this kind have added data, while others are accepted',
+  addedData:
+    'and commands of this kind are refused because they have added data before, while other commands are accepted',
   noReserve: 'and the reserve for results, logs and settings is used up',
-  narrowMargin: 'and what is left is kept for short commands that remove data',
+  narrowMargin: 'and the remaining space is reserved for short commands that remove data',
   cacheWrite: 'so cache writes are refused, and the remaining space is kept for other data',
   noMargin: 'so all commands are refused',
 };

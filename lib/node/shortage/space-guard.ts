@@ -132,7 +132,7 @@ export class SpaceGuard {
     if (low)
       logger.error(
         { freeBytes, mark },
-        'the disk is nearly full: this node stops leading if another node can take over',
+        'the disk is nearly full: this node transfers leadership if another node can take over',
       );
     else logger.info({ freeBytes }, 'there is enough space on the disk again');
     return true;

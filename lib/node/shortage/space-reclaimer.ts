@@ -87,7 +87,7 @@ export class SpaceReclaimer {
     this.#early = new EarlyReclaim(deps);
     deps.holds.register({
       name: 'disk space',
-      why: () => 'the disk is nearly full, until a snapshot or an operator has made room',
+      why: () => 'the disk is nearly full; the hold ends when a snapshot or an operator has freed space',
       applyLimit: () => this.limit,
     });
   }

@@ -13,14 +13,14 @@ const FILES_PER_TURN = 32;
  */
 const VALID = 10;
 
-const GIVE_UP = `create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
-export const GIVE_UP_ALL: string = `To give up all files that are missing or cut short, ${GIVE_UP}`;
+const GIVE_UP = `create the empty file ${PAGES_GONE_FILE} in the node's data directory, and restart the node`;
+export const GIVE_UP_ALL: string = `To declare all missing or truncated page files lost, ${GIVE_UP}`;
 
 /** Each ends a sentence about a page file. */
 export const ABSENCES: Readonly<Record<Absence, string>> = {
-  missing: `is missing (move it back, or give up all files that are missing or cut short: ${GIVE_UP})`,
-  'given up': 'has been given up',
-  cut: 'is cut short (if you have all of it, stop the node and put it back)',
+  missing: `is missing (move it back, or declare all missing or truncated page files lost: ${GIVE_UP})`,
+  'given up': 'has been declared lost',
+  cut: 'is truncated (if you have a complete copy, stop the node and put that copy back)',
   forbidden: 'cannot be opened (check that it is a file which the node may read and write)',
 };
 
@@ -37,8 +37,8 @@ export function isCutShort({ absence, isCorrupt }: BadPage): boolean {
 /** Ends a sentence about a node, and says what its operator should do. */
 export function cannotOpen({ number }: Pick<PageFile, 'number'>): string {
   return (
-    `cannot open ${PAGE_DIRECTORY}/${number}.pages. ` +
-    `Move that file back if it is missing, or correct its permissions. If it is of no more use, remove it. ${GIVE_UP_ALL}`
+    `cannot open ${PAGE_DIRECTORY}/${number}.pages. Move that file back if it is missing, or ` +
+    `correct its permissions. If the file is no longer usable, remove it. ${GIVE_UP_ALL}`
   );
 }
 

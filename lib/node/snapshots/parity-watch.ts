@@ -8,7 +8,9 @@ type Options = Pick<ResolvedOptions, 'logger' | 'runtime'>;
 
 /** Says that a file has no parity. `fault` is the reason. */
 export function lacksParity(what: string, fault: string): Finding {
-  const text = `${what} has no parity file, so this node could not repair damage in it by itself: ${fault}. That is tried again every ${RETRY_MS / 1000} s`;
+  const text =
+    `${what} has no parity file, so this node could not repair damage in it locally: ` +
+    `${fault}. The node retries writing the parity file every ${RETRY_MS / 1000} s`;
   return warning('disk', 'PARITY_MISSING', text);
 }
 

@@ -62,7 +62,7 @@ export class RestoreOnStart {
       this.state.restoreWithPages(this.#watched(pieces), pages),
     );
     if (this.state.appliedIndex !== index) {
-      const text = `it is named for index ${index} and holds the state at ${this.state.appliedIndex}`;
+      const text = `the file is named for index ${index}, but holds the state at index ${this.state.appliedIndex}`;
       throw new CordwoodError('SNAPSHOT_DAMAGED', `snapshot: ${text}`);
     }
   }

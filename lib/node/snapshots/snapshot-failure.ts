@@ -4,8 +4,8 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 /** The next step after a failed snapshot, by the code of the error. */
 const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
   ['DISK_FULL', 'free up space on the disk of this node'],
-  ['LOG_FAILED', 'look at the disk of this node, then restart it'],
-  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: a file on it is damaged'],
+  ['LOG_FAILED', 'check the disk of this node, then restart the node'],
+  ['SNAPSHOT_DAMAGED', 'check the disk of this node: a file on it is damaged'],
   ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
 ]);
 
@@ -27,7 +27,7 @@ export function nextStep(failure: Error): string {
 /** Describes failed snapshots. `inARow` is how many have failed since the last successful one. */
 export function failedSnapshots(failure: Error, inARow: number): Finding {
   const what = inARow === 1 ? 'the last snapshot' : `the last ${inARow} snapshots`;
-  const message = `${what} could not be taken: ${failure.message}. The log grows until one can: ${nextStep(failure)}`;
+  const message = `${what} could not be taken: ${failure.message}. The log grows until a snapshot succeeds: ${nextStep(failure)}`;
   // A single failure may go away by itself.
   return (inARow > 1 ? problem : warning)('node', 'SNAPSHOT_FAILED', message);
 }

@@ -194,7 +194,8 @@ export class SnapshotReceiver {
       totalBytes,
     } = staging;
     if (chunk.index !== meta.index || chunk.term !== meta.term || chunk.offset !== staging.offset) return;
-    if (chunk.offset + content.length > totalBytes) throw new RangeError('more bytes than announced');
+    if (chunk.offset + content.length > totalBytes)
+      throw new RangeError('the snapshot has more bytes than its sender announced');
     await staging.writer.write(content);
     staging.offset += content.length;
     this.#ack(from, meta, staging.offset, SnapshotStatus.more);
@@ -231,14 +232,17 @@ export class SnapshotReceiver {
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
       const isCurrent = repair.wants(meta.index) && core.termAt(meta.index) === meta.term;
       if (mayLose && isCurrent && repair.isOptional)
-        throw new CordwoodError('BUSY', 'the snapshot has damage');
+        throw new CordwoodError('BUSY', 'the offered snapshot contains damaged data');
       const slots = new Set(damagedSlots);
       const damagedFiles = [{ number: 0, slot: 0 }, ...theirs].flatMap(({ number, slot }) =>
         slots.has(slot) ? number : [],
       );
       const offer = { from, index: meta.index, bytes: totalBytes, isLogCurrent: isCurrent, damagedFiles };
       if (mayLose && holds.stopsDamagedInstall(offer))
-        throw new CordwoodError('BUSY', 'the state has not been saved yet');
+        throw new CordwoodError(
+          'BUSY',
+          'this node must save a copy of its state before it installs a damaged snapshot',
+        );
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });
       this.#record('began to receive', { from, manifest });
@@ -322,14 +326,14 @@ export async function installSnapshot(
   }
   options.logger.info(
     { index: meta.index, term: meta.term },
-    rewinds ? 'going back to the snapshot, to apply the log again' : 'installing a snapshot',
+    rewinds ? 'reloading the snapshot in order to replay the log' : 'installing a snapshot',
   );
   try {
     await state.restoreWithPages(readAll(reader, options.runtime), reader.snapshot.pages ?? []);
     if (state.appliedIndex !== meta.index)
       throw new CordwoodError(
         'SNAPSHOT_DAMAGED',
-        `it holds the state at ${state.appliedIndex}, not ${meta.index}`,
+        `the snapshot holds the state at index ${state.appliedIndex}, not ${meta.index}`,
       );
   } catch (error) {
     // The old state may be partly replaced, so nothing can be served from it.

@@ -64,7 +64,8 @@ export class SnapshotRounds {
     this.#deps = deps;
     deps.holds.register({
       name: 'snapshot round',
-      why: () => 'the members save the same entry, until this node has begun its snapshot',
+      why: () =>
+        'the members are taking a snapshot at the same log entry; the hold ends when this node has started its snapshot',
       applyLimit: () => this.limit,
     });
   }

@@ -314,7 +314,7 @@ export class Snapshots {
     } catch (error) {
       options.logger.warn(
         { err: error },
-        'no snapshot could be taken at the stop, so the next start replays the log',
+        'no snapshot could be taken at shutdown, so the next start replays the log',
       );
     }
   }
@@ -474,7 +474,7 @@ export class Snapshots {
     const mib = (count: number): number => Math.round(count / 2 ** 20);
     throw new CordwoodError(
       'DISK_FULL',
-      `it needs about ${mib(bytes)} MiB, and ${mib(space.freeBytes)} MiB are free`,
+      `the snapshot needs about ${mib(bytes)} MiB, and ${mib(space.freeBytes)} MiB are free`,
     );
   }
 
@@ -522,9 +522,11 @@ export class Snapshots {
 }
 
 const READS_FAIL =
-  'reads of a page file keep failing. Its data may be intact, and moves to another file as a precaution: check the disk and the limit of open files';
+  'reads of a page file keep failing. Its data may be intact, and is being moved ' +
+  'to another file as a precaution: check the disk and the open file limit';
 const TOO_SLOW =
-  'the log grows faster than a snapshot is written: look at the disk of this node, and at what else uses it; or send less';
+  'the log grows faster than a snapshot is written: check the disk ' +
+  'of this node and what else uses it, or reduce the write rate';
 const TOO_LARGE =
-  'the state is large for defineMachine: each snapshot encodes it at once, and the node does nothing else meanwhile. ' +
-  'Keep less in it, or use collections (docs/embedding.md)';
+  'the state is large for defineMachine: each snapshot encodes the whole state in one step, which ' +
+  'blocks the node. Keep less data in the state, or use collections (docs/embedding.md)';

@@ -59,7 +59,7 @@ export class StateRepair {
     if (this.wantedIndex > 0) return;
     this.#deps.options.logger.warn(
       {},
-      "a damaged page cannot be repaired by itself, so this node fetches the leader's data",
+      "a damaged page cannot be repaired individually, so this node fetches the leader's data",
     );
     this.isForPage = true;
     this.#keepAsking(failure, mayLeadMs, fromIndex);

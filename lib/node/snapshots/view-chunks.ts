@@ -48,7 +48,7 @@ export async function* viewChunks(
       }
       const fetched = reader?.fetch() ?? null;
       for (const text of reader?.lost.splice(0) ?? []) {
-        logger.warn({}, `A backup is made without this. ${text}`);
+        logger.warn({}, `The backup omits unreadable data. ${text}`);
         lost.push(text);
       }
       if (step.done === true) return;
@@ -85,7 +85,7 @@ export async function* viewChunks(
     }
   } catch (cause) {
     if (!(cause instanceof UnreadablePage)) throw cause;
-    throw new CordwoodError('BUSY', `${cause.message} Repeat the backup, or ask another node.`, { cause });
+    throw new CordwoodError('BUSY', `${cause.message} Retry the backup, or use another node.`, { cause });
   } finally {
     chunks?.return?.();
   }

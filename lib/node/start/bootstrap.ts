@@ -421,7 +421,7 @@ function claimMachine(machine: StateMachine): void {
   if (claimed.has(machine)) {
     throw badOption(
       'machine',
-      'holds the state of another node, or of an earlier start: make a new one for each start',
+      'holds the state of another node, or of an earlier start: create a new state machine for each start',
     );
   }
   claimed.add(machine);

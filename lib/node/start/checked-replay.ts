@@ -183,16 +183,18 @@ function termAt({ damage, lastIndex, termRuns }: Recovery, index: Index): Term {
 
 function adviceOf(path: string, restoresItself: boolean): string {
   const accept =
-    'If the code is the same, the command uses a clock or random numbers; to accept what it does now,';
+    'If the code is unchanged, the command uses a clock or random numbers; to accept its new result,';
   if (restoresItself)
     return (
-      'Deploy the code that ran before. To change a command, raise version, and keep the old behaviour while meta.version ' +
-      `is the old one. ${accept} set backupTo.acceptOtherReplay, and remove ${path} if the disk lasts until the next start.`
+      "Deploy the code that ran before. To change a command, increase the state machine's version, " +
+      `and keep the old behaviour while meta.version is the old version. ${accept} set backupTo.acceptOtherReplay, ` +
+      `and remove ${path} if the disk persists until the next start.`
     );
   return (
-    'Start the node once with the code that it ran before, and stop it with node.close(): then nothing is left to replay. ' +
-    'If pages were being repaired, start all nodes like that, and first wait until they are ready. ' +
-    `After a restore, that is the code of the restored time. ${accept} so that what it answered then is lost, ` +
-    `stop all nodes, and run cordwood settle --keep ID --accept-other-replay DIR on the data directory of each.`
+    'Start the node once with the code that it ran before, and stop it with node.close(): then nothing ' +
+    'is left to replay. If pages were being repaired, start all nodes with that code, and wait until ' +
+    'they are ready before you stop them. After a restore, use the code that ran at the restored ' +
+    `point in time. ${accept} which discards the original result, stop all nodes, and run cordwood ` +
+    'settle --keep ID --accept-other-replay DIR on the data directory of each.'
   );
 }

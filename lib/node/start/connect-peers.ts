@@ -135,7 +135,7 @@ async function listenByName(
     logger.warn(
       { listening: formatAddress(transport.host, transport.port) },
       `${parseAddress(listenAddress).host} resolves to a loopback address, where the other nodes cannot ` +
-        'reach this one: it listens for them on all addresses. Choose one with --peer-listen',
+        'reach this node, so it listens for them on all addresses. Choose an address with --peer-listen',
     );
     return transport;
   } catch (error) {
@@ -151,8 +151,9 @@ async function listenByName(
  */
 function begunWithout(peer: NodeId): string {
   return (
-    `The cluster has begun without node ${peer}, which this node has never met. If that node has data from before, stop all ` +
-    'nodes now and start it first: writes until then will not be part of its history'
+    `The cluster has started without node ${peer}, which this node has never ` +
+    'been connected to. If that node has existing data, stop all nodes now and ' +
+    'start it first: writes made until then will not be part of its history'
   );
 }
 
@@ -225,16 +226,18 @@ export function compareClusters(own: Introduction, other: Introduction): string 
   }
   if (oneRuns && isPart(running, fresh)) return grown(running, fresh, lists);
   return (
-    `the --cluster lists differ (${lists}): each node takes part in a cluster of its own. Start them with the same list, ` +
-    'in the same order'
+    `the --cluster lists differ (${lists}): each node belongs to a separate ` +
+    'cluster. Start them with the same list, in the same order'
   );
 }
 
 /** The likely cause if only one of two nodes has data: the id of a cluster comes from its first list, not the present one. */
 function emptied({ nodeId }: Introduction): string {
   return (
-    `node ${nodeId} has started with an empty directory. Start it with its old one, or if that is lost with --id auto, and ` +
-    `run: ${shellCommand('cordwood', 'member', 'replace', nodeId)}. If it never had one, `
+    `node ${nodeId} has started with an empty directory. Start it with its old ` +
+    'directory. If that is lost, start it with --id auto and run: ' +
+    `${shellCommand('cordwood', 'member', 'replace', nodeId)}. If it never had ` +
+    'a directory, '
   );
 }
 
@@ -252,7 +255,8 @@ function grown(running: Introduction, fresh: Introduction, lists: string): strin
   const addr = running.clientAddress === '' ? [] : ['--addr', running.clientAddress];
   const add = shellCommand('cordwood', 'member', 'add', nodeId, peerAddress, ...addr);
   return (
-    `the --cluster lists differ (${lists}): node ${running.nodeId} is already running, and node ${nodeId} was started as one of a ` +
-    `new cluster. To add it, start it with --join and an empty directory, and then run: ${add}`
+    `the --cluster lists differ (${lists}): node ${running.nodeId} is already ` +
+    `running, and node ${nodeId} was started as a member of a new cluster. To ` +
+    `add it, start it with --join and an empty directory, and then run: ${add}`
   );
 }

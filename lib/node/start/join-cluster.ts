@@ -31,13 +31,13 @@ export async function joinCluster(
   mustBeOneCluster(members);
   const { config, clusterId } = newestOf(members);
   if (config.retired?.includes(id) === true) {
-    const message = `node ${id} was removed from this cluster: use an id that was never used`;
+    const message = `node ${id} was removed from this cluster: use an ID that was never used`;
     throw new CordwoodError('ID_RETIRED', message);
   }
   if (config.members.some((member) => member.id === id)) {
     const message =
-      `node ${id} is a member of this cluster already, with another data directory than this new one: start it with ` +
-      'that, or remove the member and join under an id that was never used';
+      `node ${id} is a member of this cluster already, with another data directory than this new one: start ` +
+      'it with its original directory, or remove the member and join under an ID that was never used';
     throw new CordwoodError('INCARNATION_CHANGED', message);
   }
   mustKnowFeatures(config, options.features);

@@ -1,7 +1,7 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { diskError, lackedDescriptors } from '../../log/disk/disk-error.ts';
 
-const RAISE_LIMIT = 'Raise the limit of open files (ulimit -n), or close some, then start the node again';
+const RAISE_LIMIT = 'Raise the open file limit (ulimit -n), or close some files, then start the node again';
 const CHECK_DISK =
   'The data may well be intact: first check the disk and the kernel log, then start the node again';
 

@@ -37,6 +37,6 @@ export async function takeOver<T>(takeover: Takeover, open: () => Promise<T>): P
       }
     }
     await pause(runtime, RETRY_MS);
-    throwIfAborted(signal, 'the start was given up');
+    throwIfAborted(signal, 'startup was aborted');
   }
 }

@@ -98,8 +98,9 @@ function aboutUnverifiedPages({ core, log, state }: DescribedNode): Finding[] {
   const isVerified = log.stats.verifiedMs !== undefined && !state.pager.bad.isSearching;
   if (bytes === 0 || isVerified || core.config.members.length < 2) return [];
   const message =
-    `this node has not yet verified its ${Math.ceil(bytes / 2 ** 20)} MiB of page files since its start. Keep the remaining nodes ` +
-    'running until it has: a recovery would now lose what they can still repair';
+    `this node has not yet verified its ${Math.ceil(bytes / 2 ** 20)} MiB of page files ` +
+    'since its start. Keep the remaining nodes running until the verification has finished: ' +
+    'running cordwood recover now would lose data that they can still repair';
   return [warning('disk', 'PAGES_UNVERIFIED', message, { data: { bytes } })];
 }
 
@@ -110,7 +111,7 @@ function aboutMembers({ core, membership }: DescribedNode): Finding[] {
   const message =
     outgoing.length > 0
       ? `the voters are being changed from ${outgoing.join(', ')} to ${voters.join(', ')}`
-      : 'a change of the members is under way';
+      : 'a membership change is in progress';
   return [info('members', 'CHANGING', message, { data: { voters, outgoing } })];
 }
 
@@ -160,7 +161,9 @@ function aboutIdentities({ core, options, connected, reports }: DescribedNode): 
     );
   });
   return others.map(({ id: peer }) => {
-    const message = `node ${peer} has a different --auth file from this node, or none: clients may do more or less there`;
+    const message =
+      `node ${peer} has a different --auth file from this node, or ` +
+      'none: clients may have different permissions on that node';
     return warning('clients', 'AUTH_DIFFERS', message, { peer });
   });
 }
@@ -180,9 +183,9 @@ function aboutLeader(node: DescribedNode): Finding {
   }
   if (config.voters.length === 0) {
     if (options.slot !== null)
-      return problem('leader', 'NOT_ADDED', 'this replica waits for a leader to add it');
+      return problem('leader', 'NOT_ADDED', 'this replica is waiting for a leader to add it');
     const advice = options.join?.advice ?? new JoinAdvice(options.id, options.peerAddress);
-    return problem('leader', 'NOT_ADDED', `this node waits to be added: ${advice.text}`);
+    return problem('leader', 'NOT_ADDED', `this node is waiting to be added: ${advice.text}`);
   }
   if (core.installing) return problem('leader', 'INSTALLING', 'a snapshot is being installed');
   const reachable = (id: NodeId): boolean => id === options.id || node.connected.has(id);
@@ -201,7 +204,8 @@ function aboutLeader(node: DescribedNode): Finding {
     return problem('leader', 'QUORUM_UNREACHABLE', message, { data: { missing, needed } });
   }
   if (isVoter(config, options.id) && node.health.diskStalled) {
-    const message = 'no leader is known, and this node does not stand for election: its disk does not answer';
+    const message =
+      'no leader is known, and this node does not stand for election: its disk does not respond';
     return problem('leader', 'DISK_STALLED', message);
   }
   // Nodes send only on connections that they have dialled, so a node that nobody can dial hears nothing.
@@ -209,7 +213,8 @@ function aboutLeader(node: DescribedNode): Finding {
     const known = config.members.find(({ id }) => id === options.id)?.peerAddress ?? options.peerAddress;
     const why =
       (options.slot === null ? movedAddress(config, options) : null) ??
-      `they look for it at ${options.slot?.names?.describe(known) ?? known}, and it listens at ${options.listenAddress}: check the name and the firewall`;
+      `they look for it at ${options.slot?.names?.describe(known) ?? known}, but it ` +
+        `listens at ${options.listenAddress}: check the host name and the firewall`;
     const message = `no leader: this node reaches other nodes, but none of them reaches it: ${why}`;
     return problem('leader', 'NOT_REACHED', message);
   }
@@ -239,21 +244,23 @@ function* aboutPeer(node: DescribedNode, peer: NodeId): Generator<Finding> {
   const isBehind = `is ${counted(behind, 'entry', 'entries')} behind`;
   if (!node.liveness.isLive(peer)) {
     const silentMs = Math.round(node.loop.now - progress.lastActiveMs);
-    const message = `node ${peer} has been silent for ${silentMs} ms`;
+    const message = `node ${peer} has not responded for ${silentMs} ms`;
     yield warning('peer', 'PEER_SILENT', message, { peer, data: { silentMs } });
   } else if (state === 'snapshot' || node.transfers.totalBytesOf(peer) > 0) {
     const [sentBytes, totalBytes] = [node.transfers.ackedBytesOf(peer), node.transfers.totalBytesOf(peer)];
     const sent =
       totalBytes < 2 ** 20
         ? ''
-        : `, and has ${Math.floor(sentBytes / 2 ** 20)} of ${Math.ceil(totalBytes / 2 ** 20)} MiB`;
-    yield info('peer', 'PEER_SNAPSHOT', `node ${peer} gets a snapshot: it ${isBehind}${sent}`, {
+        : `, and has received ${Math.floor(sentBytes / 2 ** 20)} of ${Math.ceil(totalBytes / 2 ** 20)} MiB`;
+    yield info('peer', 'PEER_SNAPSHOT', `node ${peer} is receiving a snapshot: it ${isBehind}${sent}`, {
       peer,
       data: { behind, sentBytes, totalBytes },
     });
   } else if (match < core.commitIndex) {
     const why =
-      state === 'probe' ? 'the leader is finding out where their logs agree' : 'entries are on their way';
+      state === 'probe'
+        ? 'the leader is searching for the last entry at which their logs match'
+        : 'the leader is sending the entries';
     yield info('peer', 'PEER_LAGS', `node ${peer} ${isBehind}: ${why}`, { peer, data: { behind, match } });
   }
 }
@@ -262,7 +269,7 @@ function* aboutPeer(node: DescribedNode, peer: NodeId): Generator<Finding> {
 function unreachedPeer({ transport }: DescribedNode, peer: NodeId): Finding {
   const refusal = transport.refusalOf?.(peer);
   if (refusal !== undefined) {
-    const message = `node ${peer} and this node do not work together: ${refusal.message}`;
+    const message = `node ${peer} and this node cannot connect, because one rejects the other: ${refusal.message}`;
     return warning('peer', 'PEER_DOWN', message, { peer, data: { refusal: refusal.code } });
   }
   const fault = transport.faultOf?.(peer);
@@ -286,28 +293,38 @@ function* aboutDiskAndProcess(node: DescribedNode): Generator<Finding> {
   const neededBytes = catchUpBytesOf(node);
   const { refusedBytes } = node.receiver;
   if (refusedBytes > 0) {
-    const text = `this node cannot catch up: the leader's snapshot takes ${refusedBytes} bytes, and ${space.freeBytes} are free. Give it a larger disk, or remove data. If the others are healthy, you can also replace it with an empty node`;
+    const text =
+      `this node cannot catch up: the leader's snapshot takes ${refusedBytes} bytes, ` +
+      `and ${space.freeBytes} are free. Give the node a larger disk, or remove data. ` +
+      'If the other nodes are healthy, you can also replace it with an empty node';
     yield problem('disk', 'DISK_TOO_SMALL', text, {
       data: { neededBytes: refusedBytes, freeBytes: space.freeBytes },
     });
   } else if (space.known && !space.low && neededBytes > space.freeBytes) {
-    const text = `a copy of the data takes ${neededBytes} bytes, and ${space.freeBytes} are free: this node could not catch up after a long absence, which may be seconds once the disks are nearly full`;
+    const text =
+      `a copy of the data takes ${neededBytes} bytes, and ${space.freeBytes} are free: this ` +
+      "node would have no space for the leader's snapshot, which it needs to catch up after " +
+      'a long absence. Once the disks are nearly full, an absence of seconds can be enough';
     yield warning('disk', 'DISK_TOO_SMALL', text, { data: { neededBytes, freeBytes: space.freeBytes } });
   }
   if (space.low) {
     const data = { freeBytes: space.freeBytes };
     const low = `the disk of this node is nearly full, ${data.freeBytes} bytes are left`;
-    const takesNothing = 'it takes no more entries, and requests to it may wait until there is capacity';
+    const takesNothing =
+      'the node accepts no more log entries, and requests to it may wait until there is capacity';
     if (space.full) yield problem('disk', 'DISK_FULL', `${low}: ${takesNothing}`, { data });
-    else yield warning('disk', 'DISK_LOW', `${low}: it takes no writes as a leader`, { data });
+    else
+      yield warning('disk', 'DISK_LOW', `${low}: the node accepts no writes while it is the leader`, {
+        data,
+      });
   }
   if (health.diskStalled) {
     const { oldestWriteMs, pagingMs } = health;
     const ms = Math.round(Math.max(oldestWriteMs, pagingMs));
     const text =
       pagingMs > oldestWriteMs
-        ? `commands have waited ${ms} ms for page files to be written: check the disk, and the limit of open files`
-        : `the disk has not answered a sync for ${ms} ms`;
+        ? `commands have waited ${ms} ms for page files to be written: check the disk, and the open file limit`
+        : `the disk has not completed an fsync for ${ms} ms`;
     yield problem('disk', 'DISK_STALLED', text, { data: { ms } });
   }
   const { trouble } = snapshots;
@@ -325,20 +342,25 @@ function* aboutWrites(node: DescribedNode): Generator<Finding> {
   const { admission, applier, core, forwarder, pipeline, space } = node;
   if (admission.saturated) {
     const bytes = admission.uncommittedBytes;
-    const message = `${bytes} bytes wait to be committed: this node reads no more requests`;
+    const message = `${bytes} bytes are waiting to be committed: this node has paused reading requests (backpressure)`;
     yield warning('writes', 'SATURATED', message, { data: { bytes } });
   }
   if (core.role === 'leader') {
     const { refusal } = space;
     if (refusal !== null)
-      yield problem('writes', 'DISK_LOW', `this node leads and takes no writes: ${refusal}`);
+      yield problem('writes', 'DISK_LOW', `this node is the leader, but accepts no writes: ${refusal}`);
     yield* aboutOldestWrite(node);
     const data = { bytes: pipeline.batcher.queuedBytes };
     if (core.transferring)
-      yield info('writes', 'TRANSFERRING', 'writes wait while leadership is handed over', { data });
+      yield info('writes', 'TRANSFERRING', 'writes are paused during a leadership transfer', { data });
   } else if (forwarder.bytes > 0) {
     const { bytes } = forwarder;
-    yield info('writes', 'FORWARDED', `${bytes} bytes of requests are with the leader`, { data: { bytes } });
+    yield info(
+      'writes',
+      'FORWARDED',
+      `${bytes} bytes of requests have been forwarded to the leader and are awaiting a response`,
+      { data: { bytes } },
+    );
   }
   const unapplied = core.commitIndex - applier.applied;
   if (unapplied > 0) {
@@ -365,8 +387,8 @@ function* aboutOldestWrite({
   const { copies, zones, isMajority } = quorumOf(config);
   const where = (isMajority ? 'a majority' : `${copies} nodes`) + (zones === 1 ? '' : ` in ${zones} zones`);
   const message =
-    `the oldest write waits for ${waitedMs} ms: entry ${index} is not yet durable on ${where}; ` +
-    `it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}` +
+    `the oldest write has been waiting for ${waitedMs} ms: entry ${index} is not yet durable ` +
+    `on ${where}; it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}` +
     (zones === 1 ? '' : zonesBehind(config, behind));
   yield problem('writes', 'COMMIT_WAITS', message, { data: { waitedMs, index, behind } });
 }
@@ -375,5 +397,5 @@ function* aboutOldestWrite({
 function zonesBehind({ voters, members }: Config, behind: readonly NodeId[]): string {
   const missing = [...zonesOf(voters, members)].filter(([, ids]) => ids.every((id) => behind.includes(id)));
   if (missing.length === 0) return '';
-  return `, and so in the whole of zone ${missing.map(([zone]) => zone).join(', ')}`;
+  return `, and therefore on every voter in zone ${missing.map(([zone]) => zone).join(', ')}`;
 }

@@ -21,35 +21,37 @@ export interface Advice {
 
 type StepsOf = (finding: AdvisedFinding) => readonly string[];
 
-const WAIT: StepsOf = () => ['Wait: this ends by itself.'];
+const WAIT: StepsOf = () => ['Wait: this condition clears automatically.'];
 const FREE_MEMORY: StepsOf = () => ['Remove data, or give all nodes more memory, one after the other.'];
 const MEND_BACKUP: StepsOf = ({ node }) => [
-  `Check that node ${node} reaches the bucket or directory, and may list, read, write and delete there.`,
-  'Until it does, make backup files with cordwood backup.',
+  `Check that node ${node} can reach the backup bucket or directory, ` +
+    'and has permission to list, read, write and delete there.',
+  'Until the continuous backup works again, make backup files with cordwood backup.',
 ];
 const START_VOTERS: StepsOf = () => [
   'Start the other voters, or repair the network.',
-  'If that takes long, run the command, if the message has one.',
+  'If that will take too long, run the command in the message, if there is one.',
 ];
 
 /** The steps that solve each problem, in their order. */
 const STEPS: Readonly<Record<string, StepsOf>> = {
   QUARANTINED: ({ node }) => [
-    `Unless the message asks for more, wait: node ${node} fetches what it lacks from the others, and serves again when it has all of it.`,
+    `Unless the message asks you to act, wait: node ${node} fetches its ` +
+      'missing data from the other nodes, and then serves requests again.',
     'Make sure that all members are running.',
     `Check the disk of node ${node}.`,
   ],
-  STOPPED: ({ node }) => [`Read the log of node ${node}.`, 'Start it again.'],
+  STOPPED: ({ node }) => [`Read the log output of node ${node}.`, 'Restart the node.'],
   INCARNATION_CHANGED: ({ node }) => [
     `Start node ${node} with its old data directory.`,
-    'If that is lost, remove the node and add the host under a new id.',
+    'If that directory is lost, remove the node and add the host under a new node ID.',
   ],
   NODE_REMOVED: () => [
     'Stop this node: it is no longer a member.',
-    'To use its host, add it under a new id.',
+    'To reuse the host, add it to the cluster under a new node ID.',
   ],
   PROCESS_STALLS: ({ node }) => [
-    `Give the host of node ${node} more memory or processor time.`,
+    `Give the host of node ${node} more memory or CPU time.`,
     'Look for swapping and for virtual machines that are suspended.',
   ],
   MEMORY_LOW: FREE_MEMORY,
@@ -57,64 +59,71 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   CATCHING_UP: WAIT,
   ON_HOLD: () => ['Keep all members running. The message says what ends the hold.'],
   SNAPSHOT_FAILED: ({ node }) => [`Free up space on the disk of node ${node}, or do what the message says.`],
-  SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
+  SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or reduce the write rate.`],
   ANSWERS_DIFFER: ({ node, about }) => [
-    `Start all nodes: of nodes ${node} and ${about}, the one that has answered the client wins.`,
-    'Check the memory of both hosts, and that a machine of your own is deterministic.',
-    'If the nodes of such a machine cannot decide, stop them, and choose one with cordwood settle.',
+    `Start all nodes. Of nodes ${node} and ${about}, the cluster ` +
+      'keeps the state of the node that answered the client.',
+    'Check both hosts for faulty memory. If you use a custom state machine, check that it is deterministic.',
+    'If nodes with a custom state machine cannot resolve the conflict, ' +
+      'stop them, and choose the state to keep with cordwood settle.',
   ],
-  SETUP: ({ node }) => [`Change the setup of node ${node} as the message says, and restart it.`],
+  SETUP: ({ node }) => [`Change the configuration of node ${node} as the message says, and restart it.`],
   LEADER_UNREACHABLE: ({ about }) => [
     'Wait a few seconds for an election.',
-    `If this lasts, check node ${about} and the network to it.`,
+    `If this persists, check node ${about} and the network to it.`,
   ],
-  NOT_ADDED: () => ['Run the command, on a host that reaches the cluster.'],
+  NOT_ADDED: () => ['Run the suggested command on a host that can reach the cluster.'],
   MERGED_DAMAGED: ({ node }) => [
-    'Start all nodes: they send what they have of it.',
+    'Start all nodes, so that they can send their copies of the CRDT data.',
     `Check the disk of node ${node}.`,
   ],
-  MERGED_OLDER: () => ['Nothing has to be done: the other nodes send the later changes.'],
+  MERGED_OLDER: () => ['No action is needed: the other nodes send the missing CRDT changes.'],
   MERGED_DIFFERS: ({ node, about }) => [
     `Restart node ${node} and node ${about}, one after the other.`,
-    'If this comes back, check the memory of both hosts.',
+    'If the problem recurs, check both hosts for faulty memory.',
   ],
-  WAITS_TO_JOIN: () => ['Run the command to let the node in, or stop the node.'],
-  REPLICAS: () => ['The replicas cannot fix this by themselves. Do what the message says.'],
+  WAITS_TO_JOIN: () => [
+    'Run the suggested command to add the waiting node to the cluster, or stop that node.',
+  ],
+  REPLICAS: () => ['The replicas cannot fix this automatically. Follow the instructions in the message.'],
   INSTALLING: WAIT,
   QUORUM_UNREACHABLE: () => [
-    'Start the nodes that are not reached, or repair the network. The cluster then works again by itself.',
-    'If they are gone for good, see "Quorum lost" in docs/recovery.md.',
+    'Start the unreachable nodes, or repair the network. The cluster then recovers automatically.',
+    'If those nodes are permanently lost, see "Quorum lost" in docs/recovery.md.',
   ],
   NOT_REACHED: ({ node }) => [
-    `Start node ${node} with the address at which the others look for it, or open the firewall for that address.`,
-    'If the node has moved, run the command.',
+    `Start node ${node} with the address that the other nodes use to reach it, or open the firewall for that address.`,
+    "If the node's address has changed, run the suggested command.",
   ],
   ELECTING: () => [
     'Wait a few seconds.',
-    'If this lasts, look for slow disks and frozen processes on all nodes.',
+    'If this persists, look for slow disks and frozen processes on all nodes.',
   ],
   DISK_LOW: ({ node }) => [`Free up space on the disk of node ${node}, or remove data.`],
   DISK_FULL: ({ node }) => [`Free up space on the disk of node ${node} now.`],
-  DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this lasts.`],
+  DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this persists.`],
   DISK_TOO_SMALL: ({ node }) => [`Give node ${node} a larger disk, or remove data.`],
   DISK_ERRORS: ({ node }) => [`Check the disk and the kernel log of node ${node}.`],
   LAST_COPY: ({ node }) => [
-    `Keep the data directory of node ${node} until you have restored the lost data, or given it up.`,
+    `Keep the data directory of node ${node} until you have restored the lost data, or decided to discard it.`,
   ],
   FILES_MISSING: ({ node }) => [
-    `Keep node ${node} running until it has saved its data again.`,
-    'Find out what deletes or replaces its files, such as a job that cleans up *.log.',
+    `Keep node ${node} running until it has rewritten its data to disk.`,
+    "Find out what deletes or replaces the node's files, such as a job that cleans up *.log.",
   ],
   PARITY_MISSING: ({ node }) => [`Free up space on the disk of node ${node}, or check that disk.`],
   PAGES_DAMAGED: ({ node }) => [`Start all members, and check the disk of node ${node}.`],
   PAGES_UNVERIFIED: () => [
-    'Keep the remaining nodes running until this ends, before you use cordwood recover.',
+    'Keep the remaining nodes running, and do not run cordwood recover until the page files have been verified.',
   ],
   DATA_LOST: () => [
-    'If a backup has lost keys of maps, bring them back with cordwood restore --lost.',
+    'If a backup contains the lost map keys, restore them with cordwood restore --lost.',
     'Overwrite or remove the other data that the message names.',
   ],
-  SATURATED: () => ['Look for a slow disk or a missing majority.', 'If there is neither, send less.'],
+  SATURATED: () => [
+    'Check for a slow disk or a lost quorum.',
+    'If the disks and the quorum are healthy, reduce the write rate.',
+  ],
   NO_SUCCESSOR: START_VOTERS,
   COPIES_UNREACHABLE: START_VOTERS,
   READS_WAIT: () => ['Reads resume when writes do: see the other findings.'],
@@ -123,7 +132,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   APPLYING: WAIT,
   PEER_DOWN: ({ about, node }) => [
     `Start node ${about}, or repair the network between it and node ${node}.`,
-    `If it is gone for good, start another node, and run: cordwood member replace ${about}`,
+    `If that node is permanently lost, start another node, and run: cordwood member replace ${about}`,
   ],
   PEER_SILENT: ({ about }) => [
     `Check whether the process of node ${about} is frozen.`,
@@ -134,20 +143,24 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   PEER_LAGS: WAIT,
   PEER_PLAIN: ({ about }) => [
     `Start node ${about} with --certs.`,
-    'If it has a certificate, the log says why one of the two refuses it.',
+    "If that node already has a certificate, the log output says why one of the two nodes rejects the other's.",
   ],
-  CHANGING: () => ['Wait.', 'If this lasts, find out why writes wait.'],
-  CLOCK_DIFFERS: ({ about }) => [`Set the clock of node ${about}, and let NTP keep it right.`],
-  CLOCK_WAS_SET: () => ['Nothing needs to be done, unless your programs use these dates.'],
+  CHANGING: () => ['Wait.', 'If this persists, find out why writes are not being committed.'],
+  CLOCK_DIFFERS: ({ about }) => [`Correct the clock of node ${about}, and keep it synchronized with NTP.`],
+  CLOCK_WAS_SET: () => [
+    'Nothing needs to be done, unless your programs use the dates that the cluster reports.',
+  ],
   OLDER_MEMBER: ({ about }) => [`Upgrade node ${about}.`],
   FEATURES_INACTIVE: () => [
-    'Run the command once you are sure that you will not go back to the old version.',
+    'Run the suggested command once you are sure that you will not roll back to the old version.',
   ],
-  CERT_EXPIRES: () => ['Renew the certificates, and copy them to the nodes. They need no restart.'],
+  CERT_EXPIRES: () => [
+    'Renew the certificates, and copy them to the nodes. The nodes do not need a restart.',
+  ],
   CERT_FILES: ({ node }) => [`Fix the certificate files of node ${node} as the message says.`],
-  CERT_NAME: ({ node }) => [`Give node ${node} a certificate that fits.`],
+  CERT_NAME: ({ node }) => [`Give node ${node} a certificate that matches its host name and node ID.`],
   OPEN_TO_NETWORK: ({ node }) => [
-    `Start node ${node} with what is missing, or let a firewall keep others out.`,
+    `Start node ${node} with the security options that the message names, or restrict access with a firewall.`,
     'docs/security.md has the steps for a running cluster.',
   ],
   QUOTA_LOW: () => [
@@ -159,20 +172,26 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   MANY_NAMESPACES: () => ['Drop the namespaces that are no longer used, or move apps to another cluster.'],
   AUTH_FILE: ({ node }) => [`Fix the --auth file of node ${node} as the message says.`],
   AUTH_DIFFERS: () => ['Give all nodes the same --auth file.'],
-  QUEUE_NO_WORKER: () => ['Start its workers, or check that they use this name and reach the cluster.'],
-  SCHEDULE_FAILING: () => ['Look at why its jobs fail, and correct the handler.'],
+  QUEUE_NO_WORKER: () => [
+    'Start the workers, or check that they use the name in the message and can reach the cluster.',
+  ],
+  SCHEDULE_FAILING: () => ["Find out why the schedule's jobs fail, and fix the handler."],
   QUEUE_BACKLOG: () => ["Add workers, or raise their concurrency or the queue's limits."],
   QUEUE_JOBS_RETURNING: () => [
-    'Inspect that job for the reason, such as a full queue. The setting maxRuns bounds such runs.',
+    'Inspect the job to find out why it keeps returning to the queue, such ' +
+      'as a full queue. The maxRuns setting limits how often a job runs.',
   ],
-  QUEUE_FAILED_JOBS: () => ['Look at the reasons, then retry or discard the jobs.'],
-  RUNS_HELD: () => ['Fix the code or roll it back. "cordwood workflow held NAME" has the reasons.'],
+  QUEUE_FAILED_JOBS: () => ['Check why the jobs failed, then retry or discard them.'],
+  RUNS_HELD: () => [
+    'Fix the workflow code or roll it back. "cordwood workflow held NAME" shows why the runs are held.',
+  ],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
-  AUDIT_FAILED: ({ node }) => [`Free up space on the disk of the audit log of node ${node}.`],
+  AUDIT_FAILED: ({ node }) => [`Free up space on the disk that holds the audit log of node ${node}.`],
   BACKUP_BEHIND: MEND_BACKUP,
   BACKUP_FAILING: MEND_BACKUP,
   BACKUP_SHARED: () => [
-    'Look at the histories with cordwood inspect, and restore the one that has your data, if this cluster lacks it.',
+    'List the backup histories with cordwood inspect. If this cluster ' +
+      'lacks your data, restore the history that contains it.',
     'Otherwise give each cluster a path of its own in --backup-to.',
   ],
   AUDIT_LOST: ({ node }) => [`Put the audit log of node ${node} on a disk that is faster or has more space.`],

@@ -28,7 +28,7 @@ export function logOutages(
   const warnAfter = (pauseMs: number): void => {
     const remind = (): void => {
       isReported = true;
-      warn(`this node cannot serve: ${node.status().whyNoLeader ?? 'no leader'}`);
+      warn(`this node cannot serve requests: ${node.status().whyNoLeader ?? 'no leader'}`);
       warnAfter(Math.min(2 * pauseMs, LONGEST_PAUSE_MS));
     };
     cancel = runtime.timer(pauseMs, remind, true);

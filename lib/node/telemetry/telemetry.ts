@@ -161,7 +161,7 @@ export class Telemetry {
     const { id, core } = this.#parts;
     this.#quarantined = core.quarantined;
     const text = core.quarantined
-      ? 'is in quarantine: it neither leads nor serves'
+      ? 'is in quarantine: it cannot be the leader or serve requests'
       : 'has left its quarantine';
     this.events.add('node', `node ${id} ${text}`);
   }
@@ -171,7 +171,7 @@ function votersOf({ config }: Pick<RaftCore, 'config'>): string {
   const { voters, outgoing, learners } = config;
   if (outgoing.length > 0)
     return `the voters are being changed from ${outgoing.join(', ')} to ${voters.join(', ')}`;
-  return `the voters are ${voters.join(', ')}${learners.length === 0 ? '' : `, the learners ${learners.join(', ')}`}`;
+  return `the voters are ${voters.join(', ')}${learners.length === 0 ? '' : `, and the learners are ${learners.join(', ')}`}`;
 }
 
 /** Findings that a summary already contains in another form. */

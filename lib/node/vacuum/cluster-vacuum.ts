@@ -46,7 +46,7 @@ export interface ClusterVacuumDeps
   };
 }
 
-const SILENT = 'it does not answer';
+const SILENT = 'the node does not respond';
 
 /** Asks all members for a vacuum, and then how far they have come. Any node can do that. */
 export class ClusterVacuum {
@@ -63,7 +63,10 @@ export class ClusterVacuum {
     await this.#catchUp(limits);
     const { index = state.appliedIndex } = options;
     if (index > state.appliedIndex)
-      throw new CordwoodError('BAD_OPTION', `no vacuum had the index ${index}: leave it out to begin one`);
+      throw new CordwoodError(
+        'BAD_OPTION',
+        `no vacuum had the index ${index}: omit the index to start a new vacuum`,
+      );
     const members = await Promise.all(
       core.config.members.map(async ({ id }) => ({
         id,
@@ -125,7 +128,8 @@ export class ClusterVacuum {
     cancel();
     admin.relay.detach(client);
     const status = response === null ? Status.unknown : frameFlags(response, 0);
-    if (status === Status.unsupported) return { state: 'failed', reason: 'it runs an earlier version' };
+    if (status === Status.unsupported)
+      return { state: 'failed', reason: 'the node runs an earlier version that does not support vacuum' };
     if (status !== Status.ok) return null;
     const fields = decodeFields(response!, FRAME_HEADER_BYTES, response!.length, 'vacuumNode');
     const state = fields.string('state');

@@ -49,7 +49,7 @@ export interface NodeVacuumDeps extends Pick<
 }
 
 /** Ends an attempt whose state has been replaced or repaired. */
-const INTERRUPTED = new Error('the vacuum must begin again');
+const INTERRUPTED = new Error("the vacuum must restart, because the node's state was replaced or repaired");
 
 /** Replaces all files of one node that may hold deleted data. Nothing of it is recorded: after a restart, it must be asked for again. */
 export class NodeVacuum {
@@ -103,7 +103,7 @@ export class NodeVacuum {
     const { pager } = state;
     let behindMs = loop.now;
     do {
-      await this.#pause('it is catching up, or repairing its data');
+      await this.#pause('the node is catching up, or repairing its data');
       if (state.appliedIndex < this.#wantedIndex) behindMs = loop.now;
       this.#checkLosses(loop.now - behindMs);
     } while (
@@ -123,10 +123,12 @@ export class NodeVacuum {
     for (let last = await log.vacuum(false); last !== null; last = await log.vacuum(false)) {
       this.#check();
       const user = snapshots.dropLogThrough(Math.min(last, log.snapshots.latest!.meta.index));
-      await this.#wait(user === null ? 'it is removing its old log' : `${user} still needs its old log`);
+      await this.#wait(
+        user === null ? 'the node is removing its old log' : `${user} still needs the node's old log`,
+      );
     }
     while (pager.files?.hasBelow(firstFile) === true || log.snapshots.keepsOlder || receiver.isReceiving)
-      await this.#wait('its old files are still being sent or removed');
+      await this.#wait("the node's old files are still being sent or removed");
     await this.#insist(() => log.snapshots.removeLeftovers(firstFile));
     await this.#insist(() => this.#deps.environment.recentChanges?.vacuum(revision));
     await this.#insist(() => services.vacuum());
@@ -142,11 +144,14 @@ export class NodeVacuum {
     if (waitedMs <= electionTimeoutMs) return;
     const lost = [...state.pager.bad.all()].filter(({ missing }) => missing?.isLost === true);
     if (lost.some(({ absence, isCorrupt }) => isCorrupt || absence !== null))
-      throw new CordwoodError('DATA_LOST', 'it keeps a damaged file for lost data: remove that data first');
+      throw new CordwoodError(
+        'DATA_LOST',
+        'the node keeps a damaged file because it holds lost data: remove that data first',
+      );
     if (lost.length > 0 && waitedMs > UNREAD_TIMEOUTS * electionTimeoutMs)
       throw new CordwoodError(
         'DATA_LOST',
-        'it cannot read some pages: check its disk, and run cordwood explain',
+        'the node cannot read some pages: check its disk, and run cordwood explain',
       );
   }
 
@@ -162,18 +167,19 @@ export class NodeVacuum {
         untilMs = Math.min(untilMs, loop.now + FAULT_MS);
         if (error === INTERRUPTED || loop.now >= untilMs || state.pager.room.level !== 'ample') throw error;
         for (let waitedMs = 0; waitedMs < RETRY_MS; waitedMs += POLL_MS)
-          await this.#wait(`it tries again in a moment (${messageOf(error)})`);
+          await this.#wait(`the node will retry shortly (${messageOf(error)})`);
       }
   }
 
   async #takeSnapshot(): Promise<void> {
     const { snapshots } = this.#deps;
-    while (snapshots.isRunning) await this.#wait('it is taking a snapshot');
+    while (snapshots.isRunning) await this.#wait('the node is taking a snapshot');
     const { taken, failed } = snapshots.counts;
     while (snapshots.counts.taken === taken) {
-      if (snapshots.counts.failed > failed) throw new Error('its snapshot has failed: see its log');
+      if (snapshots.counts.failed > failed)
+        throw new Error("the node's snapshot has failed: see its log output");
       if (!this.#deps.snapshots.isRunning) snapshots.ask('vacuum');
-      await this.#wait('it is taking a snapshot');
+      await this.#wait('the node is taking a snapshot');
     }
   }
 
@@ -181,7 +187,7 @@ export class NodeVacuum {
     const { loop, runtime, state } = this.#deps;
     const { pager } = state;
     if (pager.files === null) return 0;
-    await this.#wait('it is reading its data');
+    await this.#wait('the node is reading its data');
     const steps = vacuumPages(pager);
     try {
       for (let count = 1, { reads } = pager; ; count++) {
@@ -195,7 +201,7 @@ export class NodeVacuum {
         loop.wake();
         await (value === null && !pager.isBehind
           ? yieldToIo(runtime)
-          : this.#pause(value ?? 'it waits for its disk'));
+          : this.#pause(value ?? 'the node is waiting for its disk'));
         this.#check();
         ({ reads } = pager);
       }
@@ -208,7 +214,7 @@ export class NodeVacuum {
   async #goBeyond(index: Index): Promise<void> {
     const { admission, electionTimeoutMs, loop, state } = this.#deps;
     for (let dueMs = 0; state.appliedIndex <= index;) {
-      await this.#wait('it waits for a leader');
+      await this.#wait('the node is waiting for a leader');
       if (loop.now < dueMs) continue;
       dueMs = loop.now + electionTimeoutMs;
       const [frame, out] = [new ByteWriter(64), new ByteWriter(64)];

@@ -20,7 +20,7 @@ export function* vacuumPages(pager: Pager): Steps<number | null> {
       if (pool.survey !== null && !(yield* whileInUse(pool, pool.survey(pool.wiper!)))) return null;
     // Views that are older than the survey have slabs that it has not seen.
     for (const isOver of pools.map((pool) => pool.watchViews()))
-      while (!isOver()) yield 'it waits for the end of a backup, a snapshot or a transaction';
+      while (!isOver()) yield 'the node is waiting for a backup, a snapshot or a transaction to finish';
 
     files.endFile();
     const first = (files.firstKept = files.reserveNumber());
@@ -28,7 +28,7 @@ export function* vacuumPages(pager: Pager): Steps<number | null> {
       [...files.byNumber.values()].reduce((sum, file) => sum + (file.number < first ? file.liveBytes : 0), 0);
     for (let bytes = left(); bytes > 0; bytes = left()) {
       const mib = Math.ceil(bytes / 2 ** 20);
-      yield `it has ${mib} MiB left to rewrite${pager.room.level === 'ample' ? '' : ', and its disk is nearly full'}`;
+      yield `the node has ${mib} MiB left to rewrite${pager.room.level === 'ample' ? '' : ', and its disk is nearly full'}`;
     }
     // This comes last: until now, slabs could be loaded that were not wiped.
     for (const pool of pools) yield* whileInUse(pool, pool.wipeMemory());

@@ -30,7 +30,7 @@ function make(t: Test, services: readonly Service[]): Container[] {
 async function startAll(t: Test, all: readonly Container[]): Promise<void> {
   const startMs = performance.now();
   for (const container of all) container.start();
-  await until('all wait', () => all.every(({ log }) => log.includes('waits to learn its id')));
+  await until('all wait', () => all.every(({ log }) => log.includes('is waiting to learn its node ID')));
   const knownMs = performance.now();
   for (const container of all) container.know(all);
   await allReady(all);

@@ -60,7 +60,10 @@ t.test("divergence refuses only the commands of a user's machine", async (t) => 
   const refusalFor = (isStable: boolean): unknown =>
     holdsWith({ refusesCommands: true }, { isStable }).commandCheck!(Uint8Array.of(1), 0, 1);
   t.equal(holdsWith({}).commandCheck, null);
-  t.match(refusalFor(false), { status: Status.unsupported, message: /replicas of this machine disagree/ });
+  t.match(refusalFor(false), {
+    status: Status.unsupported,
+    message: /replicas of this state machine disagree/,
+  });
   t.equal(refusalFor(true), null);
 });
 

@@ -65,10 +65,7 @@ t.test('also if that leader is replaced at once', async (t) => {
     // By then, a wrong node may lead or be outvoted. It stops, and is repaired at its next start.
     if (cluster.errors.size > 0) {
       t.strictSame([await cluster.balances(), cluster.errors.has(leader)], [[-50, -50], false]);
-      t.match(
-        [...cluster.errors.values()],
-        [{ code: 'STATE_DIVERGED', message: /start (it|this node) again/i }],
-      );
+      t.match([...cluster.errors.values()], [{ code: 'STATE_DIVERGED', message: /Restart (the|this) node/ }]);
       await cluster.start(WITHOUT_VERSION, ...cluster.errors.keys());
       stops++;
     }
@@ -105,7 +102,7 @@ t.test('a single node with other code stops, and comes back with any code', asyn
     await cluster.replace(WITHOUT_VERSION, odd);
     t.equal(await cluster.send(['add', -50]), -50);
     await cluster.simulation.run(1000);
-    t.match([...cluster.errors.values()], [{ message: /those of 2 others .* start it again/ }]);
+    t.match([...cluster.errors.values()], [{ message: /those of 2 other nodes .* Restart the node/ }]);
     await cluster.start(code, odd);
     t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
   }
@@ -157,7 +154,7 @@ t.test(
       t.strictSame(await cluster.balances(), ['none', 'none']);
       await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
       t.match([...cluster.errors.values()][0], {
-        message: /no node with the right one leads.*cordwood settle/,
+        message: /no node with the correct state is the leader.*cordwood settle/,
       });
       for (const node of others) if (node.up) await cluster.stop(node);
       if (way === 'it returns') await cluster.start(OLD, leader);
@@ -453,12 +450,12 @@ t.test('if a value that only a dead leader had is lost, the advice leads out in 
     await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
     speakAgain();
     t.match([...cluster.errors.values()][0], {
-      message: /are lost. .* stop all nodes, run cordwood settle /,
+      message: /cannot be reproduced. .* stop all nodes, run cordwood settle /,
     });
     await cluster.start(code, leader);
     t.match(cluster.errors.get(leader), {
       code: 'INCOMPATIBLE_VERSION',
-      message: /is lost.* stop all nodes/,
+      message: /discards the original result.* stop all nodes/,
     });
     if (isTriedAlone) {
       cluster.removeAnswers(leader);
@@ -640,7 +637,7 @@ t.test('its successor yields only if its own answers hold, also while that leade
     Object.defineProperty(AnswerCheck.prototype, 'limit', limit);
     await cluster.simulation.run(1500);
     t.match(cluster.errors.get(successor), {
-      message: isContradicted ? /have both answered/ : /has told a client/,
+      message: isContradicted ? /have both answered/ : /gave a client a result/,
     });
     t.equal(cluster.errors.has(leader), isContradicted);
   }
@@ -714,7 +711,7 @@ t.test(
       const sender = simulation.leader!;
       await cluster.start(code, late);
       if (code !== RIGHT) {
-        const message = new RegExp(`node ${late.id} has told a client.*cordwood recover`);
+        const message = new RegExp(`node ${late.id} gave a client a result.*cordwood recover`);
         t.match([errors.get(late), errors.get(sender)], [{ message }, { message }]);
         await cluster.start(code, late);
         t.match(errors.get(late), { message }, 'also after a restart');

@@ -41,6 +41,6 @@ t.test('nodes that differ in an entry which nobody has answered ask for no node 
     await simulation.run(3000);
     const said = lines.join('\n');
     t.match(said, /the answers of this node and of another differ/);
-    t.notMatch(said, /serves nothing/, `seed ${seed}`);
+    t.notMatch(said, /serves no requests/, `seed ${seed}`);
   }
 });

@@ -144,7 +144,7 @@ t.test('replicas that store different values name the command and the key', asyn
   const bill = async (): Promise<void> => {
     for (let i = 0; i < 10; i++) await outcome(client.send(['bill', `${i}`]));
   };
-  const message = /those of 2 others .* the command "bill" .* differs in key "2" of "invoices"/;
+  const message = /those of 2 other nodes .* the command "bill" .* differs in key "2" of "invoices"/;
   await t.rejects(bill(), { code: 'STATE_DIVERGED', message });
 });
 

@@ -147,7 +147,7 @@ t.test('a state that cannot be saved and invalid options are reported', async (t
   t.match(failed, {
     severity: 'warning',
     message:
-      /^the last snapshot could not be taken: .*Map.* The log grows until one can: change the state machine/,
+      /^the last snapshot could not be taken: .*Map.* The log grows until a snapshot succeeds: change the state machine/,
   });
   t.equal(node.status().snapshotTrouble, failed.message);
   await new Caller(node).command();

@@ -109,7 +109,10 @@ t.test('a node that has lost its data gives no numbers, even if it is needed for
   const voters = new Voters([1, 2]);
   const claim = new IdClaim({ incarnation: 'a', peerAddress: addressOf(2) }, voters.ask);
   voters.down.add(2);
-  t.match(await claim.attempt(voters.answering), { id: null, why: /majority.*: node 2 had its data here$/ });
+  t.match(await claim.attempt(voters.answering), {
+    id: null,
+    why: /majority.*: node 2 used to run at this address$/,
+  });
 });
 
 t.test('nodes of older versions give no numbers', async (t) => {

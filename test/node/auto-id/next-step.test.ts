@@ -67,9 +67,12 @@ t.test('a node that is not in the list belongs to a running cluster or to none',
 });
 
 t.test('errors describe mistakes in the list', async (t) => {
-  t.match(third([undecided(1), undecided(2, { clusterId: 'x' })]), { kind: 'wait', why: /another list/ });
+  t.match(third([undecided(1), undecided(2, { clusterId: 'x' })]), {
+    kind: 'wait',
+    why: /a different cluster list/,
+  });
   const waiting = undecided(2, { nodeId: 7 });
-  t.match(third([undecided(1), waiting]), { kind: 'wait', why: /node 7 .* waits to be added itself/ });
+  t.match(third([undecided(1), waiting]), { kind: 'wait', why: /node 7 .* is itself waiting to be added/ });
   t.throws(() => third([from(1, { clusterId: 'x' }), from(2, { clusterId: 'y' })]), {
     code: 'WRONG_CLUSTER',
     message: /node 1 to x, node 2 to y/,

@@ -28,7 +28,7 @@ t.test('backups say what they lack, and are whole once the file is back', async 
   put(new Uint8Array(0));
   store.before = () => undefined;
 
-  await t.rejects(cluster.lostInBackup(), { code: 'BUSY', message: /\.pages of node . is cut short/ });
+  await t.rejects(cluster.lostInBackup(), { code: 'BUSY', message: /\.pages of node . is truncated/ });
   t.not(cluster.leader.id, leader.id, 'the node that lacks only one value leads');
   t.match(await cluster.lostInBackup(), [/"key 0007"/]);
   t.strictSame(aboutBackup(), ['BACKUP_CURRENT', 'DATA_LOST']);

@@ -35,7 +35,7 @@ const followerOf = ({ simulation }: ShippingCluster): SimNode =>
 
 for (const [key, text] of [
   [undefined, /has no key/],
-  [OTHER_KEY, /none of its keys/],
+  [OTHER_KEY, /none of the backup's keys/],
 ] as const)
   await t.test(`a node that ${text.source} says so, and ships nothing`, async (t) => {
     const three = await shipping(3, { key: KEY });
@@ -74,7 +74,7 @@ await t.test('a follower with another store says so', async (t) => {
   const cluster = await shipping(3, {});
   const follower = followerOf(cluster);
   await restart(cluster, follower, { store: new MemoryStore() }, 70_000);
-  t.match(findingsOf(follower), [/BACKUP_FAILING.*shipped nothing to.*the same --backup-to/]);
+  t.match(findingsOf(follower), [/BACKUP_FAILING.*uploaded nothing to.*the same --backup-to/]);
 });
 
 await t.test('so do the others, once that node leads', async (t) => {
@@ -87,5 +87,5 @@ await t.test('so do the others, once that node leads', async (t) => {
   await restart(cluster, other, { store: new MemoryStore() });
   await cluster.finish(cluster.client.admin.transferLeadershipTo(other.id));
   await simulation.until('a finding', () => findingsOf(old).length > 0, 400_000);
-  t.match(findingsOf(old), [/BACKUP_FAILING.*shipped nothing since.*the same --backup-to/]);
+  t.match(findingsOf(old), [/BACKUP_FAILING.*uploaded nothing since.*the same --backup-to/]);
 });

@@ -90,7 +90,8 @@ await t.test(
         ),
         {
           code: 'INCOMPATIBLE_VERSION',
-          message: /"order" \(change 1 of entry \d+\).*key "a" of "orders".*code of the restored time/,
+          message:
+            /"order" \(change 1 of entry \d+\).*key "a" of "orders".*code that ran at the restored point in time/,
         },
       );
     await (

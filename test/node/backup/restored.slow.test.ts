@@ -197,7 +197,7 @@ await t.test('an altered object does not stop the node with the data, which repl
   t.equal(end.index, indexes[0], 'the state right before it can be restored');
   await t.rejects(start(t, `${dir}/2`, settings), {
     code: 'BACKUP_DAMAGED',
-    message: /modified.*stop it in an orderly way/,
+    message: /modified.*shut it down cleanly/,
   });
   await first.client.map('orders').put('a', 4);
   t.equal(first.node.failure, null);

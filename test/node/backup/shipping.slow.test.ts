@@ -335,7 +335,7 @@ await t.test('a new leader whose store hangs does not claim that there is no bas
   await cluster.write(3);
   await simulation.run(12_000);
   const { findings } = simulation.leader!.raft!.explain();
-  t.match(findings.find(({ topic }) => topic === 'backup')?.message, /the store is slow/);
+  t.match(findings.find(({ topic }) => topic === 'backup')?.message, /the backup store is slow/);
 });
 
 await t.test('a node with little memory leaves room for its uploads, and keeps them small', async (t) => {

@@ -17,7 +17,7 @@ t.test('a leader with a blocked disk transfers leadership, and does not campaign
     cluster.nodes.some((n) => n.id !== leader.id && n.status().role === 'leader'),
   );
   t.ok(
-    cluster.logs.some((l) => l.id === leader.id && /its disk does not answer/.test(l.message)),
+    cluster.logs.some((l) => l.id === leader.id && /its disk does not respond/.test(l.message)),
     'and says why',
   );
   t.ok(leader.explain().findings.some((f) => f.code === 'DISK_STALLED' && f.severity === 'problem'));

@@ -50,7 +50,7 @@ t.test('once they have committed more, they are known by their records', async (
     writeRecordHeader(bytes, second, { ...header, timeMs: header.timeMs + 1 });
     return [same, refusal()];
   };
-  const found = [undefined, `node 2 leads without entry ${last}`];
+  const found = [undefined, `node 2 is the leader but lacks entry ${last}`];
   const cache = new EntryCache(last);
   t.strictSame(await refusals(), [undefined, undefined], 'a record that is not in memory proves nothing');
 

@@ -214,7 +214,10 @@ t.test('a damaged node that nobody can repair does not start', async (t) => {
   await cluster.stop(1);
   corruptMiddle(cluster.disks[0]!);
   cluster.disks[0]!.unlink('node/vote');
-  await t.rejects(cluster.boot(1), { code: 'LOG_DAMAGED', message: /second record of its votes/ });
+  await t.rejects(cluster.boot(1), {
+    code: 'LOG_DAMAGED',
+    message: /second copy of this node's vote record/,
+  });
 });
 
 t.test('a leader with damaged files still brings a follower up to date', async (t) => {

@@ -28,7 +28,7 @@ t.test('a node that returns with an empty directory and its old number does no h
   const other = await cluster.startNode(third.id);
   await cluster.until('the empty node is told', () => again.status().quarantine !== null);
   t.match(again.status().quarantine, /another data directory/);
-  t.notMatch(again.status().quarantine, /remove it/, 'only one advice');
+  t.notMatch(again.status().quarantine, /remove (it|the node)/, 'only one advice');
   const errors = cluster.logs.filter((l) => l.id === again.id && l.level === 'error');
   t.equal(errors.length, 1, 'said once');
   await t.resolves(

@@ -102,11 +102,11 @@ t.test('a hold is reported after two sweeps, for as long as it delays something'
   );
   const watch = new HoldWatch({ holds, core, applier: { applied: 5 } });
   const messages = (): string[] => watch.findings().map(({ message }) => message);
-  const ofReads = 'on hold at entry 6 (reads, snapshots): a reason';
+  const ofReads = 'on hold at entry 6 (suspended: reads, snapshots): a reason';
   watch.sweep();
   t.strictSame(messages(), []);
   watch.sweep();
-  t.strictSame(messages(), ['on hold at entry 6 (entries): a reason', ofReads]);
+  t.strictSame(messages(), ['on hold at entry 6 (suspended: entries): a reason', ofReads]);
   core.commitIndex = 5;
   t.strictSame(messages(), [ofReads]);
 });

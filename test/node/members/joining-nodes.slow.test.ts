@@ -58,7 +58,7 @@ t.test('a node with data that no member has met must join with another number', 
   await t.rejects(leader.reconfigure({ voters: [1, 4], members }, { force: true }), {
     code: 'NOT_EMPTY',
     outcome: 'not_applied',
-    message: /an empty directory and an id that was never used/,
+    message: /an empty directory and an ID that was never used/,
   });
 });
 
@@ -100,7 +100,7 @@ t.test('a wiped learner is refused, and its peers say why', async (t) => {
   );
   t.match(
     leader.explain().findings.find(({ peer }) => peer === 2),
-    { code: 'PEER_DOWN', message: /do not work together: .*directory/ },
+    { code: 'PEER_DOWN', message: /one rejects the other: .*directory/ },
   );
   await cluster.stop(2);
   await cluster.until('it is only down', () =>

@@ -49,9 +49,9 @@ t.test('a node can join and vote, and another can be removed, under load', async
   });
   t.match(added, { done: true, changed: true, config: { voters: [1, 2, 3, 4], outgoing: [], learners: [] } });
   t.match(added.plan.steps, [
-    /ask node 4/,
+    /verify the identity of node 4/,
     /add node 4 as learner/,
-    /caught up/,
+    /to catch up/,
     /1, 2, 3 to 1, 2, 3, 4/,
     /verify/,
   ]);

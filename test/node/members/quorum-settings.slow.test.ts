@@ -25,23 +25,26 @@ t.test('the requirements of decisions are described in words', async (t) => {
   t.equal(
     textOf(5, '', { copies: 2 }),
     'a write needs 2 copies, an election 4 of 5 votes, a read 2 answers; any one voter may fail, or 3 as long as the ' +
-      'leader lives',
+      'leader stays up',
   );
   t.match(
     textOf(5, '', { copies: 4 }),
-    /4 copies, an election 3 of 5 votes, a read 3 answers; any one voter may fail; reads go on without 2 as long as the leader lives$/,
+    /4 copies, an election 3 of 5 votes, a read 3 answers; any one voter may fail; reads continue without 2 as long as the leader stays up$/,
   );
   t.match(textOf(6, 'aabbcc', { copies: 4, zones: 2 }), /4 copies in 2 zones, .* any 2 voters may fail$/);
   t.match(
     textOf(5, 'aaaab', { zones: 2 }),
-    /3 copies in 2 zones, .* no voter may fail; reads go on without 2 as long as the leader lives$/,
+    /3 copies in 2 zones, .* no voter may fail; reads continue without 2 as long as the leader stays up$/,
   );
 });
 
 t.test('the number of further failures is right while some nodes are down', async (t) => {
   const textOf = (copies: number, down: readonly number[], leader: number): string =>
     quorumOf(configOf(5, '', { copies }), { leader, isUp: (id) => !down.includes(id) }).text;
-  t.match(textOf(4, [], 5), /; any one voter may fail; reads go on without 2 as long as the leader lives$/);
+  t.match(
+    textOf(4, [], 5),
+    /; any one voter may fail; reads continue without 2 as long as the leader stays up$/,
+  );
   t.match(textOf(4, [1], 5), /, a read 3 answers; without node 1, none may fail$/);
   t.match(textOf(4, [1, 2], 5), /; without nodes 1 and 2, 1 more must come back$/);
   t.match(textOf(2, [1, 2], 5), /; without nodes 1 and 2, the leader must not fail until 1 more comes back$/);
@@ -55,8 +58,8 @@ t.test('a plan describes the effect of the quorum settings', async (t) => {
     /^change the copies that a write needs from 3 to 2: from then on, a write needs 2 copies, an election 4 of 5 votes/,
     /verify/,
   ]);
-  t.match(steps[0], /; answered writes survive the loss of any one disk$/);
-  t.match(warnings, [/if the leader fails, 4 of the 5 voters must be there/]);
+  t.match(steps[0], /; acknowledged writes survive the loss of any one disk$/);
+  t.match(warnings, [/if the leader fails, 4 of the 5 voters must be available/]);
   // A fixed number stays, and means something else for other voters.
   const shrunk = planMembership(configOf(5, '', { copies: 3 }), { voters: [1, 2, 3, 4] });
   t.match(
@@ -104,7 +107,7 @@ t.test('unsafe settings are refused, with a suggestion', async (t) => {
   refuses(
     configOf(3),
     { zones: 2 },
-    /no voter has a zone: say where each of them is, as in --zone 1=a,2=b,3=c$/,
+    /no voter has a zone: specify the zone of each voter, as in --zone 1=a,2=b,3=c$/,
   );
   refuses(configOf(3, 'aab'), { zones: 3 }, /the voters are in a, b: use --zones 2$/);
   refuses(configOf(3, 'abc'), { zones: 3 }, /2 copies cannot be in 3 zones: use --copies 3 or --zones 2$/);

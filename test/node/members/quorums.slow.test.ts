@@ -31,7 +31,7 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   // A busy computer adds a finding between these.
   t.match(findings.filter(({ code }) => code !== 'PROCESS_STALLS').slice(0, 2), [
     { code: 'LEADS' },
-    { code: 'NO_SUCCESSOR', message: /that takes 4 votes, and only nodes / },
+    { code: 'NO_SUCCESSOR', message: /an election needs 4 votes, and only nodes / },
   ]);
 
   // Three of five elect nobody, because the two that are down may hold the write.
@@ -95,7 +95,7 @@ t.test('a leader that was elected with too few voters for a write can reduce the
   t.teardown(() => client.close());
   await t.rejects(next.reconfigure({ voters: voters.filter((id) => id !== follower) }, { timeoutMs: 100 }), {
     code: 'TIMEOUT',
-    message: /term to begin: writes wait: .*: cordwood member set --copies majority$/,
+    message: /first entry of its term: writes are blocked: .*: cordwood member set --copies majority$/,
   });
   await client.admin.set({ copies: 'majority' });
   t.equal(await client.top('s'), 'a');
@@ -122,7 +122,7 @@ t.test('a write is stored in two zones', async (t) => {
   await cluster.until('the write to wait for a zone', () =>
     leader
       .explain()
-      .findings.some(({ message }) => /durable on 2 nodes in 2 zones.*whole of zone b/.test(message)),
+      .findings.some(({ message }) => /durable on 2 nodes in 2 zones.*every voter in zone b/.test(message)),
   );
   for (const id of far) cluster.gate(id).goOn();
   await write;

@@ -32,7 +32,7 @@ t.test('a replacement must be unambiguous', async (t) => {
     code: 'BAD_OPTION',
     message: /nodes 6, 7 .* name one of them/,
   });
-  t.throws(() => after({ id: 3 }), { code: 'UNREACHABLE', message: /no node waits.*--id auto/ });
+  t.throws(() => after({ id: 3 }), { code: 'UNREACHABLE', message: /no node is waiting.*--id auto/ });
   t.match(after({ id: 3, by: 7 }, waits(6, 7)), { voters: [1, 2, 7], members: [{ peerAddress: 'a7:1' }] });
   t.match(after({ id: 3, by: 7, address: 'b:1' }), { members: [{ id: 7, peerAddress: 'b:1' }] });
   t.throws(() => after({ id: 3, by: 7 }), { code: 'BAD_OPTION', message: /node 7 is not waiting/ });

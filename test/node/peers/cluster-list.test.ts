@@ -27,7 +27,7 @@ t.test('the same list may be written in another way', async (t) => {
   checkList('d', identity, options(['a:1'], 'x'));
   t.throws(() => checkList('d', identity, options(['a:1'], 'y')), {
     code: 'WRONG_CLUSTER',
-    message: /this list and another name/,
+    message: /same cluster list but another name/,
   });
 });
 

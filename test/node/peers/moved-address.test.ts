@@ -34,5 +34,5 @@ t.test('a node that has moved but is started as before logs a warning', async (t
   await (await start(after)).close();
   t.strictSame(warnings, [], 'it listens where it is looked for');
   await (await start()).close();
-  t.match(warnings, [new RegExp(`look for this node at ${after}, and it listens at ${before}`)]);
+  t.match(warnings, [new RegExp(`look for this node at ${after}, but it listens at ${before}`)]);
 });

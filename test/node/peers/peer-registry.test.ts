@@ -251,7 +251,7 @@ t.test('a single peer that is wrong does not silence a node that has served', as
   t.equal(registry.eviction, null);
   t.equal(errors.length, 1);
   t.match(errors[0], /restored or recovered since, .*: stop this node/);
-  t.notMatch(errors[0], /forgotten/);
+  t.notMatch(errors[0], /lacks the votes/);
 });
 
 t.test('once the members have agreed on a node’s directory, a returning node cannot bar it', async (t) => {

@@ -86,7 +86,7 @@ t.test('certificate files that cannot be used are reported', (t) => {
     current: read(nodeCertificate(), authority),
     filesFault: 'tls.key is empty',
   });
-  t.match(findings.map(short), [['CERT_FILES', 'warning', /stays as it was: tls\.key is empty/]]);
+  t.match(findings.map(short), [['CERT_FILES', 'warning', /was not reloaded: tls\.key is empty/]]);
   t.end();
 });
 
@@ -102,7 +102,7 @@ t.test('a certificate must contain the addresses of its node', (t) => {
   ]);
   t.match(
     aboutNodeName(foreign, 1, 'db1.rack.example:12379').map(short),
-    [['CERT_NAME', 'warning', /they refuse it.*cordwood cert node DIR 1 db1\.rack\.example$/]],
+    [['CERT_NAME', 'warning', /they refuse the certificate.*cordwood cert node DIR 1 db1\.rack\.example$/]],
     'a wildcard does not count between nodes',
   );
   t.strictSame(aboutClientName(foreign, 1, 'db1.rack.example:12380'), []);

@@ -199,11 +199,11 @@ t.test('too few replicas begin no cluster, and wrong options are refused at once
   for (const [wrong, message] of [
     [{}, /needs either voters/],
     [{ voters: 3, cluster: ['a:1'] }, /needs either voters/],
-    [{ voters: 3, autopilot: true, id: 1 }, /^id must be 'auto' or left out/],
+    [{ voters: 3, autopilot: true, id: 1 }, /^id must be 'auto' or omitted/],
     [{ voters: 3, autopilot: false }, /^autopilot must be true/],
     [{ voters: 0 }, /^voters must be/],
-    [{ voters: 3, join: true }, /^join has no meaning/],
-    [{ voters: 3, tls: {} }, /^tls needs cluster/],
+    [{ voters: 3, join: true }, /^join does not apply/],
+    [{ voters: 3, tls: {} }, /^tls needs the cluster option/],
     [{ voters: 3, heartbeat: 1 }, /unknown option: heartbeat/],
     [{ cluster: ['a:1'], peerAddress: 'a' }, /^peerAddress must be/],
   ] as const)
@@ -344,7 +344,7 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   await replicas.stopAll();
   await replicas.start({ clusterName: 'production' });
   const staging = { ...two, clusterName: 'staging' };
-  await refused(staging, /"production", and this replica the clusterName "staging"/);
+  await refused(staging, /"production", but this replica has the clusterName "staging"/);
   await replicas.stopAll();
   await refused(staging, /"production"/);
   await refused({ cluster: undefined, voters: 1, clusterName: 'staging' }, /"production"/);
@@ -370,7 +370,7 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   await refused(staging, /"renamed"/);
   await replicas.stopAll();
   await replicas.start({ clusterName: 'final', formerClusterName: 'renamed' });
-  await refused({}, /"final", and this replica no clusterName.*formerClusterName/);
+  await refused({}, /"final", but this replica has no clusterName.*formerClusterName/);
 });
 
 t.test('the name that a cluster has given up does not open its directory', async (t) => {

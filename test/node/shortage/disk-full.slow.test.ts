@@ -175,7 +175,7 @@ t.test('if most nodes have no space, a leader with space accepts no writes, eith
   t.equal(status, Status.diskFull);
   t.match(leader.explain(), {
     healthy: false,
-    summary: /leads and takes no writes: the disks of too many nodes are nearly full/,
+    summary: /is the leader, but accepts no writes: the disks of too many nodes are nearly full/,
   });
   // A busy computer adds a finding between these.
   const findings = leader.explain().findings.filter(({ code }) => code !== 'PROCESS_STALLS');
@@ -196,7 +196,7 @@ t.test('a voter cannot be removed if writes depend on its disk space', async (t)
   await t.rejects(leader.reconfigure({ voters: [leader.id, low].sort() }), {
     code: 'WOULD_LOSE_QUORUM',
     outcome: 'not_applied',
-    message: `2 of the 2 voters must have space, but the disk of node ${low} is nearly full: all writes would be refused`,
+    message: `2 of the 2 voters must have free disk space, but the disk of node ${low} is nearly full: all writes would be refused`,
   });
   t.match(await leader.reconfigure({ voters: [leader.id, other].sort() }), { done: true });
 });

@@ -18,7 +18,7 @@ t.test('a node does not go on alone beside a new cluster of the nodes that its l
   await alone.close();
   await t.rejects(start(cluster), {
     code: 'WRONG_CLUSTER',
-    message: /to add nodes, start this one with the list as it was/,
+    message: /to add nodes, start this node with the original list/,
   });
   // A second node cannot begin a cluster without the first.
   for (const list of [cluster.slice(0, 2), cluster.slice(0, 1)]) await (await start(list)).close();

@@ -9,7 +9,7 @@ t.test('explain describes the problems of a cluster', async (t) => {
   await cluster.meet();
   t.match(leader.explain(), { healthy: true, summary: /leads; 3 of 3 voters answer/ });
   const joiner = await cluster.startNode(4, { join: true });
-  t.match(joiner.explain(), { healthy: false, summary: /waits to be added: cordwood member add 4 127/ });
+  t.match(joiner.explain(), { healthy: false, summary: /is waiting to be added: cordwood member add 4 127/ });
   const others = cluster.nodes.filter((n) => n.id !== leader.id && n.id !== 4);
   await cluster.stop(others[0]!.id);
   await cluster.until('the loss is seen', () =>

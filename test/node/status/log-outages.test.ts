@@ -46,6 +46,6 @@ t.test('an outage is a warning that is repeated, and an election is none', async
     said.map(([seconds]) => seconds),
     [5, 15, 35, 75, 155, 315, 615, 915, 1000],
   );
-  t.equal(said[0]![1], 'this node cannot serve: two nodes are down');
+  t.equal(said[0]![1], 'this node cannot serve requests: two nodes are down');
   t.match(said.at(-1)![1], /^the outage is over/);
 });

@@ -25,7 +25,7 @@ t.test('a node that no other reaches says so, and not that an election is under 
   await cluster.elapse(2);
   // A node that hears nothing dials again, and reaches nobody for that moment.
   await cluster.until('it has its connections', knows);
-  const both = `look for it at ${cluster.address(3)}, and it listens at ${cluster.address(4)}`;
+  const both = `look for it at ${cluster.address(3)}, but it listens at ${cluster.address(4)}`;
   t.match(node.explain().summary, both);
   t.match(node.status().whyNoLeader, both);
 });

@@ -69,7 +69,7 @@ for (const isPutBack of [true, false])
       // A copy is begun, and fails.
       for (const path of paths) disk.close(disk.open(path, 'create'));
       await simulation.run(15_000);
-      t.match(adviceOf(leader), /cut short.*pages-gone/);
+      t.match(adviceOf(leader), /truncated.*pages-gone/);
       leader.crash(false);
       if (isPutBack) for (const path of paths) disk.rename(`${path}.away`, path);
       else disk.close(disk.open('data/pages-gone', 'create'));

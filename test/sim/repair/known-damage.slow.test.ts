@@ -182,7 +182,7 @@ t.test('before an upgrade is finalized, the log says once what frees a queue', a
   await restart(cluster, LOST);
   await t.rejects(cluster.one(cluster.client.queue('q').job(id)));
   await cluster.simulation.run(3000);
-  t.equal(lines.filter((line) => /hold up their queues.*cordwood activate/.test(line)).length, 1);
+  t.equal(lines.filter((line) => /are blocking their queues.*cordwood activate/.test(line)).length, 1);
 });
 
 t.test('a discard removes a job that is set aside at the same moment', async (t) => {

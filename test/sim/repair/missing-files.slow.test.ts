@@ -165,7 +165,7 @@ for (const [outcome, isWritten] of [
       for (const other of others) crashAndRot(other, partOf(7));
       await start(cluster);
       await simulation.run(4000);
-      t.match(said(node), /cut short.*last copy.*pages-gone/);
+      t.match(said(node), /truncated.*last copy.*pages-gone/);
       // The member cannot run this, and must not take the leader's snapshot in place of its own state.
       if (isWritten) await cluster.one(client.map('v').put(keyOf(8), valueOf(8)));
       if (isWritten)
@@ -175,7 +175,7 @@ for (const [outcome, isWritten] of [
       else put('data/pages-gone', new Uint8Array(0));
       node.start();
       await simulation.run(4000);
-      t.notMatch(said(node), 'cut short');
+      t.notMatch(said(node), 'truncated');
       t.strictSame(await cluster.unread(COUNT), outcome === 'put back' ? [] : [7]);
       if (outcome === 'given up') await cluster.one(client.map('v').delete(keyOf(7)));
       await cluster.healed();
@@ -223,7 +223,7 @@ t.test("a discard leaves what a follower's missing file may have", async (t) => 
   });
   putBack(true);
   await simulation.run(10_000);
-  t.match(said(nodes[2]!), 'of node 3 is cut short');
+  t.match(said(nodes[2]!), 'of node 3 is truncated');
   t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
 });
 
@@ -241,7 +241,7 @@ t.test('peers are asked at once for the pages of a missing file', async (t) => {
   // A fault of the disk gets twice as long to pass.
   await simulation.run(200);
   t.ok(leader.raft!.metrics().integrity!.repairedPages > 0);
-  t.match(said(leader), 'cut short');
+  t.match(said(leader), 'truncated');
   t.ok(valueOf(20).equals((await cluster.one(got)) as Buffer));
 });
 

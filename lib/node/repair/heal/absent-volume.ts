@@ -5,8 +5,9 @@ import type { CommonDeps } from '../../common-deps.ts';
 import { GIVE_UP_ALL, isAbsent } from '../../snapshots/absent-files.ts';
 
 export const NO_PAGE_FILES: string =
-  'all page files of this node are missing, and other nodes have not supplied all their data so far. ' +
-  `If that stays so, stop it, check that ${PAGE_DIRECTORY}/ is mounted or put the files back, and start it. ${GIVE_UP_ALL}`;
+  'all page files of this node are missing, and other nodes have not supplied all ' +
+  `their data so far. If this persists, stop the node, check that ${PAGE_DIRECTORY}/ ` +
+  `is mounted or put the files back, and start it again. ${GIVE_UP_ALL}`;
 
 type AbsentVolumeDeps = Pick<CommonDeps, 'log' | 'options' | 'state'>;
 

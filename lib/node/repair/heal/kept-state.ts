@@ -17,7 +17,8 @@ export interface KeptStateDeps extends Pick<
 
 const ATTEMPTS = 4;
 const NOT_KEPT =
-  'the state from before the repair cannot be kept, so this node depends on its snapshot and its log';
+  'the state from before the page repair cannot be kept as a ' +
+  'fallback, so this node relies on its snapshot and its log';
 
 /**
  * Keeps the state that a rewind gives up, until the log has led there again. It may not: a page that a command has read may
@@ -80,7 +81,7 @@ export class KeptState {
     if (index > core.durableIndex || !core.hardStateDurable) return;
     options.logger.warn(
       { index },
-      'the log cannot be applied again, so this node returns to the state that it had',
+      'the log cannot be replayed, so this node reverts to its state from before the repair',
     );
     this.isCommitting = true;
     void this.#draft

@@ -28,7 +28,7 @@ const MAX_REMEMBERED_BYTES = 32 << 20;
 const BATCH_JOBS = 512;
 const LOOK_FACTOR = 3;
 
-const HAS_LAST_COPY = `The other nodes lack a value there, so that file may have its last copy. ${GIVE_UP_ALL}`;
+const HAS_LAST_COPY = `The other nodes lack a value that is stored in that file, so the file may hold the last copy. ${GIVE_UP_ALL}`;
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
   readonly applier: { readonly applied: Index };

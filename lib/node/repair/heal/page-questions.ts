@@ -76,15 +76,17 @@ export class PageQuestions {
 
   #describeLack(): string {
     const hint =
-      '. If you have the directory of a removed member, keep it: `cordwood recover` may find one there';
+      '. If you have the data directory of a removed member, keep it: `cordwood recover` may find a copy there';
     return `No other node has a copy${(this.#deps.core.config.retired?.length ?? 0) > 0 ? hint : ''}`;
   }
 
   /** Says what a page waits for that peers may have, but cannot send by itself. */
   #describeTransfer(): string {
     const old = this.peers.filter((peer) => !this.#deps.registry.supports(peer, PeerFeature.repair));
-    const advice = `. If none comes, upgrade node ${old.join(', ')} without waiting for /readyz: that version cannot repair single pages`;
-    return `It is waiting for the leader's snapshot${old.length > 0 ? advice : ''}`;
+    const advice =
+      `. If no snapshot arrives, upgrade node ${old.join(', ')} without ` +
+      'waiting for /readyz: that version cannot repair single pages';
+    return `This node is waiting for the leader's snapshot${old.length > 0 ? advice : ''}`;
   }
 
   cancel(): void {

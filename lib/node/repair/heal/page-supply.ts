@@ -106,7 +106,7 @@ export class PageSupply {
     if (isPast && !isBroken && !rewind.isWanted) {
       options.logger.info(
         { peer, index: last },
-        'this node goes back to an earlier entry, to repair a page of a peer',
+        "this node is rebuilding its state at an earlier log entry, in order to repair a peer's page",
       );
       rewind.begin();
     }

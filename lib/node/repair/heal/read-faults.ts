@@ -10,7 +10,7 @@ import { ABSENCES } from '../../snapshots/absent-files.ts';
 /** An operator looks some minutes after the calls were slow, when the fault has long passed. */
 const REMEMBERED_MS = 600_000;
 const NEXT_STEP =
-  "check this node's disk, the kernel log, the permissions of the files in pages/ and the limit of open files";
+  "check this node's disk, the kernel log, the permissions of the files in pages/ and the open file limit";
 
 /** Says why a page file is replaced, which the record at `position` has caused. */
 export function reasonOfDamage({ bad, files }: Pager, number: number, position: number): string {
@@ -40,7 +40,7 @@ export class ReadFaults {
       this.#before = this.#seen;
       this.#deps.options.logger.warn(
         {},
-        `a read of a page file has failed, and is tried again: ${this.#advice}`,
+        `a read of a page file has failed, and will be retried: ${this.#advice}`,
       );
     }
     this.#seen = failedReads;
@@ -61,7 +61,10 @@ export class ReadFaults {
     const { absence, file } = lastFailed;
     const name = `${PAGE_DIRECTORY}/${file.number}.pages`;
     if (absence === 'forbidden') return `${name} ${ABSENCES[absence]}`;
-    const how = absence === 'cut' ? 'cut short' : 'missing';
-    return `${name} ${count > 0 ? `is ${how}` : `was ${how}, and no data is lacking now`}. Find out what has happened to it`;
+    const how = absence === 'cut' ? 'truncated' : 'missing';
+    return (
+      `${name} ${count > 0 ? `is ${how}` : `was ${how}, but no data is missing now`}. ` +
+      'Find out what has happened to the file'
+    );
   }
 }

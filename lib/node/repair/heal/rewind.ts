@@ -92,7 +92,7 @@ export class Rewind {
       saving
         .then(() => reinstall(snapshot))
         .catch((err: unknown) => {
-          options.logger.warn({ err }, 'the snapshot cannot be opened; this is tried again');
+          options.logger.warn({ err }, 'the snapshot cannot be opened; the node will retry');
           this.#retryMs = options.runtime.now() + options.electionTimeoutMs;
         })
         .finally(() => {

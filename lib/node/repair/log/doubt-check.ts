@@ -64,7 +64,7 @@ export class DoubtCheck {
     const ends = offers.flatMap((offer) => offer?.end ?? []);
     if (ends.length < members.length) {
       const silent = members.filter((_, i) => (offers[i]?.end ?? null) === null);
-      quarantine.obstacle = `It waits for ${namedNodes(silent)}: start all members, with this version`;
+      quarantine.obstacle = `This node is waiting for ${namedNodes(silent)}: start all members, with the same Cordwood version as this node`;
       return;
     }
     // The lost file may have had a later vote than the log has. Whoever got it has reached that term.
@@ -76,7 +76,7 @@ export class DoubtCheck {
     core.boundLoss(furthest);
     if (furthest.index !== own.index || furthest.term !== own.term) {
       quarantine.obstacle =
-        'Another log goes further. If no leader is elected, stop all nodes and run cordwood recover';
+        "Another node's log has later entries. If no leader is elected, stop all nodes and run cordwood recover";
       return;
     }
     if (offers.some((offer) => !offer!.isExact)) options.logger.warn({ index: own.index }, ENDS_IN_DOUBT);

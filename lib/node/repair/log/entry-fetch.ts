@@ -65,7 +65,7 @@ export class EntryFetch {
       logRepair.counts.repairedEntryBytes += whole.size;
       options.logger.error(
         { index },
-        'damage at rest: an entry of the log has been corrected, or fetched from a peer',
+        'damage at rest: a damaged log entry has been corrected, or fetched from a peer',
       );
     }
     return { ...range, bytes: bytesOfCopy(whole) };

@@ -88,7 +88,7 @@ export class LogAdoption {
     records.keep(message, first, frame, APPEND_HEADER_BYTES);
     options.logger.info(
       { first, last: end.index },
-      'took the newest entries from damaged nodes, in order to lead',
+      'this node copied the newest log entries from nodes with damaged logs, so that it can become the leader',
     );
     core.campaignSoon();
     wake();

@@ -20,11 +20,16 @@ export interface LogRepairDeps extends Pick<
   readonly quarantine: Pick<QuarantineGuard, 'end' | 'obstacle'>;
 }
 
-export const ENDS_IN_DOUBT =
-  'several nodes cannot tell exactly where their logs ended: writes after this entry that only they had may be lost';
+export const ENDS_IN_DOUBT: string =
+  'several nodes cannot tell exactly where their logs ended: writes ' +
+  'after this entry that only those nodes stored may be lost';
 
 export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
-  for (const { index } of guessed) logger.error({ index }, 'took an entry on which two damaged blocks agree');
+  for (const { index } of guessed)
+    logger.error(
+      { index },
+      'recovered a log entry from two damaged blocks that contain identical copies of it',
+    );
 }
 
 /** A leader may replace the log once there has been no progress for so many election timeouts. */
@@ -212,10 +217,12 @@ export class LogRepair {
     const what =
       wanted === null
         ? 'The end of the log is lost'
-        : `Entry ${Math.max(wanted.first, wanted.last)} is missing${wanted.first < wanted.last ? ', and some before it' : ''}`;
+        : `Entry ${Math.max(wanted.first, wanted.last)} is missing${wanted.first < wanted.last ? ', as are some earlier entries' : ''}`;
     return silent.length > 0
-      ? `${what}. It waits for ${namedNodes(silent)}: start all members, with this version`
-      : `${what}, and no other log has a good copy. If no leader is elected, stop all nodes and run cordwood recover with ` +
-          'all their directories: it keeps all other entries. If files were deleted or replaced, put them back instead';
+      ? `${what}. This node is waiting for ${namedNodes(silent)}: start ` +
+          'all members, with the same Cordwood version as this node'
+      : `${what}, and no other log has a good copy. If no leader is elected, stop all nodes ` +
+          'and run cordwood recover with all their data directories: the recovery keeps all ' +
+          'other entries. If files were deleted or replaced, put them back instead';
   }
 }

@@ -54,7 +54,9 @@ export class Amendments {
     this.#deps = deps;
     deps.holds.register({
       name: 'amendment',
-      why: () => 'a later entry may refuse a command, until a leader has committed it',
+      why: () =>
+        'a later, uncommitted log entry may mark a command as refused; ' +
+        'the hold ends when a leader has committed that entry',
       applyLimit: () => this.limit,
     });
   }

@@ -40,12 +40,16 @@ export interface DiscardDeps extends Pick<
 /** How often a discard follows a job that has moved. */
 const MAX_REPEATS = 3;
 
-const INNER = ' (an inner page: all keys below it go, and those may be very many)';
-const UNCHECKED = 'jobs that have moved meanwhile may still be there: try again';
-const LOST_VALUE = 'overwrite or remove it. If it belongs to a map, first try cordwood restore BACKUP --lost';
-const NOT_ENDED = 'the repair of the damaged pages has not ended';
-const UNDECIDED = 'not all members have said that they lack it: see cordwood explain, and try again';
-const PARTLY_READABLE = `other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup. ${GIVE_UP_ALL}`;
+const INNER = ' (an inner page: all keys below it are discarded, and there may be very many)';
+const UNCHECKED = 'lost jobs that moved during the discard may remain: run the discard again';
+const LOST_VALUE =
+  'overwrite or remove this value. If it belongs to a map, first try cordwood restore BACKUP --lost';
+const NOT_ENDED = 'the repair of the damaged pages has not finished';
+const UNDECIDED =
+  'not all members have confirmed that they have no copy: see cordwood explain, and try again';
+const PARTLY_READABLE =
+  'other members may be able to read some of these keys: transfer the leadership ' +
+  `to each member in turn and try again, or restore a backup. ${GIVE_UP_ALL}`;
 
 /** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
 export async function discardLost(
@@ -70,7 +74,10 @@ export async function discardLost(
   await known();
   const down = core.config.members.find(({ id }) => id !== deps.id && !connected.has(id));
   if (down !== undefined && state.pager.bad.count > 0)
-    throw new CordwoodError('UNREACHABLE', `node ${down.id} may have a copy: start it, or remove it`);
+    throw new CordwoodError(
+      'UNREACHABLE',
+      `node ${down.id} may have a copy of the damaged data: start that node, or remove it from the cluster`,
+    );
   // A member that was down or behind when it was asked is asked again only after a while.
   const isAgreed = (): boolean =>
     isKnown() && (undecidedOf(deps).length === 0 || loop.now >= limits.deadlineMs - timeoutMs / 2);
@@ -162,7 +169,7 @@ async function discardPages(
     let objection = objectionOf(store, ranges);
     if (objection === null && !dryRun) {
       // This node may never learn the outcome.
-      deps.logger.warn({ discarding: [...names] }, 'lost keys are being given up');
+      deps.logger.warn({ discarding: [...names] }, 'lost keys are being discarded');
       objection = await propose(deps, store, ranges, limits);
     }
     if (objection === null) parts.push(store.part.machine.name!);
@@ -171,7 +178,7 @@ async function discardPages(
       else left.push(`${name}: ${objection}`);
   }
   if (!dryRun && discarded.length > 0)
-    deps.logger.warn({ count: discarded.length }, 'lost keys have been given up');
+    deps.logger.warn({ count: discarded.length }, 'lost keys have been discarded');
   return { discarded, left, parts };
 }
 
@@ -215,7 +222,8 @@ function effectOf({ part: { machine } }: Store, range: LostRange, all: readonly 
 }
 
 function objectionOf({ part: { machine } }: Store, ranges: readonly LostRange[]): string | null {
-  const impossible = 'this kind of data cannot do without them: drop its namespace, or restore a backup';
+  const impossible =
+    'this data type cannot work without the lost keys: drop its namespace, or restore a backup';
   try {
     const discard = machine[LOSS]?.discard;
     return discard === undefined ? impossible : discard(ranges, null);
@@ -239,7 +247,7 @@ async function propose(
   pipeline.batcher.add(frame, 0, frame.length, sink);
   loop.wake();
   const unknown = (cause?: unknown): never => {
-    const message = 'the lost keys may or may not have been given up: try again';
+    const message = 'the lost keys may or may not have been discarded: try again';
     throw new CordwoodError('OUTCOME_UNKNOWN', message, { cause });
   };
   await waitUntil(loop, () => sink.out.position > 0, limits, 'timed out').catch(unknown);
@@ -247,5 +255,5 @@ async function propose(
   if (status === Status.unknown) unknown();
   return status === Status.ok
     ? null
-    : 'more has turned out to be lost, or the cluster has changed: try again';
+    : 'more data has turned out to be lost, or the cluster has changed: try again';
 }

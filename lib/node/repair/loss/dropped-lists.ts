@@ -19,8 +19,9 @@ export class DroppedLists {
       this.#paths = attempt(() => this.#files?.undonePaths() ?? []) ?? this.#paths;
     if (!this.#paths?.length) return [];
     const text =
-      'commands that may have been acknowledged were dropped after data was lost, and none of their changes are in force. ' +
-      `Repeat those that you need, and then delete their lists: ${this.#paths.slice(0, MAX_NAMED).join(', ')}`;
+      'commands that may have been acknowledged were dropped after data was lost, and none ' +
+      'of their changes are in effect. Resubmit the commands that you need, and then delete ' +
+      `the files that list them: ${this.#paths.slice(0, MAX_NAMED).join(', ')}`;
     return [problem('disk', 'DATA_LOST', text)];
   }
 }

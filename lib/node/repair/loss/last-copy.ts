@@ -21,8 +21,9 @@ const MAX_SAVES = 4;
 const WAIVER_MS = 3_600_000;
 
 const HALF_CHANGED =
-  'this node may have the last copy of damaged data, and a damaged page of its own keeps it from saving that. Its files are ' +
-  'unchanged: restart the node. If this happens again, copy its directory elsewhere for cordwood recover, and replace its disk.';
+  'this node may have the last copy of data that is damaged on other nodes, but cannot save that ' +
+  'copy because one of its own pages is damaged. Its files are unchanged: restart the node. If this ' +
+  'happens again, copy its directory elsewhere for cordwood recover, and replace its disk.';
 
 export interface LastCopyDeps extends Pick<
   CommonDeps,
@@ -128,7 +129,9 @@ export class LastCopy {
     if (file === 'unknown') return true;
     const obstacle = file === 'none' ? this.#cutFile() : `it ${cannotOpen(file)}`;
     if (obstacle !== null) {
-      const text = `this node may have the last copy of damaged data, and does not catch up while ${obstacle}`;
+      const text =
+        'this node may have the last copy of data that is damaged ' +
+        `on other nodes, so it does not catch up while ${obstacle}`;
       if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
       // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
       this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
@@ -151,7 +154,8 @@ export class LastCopy {
     this.#waivedUntilMs = options.runtime.now() + WAIVER_MS;
     options.logger.warn(
       { code: 'LAST_COPY' },
-      "as the empty file has asked, for an hour a snapshot may replace this node's data unsaved",
+      'the empty marker file was found: for one hour, a snapshot may ' +
+        "replace this node's data without a copy being saved first",
     );
   }
 
@@ -189,8 +193,10 @@ export class LastCopy {
       if (loop.stopped) return;
       attempt(() => files.removeUnfinished());
       const text =
-        `this node may have the last copy of damaged data, and does not catch up until it has saved that: ${messageOf(error)}. ` +
-        `Free up space or check its disk. Or stop it, copy its directory elsewhere for cordwood recover, create the empty file ${path}, and start it`;
+        'this node may have the last copy of data that is damaged on other nodes, so it ' +
+        `does not catch up until it has saved that copy: ${messageOf(error)}. Free up space ` +
+        'or check its disk. Alternatively, stop the node, copy its directory elsewhere ' +
+        `for cordwood recover, create the empty file ${path}, and start the node`;
       if (text !== this.#failure?.text) options.logger.error({ code: 'LAST_COPY' }, text);
       const isCurrent = (): boolean =>
         request === null ? core.lastIndex === last : repair.wantedIndex === request.wantedIndex;
@@ -213,7 +219,7 @@ export class LastCopy {
     if (lost.length > 0)
       options.logger.error(
         { code: 'LAST_COPY', lost },
-        "this node's data is saved without these damaged entries of its log",
+        "the saved copy of this node's data omits the listed log entries, which are damaged",
       );
     async function* records(): LogTail['records'] {
       for (const { bytes } of slices) yield bytes;
@@ -228,7 +234,8 @@ export class LastCopy {
         this.#hasBadEntry = CordwoodError.is(error) && error.code === 'LOG_DAMAGED';
         throw error;
       });
-      if (core.termAt(end.index) !== end.term) throw new Error('a leader has replaced the end of its log');
+      if (core.termAt(end.index) !== end.term)
+        throw new Error("a leader has replaced the end of this node's log");
       yield bytes;
       next = last + 1;
     }
@@ -241,5 +248,9 @@ function lossesOf({ damagedFiles, from, index }: DamagedOffer): string[] {
 }
 
 function adviceFor(path: string): string {
-  return `${path} has this node's data from before it caught up, and may have what the others have lost. Get the keys of maps with cordwood restore FILE --lost, and other data with --as. Then delete the file`;
+  return (
+    `${path} has this node's data from before it caught up, and may contain ` +
+    'data that the other nodes have lost. Restore map keys with cordwood restore ' +
+    'FILE --lost, and other data with --as. Then delete the file'
+  );
 }

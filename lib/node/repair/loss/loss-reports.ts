@@ -12,9 +12,9 @@ const MAX_FINDINGS = 10;
 const TOLD_ONE_BY_ONE = 10;
 const NAMES_IN_A_LINE = 100;
 
-const RESTORE_FIRST = ' Before you overwrite or discard keys of maps, try cordwood restore BACKUP --lost.';
+const RESTORE_FIRST = ' Before you overwrite or discard map keys, try cordwood restore BACKUP --lost.';
 const CHECK_FILE =
-  'check the disk, and that this is a file which the node may read and write: it is tried again';
+  'check the disk, and that the path is a file which the node may read and write; the read will be retried';
 
 /** Puts into words which pages no node has supplied, and why. */
 export class LossReports {
@@ -29,12 +29,13 @@ export class LossReports {
   /** Returns the text for a page, and keeps a new one for the log. `others` is about the peers; null while the fault may pass. */
   note({ isHidden, page, place, store }: PageJob, others: string | null): string {
     const { id } = this.#deps.options;
-    const what = store ? describePlace(store, place) : 'a page of the machine';
+    const what = store ? describePlace(store, place) : 'a page of the state machine';
     const file = `${PAGE_DIRECTORY}/${page.file.number}.pages of node ${id}`;
     const text =
       others === null && page.absence === null
-        ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk, and the permissions of ${file}.`
-        : `Cannot read ${what}: ${causeOf(page, file)}. ${others ?? 'That is tried again'}.`;
+        ? `Cannot read ${what}: the disk of node ${id} fails to return the data. The ` +
+          `read will be retried: check the disk, and the permissions of ${file}.`
+        : `Cannot read ${what}: ${causeOf(page, file)}. ${others ?? 'The read will be retried'}.`;
     if (text !== page.missing?.text && !isHidden) this.#untold.push({ page, what, text });
     return text;
   }
@@ -59,7 +60,8 @@ export class LossReports {
 }
 
 function causeOf({ absence, file, isCorrupt, position }: BadPage, name: string): string {
-  if (file.number === 0) return 'the backup or the node from which its key was restored lacked it';
+  if (file.number === 0)
+    return 'the value was missing from the backup or node from which its key was restored';
   if (isCorrupt) return `${name} is damaged at byte ${position}`;
   return absence === null
     ? `${name} cannot be read at byte ${position} (${CHECK_FILE})`
@@ -93,24 +95,29 @@ export function damageFindings(state: CommonDeps['state'], fetch: Outcomes): Fin
       warning(
         'disk',
         'DATA_LOST',
-        `${missing.length - MAX_FINDINGS} more pages cannot be read; the log names each${state.pager.bad.isFull ? '. Further ones are not listed' : ''}`,
+        `${missing.length - MAX_FINDINGS} more pages cannot be read; the node's log output ` +
+          `lists them${state.pager.bad.isFull ? '. Further pages are not listed' : ''}`,
       ),
     );
   const unread = `${counted(pages.length - missing.length, 'page')} cannot be read`;
   if (pages.length > missing.length)
     findings.push(
       fetch.hasFailed && missing.length === 0
-        ? problem('disk', 'PAGES_DAMAGED', `${unread}. The last repair has failed, and is tried again`)
+        ? problem('disk', 'PAGES_DAMAGED', `${unread}. The last repair has failed, and will be retried`)
         : warning('disk', 'PAGES_DAMAGED', `${unread}, and a repair is under way`),
     );
   const paused = state.timerPauses.owners.slice(0, MAX_FINDINGS).join(', ');
   if (paused !== '') {
-    const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried at growing intervals: remove that data, or run cordwood discard`;
+    const text =
+      `the timers of ${paused} are suspended, because one of them needs data that no node can read. ` +
+      'They are retried at increasing intervals: remove that data, or run cordwood discard';
     findings.unshift(problem('disk', 'DATA_LOST', text));
   }
   for (const { part, ranges } of state.timerPauses.ofParts())
     if (ranges !== undefined && findings.length < 2 * MAX_FINDINGS) {
-      const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
+      const text =
+        `the timers of the lost keys of ${wordsFor(part)} are suspended ` +
+        'until you remove those keys, or run cordwood discard';
       findings.push(warning('disk', 'DATA_LOST', text));
     }
   return findings;

@@ -44,21 +44,24 @@ interface Objection {
 const NOT_REPAIRED: Objection = {
   status: Status.busy,
   code: 'BUSY',
-  message: 'the command needs a damaged page, and a member that may have a copy is down',
+  message:
+    'the command needs a damaged page, and a member that may have a copy is down: start all members, and retry',
 };
 const NOT_CAUGHT_UP: Objection = {
   ...NOT_REPAIRED,
-  message: 'the command may need a damaged page, and the leader must first apply its log',
+  message: 'the command may need a damaged page, and the leader must first apply its log: retry shortly',
 };
 const PAUSED: Objection = {
   status: Status.refused,
   code: 'BUSY',
-  message: 'this operation is suspended for a while, because it has needed lost data: run `cordwood explain`',
+  message:
+    'this operation is temporarily suspended, because an earlier call needed lost data: run `cordwood explain`',
 };
 const REFUSAL: Objection = {
   status: Status.refused,
   code: 'DATA_LOST',
-  message: 'the last such command needed data that no running node can read; `cordwood explain` names it',
+  message:
+    'the last command of this kind needed data that no running node can read; `cordwood explain` identifies that data',
 };
 
 /**

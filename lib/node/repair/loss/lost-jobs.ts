@@ -14,8 +14,9 @@ const MAX_ASIDE = 1 << 16;
 /** An entry that has been proposed may be lost without a word. */
 const AGAIN_MS = 1000;
 const NEEDS_ACTIVATION =
-  'jobs that cannot be read hold up their queues. They are set aside once the upgrade is finalized, after which the nodes ' +
-  'cannot go back to the version before. When all members are up and upgraded, run: cordwood activate';
+  'jobs that cannot be read are blocking their queues. They will be parked once the ' +
+  'upgrade is finalized, after which the nodes cannot be rolled back to the previous ' +
+  'version. When all members are up and upgraded, run: cordwood activate';
 
 /**
  * On the leader: sets aside the jobs that no member has supplied, so that their queues go on, and brings back those that can be
@@ -108,8 +109,9 @@ export class LostJobs {
     const frame = encodeDiscard({ namespace, part: machine.name ?? '', ranges, siding });
     pipeline.batcher.add(frame, 0, frame.length, { out: new ByteWriter(), flush: () => undefined });
     const what = { jobs: ranges.length, namespace };
-    if (siding === 'back') logger.info(what, 'jobs that can be read again return to their queues');
-    else logger.warn(what, 'jobs that cannot be read are set aside, and their queues go on');
+    if (siding === 'back')
+      logger.info(what, 'parked jobs are readable again and are being returned to their queues');
+    else logger.warn(what, 'unreadable jobs are being parked so that their queues can continue');
     this.#againMs = now + AGAIN_MS;
     loop.wake();
   }

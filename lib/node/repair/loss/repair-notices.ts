@@ -240,7 +240,8 @@ export class RepairNotices {
     state.refusals.agreed = this.refused = refused;
     options.logger.error(
       { ...commands[0], commands: refused.length },
-      `a command or timer needs data that no node can read, so all of them ${refused.every(skipsLostValues) ? 'run it without that' : 'refuse it'}`,
+      'a command or timer needs data that no node can read, so all nodes ' +
+        (refused.every(skipsLostValues) ? 'apply it without that data' : 'refuse it'),
     );
   }
 

@@ -41,7 +41,7 @@ t.test('it replaces a node without CRDTs, and removes no member once others have
     engine.explain().findings.some(({ message }) => /without CRDTs/.test(message)),
   );
   await client.admin.transferLeadershipTo(3);
-  await t.rejects(client.admin.remove(1), { code: 'UNSUPPORTED', message: /may have changes of CRDTs/ });
+  await t.rejects(client.admin.remove(1), { code: 'UNSUPPORTED', message: /may have CRDT changes/ });
   await client.admin.transferLeadershipTo(1);
   await (await cluster.leader()).reconfigure({ voters: [1, 2] });
   t.strictSame(cluster.node(1).status().config.voters, [1, 2], 'it has told the leader that it has none');

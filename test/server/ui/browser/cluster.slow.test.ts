@@ -116,7 +116,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await Promise.all(others.map((node) => node.kill()));
     await page.getByText('No writes · no reads').waitFor();
     await page.getByRole('heading', { name: 'What to do' }).waitFor();
-    await page.getByText('Start the nodes that are not reached').first().waitFor();
+    await page.getByText('Start the unreachable nodes').first().waitFor();
     t.equal(
       await page.getByText('cordwood local start').count(),
       0,
