@@ -175,7 +175,7 @@ for (const nodes of [1, 3])
     cluster.nodes.forEach(forgetReadAhead);
     await simulation.run(12_000);
     t.match(await cluster.one(queue.take({ leaseMs: 1000 })), { value: 'good' });
-    t.match(findingOf(cluster, /timers/), 'the timers of the lost keys of "queue" wait');
+    t.match(findingOf(cluster, /timers/), 'the timers of the lost keys of "queue" are suspended');
 
     await cluster.saveAll();
     for (const node of cluster.nodes) node.crash(true);
