@@ -4,12 +4,11 @@ import { integer } from '../../lib/command-line/numbers.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { DEFAULT_LOG_ENTRIES, MAX_LOG_ENTRIES } from '../../protocol/client/log-report.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { ClusterLogs } from '../log/cluster-logs.ts';
+import { ClusterLogs, VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
 import { LogChanges } from '../log/log-changes.ts';
 import { logsIn, logTable, styleOfStdout } from '../log/log-table.ts';
 import { printRepeatedly } from '../log/print-repeatedly.ts';
 
-const TIMEOUT_MS = 2_000;
 const SHOWN_EVENTS = 20;
 
 interface LogOptions extends ClusterOptions {
@@ -39,7 +38,7 @@ export function register(program: Command): void {
         .argParser(integer('--from', 1, 10 ** 15 - 1))
         .conflicts('follow'),
     );
-  clusterOptions(log, TIMEOUT_MS).action(showLog);
+  clusterOptions(log, VIEW_TIMEOUT_MS).action(showLog);
 }
 
 async function showLog(options: LogOptions): Promise<void> {
@@ -53,10 +52,12 @@ async function showLog(options: LogOptions): Promise<void> {
       'UNSUPPORTED',
       'no reachable node can show its log: upgrade the nodes to version 0.5.0 or later',
     );
+  // A node that has compacted its log starts later, and its entries must not displace the requested ones.
+  const entries = from === undefined ? limit : Infinity;
   const style = styleOfStdout();
   const asJson = (): string => oneLine(JSON.stringify({ nodes: logs.reports }));
   process.stdout.write(
-    `${json ? asJson() : logTable(logs.reports, { entries: limit, events: SHOWN_EVENTS }, style)}\n`,
+    `${json ? asJson() : logTable(logs.reports, { entries, events: SHOWN_EVENTS }, style)}\n`,
   );
   if (!follow) return;
   const changes = new LogChanges(logs.reports, style);

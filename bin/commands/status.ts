@@ -8,6 +8,7 @@ import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';
 import { askNode } from '../cluster/ask-node.ts';
 import { advice, findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
 import { type NodeReport, nodeTable } from '../cluster/node-table.ts';
+import { VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
 import { watchStatus } from '../log/watch-status.ts';
 import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
@@ -32,11 +33,11 @@ export function register(program: Command): void {
         'Exit status 1 if any node reports a problem.',
     );
   status.option('-w, --watch', 'refresh until interrupted; an admin also sees votes, logs and the timeline');
-  clusterOptions(status).action((options: ClusterOptions & { readonly watch?: boolean }) =>
-    options.watch === true
-      ? watchStatus(options, (found) => nodeTable(reportsOf(found)))
-      : showStatus(options),
-  );
+  clusterOptions(status).action((options: ClusterOptions & { readonly watch?: boolean }) => {
+    if (options.watch !== true) return showStatus(options);
+    const timeout = status.getOptionValueSource('timeout') === 'default' ? VIEW_TIMEOUT_MS : options.timeout;
+    return watchStatus({ ...options, timeout }, (found) => nodeTable(reportsOf(found)));
+  });
   clusterOptions(members).action(showMembers);
   clusterOptions(explain).action(explainCluster);
 }

@@ -12,6 +12,9 @@ import type { CordwoodError } from '../../protocol/errors.ts';
 import { askNode, HttpAsker, NO_NODE, type NodeAnswer } from '../cluster/ask-node.ts';
 import { noAnswer } from '../cluster/find-nodes.ts';
 
+/** The default time after which a node is shown as not responding. */
+export const VIEW_TIMEOUT_MS = 2_000;
+
 /** The latest response from one client address. */
 interface Probe extends Omit<NodeAnswer<unknown>, 'answer'> {
   readonly log: NodeLog | null;

@@ -2,7 +2,7 @@ import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { visibleText } from '../../lib/command-line/print.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import type { LogReport } from '../../protocol/client/log-report.ts';
-import { findCluster, type FoundNode } from '../cluster/find-nodes.ts';
+import { findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
 import { ClusterLogs } from './cluster-logs.ts';
 import { logsIn, logTable, styleOfStdout } from './log-table.ts';
 import { printRepeatedly } from './print-repeatedly.ts';
@@ -25,7 +25,7 @@ export async function watchStatus(
   let isFinding = false;
   const refresh = async (): Promise<void> => {
     // Repeating a request without the permission would fill the audit log with refusals.
-    if (!json && (hasLogs() || logs.failure.code !== 'UNAUTHORIZED')) await logs.refresh();
+    if (!json && (hasLogs() || !logs.failure.code.startsWith('UNAUTH'))) await logs.refresh();
     if (hasLogs() || isFinding) return;
     isFinding = true;
     ({ found } = await findCluster(options, timeout).finally(() => (isFinding = false)));
@@ -38,6 +38,8 @@ export async function watchStatus(
     );
   };
   await refresh();
+  if (found.some(({ refusal }) => refusal !== undefined) && found.every(({ status }) => status === null))
+    throw noAnswer(found);
   let shown = '';
   let failure: Error | undefined;
   await printRepeatedly(() => {

@@ -139,6 +139,7 @@ t.test('so do those of other routes, and of requests that no table has a sample 
     ['GET /v1/live', 426],
     ['GET /v1/members', 200],
     ['GET /v1/explain', 200],
+    ['GET /v1/admin/log', 200],
     ['GET /v1/overview', 200],
     ['GET /v1/overview/history', 200],
     ['POST /v1/admin/reload', 200, '{}'],

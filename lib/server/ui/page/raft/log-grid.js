@@ -21,15 +21,18 @@ export function termBadge(term) {
 }
 
 /**
- * Whether any node has committed a different entry at the same index.
+ * Whether any node has committed a different entry at the same index, or an entry of a later term before it.
  *
  * @param {ReportedEntry} entry
  * @param {readonly NodeLog[]} logs
  */
 export function isSuperseded({ index, term }, logs) {
-  return logs.some(
-    ({ commitIndex, entries }) =>
-      index <= commitIndex && entries.some((other) => other.index === index && other.term !== term),
+  return logs.some(({ commitIndex, entries }) =>
+    entries.some(
+      (other) =>
+        other.index <= Math.min(index, commitIndex) &&
+        (other.index === index ? other.term !== term : other.term > term),
+    ),
   );
 }
 

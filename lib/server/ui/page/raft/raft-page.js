@@ -1,9 +1,10 @@
 import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
+import { pageOf } from '../nodes.js';
 import { openPage } from '../page.js';
 import { button, faultView } from '../widgets.js';
 import { guideView, summaryView, timelineView } from './explanations.js';
-import { legendView, logGridView, SHOWN_ENTRIES } from './log-grid.js';
+import { legendView, logGridView, logsIn, SHOWN_ENTRIES } from './log-grid.js';
 
 /** @import { LogReport } from '../../../../../protocol/client/log-report.ts' */
 /** @import { Session } from '../login.js' */
@@ -57,7 +58,7 @@ export function openRaftPage(session) {
       { id: 'raft' },
       faultView(fault),
       shown.length > 0 && [
-        fault === null && summaryView(shown),
+        fault === null ? summaryView(shown) : session.isMounted !== true && otherPagesView(shown),
         h(
           'div',
           { class: 'title' },
@@ -112,4 +113,18 @@ export function openRaftPage(session) {
     else if (!document.hidden && !isFrozen) void load(OWN_NODE);
   }, POLL_MS);
   void load(OWN_NODE);
+}
+
+/**
+ * Links to this page on each node, for when the node that served it has stopped.
+ *
+ * @param {readonly LogReport[]} reports
+ */
+function otherPagesView(reports) {
+  const peers = logsIn(reports).flatMap((log) => log.peers);
+  const links = reports.map(({ id }) => {
+    const page = pageOf(peers.find((peer) => peer.id === id) ?? { clientAddress: null });
+    return page !== null && h('a', { href: page + RAFT_LINK }, `Node ${id}`);
+  });
+  return h('p', { class: 'others' }, links);
 }
