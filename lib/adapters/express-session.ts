@@ -43,7 +43,7 @@ const RULES: Rules<SessionStoreOptions> = {
   client: CLIENT,
   prefix: ANY_TEXT,
   ttl: {
-    form: 'seconds above 0, or a function',
+    form: 'a positive number of seconds, or a function',
     fits: (ttl) => typeof ttl === 'function' || Number(ttl) > 0,
   },
   disableTouch: flag,

@@ -90,9 +90,10 @@ export class Client extends StackClient {
   }
 
   /**
-   * Runs `work`, and makes all its changes or none, as if nothing else had happened meanwhile (strict serializability).
-   * All its reads see one moment. If it writes, and something that it has read has changed by then, `work` runs again, so
-   * it should have no other effects. It runs in this process, and may use clocks and random numbers. Resolves to its result, or rejects with what it has thrown.
+   * Runs `work`, and makes all its changes or none, as if nothing else had happened meanwhile (strict
+   * serializability). All its reads see the same revision. If it writes, and something that it has read has
+   * changed by then, `work` runs again, so it should have no side effects. It runs in this process, and may use
+   * clocks and random numbers. Resolves to its result, or rejects with what it has thrown.
    *
    * @throws CordwoodError `CONFLICT` after `maxAttempts` or for a lost lock or job, `TIMEOUT`, `LIMIT`, `TOO_LARGE`
    * @example
@@ -115,7 +116,10 @@ export class Client extends StackClient {
     name: string,
     options?: MapOptions & { readonly schema?: undefined },
   ): ReplicatedMap<Value>;
-  /** With a schema whose output has instances that it cannot restore, readers get their plain data. */
+  /**
+   * If the schema's output contains class instances that the schema cannot restore, readers receive them as plain
+   * data.
+   */
   map<Input, Value>(
     name: string,
     options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value> & MapOptions,
@@ -125,7 +129,7 @@ export class Client extends StackClient {
     name: string,
     options: WithSchema<Input, Value> & MapOptions,
   ): ReplicatedMap<Value, Input>;
-  /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
+  /** Combines the overloads above, because `Parameters` and `ReturnType` see only the last signature. */
   map<Input, Value>(
     name: string,
     options?: WithSchema<Input, Value> & MapOptions,
@@ -204,7 +208,10 @@ export class Client extends StackClient {
 
   /** Returns a handle for one queue, without sending a request. */
   queue<Value = unknown, Result = unknown>(name: string): JobQueue<Value, Result>;
-  /** With a schema whose output has instances that it cannot restore, workers get their plain data. */
+  /**
+   * If the schema's output contains class instances that the schema cannot restore, workers receive them as plain
+   * data.
+   */
   queue<Input, Value, Result = unknown>(
     name: string,
     options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>,
@@ -214,7 +221,7 @@ export class Client extends StackClient {
     name: string,
     options: WithSchema<Input, Value>,
   ): JobQueue<Value, Result, Input>;
-  /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
+  /** Combines the overloads above, because `Parameters` and `ReturnType` see only the last signature. */
   queue<Input, Value, Result = unknown>(
     name: string,
     options?: WithSchema<Input, Value>,
@@ -227,9 +234,10 @@ export class Client extends StackClient {
   }
 
   /**
-   * Runs `work` at the times of a cron expression, in one of all programs that make this call. Resolves as soon as the
-   * cluster has the schedule; this client then takes its turns until it is closed. After an outage, `work` runs once for
-   * all times that were missed. If it throws or its process dies, it runs again, like any job of a queue.
+   * Runs `work` at the times of a cron expression, in one of the programs that make this call. Resolves as soon as
+   * the cluster has the schedule; this client then acts as one of the job's workers until it is closed. After an
+   * outage, `work` runs once for all times that were missed. If it throws or its process dies, it runs again, like
+   * any job of a queue.
    *
    * @example
    * await client.cron('0 3 * * *', { tz: 'Europe/Berlin' }, () => sendReports());
@@ -242,10 +250,10 @@ export class Client extends StackClient {
   }
 
   /**
-   * Returns a handle for a workflow, without sending a request. `work` of the handle then carries out its runs.
+   * Returns a handle for a workflow, without sending a request. Call `work` on the handle to execute runs.
    *
-   * `code` is called again from its beginning whenever a run continues, and gets the stored results of finished steps. So
-   * whatever has an effect, or may give another result next time, belongs in a step.
+   * `code` is called again from its beginning whenever a run continues, and gets the stored results of finished
+   * steps. Anything that has side effects or is non-deterministic therefore belongs in a step.
    *
    * @example
    * const order = client.workflow('order', { strict: 'declared' }, async (run, input: Order) => {
@@ -257,7 +265,7 @@ export class Client extends StackClient {
     name: string,
     code: WorkflowCode<Input, Result, Events>,
   ): Workflow<Input, Result, Events>;
-  /** The same with options. */
+  /** Returns a handle for a workflow with the given options, without sending a request. */
   workflow<Value = unknown, Result = unknown, Events = AnyEvents, Input = Value>(
     name: string,
     options: WorkflowOptions<Input, Value, Events>,
@@ -284,7 +292,7 @@ export class Client extends StackClient {
     return listItems(this.#calls, Queues.queues, prefix === '' ? {} : { prefix }, options);
   }
 
-  /** Like `queues`, with what monitoring needs: the age of the oldest job, totals, and the runs of schedules. */
+  /** Like `queues`, with monitoring statistics: the age of the oldest job, totals, and the runs of schedules. */
   queueStats(prefix = '', options?: QueryOptions): AsyncGenerator<QueueStats, void, undefined> {
     return listItems(this.#calls, Queues.queues, { prefix, details: true }, options);
   }

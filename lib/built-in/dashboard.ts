@@ -9,9 +9,12 @@ import { startServer } from './server.ts';
 /** Options of `createDashboard`. */
 export interface DashboardOptions {
   readonly node: ServerOptions['node'];
-  /** Where it is mounted, such as `/admin/cordwood`. Express and NestJS need none. */
+  /** The mount path, such as `/admin/cordwood`. Not needed with Express or NestJS. */
   readonly path?: string | undefined;
-  /** What its users may do: look, also retry jobs and delete data, or also change members. Default `write`. */
+  /**
+   * What users may do: `read` only views, `write` also retries jobs and deletes data, and `admin` also changes the
+   * membership. Default `write`.
+   */
   readonly access?: 'read' | 'write' | 'admin' | undefined;
   /** Confines its users to the data of this namespace. They do not see the nodes then. */
   readonly namespace?: string | undefined;
@@ -22,10 +25,13 @@ export interface DashboardOptions {
   readonly raftLog?: boolean | undefined;
 }
 
-/** Answers the requests below the dashboard's path. It checks no login: the app does that first. */
+/**
+ * Handles requests under the dashboard's path. It performs no authentication, so the application must do that
+ * first.
+ */
 export interface Dashboard extends AsyncDisposable {
   (request: IncomingMessage, response: ServerResponse): void;
-  /** It also closes with its node. */
+  /** Closes the dashboard. This happens automatically when its node closes. */
   close(): Promise<void>;
 }
 
@@ -128,13 +134,13 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
         'the dashboard has no such page: check the path that createDashboard was given',
       );
     else if (below.startsWith('/v1') && isForeign(request))
-      refuse(response, 403, 'UNAUTHORIZED', 'requests from pages of another origin are refused');
+      refuse(response, 403, 'UNAUTHORIZED', 'cross-origin requests are refused');
     else if (!OFFERED.some((route) => route.test(`${request.method!} ${path!}`)))
       refuse(
         response,
         403,
         'UNAUTHORIZED',
-        'the dashboard makes no such change: use a client, or a port of startServer',
+        'the embedded dashboard does not support this change: use a client, or the HTTP API of startServer',
       );
     else if (!rights.includes(rightFor(request.method!, path!)))
       refuse(
@@ -148,7 +154,7 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
         response,
         500,
         'BAD_OPTION',
-        'the app has read the body of this request: call the dashboard before that',
+        'the application has already read the body of this request: mount the dashboard before any body parser',
       );
     else if (path === '/ui/session')
       answerJson(response, 200, {

@@ -15,8 +15,8 @@ import type { AnyEvents } from '../data/workflows/types.ts';
 import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
 
 /**
- * What the function of `client.transaction` gets. Reads return promises. Changes return nothing: they are collected, and
- * sent together when the function has ended.
+ * The argument that `client.transaction` passes to its function. Reads return promises. Changes return nothing:
+ * they are collected, and sent together when the function has ended.
  */
 export class Transaction {
   /** For data types of your own, whose tables mark operations with `inTransactions`. */
@@ -69,26 +69,27 @@ export class Transaction {
   }
 
   /**
-   * Acknowledges a job, with a `result` for those who wait for it. If another worker has the job by now, the transaction
-   * fails with `CONFLICT` or `NOT_FOUND`. So its changes are made exactly once, however often the job runs.
+   * Acknowledges a job, with an optional `result`. If another worker has the job by now, the transaction fails
+   * with `CONFLICT` or `NOT_FOUND`. The transaction's changes are therefore made exactly once, however often the
+   * job runs.
    */
   ack(job: Job, result?: unknown): void {
     if (!(job instanceof Job))
-      throw badArgument(new TypeError('ack takes a job that a queue has handed out'));
+      throw badArgument(new TypeError('ack takes a job that was taken from a queue'));
     this.queue(job.queueName).ack(job, result);
   }
 
   /**
-   * Lets the transaction fail with `CONFLICT` or `NOT_FOUND` if another worker has taken the job, or it is done or was
+   * Fails the transaction with `CONFLICT` or `NOT_FOUND` if another worker has taken the job, or it is done or was
    * cancelled. Unlike `ack`, it leaves the job running.
    */
   requireJob(job: Job): void {
     if (!(job instanceof Job))
-      throw badArgument(new TypeError('requireJob takes a job that a queue has handed out'));
+      throw badArgument(new TypeError('requireJob takes a job that was taken from a queue'));
     this.attempt.require(Queues.expectJob, { name: job.queueName, id: job.id, token: job.token });
   }
 
-  /** Lets the transaction fail with `CONFLICT` unless the lock is still held with this fencing token. */
+  /** Fails the transaction with `CONFLICT` unless the lock is still held with this fencing token. */
   requireLock({ name, token }: LockCondition): void {
     this.attempt.require(Locks.expect, { name, token });
   }

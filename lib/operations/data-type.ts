@@ -80,7 +80,11 @@ const TYPE_OF = new Map<Table, DataType>();
 export function defineDataType<Part extends MachinePart>(given: DataType<Part>): DataType<Part> {
   const { name, table, part } = given;
   if (table !== undefined && table.keeps !== name)
-    throw new CordwoodError('BAD_OPTION', `the data type ${name} has a table that keeps ${table.keeps}`);
+    throw new CordwoodError(
+      'BAD_OPTION',
+      `the data type ${name} has a table that keeps ${table.keeps}: the ` +
+        'table\'s "keeps" must equal the name of the data type',
+    );
   const tagged: NonNullable<DataType<Part>['part']> = (...machine) =>
     Object.assign(part!(...machine), { dataTypes: [type] }, table && { keeps: [name] });
   const type: DataType<Part> = part === undefined ? given : { ...given, part: tagged };
@@ -92,7 +96,11 @@ export function defineDataType<Part extends MachinePart>(given: DataType<Part>):
 export function partsOf(types: readonly DataType[]): MachinePart[] {
   const made = new Map<DataType, MachinePart>();
   const partOf = ((type: DataType): MachinePart => {
-    if (!types.includes(type)) throw new CordwoodError('BAD_OPTION', `the machine needs ${type.name}, too`);
+    if (!types.includes(type))
+      throw new CordwoodError(
+        'BAD_OPTION',
+        `the state machine also needs the data type ${type.name}, because another data type depends on it`,
+      );
     if (!made.has(type)) made.set(type, type.part!(partOf, types));
     return made.get(type)!;
   }) as PartOf;

@@ -47,12 +47,12 @@ const OTHER_SESSION: Refusal = {
 const EARLY_SESSION: Refusal = {
   status: Status.busy,
   code: 'BUSY',
-  message: 'this node has not heard of the session yet',
+  message: 'this node does not know the session yet',
 };
 const NO_NAMESPACES: Refusal = {
   status: Status.unsupported,
   code: 'UNSUPPORTED',
-  message: 'the machine of this cluster has no namespaces: they need builtInMachine()',
+  message: 'the state machine of this cluster has no namespaces: they require builtInMachine()',
 };
 const NO_DROP: Refusal = {
   status: Status.unauthorized,
@@ -67,7 +67,8 @@ const NO_TOPIC: Refusal = {
 const NOT_IN_MACHINE: Refusal = {
   status: Status.unsupported,
   code: 'UNSUPPORTED',
-  message: 'CRDTs (merged data) are kept beside the machine, and exist only in the namespace default',
+  message:
+    'CRDTs (merged data) are stored outside the state machine, and exist only in the namespace default',
 };
 
 /** Runs are at most 1 MiB and one frame. */
@@ -271,7 +272,7 @@ export class NamespaceView {
         return null;
       }
       case Kind.status:
-        if (permissions !== undefined) return this.#denied('questions about the cluster');
+        if (permissions !== undefined) return this.#denied('queries about the cluster');
         break;
       case Kind.receive:
       case Kind.ping:
@@ -293,7 +294,9 @@ export class NamespaceView {
     const isOfService = !isWait && this.#node.adminOps?.get(op)?.right === 'write';
     if (isOfService && scope.namespace !== DEFAULT_NAMESPACE) return NOT_IN_MACHINE;
     if (op === 'work' && scope.permissions?.readsAll === false)
-      return this.#denied(`the overview of all queues: add {"role":"${READ_ONLY}"} to it in the --auth file`);
+      return this.#denied(
+        `the overview of all queues: add {"role":"${READ_ONLY}"} to that list in the --auth file`,
+      );
     const isOpen =
       isWait || op === 'work' || (scope.permissions === undefined && (isOfService || op === 'members'));
     if (!isOpen && scope.user !== undefined) return this.#denied(`the request ${op}`);
@@ -344,7 +347,7 @@ export class NamespaceView {
 
   /** Names what the request that `permissions` have just refused would need. */
   #lacking({ lacking, lackingRole: role }: Permissions): Refusal {
-    if (lacking === null) return this.#denied('this request, which it cannot read');
+    if (lacking === null) return this.#denied('this request, which cannot be decoded');
     const { kind, name, prefix, operations: [operation = 'the use'] = [] } = lacking;
     const names = prefix === undefined ? '' : `the names that begin with ${JSON.stringify(prefix)} in `;
     const target = name === undefined ? names : `${JSON.stringify(name)} in `;
@@ -352,8 +355,8 @@ export class NamespaceView {
     const [entry, ofRole] = [JSON.stringify(lacking), JSON.stringify(role?.grant)];
     const advice =
       role?.isOfHelper === true
-        ? `${ofRole} to it in the --auth file`
-        : `${entry} to it in the --auth file${role === null ? '' : `, or for the whole task ${ofRole}`}`;
+        ? `${ofRole} to that list in the --auth file`
+        : `${entry} to that list in the --auth file${role === null ? '' : `, or, to allow all related operations, ${ofRole}`}`;
     return { ...refusal, message: `${refusal.message}: add ${advice}` };
   }
 
@@ -366,7 +369,7 @@ export class NamespaceView {
 export function confinedText({ user, namespace, permissions }: Scope, what: string): string {
   return permissions === undefined
     ? `${user} is confined to the namespace ${namespace}, and has no access to ${what}`
-    : `"only" of ${user} does not allow ${what}`;
+    : `the "only" list of ${user} does not allow ${what}`;
 }
 
 function release(out: ByteWriter): void {

@@ -196,7 +196,7 @@ export class Permissions {
   #grantRole(grant: Grant, types: readonly DataType[]): void {
     const roles = roleNames(types);
     if (!roles.includes(grant.role!))
-      this.faults.push(`there is no role ${JSON.stringify(grant.role)}: there are ${roles.join(', ')}`);
+      this.faults.push(`there is no role ${JSON.stringify(grant.role)}: the roles are ${roles.join(', ')}`);
     const faults = this.faults.length;
     for (const type of types)
       for (const own of grantsOfRole(grant, type)) {
@@ -228,7 +228,8 @@ export class Permissions {
       if (lists.length === 0 && grant.operations !== undefined) {
         const possible = Object.values(operations).filter(({ op = -1 }) => plans[op] !== undefined);
         this.faults.push(
-          `${grant.kind} have no operation "${name}" that can be allowed: there are ${possible.map((one) => one.name).join(', ')}`,
+          `${grant.kind} have no operation "${name}" that can be allowed: the ` +
+            `operations are ${possible.map((one) => one.name).join(', ')}`,
         );
       }
     }

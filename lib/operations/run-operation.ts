@@ -77,7 +77,7 @@ export function itemsOf({ lists }: Operation, result: Result): readonly Datum[] 
 
 /** Says that there was nothing to take. */
 export function emptyText({ operation, fields }: Asked): string {
-  return sentence(operation.empty ?? 'there is nothing', fields);
+  return sentence(operation.empty ?? 'there is nothing to return', fields);
 }
 
 function sentence(template: string, fields: Fields): string {

@@ -147,7 +147,7 @@ function adapt(
   if (run === undefined || op! < first || op! > final)
     throw new CordwoodError(
       'BAD_OPTION',
-      `${name} needs a function in run, and a number from ${first} to ${final}`,
+      `${name} needs a function in run, and an operation number from ${first} to ${final}`,
     );
   const none = notFound !== undefined ? Status.notFound : empty !== undefined ? Status.empty : Status.ok;
   return (state, request, meta) => {

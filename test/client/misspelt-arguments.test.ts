@@ -40,9 +40,9 @@ t.test('a misspelt field of an argument is refused, because it would have no eff
     [() => jobs.schedule('nightly', any({ every: 5 }), 1), /every \(did you mean everyMs\?\)/],
     [
       () => jobs.schedule('nightly', any('0 3 * * *'), 1),
-      'a schedule begins with its name and { everyMs } or { cron }',
+      'schedule takes a name as its first argument, and { everyMs } or { cron } as its second',
     ],
-    [() => jobs.schedule('nightly', any({}), 1), 'a schedule has either everyMs or cron'],
+    [() => jobs.schedule('nightly', any({}), 1), 'a schedule needs either everyMs or cron, but not both'],
     [
       () =>
         client

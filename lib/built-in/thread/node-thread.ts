@@ -149,6 +149,7 @@ export class NodeThread {
 function deathOf(cause: unknown): NodeFailure {
   if ((cause as { code?: unknown } | null)?.code !== 'ERR_WORKER_OUT_OF_MEMORY')
     return failureOf(new Error(`the node's thread has ended: ${messageOf(cause)}`, { cause }));
-  const message = "the node's thread has run out of memory: raise --max-old-space-size, and start it again";
+  const message =
+    "the node's thread has run out of memory: raise --max-old-space-size, and restart the process";
   return new CordwoodError('MEMORY_FULL', message, { cause });
 }

@@ -33,7 +33,7 @@ const orElse =
   ({ link }, name, args) =>
     link.call('use', name, args).catch(() => fallback);
 const refused: Forward = (_thread, name) => {
-  const instead = 'give the node itself to Client.local or startServer';
+  const instead = 'pass the node itself to Client.local or startServer';
   throw new CordwoodError('UNSUPPORTED', `a node with thread: true has no ${String(name)}(): ${instead}`);
 };
 

@@ -19,11 +19,12 @@ export function optionsForThread(given: Partial<NodeOptions>): {
   if (machine !== undefined)
     throw badOption(
       'machine',
-      `${NO_CODE}: leave it out to get the built-in data types, or leave out thread`,
+      `${NO_CODE}: omit it to use the built-in data types, or omit the thread option`,
     );
-  if (runtime !== undefined) throw badOption('runtime', `${NO_CODE}: leave out thread in such a test`);
+  if (runtime !== undefined)
+    throw badOption('runtime', `${NO_CODE}: omit the thread option in tests that need it`);
   if (typeof backupTo === 'object' && (backupTo as typeof backupTo | null)?.store !== undefined)
-    throw badOption('backupTo.store', `${NO_CODE}: use backupTo.url, or leave out thread`);
+    throw badOption('backupTo.store', `${NO_CODE}: use backupTo.url, or omit the thread option`);
   checkOptions({ logger, onProgress }, { logger: loggerRule, onProgress: callback });
   const report: typeof onProgress = onProgress && ((progress) => isolated(() => onProgress(progress)));
   return { options: { ...options, logger: loggerForThread(logger), onProgress: report }, logger };

@@ -72,7 +72,8 @@ export class ScratchCluster {
         schedule: (_step, _bytes, run) => runtime.defer(run),
         random: (bytes) => void randomFillSync(bytes),
       }),
-      introduce: () => Promise.reject(new CordwoodError('UNREACHABLE', 'a scratch node has no network')),
+      introduce: () =>
+        Promise.reject(new CordwoodError('UNREACHABLE', 'a temporary warm-up node cannot use the network')),
       connect: async (events, policy) => {
         this.#ends.set(id, { identity, events, policy });
         return this.#transportOf(id);

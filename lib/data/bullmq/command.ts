@@ -14,18 +14,18 @@ import { copyFromRedis, describeCopy } from './copy-from-redis.ts';
 export function register(program: Command): void {
   const copy = program
     .command('bullmq')
-    .summary("move BullMQ's queues from Redis")
+    .summary('migrate BullMQ queues from Redis')
     .command('copy')
-    .summary('copy queues from Redis, with their ids')
+    .summary('copy queues from Redis, preserving job IDs')
     .description(
-      'Pauses the queues in Redis, waits for their active jobs, and copies jobs, logs, flows, schedulers and limits. ' +
-        'Jobs keep their ids. A second run copies only what has come since. It fails if a job stays behind. It needs ' +
-        'the packages bullmq and ioredis.',
+      'Pauses the queues in Redis, waits for their active jobs, and copies jobs, logs, flows, schedulers and ' +
+        'limits. Jobs keep their IDs. A second run copies only what was added since the first. The command ' +
+        'fails if any job cannot be copied. It requires the packages bullmq and ioredis.',
     )
-    .argument('<queues...>', 'names of the queues; name all that flows connect')
-    .requiredOption('--redis <url>', 'the Redis that has them, such as redis://host:6379/0')
-    .option('--prefix <prefix>', "BullMQ's prefix of the queues", 'bull')
-    .option('--ids-only', 'copy and pause nothing: only let new ids begin above those of Redis');
+    .argument('<queues...>', 'queue names; include all queues that are connected by flows')
+    .requiredOption('--redis <url>', 'URL of the source Redis server, such as redis://host:6379/0')
+    .option('--prefix <prefix>', 'BullMQ key prefix of the queues', 'bull')
+    .option('--ids-only', 'do not copy or pause anything; only make new job IDs start above those in Redis');
   connectionOptions(namespaceOption(copy)).action(runCopy);
 }
 

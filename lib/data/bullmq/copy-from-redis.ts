@@ -139,7 +139,7 @@ class QueueCopy {
   static async open(from: RedisQueue, connection: BullConnection): Promise<QueueCopy> {
     const redis = await (from.getBackend() as unknown as { client?: Promise<Redis> }).client;
     if (redis === undefined)
-      throw new CordwoodError('BAD_OPTION', `the queue ${from.name} is not kept in Redis`);
+      throw new CordwoodError('BAD_OPTION', `the queue ${from.name} is not stored in Redis`);
     const lastId = await redis.get(from.toKey('id'));
     if (lastId === null)
       throw new CordwoodError(
@@ -335,7 +335,7 @@ class QueueCopy {
     if (isInFlow || !(await this.#to.send('importJobs', [[[newId, ...fields], ...place]]))[0]) {
       this.#report.leftBehind.push({
         id,
-        reason: `another job has its id${isInFlow ? ', by which its flow knows it' : ''}`,
+        reason: `another job has its id${isInFlow ? ', and a job in a flow cannot be given a new one' : ''}`,
       });
       return null;
     }

@@ -52,7 +52,7 @@ export const copy: DataCopy = {
     yield* part.look(name, (store, queue) => schedulerSteps(store, queue, as));
     const isWanted = ({ id }: JobRecord): boolean =>
       choice?.live.has(id) !== true && choice?.spent.has(id) !== true;
-    if (choice?.live.size) onNote(`${choice.live.size} more exist already, and were left as they are`);
+    if (choice?.live.size) onNote(`${choice.live.size} more already exist, and were left unchanged`);
     const awaited: PendingLink[] = [];
     for (const list of LISTS)
       for (let after: string | undefined, isDone = false; !isDone;)
@@ -64,7 +64,7 @@ export const copy: DataCopy = {
         });
     yield* settlingSteps(as, awaited, onNote);
     if (!resumes) {
-      onNote('it is paused: queue.resume() lets it run');
+      onNote('it is paused: call queue.resume() to resume it');
       return;
     }
     yield { ...setup('pause', as, false), isLast: true };
@@ -91,7 +91,8 @@ export const copy: DataCopy = {
     }
     if (stuck !== undefined)
       onNote(
-        `jobs of other queues, such as ${oneLine(stuck)}, wait for newer children that were deleted: remove them, unless their queue was replaced too`,
+        `jobs of other queues, such as ${oneLine(stuck)}, wait for newer children that were ` +
+          'deleted: remove the waiting jobs, unless their queue was replaced too',
       );
     while (answerOf(await client.command(call('obliterate', name, true, 1000))) === 'more');
   },

@@ -43,7 +43,10 @@ export function partOf({ parts }: CopySource): RulesPart {
 
 export function answerOf({ status, body }: Answer): unknown {
   if (status !== Status.ok)
-    throw new CordwoodError('BAD_COMMAND', `BullMQ's store refuses: ${String(decodeValue(body))}`);
+    throw new CordwoodError(
+      'BAD_COMMAND',
+      `the BullMQ store rejected the command: ${String(decodeValue(body))}`,
+    );
   return decodeValue(body);
 }
 

@@ -22,7 +22,8 @@ export function routes(): Route[] {
   return [
     route('GET', 'failed', async (request) => {
       const limit = Number(request.query.get('limit') ?? 100);
-      if (!Number.isInteger(limit) || limit < 1) throw malformed('limit must be a whole number from 1 up');
+      if (!Number.isInteger(limit) || limit < 1)
+        throw malformed('limit must be a whole number of at least 1');
       return { jobs: await send(request, 'failures', limit) };
     }),
     route('GET', 'jobs', listJobs, ['state', 'start', 'limit']),
@@ -37,7 +38,10 @@ export function routes(): Route[] {
     route('DELETE', 'jobs/:id', async (request) => {
       const id = decoded(request.segments[4]!);
       if ((await send(request, 'remove', id, false)) === 1) return { discarded: 1 };
-      throw new CordwoodError('CONFLICT', `a worker or a scheduler has the job ${JSON.stringify(id)}`);
+      throw new CordwoodError(
+        'CONFLICT',
+        `the job ${JSON.stringify(id)} is locked by a worker or belongs to a job scheduler`,
+      );
     }),
   ];
 }
@@ -48,7 +52,8 @@ async function listJobs(request: Request): Promise<JobPage> {
   const list = STATES.indexOf(query.get('state') ?? 'wait');
   const [start, limit] = [Number(query.get('start') ?? 0), Number(query.get('limit') ?? 20)];
   if (list < 0) throw malformed(`state must be one of ${STATES.join(', ')}`);
-  if (!Number.isSafeInteger(start) || start < 0) throw malformed('start must be a whole number from 0 up');
+  if (!Number.isSafeInteger(start) || start < 0)
+    throw malformed('start must be a whole number of at least 0');
   if (!Number.isInteger(limit) || limit < 1 || limit > MAX_ROWS)
     throw malformed(`limit must be a whole number from 1 to ${MAX_ROWS}`);
   const hasEnded = list === List.failed || list === List.completed;
@@ -105,7 +110,7 @@ function idIn(body: Uint8Array): string {
   } catch {
     // The message below says what is expected.
   }
-  throw malformed('the body must be JSON with the id of a job: {"id":"17"}');
+  throw malformed('the body must be JSON with a job ID: {"id":"17"}');
 }
 
 function route(

@@ -178,9 +178,11 @@ async function* importSteps(
   for (const [i, { id, timestamp, bodies, awaited: links }] of page.entries()) {
     const [job, ...details] = bodies;
     const isBack = others[i]?.[4] === timestamp;
-    if (!isBack && jobs?.spent.has(id) === true) onLeft(`the job ${id}, which has been brought back before`);
+    if (!isBack && jobs?.spent.has(id) === true) onLeft(`the job ${id}, which was already restored`);
     else if (!isBack && others[i] !== null)
-      onLeft(`the job ${id}, whose id a newer job has: cordwood restore --as brings it back beside that`);
+      onLeft(
+        `the job ${id}, whose ID is in use by a newer job: use cordwood restore --as to restore it into a separate queue`,
+      );
     else {
       for (const link of links) awaited.push(link);
       // An attempt that was interrupted may have brought back the job without its log and its links.

@@ -35,13 +35,13 @@ export const MAX_COUNTER_NAME_BYTES = 255;
 
 const name = text('name', { max: MAX_COUNTER_NAME_BYTES, help: 'name of the counter' });
 const by = optional(
-  integer('by', { min: -MAX_INTEGER, word: 'number', json: 'add', help: 'what to add; may be negative' }),
+  integer('by', { min: -MAX_INTEGER, word: 'number', json: 'add', help: 'amount to add; may be negative' }),
   1,
 );
 const ttlMs = time('ttlMs', {
   min: 1,
   max: 2 ** 40,
-  help: 'the counter is deleted after this time, unless it has a time to live already',
+  help: 'delete the counter after this time; ignored if it already has a time to live',
 });
 const value = integer('value');
 
@@ -51,13 +51,13 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     keeps: 'counters',
     numbers: CounterOp,
     refusals: {
-      counterOverflow: 'a counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that',
+      counterOverflow: 'a counter holds whole numbers up to 2^53 - 1, and the sum would exceed that limit',
       tooManyCounters: 'there are too many counters: delete some, or give them a time to live',
     },
     group: {
       word: 'counter',
-      summary: 'count across the cluster',
-      help: 'Counters of whole numbers. One that was never used is 0.',
+      summary: 'update and read cluster-wide counters',
+      help: 'Integer counters. A counter that has never been used has the value 0.',
     },
   },
   {
@@ -90,7 +90,7 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     delete: write([name], {
       summary: 'delete a counter',
       inTransactions: true,
-      help: 'Deletes a counter, so that it begins at 0 again.',
+      help: 'Deletes a counter, which resets its value to 0.',
       makesRoom: true,
       answers: value,
       confirms: 'deleted',

@@ -51,12 +51,12 @@ const named = (word: string): Field =>
   text('name', { max: MAX_MERGED_NAME_BYTES, word, help: `name of the ${word}` });
 const [counter, set, map] = [named('counter'), named('set'), named('map')];
 const by = optional(
-  integer('by', { min: -MAX_INTEGER, word: 'number', json: 'add', help: 'what to add; may be negative' }),
+  integer('by', { min: -MAX_INTEGER, word: 'number', json: 'add', help: 'amount to add; may be negative' }),
   1,
 );
-const member = text('member', { max: MAX_MERGED_KEY_BYTES, help: 'the member, a text' });
+const member = text('member', { max: MAX_MERGED_KEY_BYTES, help: 'the set member, a string' });
 const key = text('key', { max: MAX_MERGED_KEY_BYTES, help: 'the key' });
-const kind = text('kind', { choices: Object.keys(MergedKind), help: 'what it is' });
+const kind = text('kind', { choices: Object.keys(MergedKind), help: 'the type of CRDT' });
 const kindNumber = integer('kindNumber', { min: MergedKind.counter, max: MergedKind.map });
 const namesPage = pageFields('name', MAX_MERGED_NAME_BYTES);
 const noMember = 'there is no {member} in {name}, as far as this node knows';
@@ -72,14 +72,18 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     numbers: MergedOp,
     group: {
       word: 'merged',
-      summary: 'change counters, sets and maps that need no majority',
-      help: 'CRDTs: counters, sets and maps that each node changes by itself, also while it is alone. Nodes that meet agree again.',
+      summary: 'use CRDT counters, sets and maps, which need no quorum',
+      help:
+        'CRDTs are counters, sets and maps that each node updates locally, even during ' +
+        'a network partition. The nodes converge when they reconnect.',
     },
   },
   {
     add: write([counter, by], {
       summary: 'add a number to a counter',
-      help: 'Adds a number to a counter, and prints the value that the node now has. Other nodes know its idempotency key once they have the change.',
+      help:
+        'Adds a number to a counter, and prints the value that the node now has. Other nodes ' +
+        'recognize the idempotency key only after they have received the change.',
       answers: integer('value'),
       http: 'POST /v1/merged/counters/:name',
       command: 'merged add <name> [by]',
@@ -109,7 +113,7 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
       at: { http: { text: 'deleted' } },
     }),
     setHas: read([set, member], {
-      summary: 'tell whether a set has a member',
+      summary: 'check whether a set has a member',
       answers: flag('member'),
       notFound: noMember,
       text: 'yes',
@@ -164,7 +168,7 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     counters: namesOf('counter', 'value'),
     sets: namesOf('set', 'size'),
     maps: namesOf('map', 'size'),
-    drop: write([kind, text('name', { help: 'its name' })], {
+    drop: write([kind, text('name', { help: 'name of the counter, set or map' })], {
       summary: 'remove a counter, set or map on all nodes',
       help: 'Removes a counter, set or map on all nodes. This needs a leader.',
       variants: byKind('dropCounter', 'dropSet', 'dropMap'),

@@ -34,10 +34,11 @@ export function register(program: Command): void {
     .command('lock')
     .summary('run a program while holding a lock')
     .description(
-      'Runs a program while holding a lock, and exits with its status. Waits for the lock if another client holds it. ' +
-        'If the lock is lost, the program gets SIGTERM, and SIGKILL five seconds later. On Windows it is ended at once.\n\n' +
-        'Without a program: prints who holds the lock (token, tab, owner), with exit status 1 if nobody does. Without a ' +
-        'name: prints all locks (holders, tab, clients that wait, tab, name).',
+      'Runs a program while holding a lock, and exits with its status. Waits for the lock if ' +
+        'another client holds it. If the lock is lost, the program gets SIGTERM, and SIGKILL five ' +
+        'seconds later. On Windows it is terminated immediately.\n\nWithout a program: prints who ' +
+        'holds the lock (token, tab, owner), with exit status 1 if nobody does. Without a name: ' +
+        'prints all locks (holders, tab, waiting clients, tab, name).',
     )
     .argument('[name]', 'name of the lock')
     .argument('[program...]', 'the program and its arguments, after --')
@@ -48,17 +49,17 @@ export function register(program: Command): void {
     )
     .option(
       '--ttl <ms>',
-      'after this time without contact, another client gets the lock',
+      'lease duration: after this time without a renewal, another client can acquire the lock',
       time('--ttl', { min: 100, max: MAX_LEASE_MS, warn: toStderr }),
       DEFAULT_LEASE_MS,
     )
     .option(
       '--delay <ms>',
-      'how long nobody gets the lock after this process has vanished',
+      "how long the lock stays unavailable after this process's lease expires",
       time('--delay', { min: 0, max: MAX_LOCK_DELAY_MS }),
     )
-    .option('--permits <n>', 'how many may run at a time', integer('--permits', 1, MAX_PERMITS), 1)
-    .option('--release <owner>', 'take the lock away from this owner')
+    .option('--permits <n>', 'maximum number of concurrent holders', integer('--permits', 1, MAX_PERMITS), 1)
+    .option('--release <owner>', 'forcibly release the lock that this owner holds')
     .addHelpText(
       'after',
       `
@@ -158,7 +159,7 @@ async function endOf(child: ChildProcess, file: string, lost: AbortSignal): Prom
   clearTimeout(killer);
   lost.removeEventListener('abort', onLost);
   if (lost.aborted)
-    throw new CordwoodError('CONFLICT', `${(lost.reason as Error).message}; the program was ended`);
+    throw new CordwoodError('CONFLICT', `${(lost.reason as Error).message}; the program was terminated`);
   return status;
 }
 

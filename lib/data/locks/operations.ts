@@ -61,25 +61,27 @@ export const DEFAULT_LEASE_MS = 30_000;
 const name = text('name', { max: MAX_LOCK_NAME_BYTES, help: 'name of the lock' });
 const owner = text('owner', {
   max: MAX_LOCK_OWNER_BYTES,
-  help: 'names the claim; no other client may use the same text',
+  help: 'owner ID that identifies this claim to the lock; must be unique among clients',
 });
 const ttlMs = time('ttlMs', {
   min: 1,
   max: MAX_LEASE_MS,
-  help: 'the claim ends after this time, unless it is renewed',
+  help: 'lease duration: the claim to the lock expires after this time unless it is renewed',
 });
 const terms = [
-  optional(integer('permits', { min: 1, max: MAX_PERMITS, help: 'how many may hold the lock at a time' })),
+  optional(integer('permits', { min: 1, max: MAX_PERMITS, help: 'maximum number of concurrent holders' })),
   optional(
     time('delayMs', {
       max: MAX_LOCK_DELAY_MS,
-      help: 'how long the lock stays taken after its holder has vanished',
+      help: "how long the lock stays unavailable after its holder's lease expires",
     }),
   ),
-  optional(value({ max: MAX_LOCK_VALUE_BYTES, help: 'what the holder shares with others' })),
+  optional(value({ max: MAX_LOCK_VALUE_BYTES, help: 'a value that the holder publishes to other clients' })),
 ];
 const token = optional(
-  integer('token', { help: 'wait until the newest holder has another token; 0: nobody holds the lock' }),
+  integer('token', {
+    help: "wait until the newest holder's token differs from this one; 0 stands for no holder",
+  }),
 );
 const afterToken = optional(integer('after', { help: 'list only holders with a higher token' }));
 const limit = optional(integer('limit', { min: 1, help: 'list at most this many claims' }));
@@ -98,13 +100,15 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     group: {
       word: 'locks',
       summary: 'acquire, renew, release and list locks',
-      help: 'Locks for callers that renew them by themselves. `cordwood lock` does all that around a program.',
+      help:
+        'Low-level lock operations for callers that renew their own leases. `cordwood lock` ' +
+        'acquires, renews and releases a lock automatically while it runs a program.',
     },
   },
   {
     acquire: write([name, owner, ttlMs, optional(flag('waits')), ...terms], {
       summary: 'acquire a lock',
-      help: 'Acquires a lock, and prints: token, tab, owner. Exit status 1 if others hold it.',
+      help: 'Acquires a lock, and prints: token, tab, owner. Exit status 1 if other clients hold it.',
       takes: [
         name,
         optional(owner),
@@ -124,8 +128,8 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
       at: { line: { shows: 'token endMs', text: '{token}' } },
     }),
     renew: write([name, owner, ttlMs], {
-      summary: 'keep a lock for longer',
-      help: 'Renews a claim, and prints its token.',
+      summary: 'renew the lease of a lock',
+      help: "Renews an owner's claim to a lock, and prints its fencing token.",
       renews: true,
       makesRoom: true,
       takes: [name, owner, optional(ttlMs, DEFAULT_LEASE_MS)],
@@ -138,7 +142,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     }),
     release: write([name, owner], {
       summary: 'release a lock',
-      help: 'Ends a claim, whether it holds the lock or waits for it.',
+      help: 'Releases the lock if the owner holds it, or removes the owner from the wait queue.',
       makesRoom: true,
       confirms: 'released',
       notFound,
@@ -148,14 +152,14 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
       at: { line: { text: 'unlocked' } },
     }),
     withdraw: write([name, owner, integer('endMs')], {
-      summary: 'end a claim that still waits, and that nobody has renewed since it got this end',
+      summary: 'withdraw a waiting claim, unless a renewal has changed its expiry time from the given one',
       since: LockLevel.withdrawal,
       makesRoom: true,
       confirms: 'withdrawn',
       notFound,
     }),
     claim: read([name, owner, optional(integer('revision')), waitMs], {
-      summary: 'wait until a claim, which was made at this revision, no longer waits',
+      summary: 'wait until the claim that was made at this revision leaves the wait queue',
       answers: claim,
       notFound,
     }),
@@ -177,14 +181,14 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
       at: { line: { shows: 'holders', reply: (result, isJson) => (isJson ? undefined : ownersOf(result)) } },
     }),
     waiting: read([name, limit], {
-      summary: 'list the first claims that wait; all that version 0.1.0 has in place of `waiters`',
+      summary: 'list the first waiting claims; used instead of `waiters` with version 0.1.0',
       answers: list('waiting', waiter),
     }),
     waiters: read(
       [name, optional(integer('after', { help: 'list only claims made after this revision' })), limit],
       {
         summary: 'print who waits for a lock',
-        help: 'Prints the owners of the claims that wait, the next one first.',
+        help: 'Prints the owners that are waiting for the lock, in the order in which they will acquire it.',
         answers: [flag('more'), list('waiting', [...waiter, integer('revision')])],
         pagedBy: 'revision',
         includes: ['waiting'],

@@ -20,10 +20,10 @@ export function register(parent: Command): void {
     .summary('print the changes of a map until you stop it')
     .description('Prints each change until you stop it: revision, tab, put or delete, tab, key, tab, value.')
     .argument('<map>', 'name of the map')
-    .argument('[prefix]', 'watch only keys that begin with this', '')
+    .argument('[prefix]', 'watch only keys with this prefix', '')
     .option(
       '--after <revision>',
-      'begin with the changes after this revision, whichever node printed it',
+      'start with the changes after this revision, which may come from any node',
       integer('--after', 0, Number.MAX_SAFE_INTEGER),
     );
   clusterOptions(namespaceOption(watch)).action(runWatch);

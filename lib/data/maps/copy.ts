@@ -30,7 +30,7 @@ export const copy: DataCopy = {
         items: 1,
         kept: ({ status }) => Number(status === Status.conflict),
         onAnswer({ status }) {
-          if (status === Status.conflict) leave('the map has again');
+          if (status === Status.conflict) leave('already exists in the map');
         },
       };
     }

@@ -93,11 +93,11 @@ const ifLock = optional(
 const keepTtl = optional(
   flag('keepTtl', {
     since: MapLevel.keepTtl,
-    help: 'an entry that expires keeps its time; a TTL then applies only to others',
+    help: "keep the entry's existing expiry time; a TTL then applies only if it has none",
   }),
 );
 const unexpired = optional(
-  flag('unexpired', { help: 'do not find an entry that has expired but is not deleted yet' }),
+  flag('unexpired', { help: 'treat an expired entry as missing, even if it has not been deleted yet' }),
 );
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
@@ -105,7 +105,7 @@ const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
 const cleared = {
   ...prefix,
   min: 1,
-  help: 'delete only keys that begin with this',
+  help: 'delete only keys with this prefix',
   ifNull: 'must be a string; leave it out to delete all keys',
 };
 const withValues = optional(
@@ -117,12 +117,12 @@ const endMs = optional(integer('endMs'));
 const entry = [text('key'), revision, endMs, optional(value())];
 const conditions = data('conditions', {
   names: 'steps',
-  help: 'what must hold, in JSON: [{"map","key","revision"}]',
+  help: 'conditions that must hold, in JSON: [{"map","key","revision"}]',
   of: [text('map'), key, revision],
 });
 const changes = data('changes', {
   names: 'steps',
-  help: 'in JSON: [{"map","key","value","ttlMs"}], or with "delete":true in place of the value',
+  help: 'changes to make, in JSON: [{"map","key","value","ttlMs"}], or with "delete":true in place of the value',
   of: [text('map'), key, optional(value()), ttlMs, optional(flag('delete'))],
 });
 /** The arrays that the conditions and changes of a transaction are on the wire. */
@@ -140,11 +140,11 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     keeps: 'maps',
     numbers: MapOp,
     refusals: {
-      conditionInChange: 'in a transaction, give ifRevision and ifLock as conditions of their own',
+      conditionInChange: 'in a transaction, pass ifRevision and ifLock as separate conditions',
       notACache: 'only a map whose name begins with cache: or keyv: can be trimmed',
       tooManyKeysCleared:
-        'a transaction clears at most {0} keys: use clear outside it, which works in pieces',
-      tooManyKeysRead: 'the ranges that a transaction reads have at most {0} keys',
+        'a transaction clears at most {0} keys: call clear outside the transaction, where it deletes in batches',
+      tooManyKeysRead: 'the ranges that a transaction reads can contain at most {0} keys',
     },
     group: {
       word: 'map',
@@ -211,7 +211,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     count: read([name, prefix, after], {
       summary: 'print the number of keys',
-      takes: [name, { ...prefix, help: 'count only keys that begin with this' }],
+      takes: [name, { ...prefix, help: 'count only keys with this prefix' }],
       answers: [integer('count'), optional(text('after'))],
       run: toLastKey,
       shows: 'count',
@@ -221,8 +221,8 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     clear: write([name, cleared, after, ifLock], {
       summary: 'delete all keys of a map, or those with a prefix',
       help:
-        'Deletes all keys of a map, or those with a prefix, and prints their number. This is done in pieces, so others ' +
-        'may see a part of it; after an error, repeat it.',
+        'Deletes all keys of a map, or those with a prefix, and prints the number deleted. Keys are deleted in ' +
+        'batches, so other clients may see a partly cleared map. After an error, repeat the command.',
       since: MapLevel.clear,
       includes: ['clearAtOnce'],
       makesRoom: true,
@@ -234,7 +234,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       command: 'map clear <name> [prefix]',
     }),
     clearAtOnce: write([name, cleared], {
-      summary: 'delete all keys of a map, or those with a prefix, in one step',
+      summary: 'delete all keys of a map, or those with a prefix, atomically',
       since: MapLevel.keepTtl,
       inTransactions: true,
       inTransactionsSince: 3,
@@ -256,15 +256,15 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       },
     ),
     listBack: read([name, prefix, after, last, limit], {
-      summary: 'list a range from its last key down',
+      summary: 'list a key range in descending order',
       answers: [revision, flag('more'), list('entries', entry)],
     }),
     listUpTo: read([name, prefix, after, last, limit], {
-      summary: 'list a range up to its last key',
+      summary: 'list a key range in ascending order, up to a given last key',
       answers: [revision, flag('more'), list('entries', entry)],
     }),
     transact: write([conditions, changes, ifLock], {
-      summary: 'make several changes, all or none',
+      summary: 'make several changes atomically',
       help: 'Makes all changes, or none if a condition does not hold. Prints their revision.',
       takes: [optional(conditions), optional(changes), ifLock],
       answers: revision,
@@ -277,7 +277,8 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       inTransactions: true,
     }),
     expectRange: read([name, prefix, after, last, integer('count'), revision], {
-      summary: 'check that a range, up to and with its last key, is as a list at this revision has shown it',
+      summary:
+        'check that a key range, including its last key, has not changed since it was listed at this revision',
       inTransactions: true,
     }),
     changes: read(

@@ -9,10 +9,14 @@ export function describeNamespaces(to: MetricSink, _: NodeMetrics, machine: Stat
   if (usage === undefined) return;
   const each = (figure: 'bytes' | 'commands' | 'queries'): Exclude<Values, number> =>
     usage.map((one) => [{ namespace: one.name }, one[figure]]);
-  to.gauge('cordwood_namespace_bytes', 'Size of the data, as quotas count it.', [
+  to.gauge('cordwood_namespace_bytes', "Size of the namespace's data, as counted towards its quota.", [
     [{ namespace: DEFAULT_NAMESPACE }, machine!.storedBytes ?? 0],
     ...each('bytes'),
   ]);
-  to.counter('cordwood_namespace_commands_total', 'Commands since the namespace was made.', each('commands'));
+  to.counter(
+    'cordwood_namespace_commands_total',
+    'Commands since the namespace was created.',
+    each('commands'),
+  );
   to.counter('cordwood_namespace_queries_total', 'Queries that this node has answered.', each('queries'));
 }

@@ -20,13 +20,13 @@ export const Namespaces: Operations<keyof typeof NamespaceOp> = operations(
     group: {
       word: 'namespace',
       summary: 'list and drop namespaces',
-      help: 'Namespaces keep the data of several apps apart. One exists from its first command on.',
+      help: 'Namespaces isolate the data of different applications. A namespace is created by its first command.',
     },
   },
   {
     namespaces: read(pageFields('name', MAX_NAMESPACE_BYTES), {
       summary: 'list the namespaces',
-      help: 'Lists the namespaces besides default, with the size of their data and the commands that they have had.',
+      help: 'Lists all namespaces except default, with the data size and command count of each.',
       answers: list('namespaces', [text('name'), integer('bytes'), integer('commands')]),
       text: '{bytes}\t{commands}\t{name}',
       http: 'GET /v1/namespaces',
@@ -34,7 +34,9 @@ export const Namespaces: Operations<keyof typeof NamespaceOp> = operations(
     }),
     drop: write([text('name', { max: MAX_NAMESPACE_BYTES, help: 'name of the namespace' })], {
       summary: 'delete a namespace with all its data',
-      help: 'Deletes a namespace other than default, with all its data. Stop its clients first: their next command makes it again.',
+      help:
+        'Deletes a namespace other than default, with all its data. Stop its ' +
+        'clients first: their next command recreates the namespace.',
       makesRoom: true,
       confirms: 'dropped',
       notFound: 'there is no namespace {name} to drop',

@@ -38,27 +38,29 @@ export function register(queue: Command): void {
     .hook('preAction', (set) => {
       const settings = set.options.filter(({ long }) => flags.includes(long!));
       if (settings.every((option) => set.getOptionValue(option.attributeName()) === undefined))
-        throw new UsageError('name at least one setting, such as --max-tries 3');
+        throw new UsageError('specify at least one setting, such as --max-tries 3');
     });
   const work = queue
     .command('work')
     .usage('[options] <queue> -- <program> [args...]')
     .summary('run a program for each job')
     .description(
-      'Runs a program for each job until it is stopped. The value is its stdin; CORDWOOD_JOB_ID, CORDWOOD_JOB_TOKEN, ' +
-        'CORDWOOD_JOB_TRIES, CORDWOOD_JOB_MAX_TRIES, CORDWOOD_JOB_DUE_MS and CORDWOOD_JOB_GROUP are in its environment. If it exits with 0, the job is done; otherwise it has failed, and the ' +
-        'last line on stderr says why. If a result is asked for, it is what the program prints.',
+      "Runs a program for each job until you stop this command. The program receives the job's value on " +
+        'stdin, and the environment variables CORDWOOD_JOB_ID, CORDWOOD_JOB_TOKEN, CORDWOOD_JOB_TRIES, ' +
+        'CORDWOOD_JOB_MAX_TRIES, CORDWOOD_JOB_DUE_MS and CORDWOOD_JOB_GROUP. Exit status 0 acknowledges ' +
+        'the job. Any other status fails the attempt, with the last line of stderr as the reason. If the ' +
+        "job's result is requested, the program's stdout is the result.",
     )
     .argument('<queue>', 'name of the queue')
     .argument('<program>', 'the program to run')
-    .argument('[args...]', 'its arguments')
-    .option('--concurrency <n>', 'how many jobs at a time', integer('--concurrency', 1, 10_000), 1)
+    .argument('[args...]', "the program's arguments")
+    .option('--concurrency <n>', 'number of jobs to run concurrently', integer('--concurrency', 1, 10_000), 1)
     .option(
       '--lease <ms>',
-      'how long a job stays here if this process dies',
+      'lease duration: how long a job stays taken if this process dies',
       time('--lease', { min: 1, max: MAX_LEASE_MS, warn: toStderr }),
     )
-    .option('--until-empty', 'end when no job waits, is delayed or taken');
+    .option('--until-empty', 'exit when no job is waiting, delayed or taken');
   clusterOptions(namespaceOption(work)).action(runWork);
 }
 

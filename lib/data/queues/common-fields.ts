@@ -8,5 +8,5 @@ export const name: Field = text('name', {
   word: 'queue',
   help: 'name of the queue',
 });
-export const details: Field = optional(flag('details', { help: 'add what monitoring needs' }));
+export const details: Field = optional(flag('details', { help: 'include monitoring statistics' }));
 export const AS_JSON = { http: { isJson: true } } as const;

@@ -77,12 +77,12 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
     for await (const group of live === undefined ? [] : groupsOn(client, as))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
-    const howToResume = `To let it run: ${commandIn(options.destination, 'queue', 'resume', as)}`;
+    const howToResume = `To resume it: ${commandIn(options.destination, 'queue', 'resume', as)}`;
     if (isPaused || details['paused'] === true) {
       if (details['paused'] !== true && !(await isPausedOn(client, as)))
         yield { body: pauseNote('queue', as), items: 0, isNote: true };
       yield setup(Queues.pause, { name: as });
-      onNote(`it is paused${isPaused ? '' : ', as it was then'}. ${howToResume}`);
+      onNote(`it is paused${isPaused ? '' : ', as it was at the restore point'}. ${howToResume}`);
     } else if (live !== undefined && (await isPausedOn(client, as)))
       onNote(`it is paused, as it was before this command. ${howToResume}`);
     // The limit comes last: a queue may hold more jobs than that, if it was lowered.
@@ -100,7 +100,8 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
       yield setup(Queues.pause, which);
       pausedGroups++;
     }
-    if (pausedGroups > 0) onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had then`);
+    if (pausedGroups > 0)
+      onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had at the restore point`);
     const hasLevel = (): boolean => client.partCalls.level('queue') >= QueueLevel.attempts;
     async function* jobs(): AsyncGenerator<ComparedJob> {
       // They come last: one that found its key free would take it, and the job that has it now would be dropped.

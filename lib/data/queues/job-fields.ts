@@ -30,12 +30,12 @@ import { lastRun } from './schedule-operations.ts';
 /** The states of a job. It is `done` only as long as its result is kept. */
 export const JOB_STATES = ['waiting', 'delayed', 'taken', 'failed', 'done'] as const;
 
-export const id: Field = integer('id', { min: 1, help: 'id of the job' });
-export const token: Field = integer('token', { help: 'what take printed after the id' });
+export const id: Field = integer('id', { min: 1, help: 'job ID' });
+export const token: Field = integer('token', { help: 'lease token, which take prints after the job ID' });
 export const key: Field = text('key', { max: MAX_JOB_KEY_BYTES, help: 'key of the job' });
 export const group: Field = text('group', { max: MAX_JOB_KEY_BYTES, help: 'name of the group' });
 export const delayMs: Field = optional(
-  time('delayMs', { max: MAX_DELAY_MS, isRounded: true, help: 'the job can be taken after this time' }),
+  time('delayMs', { max: MAX_DELAY_MS, isRounded: true, help: 'delay before the job can be taken' }),
 );
 export const runAtMs: Field = optional(
   integer('runAtMs', {
@@ -43,13 +43,13 @@ export const runAtMs: Field = optional(
     since: QueueLevel.debounce,
     isDate: true,
     word: 'run-at',
-    help: 'the job can be taken from this time on: 2030-01-31T09:00Z, or milliseconds since 1970',
+    help: 'earliest time at which the job can be taken: 2030-01-31T09:00Z, or milliseconds since 1970',
   }),
 );
 export const debounce: Field = optional(
   flag('debounce', {
     since: QueueLevel.debounce,
-    help: 'replace the job with the same key; if a worker has it, run once more after it',
+    help: 'replace the job with the same key; if that job is running, run the new one after it',
   }),
 );
 export const traceparent: Field = optional(
@@ -61,15 +61,24 @@ export const traceparent: Field = optional(
   }),
 );
 export const lease = (help: string): Field => optional(time('leaseMs', { min: 1, max: MAX_LEASE_MS, help }));
-export const takenFor: Field = lease("the job is yours for this time; default: the queue's setting");
+export const takenFor: Field = lease("lease duration; default: the queue's setting");
 const span = (field: string, min: number, help: string): Field =>
   optional(time(field, { min, max: MAX_LEASE_MS, help }));
 export const most = (field: string, max: number, help: string): Field =>
   optional(integer(field, { max, help: `${help}; 0: no limit` }));
-const maxTries = optional(integer('maxTries', { min: 1, max: MAX_TRIES, help: 'how often a job is tried' }));
-const backoffMs = span('backoffMs', 0, 'pause after the first failure; it doubles');
+const maxTries = optional(
+  integer('maxTries', { min: 1, max: MAX_TRIES, help: 'maximum number of attempts per job' }),
+);
+const backoffMs = span(
+  'backoffMs',
+  0,
+  'retry delay after the first failure; doubles with each further failure',
+);
 const jitterPercent = optional(
-  integer('jitterPercent', { max: 100, help: 'shorten each pause by a random share of up to this much' }),
+  integer('jitterPercent', {
+    max: 100,
+    help: 'shorten each retry delay by a random fraction, up to this value',
+  }),
 );
 export const waitMs: Field = optional(
   time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for a job' }),
@@ -84,37 +93,40 @@ export const prefix: Field = namePage[0];
 export const after: Field = namePage[1];
 export const pageLimit: Field = namePage[2];
 export const jobPage: readonly Field[] = [
-  optional(integer('after', { help: 'list only jobs after this id' })),
+  optional(integer('after', { help: 'list only jobs after this ID' })),
   { ...pageLimit, help: 'list at most this many jobs' },
 ];
 export const state: Field = text('state', { max: 16, choices: JOB_STATES, help: JOB_STATES.join(', ') });
 
 /** What a push can say about its jobs. */
 export const JOB_OPTIONS: readonly Field[] = [
-  optional({ ...group, help: 'groups, such as customers, take turns and have limits of their own' }),
+  optional({
+    ...group,
+    help: "the job's group, such as a customer; groups are served in turn and have their own limits",
+  }),
   optional(
     integer('priority', {
       min: -MAX_PRIORITY,
       max: MAX_PRIORITY,
-      help: 'higher ones are taken first; default 0',
+      help: 'jobs with a higher priority are taken first; default 0',
     }),
   ),
   maxTries,
   backoffMs,
-  span('timeLimitMs', 1, 'an attempt that takes longer has failed'),
-  span('keepResultMs', 1, 'keep the result of the job for this time'),
+  span('timeLimitMs', 1, 'time limit per attempt; an attempt that exceeds it fails'),
+  span('keepResultMs', 1, "how long to keep the job's result"),
 ].map((field) => ({ ...field, since: QueueLevel.groups }));
 
 /** What a push can say about the pauses between attempts, besides `backoffMs`. */
 export const BACKOFF_OPTIONS: readonly Field[] = [
-  span('maxBackoffMs', 0, 'the longest pause'),
+  span('maxBackoffMs', 0, 'maximum retry delay'),
   jitterPercent,
 ].map((field) => ({ ...field, since: QueueLevel.attempts }));
 export const maxWaitMs: Field = optional(
   time('maxWaitMs', {
     max: MAX_DELAY_MS,
     since: QueueLevel.attempts,
-    help: 'with --debounce: the job is due at the latest this long after the first push that it replaces',
+    help: 'with --debounce: maximum delay, measured from the first push that this job replaces',
   }),
 );
 export const maxRuns: Field = optional(
@@ -122,7 +134,7 @@ export const maxRuns: Field = optional(
     min: 1,
     max: MAX_TRIES,
     since: QueueLevel.runs,
-    help: 'how often the job is started, for whatever reason; 1: at most once',
+    help: 'maximum number of times the job is started, for any reason; 1: at most once',
   }),
 );
 export const worker: Field = optional(
@@ -130,27 +142,27 @@ export const worker: Field = optional(
     max: MAX_WORKER_BYTES,
     names: 'none',
     since: QueueLevel.attempts,
-    help: 'a name for this process, unique to its start; it must keep time limits by itself',
+    help: 'worker name, unique to each process start; a named worker must enforce time limits itself',
   }),
 );
 
 /** The settings of a queue, in the order in which they are sent. */
 export const QUEUE_SETTINGS: readonly Field[] = [
-  lease('how long workers have a job'),
+  lease('default lease duration of a taken job'),
   maxTries,
   backoffMs,
-  span('maxBackoffMs', 0, 'the longest pause'),
-  most('maxJobs', 0xffffffff, 'the most jobs that the queue keeps'),
-  most('maxTaken', 0xffff, 'the most jobs that workers have at a time'),
-  most('perMinute', MAX_JOB_RATE, 'the most attempts that begin in any minute'),
+  span('maxBackoffMs', 0, 'maximum retry delay'),
+  most('maxJobs', 0xffffffff, 'maximum number of jobs in the queue'),
+  most('maxTaken', 0xffff, 'maximum number of jobs that are taken at the same time'),
+  most('perMinute', MAX_JOB_RATE, 'maximum number of attempts started in any minute'),
   most('groupMaxTaken', MAX_JOB_RATE, 'like --max-taken, for each group'),
   most('groupPerMinute', MAX_JOB_RATE, 'like --per-minute, for each group'),
-  span('timeLimitMs', 0, 'an attempt that takes longer has failed; 0: no limit'),
-  span('keepResultMs', 0, 'keep the result of every job for this time'),
+  span('timeLimitMs', 0, 'time limit per attempt; an attempt that exceeds it fails; 0: no limit'),
+  span('keepResultMs', 0, "how long to keep each job's result"),
   jitterPercent,
-  most('maxFailed', 0xffffffff, 'the most failed jobs that the queue keeps; the oldest are removed'),
+  most('maxFailed', 0xffffffff, 'maximum number of failed jobs to keep; the oldest are removed'),
   optional(time('keepFailedMs', { max: MAX_DELAY_MS, help: 'remove failed jobs after this time; 0: never' })),
-  most('maxRuns', MAX_TRIES, 'how often a job is started, for whatever reason'),
+  most('maxRuns', MAX_TRIES, 'maximum number of times a job is started, for any reason'),
 ];
 /** Number of settings in the first version. */
 export const FIRST_SETTINGS = 5;

@@ -53,7 +53,10 @@ export async function previewJobs(
       `will get new ids, ${NO_DEDUPLICATION}: other jobs or stored results have the original ids`,
     );
   else
-    warn(counts.restored, `will get new ids, ${NO_DEDUPLICATION}: the backup is of another cluster or queue`);
+    warn(
+      counts.restored,
+      `will get new ids, ${NO_DEDUPLICATION}: the backup is from another cluster or queue`,
+    );
   warn(counts.unconfirmed, 'had an unconfirmed call of onFailed, which will be repeated');
   return warnings;
 }

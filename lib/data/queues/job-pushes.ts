@@ -25,7 +25,7 @@ export async function* pushSteps(
   const stepOf = async ({ id, push, original, isLive }: ComparedJob): Promise<CopyStep> => {
     if (isLive === true || jobs?.live.has(id) === true) return without(1);
     if (jobs?.spent.has(id) === true) {
-      onLeft(`the job ${id}, which has ended since, or has been brought back before`);
+      onLeft(`the job ${id}, which has ended since, or was already restored`);
       return without(0);
     }
     const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;
@@ -36,13 +36,13 @@ export async function* pushSteps(
       push['waitsForKey'] !== true &&
       (await isHeld(client, name, push['key']))
     ) {
-      const what = `the job ${id}, whose key ${JSON.stringify(push['key'])} a newer job has`;
+      const what = `the job ${id}, whose key ${JSON.stringify(push['key'])} is in use by a newer job`;
       if (push['failedTries'] === undefined || jobs === undefined) {
         onLeft(what);
         return { ...without(1), jobIds: [id] };
       }
       jobs.hasDeferred = true;
-      onLeft(`${what}; it had failed, and can come back when that one has ended`);
+      onLeft(`${what}; this failed job can be restored once the newer job has ended`);
       return without(1);
     }
     // The time of a run is no reason to end an upgrade. A failed job does that anyway.

@@ -48,7 +48,9 @@ async function survey(client: Client, search: string, { timeoutMs }: RunOptions)
   } catch (error) {
     if (!CordwoodError.is(error) || !NO_SURVEY.has(error.code)) throw error;
     if (error.code === 'UNAUTHORIZED')
-      process.stderr.write(`warning: workers, troubles and BullMQ's queues are left out: ${error.message}\n`);
+      process.stderr.write(
+        `warning: the list omits workers, queue problems and BullMQ queues: ${error.message}\n`,
+      );
   }
   return queues;
 }

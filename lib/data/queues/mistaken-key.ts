@@ -26,5 +26,8 @@ export async function mistakenKey(
   });
   const job = (found?.['jobs'] as Result[] | undefined)?.[0];
   if (job === undefined) return null;
-  return `--key is an idempotency key and chooses no job. To discard the job that has this key, give its id, ${job['id'] as number}; otherwise write --idempotency-key`;
+  return (
+    '--key is an idempotency key and does not select a job. To discard the job that has this ' +
+    `key, give its id, ${job['id'] as number}; otherwise use --idempotency-key`
+  );
 }

@@ -56,13 +56,13 @@ const FILTER: readonly Field[] = [
       min: 0,
       names: 'none',
       max: MAX_REASON_BYTES,
-      help: 'only jobs with this pattern of `queue reasons`',
+      help: 'only jobs whose failure reason matches this pattern from `queue reasons`',
     }),
   ),
 ];
 /** A step looks at a limited number of jobs from this id on, and answers where the next one begins. */
 const from = optional(integer('from'));
-const onlyRetries = optional(flag('onlyRetries', { help: 'only jobs that wait for another attempt' }));
+const onlyRetries = optional(flag('onlyRetries', { help: 'only jobs that are waiting for a retry' }));
 const sinceAttempts = (field: Field): Field => ({ ...field, since: QueueLevel.attempts });
 const DISCARD = [name, optional(id), limit, ...[from, ...FILTER].map(sinceAttempts)];
 const RETRY = [...DISCARD, ...[optional(flag('ofDelayed')), onlyRetries].map(sinceAttempts)];
@@ -98,7 +98,7 @@ export const onCallOperations: Readonly<
   inspect: read([name, id, waitForEnd, optional(integer('seen')), { ...details, fallback: true }], {
     op: QueueOp.job,
     summary: 'print a job with its attempts',
-    help: 'Prints a job with each attempt: when, on which worker, how long, why it failed, and the lines that it logged.',
+    help: 'Prints a job with the start time, worker, duration, failure reason and log lines of each attempt.',
     takes: [name, id],
     answers: inspectedJob,
     text: describeJob,
@@ -108,7 +108,7 @@ export const onCallOperations: Readonly<
   }),
   find: read([name, ...jobPage], {
     summary: 'find jobs by key, group, state or reason',
-    help: 'Prints the jobs that have a key, a group, a state or a reason, with their attempts, the oldest first.',
+    help: 'Prints the jobs that match the given key, group, state or failure reason, with their attempts, oldest first.',
     takes: [name, optional(key), ...FILTER, optional(state), ...jobPage],
     answers: [flag('more'), list('jobs', inspectedJob)],
     includes: ['jobs'],
@@ -120,7 +120,7 @@ export const onCallOperations: Readonly<
   }),
   findStep: read(JOBS, {
     op: QueueOp.jobs,
-    summary: 'look through some jobs; sent for `find`',
+    summary: 'search one batch of jobs; used internally by `find`',
     answers: [list('jobs', inspectedJob), from],
   }),
   failed: read(FAILED, {
@@ -133,7 +133,9 @@ export const onCallOperations: Readonly<
   }),
   reasons: read([name, ofGroup], {
     summary: 'count the failed jobs by their reasons',
-    help: 'Counts the failed jobs by their reasons, the most common first. Where reasons differ in an address, a number or the like, "…" stands for it.',
+    help:
+      'Counts the failed jobs by failure reason, most common first. Variable parts ' +
+      'of a reason, such as addresses and numbers, are shown as "…".',
     answers: list('reasons', REASON),
     yields: [list('reasons', REASON), integer('otherJobs')],
     includes: ['failed'],
@@ -146,12 +148,14 @@ export const onCallOperations: Readonly<
   }),
   reasonsStep: read(FAILED, {
     op: QueueOp.failed,
-    summary: 'count some failed jobs; sent for `reasons`',
+    summary: 'count one batch of failed jobs; used internally by `reasons`',
     answers: [list('reasons', REASON), from],
   }),
   retry: write(RETRY, {
     summary: 'retry failed jobs',
-    help: 'Retries a job that failed permanently, those with a group or a reason, or all of them. Prints how many. A job that a debounced push has superseded is removed instead.',
+    help:
+      'Retries permanently failed jobs: one job, those that match a group or reason, or all of them. Prints ' +
+      'the number of jobs retried. A job that a debounced push has superseded is removed instead.',
     makesRoom: true,
     takes: [name, optional(id), ...FILTER],
     answers: integer('retried'),
@@ -163,11 +167,13 @@ export const onCallOperations: Readonly<
   retryStep: write(RETRY, {
     ...step,
     op: QueueOp.retry,
-    summary: 'retry or promote some jobs; sent for `retry` and `promote`',
+    summary: 'retry or promote one batch of jobs; used internally by `retry` and `promote`',
   }),
   promote: write([name, optional(id), ...FILTER, onlyRetries], {
     summary: 'run delayed jobs now',
-    help: 'Ends the delay of a job, of those with a group or a reason, or of all. Prints how many.',
+    help:
+      'Makes delayed jobs available immediately: one job, those that match a group or ' +
+      'reason, or all of them. Prints the number of jobs promoted.',
     since: QueueLevel.attempts,
     makesRoom: true,
     answers: integer('promoted'),
@@ -180,7 +186,9 @@ export const onCallOperations: Readonly<
   }),
   discard: write(DISCARD, {
     summary: 'remove jobs',
-    help: 'Removes a job that failed, waits or is delayed; without an id, all that failed, or those of them with a group or a reason. Prints how many.',
+    help:
+      'Removes one failed, waiting or delayed job. Without an ID, removes all failed jobs, or ' +
+      'those that match a group or reason. Prints the number of jobs removed.',
     makesRoom: true,
     takes: [name, optional(id), ...FILTER],
     answers: integer('discarded'),
@@ -192,6 +200,6 @@ export const onCallOperations: Readonly<
   discardStep: write(DISCARD, {
     ...step,
     op: QueueOp.discard,
-    summary: 'remove some failed jobs; sent for `discard`',
+    summary: 'remove one batch of failed jobs; used internally by `discard`',
   }),
 };

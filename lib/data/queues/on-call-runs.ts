@@ -21,7 +21,7 @@ export function moveMatching(step: 'retryStep' | 'discardStep', plain?: Run): Ru
       (name) => fields[name] !== undefined,
     );
     if (isFiltered && fields['id'] !== undefined)
-      throw new CordwoodError('MALFORMED', 'give either the id of a job, or what jobs must match');
+      throw new CordwoodError('MALFORMED', 'specify either a job ID or a filter, not both');
     if (!isFiltered && plain !== undefined) return plain(operation, fields, send);
     let moved = 0;
     for await (const piece of steps(operation, step, fields, 1, send)) moved += piece['moved'] as number;

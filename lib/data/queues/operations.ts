@@ -87,10 +87,10 @@ const skipsIds = optional(flag('skipsIds', { since }));
 const original = optional(data('original', { names: 'none', since: QueueLevel.originals }));
 const ofRuns = (field: string, help: string): Field =>
   optional(flag(field, { since: QueueLevel.runs, help }));
-const isFailing = ofRuns('isFailing', 'its last attempt has failed, but the handler is still running');
+const isFailing = ofRuns('isFailing', "the job's last attempt has failed, but the handler is still running");
 const inAdvance = ofRuns(
   'inAdvance',
-  'the take may wait at the leader, so it gets no job for its last attempt or run',
+  "marks a prefetch that may wait at the leader; it is never given a job's last attempt or run",
 );
 const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
 const lines = text('lines', {
@@ -100,7 +100,7 @@ const lines = text('lines', {
   help: 'the text, which may have several lines',
 });
 const progress = value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progress' });
-const longer = lease('for this time from now; default: as long as before');
+const longer = lease('new lease duration, measured from now; default: the previous duration');
 const ofGroup = optional({ ...group, since, help: 'only this group' });
 const queuePage = [flag('more'), list('queues', [text('name'), ...counts, ...queueDetails])];
 /** APIs differ in what version 0.1.0 answered about a worker's job. */
@@ -122,8 +122,9 @@ export const Queues: Operations<
     numbers: QueueOp,
     refusals: {
       jobCancelled: 'job {0} was cancelled',
-      noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and no result of it is kept',
-      resultWanted: 'job {0} is not acknowledged yet: somebody waits for its result, so send that',
+      noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and its result is not kept',
+      resultWanted:
+        'job {0} is not acknowledged yet: its result is required, so repeat the ack with the result',
       superseded: 'job {0} is not retried: a debounced push has replaced it with a newer job, so discard it',
       notDelayed: 'there is no delayed job {0}',
       waitsForKey: 'job {0} waits until another job with its key has ended',
@@ -133,8 +134,8 @@ export const Queues: Operations<
       word: 'queue',
       summary: 'push jobs to queues, take them and work on them',
       help:
-        'Queues of jobs. A worker takes a job for a limited time, its lease, and acknowledges it when it is done. ' +
-        'Otherwise the job is taken again.',
+        'Job queues. A worker takes a job under a time-limited lease, and acknowledges the job ' +
+        'when it is done. If the lease expires first, the job can be taken again.',
     },
   },
   {
@@ -159,7 +160,7 @@ export const Queues: Operations<
         inTransactions: true,
         summary: 'add jobs',
         limitPasses: true,
-        help: 'Adds jobs at the end, all or none, and prints their ids. Creates the queue if there is none.',
+        help: 'Appends jobs to the queue atomically, and prints their IDs. Creates the queue if it does not exist.',
         takes: [
           name,
           value(),
@@ -214,7 +215,7 @@ export const Queues: Operations<
     ),
     take: write([name, takenFor, worker, optional(flag('byHand', { since })), inAdvance], {
       summary: 'take the next job',
-      help: 'Takes the next job, and prints its id, token, attempts and value.',
+      help: 'Takes the next job, and prints its ID, token, attempts and value.',
       makesRoom: true,
       takes: [name, waitMs, takenFor, optional(count)],
       variants: { takeMany: (fields) => 'count' in fields },
@@ -250,11 +251,11 @@ export const Queues: Operations<
       ],
       {
         inTransactions: true,
-        summary: 'say that a job is done',
+        summary: 'acknowledge a job as done',
         takes: [name, id, token, result],
         includes: ['ackMany'],
         limitPasses: true,
-        help: 'Says that a job is done, so that it is not taken again. Its result is kept for those who wait for it.',
+        help: 'Acknowledges a job as done, so that it is not taken again. The result is stored for clients that wait for it.',
         makesRoom: true,
         shows: 'id',
         text: 'done',
@@ -265,14 +266,14 @@ export const Queues: Operations<
       },
     ),
     ackMany: write([name, pairs, optional(ofFailed)], {
-      summary: 'acknowledge several jobs without results, each by its id and token; sent by workers',
+      summary: 'acknowledge several jobs without results, each by its ID and token; sent by workers',
       since: QueueLevel.debounce,
       makesRoom: true,
       answers: list('left', integer('place')),
     }),
     takeFailed: write([name, count, takenFor, worker, optional(ofFailed, true)], {
       op: QueueOp.takeMany,
-      summary: 'take the permanent failures that nobody has reported yet; sent by workers',
+      summary: 'take failed jobs that have not been reported to onFailed yet; sent by workers',
       since,
       makesRoom: true,
       takes: [name, count, waitMs, takenFor],
@@ -292,7 +293,7 @@ export const Queues: Operations<
     }),
     ackFailed: write([name, pairs, optional(ofFailed, true)], {
       op: QueueOp.ackMany,
-      summary: 'say that failures were reported, each by its id and token; sent by workers',
+      summary: 'confirm that failures were reported, each by job ID and token; sent by workers',
       since,
       makesRoom: true,
       takes: [name, pairs],
@@ -300,7 +301,7 @@ export const Queues: Operations<
     }),
     extend: write([name, id, token, longer, optional(flag('begins', { since })), isFailing], {
       takes: [name, id, token, longer],
-      summary: 'keep a job for longer',
+      summary: 'extend the lease of a job',
       makesRoom: true,
       answers: time('leaseMs'),
       shows: 'id leaseMs',
@@ -312,8 +313,8 @@ export const Queues: Operations<
     }),
     progress: write([name, id, token, progress, optional(lines)], {
       takes: [name, id, token, progress],
-      summary: 'report how far a job has got',
-      help: 'Reports how far a job has got. Exit status 1 if it was cancelled or is no longer yours.',
+      summary: 'report the progress of a job',
+      help: 'Reports the progress of a job. Exit status 1 if the job was cancelled or your lease has ended.',
       since: QueueLevel.groups,
       makesRoom: true,
       shows: 'id',
@@ -323,7 +324,7 @@ export const Queues: Operations<
     }),
     log: write([name, id, token, optional(progress), lines], {
       op: QueueOp.progress,
-      summary: 'add lines to the record of a running attempt',
+      summary: 'append log lines to a running attempt',
       since,
       takes: [name, id, token, lines],
       shows: 'id',
@@ -338,21 +339,28 @@ export const Queues: Operations<
         token,
         delayMs,
         optional(
-          text('reason', { max: MAX_REASON_BYTES, since, help: 'why, for the record of its attempts' }),
+          text('reason', {
+            max: MAX_REASON_BYTES,
+            since,
+            help: "reason to record in the job's attempt history",
+          }),
         ),
-        ofRuns('unstarted', 'no work on it has begun, so this does not count towards --max-runs'),
-        ofRuns('postponed', 'an error that passes has stopped it: it gets a pause that grows each time'),
+        ofRuns('unstarted', 'the job was never started, so this take does not count towards --max-runs'),
+        ofRuns(
+          'postponed',
+          'a transient error interrupted the job: retry it after a delay that grows each time',
+        ),
         optional(
           integer('together', {
             min: 1,
             max: MAX_JOBS_AT_ONCE,
             since: QueueLevel.runs,
-            help: 'so many jobs were stopped as one batch; they are taken in smaller batches',
+            help: 'size of the interrupted batch; its jobs are retried in smaller batches',
           }),
         ),
       ],
       {
-        summary: 'give a job back untried',
+        summary: 'return a job to the queue without using an attempt',
         makesRoom: true,
         shows: 'id',
         text: 'given back',
@@ -368,19 +376,23 @@ export const Queues: Operations<
         id,
         token,
         optional(text('reason', { min: 0, max: MAX_REASON_BYTES, help: 'why the job failed' })),
-        optional(flag('final', { since: QueueLevel.debounce, help: 'do not try the job again' })),
+        optional(
+          flag('final', { since: QueueLevel.debounce, help: 'fail the job permanently, without a retry' }),
+        ),
         optional(
           integer('together', {
             min: 1,
             max: MAX_JOBS_AT_ONCE,
             since,
-            help: 'so many jobs have failed as one batch; none pays, and they are taken in smaller batches',
+            help: 'size of the failed batch; its jobs use no attempt, and are retried in smaller batches',
           }),
         ),
       ],
       {
-        summary: 'say that a job has failed',
-        help: 'Says that a job has failed. It is tried again after a pause, or joins the failed jobs.',
+        summary: 'report that a job has failed',
+        help:
+          'Reports that an attempt has failed. The job is retried after a ' +
+          'delay, or fails permanently if it has no attempts left.',
         makesRoom: true,
         answers: time('retryMs', { isNullable: true }),
         shows: 'id retryMs',
@@ -395,7 +407,7 @@ export const Queues: Operations<
       summary: 'cancel a job',
       inTransactions: true,
       inTransactionsSince: 3,
-      help: 'Cancels the job with a key or an id, and prints its id. A worker that has it is told to stop.',
+      help: 'Cancels the job with the given key or ID, and prints its ID. If the job is running, its worker is told to stop.',
       since: QueueLevel.groups,
       makesRoom: true,
       answers: id,
@@ -403,12 +415,12 @@ export const Queues: Operations<
       command: 'queue cancel <name> [key]',
     }),
     cancelled: read([name, waitMs, optional(integer('seen'))], {
-      summary: 'list the cancelled jobs that workers still have; sent by workers',
+      summary: 'list the cancelled jobs that workers still hold; sent by workers',
       answers: [integer('version'), list('ids', id)],
     }),
     pause: write([name, ofGroup], {
       summary: 'pause a queue or a group',
-      help: 'Gives no more jobs to workers until the queue is resumed. They finish those that they have, and jobs can still be added.',
+      help: 'Stops delivering jobs to workers until the queue is resumed. Running jobs continue, and jobs can still be added.',
       since: QueueLevel.debounce,
       confirms: 'paused',
       shows: 'name paused',
@@ -429,7 +441,7 @@ export const Queues: Operations<
     }),
     job: read([name, id, waitForEnd, optional(integer('seen')), details], {
       summary: 'print a job',
-      help: 'Prints id, state, attempts and value of a job; with --json also its progress, result and last failure.',
+      help: 'Prints the ID, state, attempts and value of a job; with --json also its progress, result and last failure.',
       takes: [name, id, waitForEnd],
       answers: job,
       text: '{id}\t{state}\t{tries}\t{value}',
@@ -448,20 +460,22 @@ export const Queues: Operations<
     }),
     queues: read([after, pageLimit, prefix, details], {
       summary: 'list the queues',
-      help: 'Lists the queues, also those of BullMQ. The last four columns need --details, which with --json also adds totals and schedules.',
+      help:
+        'Lists the queues, including BullMQ queues. The last four columns need ' +
+        '--details, which with --json also adds totals and schedules.',
       answers: queuePage,
       text: '{waiting}\t{delayed}\t{taken}\t{failed}\t{name}\t{oldestWaitingMs}\t{paused}\t{workers}\t{trouble}',
       http: 'GET /v1/queues',
       command: 'queue list [prefix]',
     }),
     expect: read([name, integer('size'), optional({ ...id, since }), optional({ ...token, since })], {
-      summary: 'check that so many jobs are waiting, delayed or taken',
+      summary: 'check the total number of waiting, delayed and taken jobs',
       takes: [name, integer('size')],
       inTransactions: true,
     }),
     expectJob: read([name, optional(integer('size'), 0), id, token], {
       op: QueueOp.expect,
-      summary: "check that a worker still has a job, and return the cluster's time",
+      summary: "check that a worker still holds a job's lease, and return the cluster's time",
       since,
       takes: [name, id, token],
       answers: integer('nowMs'),
@@ -493,7 +507,7 @@ export const Queues: Operations<
     }),
     set: write([name, data('settings', { names: 'none' }), skipsIds], {
       summary: 'change the settings',
-      help: 'Changes settings. Those that are left out stay as they are.',
+      help: 'Changes the settings of a queue. Omitted settings keep their values.',
       takes: [name, ...QUEUE_SETTINGS],
       run: async (set, fields, send) => {
         const settings = QUEUE_SETTINGS.map((setting) => fields[setting.name] ?? null);
@@ -511,12 +525,12 @@ export const Queues: Operations<
       [
         name,
         group,
-        most('maxTaken', MAX_JOB_RATE, 'the most jobs of the group that workers have at a time'),
-        most('perMinute', MAX_JOB_RATE, 'the most attempts of the group that begin in any minute'),
+        most('maxTaken', MAX_JOB_RATE, "maximum number of the group's jobs that are taken at the same time"),
+        most('perMinute', MAX_JOB_RATE, "maximum number of the group's attempts started in any minute"),
       ],
       {
-        summary: 'give a group limits of its own',
-        help: "Replaces the limits of one group. For a limit that is left out, the queue's setting for groups holds.",
+        summary: 'set the limits of one group',
+        help: "Replaces the limits of one group. An omitted limit defaults to the queue's per-group setting.",
         since: QueueLevel.groups,
         limitPasses: true,
         shows: 'group maxTaken perMinute',

@@ -23,7 +23,7 @@ const maxIdleMs = optional(
     min: 1,
     max: MAX_DELAY_MS,
     since: QueueLevel.debounce,
-    help: 'if no worker takes its job for this long, remove the schedule, and the queue if that has no other work',
+    help: 'remove the schedule if no worker takes its job for this long; also remove the queue if it has no other work',
   }),
 );
 /** For restores: an interval counts from this time, and not from now. */
@@ -41,14 +41,18 @@ export const scheduleOperations: Readonly<
   Record<'schedule' | 'unschedule' | 'schedules' | 'advance', Declared>
 > = {
   schedule: write([name, scheduleName, rule, value(), maxIdleMs, fromMs], {
-    summary: 'add a job at regular times',
-    help: 'Adds a job at regular times. Prints when the next one is due.',
+    summary: 'add a job on a recurring schedule',
+    help: 'Adds a job on a recurring schedule. Prints when the next job is due.',
     takes: [
       name,
       scheduleName,
       value(),
-      optional(time('everyMs', { min: 1, max: MAX_DELAY_MS, help: 'at this interval' })),
-      optional(text('cron', { help: "minute, hour, day, month, day of the week, as '0 6 * * mon'" })),
+      optional(time('everyMs', { min: 1, max: MAX_DELAY_MS, help: 'interval between jobs' })),
+      optional(
+        text('cron', {
+          help: "cron expression (minute, hour, day, month, day of the week), such as '0 6 * * mon'",
+        }),
+      ),
       optional(text('tz', { help: 'time zone of --cron, such as Europe/Berlin; default: UTC' })),
       maxIdleMs,
     ],
@@ -62,7 +66,7 @@ export const scheduleOperations: Readonly<
     at: AS_JSON,
   }),
   unschedule: write([name, scheduleName], {
-    summary: 'end a schedule',
+    summary: 'remove a schedule',
     makesRoom: true,
     confirms: 'deleted',
     notFound: 'there is no schedule {schedule}',
@@ -96,7 +100,7 @@ export const scheduleOperations: Readonly<
   advance: write(
     [name, scheduleName, rule, ...['lastMs', 'nextMs'].map((field) => integer(field, { max: 2 ** 48 - 1 }))],
     {
-      summary: 'move a cron schedule on to its next time; sent by the leader',
+      summary: 'advance a cron schedule to its next time; sent by the leader',
       since: QueueLevel.groups,
     },
   ),

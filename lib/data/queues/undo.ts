@@ -126,7 +126,7 @@ function captureSchedule(name: string, schedule: unknown): Capture {
       const fromMs = typeof rule === 'number' ? nextMs : undefined;
       if (foundIn(await tryOn(client, Queues.schedules, { name })) === undefined)
         yield { body: encoded(Queues.schedule, { name, schedule, rule, value, fromMs }), items: 1 };
-      else onLeft(`the schedule ${String(schedule)}, which the queue has again`);
+      else onLeft(`the schedule ${String(schedule)}, which has been recreated since`);
     },
   };
 }

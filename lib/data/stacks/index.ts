@@ -10,11 +10,11 @@ export const stacks: DataType = defineDataType({
   giveBack: Stacks.push,
   examples: (url) => [
     `curl ${url}/sCreate -d NAME        create a stack`,
-    `curl ${url}/sId     -d NAME        is there one?`,
+    `curl ${url}/sId     -d NAME        check whether it exists`,
     `curl ${url}/sPush   -d NAME,VALUE  push; prints the new size`,
-    `curl ${url}/sPop    -d NAME        take the top off`,
-    `curl ${url}/sTop    -d NAME        look at the top`,
-    `curl ${url}/sSize   -d NAME        how many are on it?`,
+    `curl ${url}/sPop    -d NAME        pop the top value`,
+    `curl ${url}/sTop    -d NAME        read the top value`,
+    `curl ${url}/sSize   -d NAME        count its values`,
   ],
   panel: 'lib/data/stacks/panel.js',
 });

@@ -56,7 +56,7 @@ const count = integer('count', {
 const waitMs = time('waitMs', {
   max: MAX_ADMIN_WAIT_MS,
   unit: 's',
-  help: 'how long to wait for a value; whoever has waited longest gets the next one',
+  help: 'how long to wait for a value; the client that has waited longest gets the next one',
 });
 /** For the commands of Redis, where a list ends with its last value. */
 const dropsEmpty = optional(flag('dropsEmpty', { since: StackLevel.unlimited }));
@@ -77,7 +77,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
   {
     create: write([name], {
       summary: 'create a stack',
-      help: 'Creates an empty stack. An existing stack stays as it is.',
+      help: 'Creates an empty stack. An existing stack is left unchanged.',
       confirms: 'created',
       unless: 'exists',
       shows: 'name created',
@@ -180,17 +180,20 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
         },
       },
     }),
-    rename: write([name, text('to', { max: MAX_STACK_NAME_BYTES, names: 'own', help: 'its new name' })], {
-      summary: 'give a stack another name',
-      help: 'Gives a stack another name, in one step. Exit status 1 if it does not exist, or if that name is taken.',
-      since: StackLevel.rename,
-      answers: size,
-      confirms: 'renamed',
-      notFound,
-      conflict: 'stack {to} exists already',
-      http: 'POST /v1/stacks/:name/rename',
-      command: 'rename <name> <to>',
-    }),
+    rename: write(
+      [name, text('to', { max: MAX_STACK_NAME_BYTES, names: 'own', help: 'new name of the stack' })],
+      {
+        summary: 'rename a stack',
+        help: 'Renames a stack atomically. Exit status 1 if the stack does not exist, or if the new name is in use.',
+        since: StackLevel.rename,
+        answers: size,
+        confirms: 'renamed',
+        notFound,
+        conflict: 'stack {to} exists already',
+        http: 'POST /v1/stacks/:name/rename',
+        command: 'rename <name> <to>',
+      },
+    ),
     drop: write([name], {
       summary: 'delete a stack',
       help: 'Deletes a stack and all its values.',

@@ -29,11 +29,11 @@ const MAX_ORIGIN_BYTES = 512;
 
 const conditions = data('conditions', {
   names: 'requests',
-  help: 'what must hold, in JSON: [{"op":"maps.expect","name":"stock","key":"apple","revision":17}]',
+  help: 'conditions that must hold, in JSON: [{"op":"maps.expect","name":"stock","key":"apple","revision":17}]',
 });
 const changes = data('changes', {
   names: 'requests',
-  help: 'in JSON: [{"op":"maps.put","name":"stock","key":"apple","value":4}]',
+  help: 'changes to make, in JSON: [{"op":"maps.put","name":"stock","key":"apple","value":4}]',
 });
 
 export const Transactions: Operations<keyof typeof TransactionOp> = operations(
@@ -43,15 +43,15 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
     numbers: TransactionOp,
     refusals: {
       tooManySteps: 'a transaction has at most {0} conditions and changes',
-      reserved: 'a transaction that has lost several times has the next turn: try again',
-      notInView: 'this query cannot read from a view',
-      viewLost: 'this node has no such view',
+      reserved: 'the data is reserved for another transaction that has had repeated conflicts: try again',
+      notInView: "this query cannot run against a transaction's read view",
+      viewLost: "the transaction's read view does not exist on this node",
       viewTooOld:
-        'a transaction can read from its view for at most {0} ms: split it, or do slow work after its reads',
+        'a transaction can read from its view for at most {0} ms: split the transaction, or do slow work after its reads',
       viewTooLarge:
-        'so much has changed while the transaction was reading that the views of its node held back more than {0} bytes: ' +
-        'split it, or do slow work after its reads',
-      notInTransactions: 'the machine cannot run this operation in a transaction',
+        "so much data changed while the transaction was reading that the node's read views retained " +
+        'more than {0} bytes: split the transaction, or do slow work after its reads',
+      notInTransactions: 'the state machine cannot run this operation in a transaction',
     },
   },
   {
@@ -68,10 +68,10 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         optional(flag('holdsTimers', { since: HOLDS_LEVEL })),
       ],
       {
-        summary: 'change several data types, all or nothing',
+        summary: 'change several data types atomically',
         help:
-          'Makes all changes, or none if a condition does not hold or a change is refused. Prints their revision and ' +
-          'their answers. Exit status 1 if a condition does not hold.',
+          'Makes all changes, or none if a condition does not hold or a change is refused. Prints the ' +
+          'revision and the result of each change. Exit status 1 if a condition does not hold.',
         takes: [optional(conditions), changes],
         answers: [integer('revision'), { ...values(), name: 'answers' }, optional(value())],
         shows: 'revision answers',
@@ -81,7 +81,7 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         at: { http: { isJson: true } },
       },
     ),
-    validate: read([conditions], { summary: 'check that conditions hold at one moment' }),
+    validate: read([conditions], { summary: 'check that all conditions hold at the same revision' }),
     read: read(
       [
         integer('reader', { min: 1 }),
@@ -90,16 +90,16 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         optional(conditions),
       ],
       {
-        summary: 'answer a query from the view of a transaction',
+        summary: "run a query against a transaction's read view",
       },
     ),
     term: read([], {
-      summary: 'return the term of the node',
+      summary: "return the node's Raft term",
       answers: integer('term'),
       needsNoPermission: true,
     }),
     release: read([data('readers', { names: 'none' })], {
-      summary: 'close the views of transactions that have ended',
+      summary: 'close the read views of transactions that have ended',
       needsNoPermission: true,
     }),
   },

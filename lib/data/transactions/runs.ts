@@ -75,7 +75,7 @@ function stepsIn(fields: Fields, list: string, right: Operation['right']): Step[
     if (operation !== undefined) return stepOf(operation, members);
     const named = typeof op === 'string' ? JSON.stringify(op.slice(0, 64)) : 'a step without an "op"';
     throw malformed(
-      `${named} cannot be among the ${list} of a transaction; these can: ${[...byName.keys()].join(', ')}`,
+      `${named} cannot be among the ${list} of a transaction; the allowed operations are: ${[...byName.keys()].join(', ')}`,
     );
   });
 }
@@ -89,7 +89,7 @@ function stepOf(named: Operation, members: Fields): Step {
     const field = takes.find(({ name, json }) => (json ?? name) === member);
     if (field === undefined) {
       const all = takes.map(({ name, json }) => json ?? name).join(', ');
-      throw malformed(`${nameOfStep(named)} takes ${all}, and no ${JSON.stringify(member.slice(0, 64))}`);
+      throw malformed(`${nameOfStep(named)} takes ${all}, but not ${JSON.stringify(member.slice(0, 64))}`);
     }
     if (field.type === 'values' && !Array.isArray(content)) throw malformed(`"${member}" must be a list`);
     fields[field.name] = content;
@@ -110,11 +110,13 @@ function warnIfUnchecked(operation: Operation, fields: Fields): void {
   if (operation.right === 'read' && !operation.takes.some(isChecked))
     warnOnce(
       'CORDWOOD_EMPTY_CONDITION',
-      `a transaction has the condition ${nameOfStep(operation)} with only a name, which always holds. Say what it expects`,
+      `a transaction has the condition ${nameOfStep(operation)} with only a name, ` +
+        'which always holds. Add the expected values to the condition',
     );
   if (fields['ifRevision'] === null)
     warnOnce(
       'CORDWOOD_NULL_REVISION',
-      'ifRevision is null in a change of a transaction, which is no condition. To check the key, add the condition maps.expect',
+      'ifRevision is null in a change of a transaction, so the change is ' +
+        'unconditional. To check the key, add the condition maps.expect',
     );
 }

@@ -23,8 +23,8 @@ export interface CacheOptions {
   /** How long a value is kept. */
   readonly ttlMs: number;
   /**
-   * Lets `get` and `fetch` miss changes of the last so many milliseconds, also the caller's own. The connected node then
-   * answers without asking the others. Default 0: they see every change.
+   * Allows `get` and `fetch` to return data that is up to this many milliseconds stale, even after the caller's
+   * own writes. The connected node then answers without asking the others. Default 0: they see every change.
    */
   readonly maxStalenessMs?: number | undefined;
   /**
@@ -100,7 +100,7 @@ export class Cache<Value = unknown> {
   }
 
   /**
-   * Stores a value, for the cache's time or for `ttlMs`.
+   * Stores a value. It expires after `ttlMs`, which defaults to the cache's setting.
    *
    * @throws CordwoodError `DISK_FULL` or `MEMORY_FULL` if there is no space for caches. The old value is then deleted
    */
@@ -140,10 +140,10 @@ export class Cache<Value = unknown> {
   }
 
   /**
-   * Resolves to the value of a key. If there is none, it calls `load` and stores the result, unless that is undefined.
-   * Calls of this handle that miss the same key meanwhile share that one `load`.
+   * Resolves to the value of a key. If there is none, it calls `load` and stores the result, unless that is
+   * undefined. Calls of this handle that miss the same key meanwhile share that one `load`.
    *
-   * A value that cannot be stored is returned all the same. Without a majority, the connected node's copy is used.
+   * A value that cannot be stored is still returned. Without a majority, the connected node's copy is used.
    */
   fetch(key: string, load: (key: string) => Value | Promise<Value>): Promise<Value> {
     return this.#fetch(storedKeyOf(key), () => load(key));

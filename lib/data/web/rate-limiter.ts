@@ -182,7 +182,8 @@ export class RateLimiter {
       unlessUnauthorized(error);
       warnOnce(
         'CORDWOOD_RATE_LIMITER',
-        `the rate limiter ${JSON.stringify(this.name)} cannot keep apart the windows of different programs: ${messageOf(error)}`,
+        `the rate limiter ${JSON.stringify(this.name)} cannot record its window length, so programs that ` +
+          `use this name with a different perMs may share its counts: ${messageOf(error)}`,
       );
       return undefined;
     }

@@ -55,7 +55,7 @@ const runs: DataCopy = {
     // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
     if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
     if (isPaused || (await isPausedOn(client, as)))
-      onNote(`the queue ${as} is paused. To let it run: ${commandIn(destination, 'queue', 'resume', as)}`);
+      onNote(`the queue ${as} is paused. To resume it: ${commandIn(destination, 'queue', 'resume', as)}`);
     const ignore = (): void => undefined;
     let last = { range: '', isWhole: true };
     /** Without its input or a step, a run would do something else than it has done. */
@@ -83,11 +83,11 @@ const runs: DataCopy = {
         kept: ({ status }) => (status === Status.conflict ? items : 0),
         onAnswer({ status }) {
           if (status === Status.conflict && isHead({ key }))
-            onLeft(`the run ${JSON.stringify(idOf(key as string))}, whose id a newer run has`);
+            onLeft(`the run ${JSON.stringify(idOf(key as string))}, whose ID is in use by a newer run`);
         },
       };
     }
-    const all = entries((what) => onGap(`${what}, and with that the whole run`));
+    const all = entries((what) => onGap(`${what}, and therefore the whole run`));
     let hasParents = false;
     for (const entry of inOrderOfArrival(source, name, all)) {
       hasParents ||= waitingParent(entry) !== undefined;

@@ -39,10 +39,10 @@ export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: State
     ]);
   to.gauge(
     'cordwood_workflow_held_runs',
-    'Runs whose code disagrees with their journal, or has a bug.',
+    'Runs that are held because their code does not match their journal, or has a bug.',
     each('held'),
   );
-  to.counter('cordwood_workflow_failed_attempts_total', 'Attempts of steps that failed.', each('failures'));
+  to.counter('cordwood_workflow_failed_attempts_total', 'Failed step attempts.', each('failures'));
 }
 
 /** Names the workflows with held runs or repeatedly postponed steps in `explain` and on the dashboard. */

@@ -443,6 +443,7 @@ export function checkFormat(id: string, { format }: Head): void {
   if (isKnownFormat(format)) return;
   throw new CordwoodError(
     'UNSUPPORTED',
-    `the run ${JSON.stringify(id)} is stored in format ${format}, and this version of Cordwood knows ${UNDOING_FORMAT}: upgrade it`,
+    `the run ${JSON.stringify(id)} is stored in format ${format}, but this version of ` +
+      `Cordwood supports formats up to ${UNDOING_FORMAT}: upgrade Cordwood`,
   );
 }

@@ -42,7 +42,7 @@ export function checkSize(what: string, { length }: Uint8Array, maxBytes: number
   if (length <= maxBytes) return;
   throw new CordwoodError(
     'TOO_LARGE',
-    `${what} has ${length} bytes, and may have ${maxBytes}: store the data elsewhere, and pass its key`,
+    `${what} has ${length} bytes, but the limit is ${maxBytes}: store the data elsewhere, and pass its key`,
   );
 }
 
@@ -50,5 +50,5 @@ export function checkSize(what: string, { length }: Uint8Array, maxBytes: number
 export function checkScheduleName(given: unknown): asserts given is string {
   checkName('the name of a schedule', given);
   if (Buffer.byteLength(given) > MAX_NAME_BYTES / 2)
-    throw badArgument(new RangeError(`the name of a schedule has at most ${MAX_NAME_BYTES / 2} bytes`));
+    throw badArgument(new RangeError(`the name of a schedule must have at most ${MAX_NAME_BYTES / 2} bytes`));
 }

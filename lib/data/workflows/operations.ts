@@ -24,12 +24,12 @@ import { RUN_STATES } from './layout.ts';
 import { MAX_EVENT_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES } from './limits.ts';
 
 const name = text('name', { max: MAX_NAME_BYTES, word: 'workflow', help: 'name of the workflow' });
-const id = text('id', { max: MAX_NAME_BYTES, help: 'id of the run' });
+const id = text('id', { max: MAX_NAME_BYTES, help: 'run ID' });
 const state = text('state', { max: 16, choices: RUN_STATES, help: RUN_STATES.join(', ') });
 const after = optional(
-  text('after', { min: 0, max: 512, help: 'continue after the page whose "next" this is' }),
+  text('after', { min: 0, max: 512, help: 'pagination cursor: the "next" value of the previous page' }),
 );
-const limit = optional(integer('limit', { help: 'list at most this many' }));
+const limit = optional(integer('limit', { help: 'maximum number of items to list' }));
 const stored = (field: string): Field => optional({ ...value(), name: field });
 const times = [integer('startedMs'), optional(integer('endedMs'))];
 const error = optional(
@@ -55,7 +55,7 @@ const runOf = (field: string): Field => optional(record(field, [text('workflow')
 const retried = data('steps', {
   names: 'none',
   of: text('name'),
-  help: 'failed steps that get new attempts although others have followed them, in JSON: ["ship"]',
+  help: 'failed steps to retry even though later steps have started, in JSON: ["ship"]',
 });
 const notFound = 'the workflow {name} has no run {id}';
 const AS_JSON = { http: { isJson: true } } as const;
@@ -90,8 +90,8 @@ export const Workflows: Operations<
     numbers: {},
     group: {
       word: 'workflow',
-      summary: 'start runs of workflows, send events to them and look at them',
-      help: 'Workflows are functions with steps and waits. Programs with the client library carry out their runs.',
+      summary: 'start and inspect workflow runs, and send events to them',
+      help: 'Workflows are functions with steps and waits. Workers that use the client library execute their runs.',
     },
   },
   {
@@ -106,22 +106,28 @@ export const Workflows: Operations<
       [
         name,
         optional(value({ max: MAX_VALUE_BYTES, word: 'input', json: 'input' })),
-        optional({ ...id, help: 'start nothing while a run with this id is kept; default: a random id' }),
+        optional({
+          ...id,
+          help: 'run ID; no run is started if one with this ID is still stored; default: a random ID',
+        }),
         optional(
-          text('group', { max: MAX_NAME_BYTES, help: 'groups take turns and have limits of their own' }),
+          text('group', {
+            max: MAX_NAME_BYTES,
+            help: "the run's group; groups are served in turn and have their own limits",
+          }),
         ),
         optional(
           integer('priority', {
             min: -MAX_PRIORITY,
             max: MAX_PRIORITY,
-            help: 'higher ones get a worker first',
+            help: 'runs with a higher priority are executed first',
           }),
         ),
-        optional(flag('reuseId', { help: 'replace the run with this id if it has ended' })),
+        optional(flag('reuseId', { help: 'replace the run with this ID if it has ended' })),
       ],
       {
         summary: 'start a run',
-        help: 'Starts a run, and prints its id.',
+        help: 'Starts a run, and prints its ID.',
         answers: [id, flag('started')],
         text: '{id}',
         http: 'POST /v1/workflows/:name/runs',
@@ -131,7 +137,7 @@ export const Workflows: Operations<
     ),
     runs: read([name, optional(state), after, limit], {
       summary: 'list the runs, the newest first',
-      help: 'Lists the runs, the newest first. Tab-separated columns: state, id, and why it has failed or is held.',
+      help: 'Lists the runs, the newest first. Tab-separated columns: state, ID, and why the run has failed or is held.',
       answers: list('runs', [id, state, ...times, optional(text('group')), optional(text('reason')), held]),
       text: (run, cell) =>
         [run['state'], run['id'], holdOf(run) ?? run['reason']]
@@ -196,7 +202,9 @@ export const Workflows: Operations<
       [
         name,
         id,
-        optional(time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for its end' })),
+        optional(
+          time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for the run to end' }),
+        ),
       ],
       {
         summary: 'print the result of a run',
@@ -234,12 +242,13 @@ export const Workflows: Operations<
       command: 'workflow events <name> <id>',
     }),
     cancel: write(
-      [name, id, optional(flag('force', { help: 'end it at once, without undoing its steps' }))],
+      [name, id, optional(flag('force', { help: 'end the run immediately, without undoing its steps' }))],
       {
         summary: 'cancel a run, with its running steps and its children',
         answers: flag('cancelled'),
         notFound,
-        conflict: 'the run {id} is cancelled already, but has not undone its steps: force skips that',
+        conflict:
+          'the run {id} is cancelled already, but has not undone its steps: cancel it with force to skip undoing them',
         text: ({ cancelled }) => (cancelled === true ? 'cancelled' : 'it has ended already'),
         http: 'POST /v1/workflows/:name/runs/:id/cancel',
         command: 'workflow cancel <name> <id>',
@@ -248,7 +257,7 @@ export const Workflows: Operations<
     ),
     retry: write([name, id, optional(retried)], {
       summary: 'continue a failed run from the step that failed',
-      help: 'Continues a failed run from the step that failed. A step that waits for its next attempt makes that now.',
+      help: 'Continues a failed run from the step that failed. A step that is waiting for a retry is retried immediately.',
       answers: flag('retried'),
       notFound,
       conflict: 'the run {id} is done or cancelled, or would only fail again',
@@ -266,7 +275,9 @@ export const Workflows: Operations<
     }),
     resume: write([name, id], {
       summary: 'resume a held run',
-      help: 'Lets a held run go on with the present code, past the stored steps that it lacks. A renamed step runs again.',
+      help:
+        'Resumes a held run with the deployed code, skipping recorded steps ' +
+        'that the code no longer has. A renamed step runs again.',
       answers: flag('resumed'),
       notFound,
       text: ({ resumed }) => (resumed === true ? 'resumed' : 'it is not held'),
@@ -276,7 +287,9 @@ export const Workflows: Operations<
     }),
     resumeAll: write([name], {
       summary: 'resume all held runs',
-      help: 'Lets all held runs go on with the present code, past the stored steps that it lacks. A renamed step runs again. Prints their number.',
+      help:
+        'Resumes all held runs with the deployed code, skipping recorded steps that the code no ' +
+        'longer has. A renamed step runs again. Prints the number of runs resumed.',
       answers: integer('count'),
       http: 'POST /v1/workflows/:name/held/resume',
       command: 'workflow resume-all <name>',
@@ -284,7 +297,7 @@ export const Workflows: Operations<
     }),
     fail: write([name, id], {
       summary: 'fail a held run',
-      help: 'Fails a held run. A parent gets the error, and may undo its work.',
+      help: 'Fails a held run. Its parent run, if any, receives the error and may undo its own work.',
       answers: flag('failed'),
       notFound,
       text: ({ failed }) => (failed === true ? 'failed' : 'it is not held'),
@@ -294,7 +307,9 @@ export const Workflows: Operations<
     }),
     failAll: write([name], {
       summary: 'fail all held runs',
-      help: 'Fails all held runs. A parent gets the error, and may undo its work. Prints their number.',
+      help:
+        'Fails all held runs. Their parent runs receive the error and may ' +
+        'undo their own work. Prints the number of runs failed.',
       answers: integer('count'),
       http: 'POST /v1/workflows/:name/held/fail',
       command: 'workflow fail-all <name>',

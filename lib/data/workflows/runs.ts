@@ -218,7 +218,8 @@ export const RUNS: Readonly<Record<string, Run>> = {
     if (head?.isCancelling !== true || head.state === 'cancelled') return { cancelled: false };
     throw new CordwoodError(
       'CONFLICT',
-      `${describeRun(store.workflow, id)} is cancelled already, but has not undone its steps. To skip that, cancel it with force`,
+      `${describeRun(store.workflow, id)} is cancelled already, but has not ` +
+        'undone its steps. To skip undoing them, cancel it with force',
     );
   }, 'cancel'),
 

@@ -21,23 +21,23 @@ export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEve
   /** How long a run is kept after its end. Default: a week. */
   readonly keepMs?: number | undefined;
   /**
-   * Raise it if older code must not continue what this code has begun. Workers with a lower version leave such runs alone
-   * as long as one with the higher version lives. Default 0.
+   * The version of the code. Raise it if older code must not continue runs that this code has worked on. Workers
+   * with a lower version skip such runs while a worker with the higher version is alive. Default 0.
    */
   readonly version?: number | undefined;
 }
 
 /** Options of `workflow.work`. */
 export interface WorkflowWorkOptions extends JobsOptions {
-  /** How many runs this worker carries out at a time. Runs that wait do not count. Default 16. */
+  /** How many runs this worker executes at a time. Runs that wait do not count. Default 16. */
   readonly concurrency?: number | undefined;
   /** Called with each error that a step or the code throws, and with errors of the worker. Default: a warning. */
   readonly onError?:
     | ((error: unknown, where: { readonly id?: string | undefined; readonly step?: string }) => void)
     | undefined;
   /**
-   * Called in one of the workers for each run that fails, also if it has crashed its workers. Give it to all of them. If it
-   * throws or dies, one is called again after 30 s.
+   * Called in one worker for each run that fails, even if the run crashed its workers. Set it in every worker. If
+   * the callback throws or its process dies, the call is repeated after 30 s.
    */
   readonly onFailed?: ((run: RunInfo) => unknown) | undefined;
 }
@@ -51,7 +51,7 @@ export interface RunCallOptions {
 
 /** Options of `workflow.start` and `workflow.send`. */
 export interface RunCommandOptions extends RunCallOptions {
-  /** A repeat with this key has no further effect. */
+  /** A retry with this key has no further effect. */
   readonly idempotencyKey?: string | undefined;
 }
 
@@ -66,11 +66,14 @@ export interface RunSendOptions extends RunCommandOptions {
 
 /** Options of `workflow.start`. */
 export interface RunStartOptions {
-  /** Nothing is started while a run with this id exists, whatever its state and input. Default: a random id. */
+  /**
+   * The run ID. No run is started while one with this ID exists, regardless of its state and input. Default: a
+   * random ID.
+   */
   readonly id?: string | undefined;
-  /** Groups, such as customers, take turns and have limits of their own, as in a queue. */
+  /** The run's group, such as a customer. Groups are served in turn and have their own limits, as in a queue. */
   readonly group?: string | undefined;
-  /** −1000 to 1000; higher ones get a worker first. Default 0. */
+  /** −1000 to 1000; runs with a higher priority are executed first. Default 0. */
   readonly priority?: number | undefined;
 }
 
@@ -82,13 +85,16 @@ export interface RunReuseOptions {
 
 /** Options of `workflow.cancel`. */
 export interface RunCancelOptions extends RunCallOptions {
-  /** Ends the run at once, although its workflow has `undoOnCancel`. */
+  /** Ends the run immediately without undoing its steps, even if its workflow has `undoOnCancel`. */
   readonly force?: boolean | undefined;
 }
 
 /** Options of `workflow.retry`. */
 export interface RunRetryOptions extends RunCallOptions {
-  /** The failed steps with these names get new attempts, too, although other steps have followed them. With none, the code is only replayed. */
+  /**
+   * Also retries the failed steps with these names, even though later steps have started. With an empty list, the
+   * code is only replayed.
+   */
   readonly steps?: readonly string[] | undefined;
 }
 
@@ -98,7 +104,7 @@ export interface RunListOptions extends RunCallOptions {
   readonly state?: RunState | undefined;
 }
 
-/** What the function of a step gets. */
+/** The argument of a step's function. */
 export interface StepContext {
   /** The same in each attempt of this step, and different for all other steps and runs. Pass it on as an idempotency key. */
   readonly key: string;
@@ -110,9 +116,12 @@ export interface StepContext {
 
 /** Declares how a deployment has changed a step, a sleep, a wait or a child. */
 export interface StepChange {
-  /** The name that it had before. It keeps the results and the idempotency key of that name. */
+  /** The step's previous name. The step keeps the results and the idempotency key of that name. */
   readonly formerly?: string | undefined;
-  /** Declares that old runs do this too, even if they are already past this point. It must not replace another step. */
+  /**
+   * Declares that existing runs also execute this step, even if they are already past this point. It must not
+   * replace another step.
+   */
   readonly added?: boolean | undefined;
 }
 
@@ -124,18 +133,19 @@ export interface RunMapOptions {
 
 /** Options of `run.step`. */
 export interface StepOptions<Result = unknown> extends StepChange {
-  /** How often it is tried. Default 5. */
+  /** Maximum number of attempts. Default 5. */
   readonly maxTries?: number | undefined;
   /**
-   * How often its function is started at most, including starts that a crash or an outage interrupted. With 1, the step runs
-   * at most once. A step that uses up its starts without a result fails. Each start costs one more write. Default: no limit.
+   * Maximum number of times the step's function is started, including starts that a crash or an outage
+   * interrupted. With 1, the step runs at most once. A step that uses up its starts without a result fails. Each
+   * start costs one more write. Default: no limit.
    */
   readonly maxRuns?: number | undefined;
-  /** The pause after the first failure. It doubles with each further one. Default 1 s. */
+  /** Retry delay after the first failure. It doubles with each further failure. Default 1 s. */
   readonly backoffMs?: number | undefined;
-  /** The longest pause. Default: an hour, or `backoffMs` if that is longer. */
+  /** Maximum retry delay. Default: an hour, or `backoffMs` if that is longer. */
   readonly maxBackoffMs?: number | undefined;
-  /** An attempt that takes longer has failed. Default: no limit. */
+  /** Time limit per attempt. An attempt that exceeds it fails. Default: no limit. */
   readonly timeLimitMs?: number | undefined;
   /** Checks the result, and restores types that the stored form lacks, such as `URL` and `bigint`. */
   readonly schema?: StandardSchema<unknown, Result> | undefined;
@@ -145,14 +155,17 @@ export interface StepOptions<Result = unknown> extends StepChange {
 export interface EventOptions extends StepChange {
   /** The wait resolves to undefined after this time. Default: it lasts until the event comes. */
   readonly timeoutMs?: number | undefined;
-  /** The name that this wait had before a deployment. It takes over the event or the timeout that a run has got there. */
+  /**
+   * The name that this wait had before a deployment. The wait inherits the event or timeout that a run recorded
+   * under that name.
+   */
   readonly formerly?: string | undefined;
 }
 
 /** Options of `run.child`. If a run with its `id` exists, the step fails, or a strict run is held. The default id names the parent and the step. */
 export interface ChildOptions extends RunStartOptions, StepChange {}
 
-/** A workflow as the child of another. A `Workflow` is one. */
+/** A workflow that can be started as a child, such as a `Workflow` handle. */
 export interface ChildWorkflow<Input = unknown, Result = unknown> {
   readonly name: string;
   readonly start: (input: Input) => Promise<string>;
@@ -161,7 +174,7 @@ export interface ChildWorkflow<Input = unknown, Result = unknown> {
 
 /** The part of `WorkflowRun` that needs no other data type. Within a run, each step needs a name of its own. */
 export interface RunSteps<Events = AnyEvents> {
-  /** The id of the run. */
+  /** The run ID. */
   readonly id: string;
 
   /**
@@ -171,8 +184,8 @@ export interface RunSteps<Events = AnyEvents> {
   readonly lowestVersion: number;
 
   /**
-   * Calls `work` until it succeeds, stores its result, and resolves to the stored form of that. If the step has a stored
-   * result already, `work` is not called.
+   * Calls `work` until it succeeds, stores its result, and resolves to the stored form of the result. If the step
+   * has a stored result already, `work` is not called.
    *
    * @throws StepError after its last attempt, or after an `UnrecoverableError`
    */
@@ -190,18 +203,18 @@ export interface RunSteps<Events = AnyEvents> {
 
   /** Resolves to the value of the oldest event with this name that the run has not received yet. */
   waitFor<Name extends keyof Events & string>(event: Name): Promise<Events[Name]>;
-  /** The same, or undefined after `timeoutMs`. An event without a value gives null. */
+  /** Waits for an event, or resolves to undefined after `timeoutMs`. An event without a value gives null. */
   waitFor<Name extends keyof Events & string>(
     event: Name,
     options: EventOptions,
   ): Promise<Events[Name] | undefined>;
 
-  /** Receives the first of several events, and leaves the others for later waits. `name` is that of this step. */
+  /** Receives the first of several events, and leaves the others for later waits. `name` is the name of this step. */
   waitForAny<Name extends keyof Events & string>(
     name: string,
     events: readonly Name[],
   ): Promise<ReceivedEvent<Events, Name>>;
-  /** The same, or undefined after `timeoutMs`. */
+  /** Waits for the first of several events, or resolves to undefined after `timeoutMs`. */
   waitForAny<Name extends keyof Events & string>(
     name: string,
     events: readonly Name[],
@@ -209,7 +222,8 @@ export interface RunSteps<Events = AnyEvents> {
   ): Promise<ReceivedEvent<Events, Name> | undefined>;
 
   /**
-   * Starts a run of a workflow, and resolves to its result. It is cancelled if this run is, or ends before it.
+   * Starts a run of a workflow, and resolves to its result. The child is cancelled if this run is cancelled or
+   * ends first.
    *
    * @throws StepError if the child fails, or is cancelled
    */
@@ -221,9 +235,9 @@ export interface RunSteps<Events = AnyEvents> {
   ): Promise<Result>;
 
   /**
-   * Calls all branches, and resolves to the name and value of the first that ends, or throws what that throws. The winner is
-   * stored, so it is the same in each replay. The others are stopped: their waits take no event, the signals of their
-   * steps abort, and their children are cancelled.
+   * Calls all branches, and resolves to the name and value of the first that ends, or throws that branch's error.
+   * The winner is stored, so it is the same in each replay. The others are stopped: their waits take no event, the
+   * signals of their steps abort, and their children are cancelled.
    */
   race<Branches extends Record<string, () => unknown>>(
     name: string,
@@ -240,7 +254,7 @@ export interface RunSteps<Events = AnyEvents> {
     options: RunMapOptions,
     work: (item: Item, index: number) => Result | Promise<Result>,
   ): Promise<Result[]>;
-  /** The same, with the options last. */
+  /** Calls `work` for each item. This overload takes the options last. */
   map<Item, Result>(
     items: Iterable<Item>,
     work: (item: Item, index: number) => Result | Promise<Result>,
@@ -250,15 +264,18 @@ export interface RunSteps<Events = AnyEvents> {
   /** A step that resolves to the cluster's time, in milliseconds since 1970. Calls without a `name` are numbered. */
   now(name?: string, options?: StepChange): Promise<number>;
 
-  /** A step that resolves to a UUID, which is unique but no secret. Calls without a `name` are numbered. */
+  /** A step that resolves to a UUID, which is unique but not secret. Calls without a `name` are numbered. */
   uuid(name?: string, options?: StepChange): Promise<string>;
 
-  /** Notes a function that undoes work, with steps, if the run is cancelled later. The last is called first. Needs `undoOnCancel`. */
+  /**
+   * Registers a function that undoes work if the run is cancelled later. The function may execute steps. Functions
+   * are called in reverse order of registration. Requires `undoOnCancel`.
+   */
   onCancel(undo: () => unknown): void;
 
   /**
-   * Begins the run afresh with a new input and an empty journal. It keeps its id, and the events that it has not received.
-   * Write `return run.continueAsNew(input)`.
+   * Restarts the run with a new input and an empty journal. It keeps its ID, and the events that it has not
+   * received. Write `return run.continueAsNew(input)`.
    */
   continueAsNew(input: unknown): Promise<never>;
 }
@@ -276,13 +293,13 @@ export type RaceWinner<Branches extends Record<string, () => unknown>> = {
 /** A run is `running` from its start to its end, also while it waits. */
 export type RunState = 'running' | 'done' | 'failed' | 'cancelled';
 
-/** What is stored of an error. */
+/** The stored form of an error. */
 export interface RunFailure {
   readonly name: string;
-  /** With the messages of its causes. */
+  /** The error message, including the messages of its causes. */
   readonly message: string;
   readonly code?: string | number | undefined;
-  /** Its first five frames. */
+  /** The first five stack frames. */
   readonly stack?: string | undefined;
   /** For a run: the step whose failure the code has not caught. */
   readonly step?: string | undefined;
@@ -291,7 +308,7 @@ export interface RunFailure {
 /** Why a run is held: its code disagrees with its journal, or has a bug. */
 export interface RunHold {
   readonly reason: string;
-  /** The step at which code and journal part. */
+  /** The step at which the code diverges from the journal. */
   readonly step?: string | undefined;
   /** The first five frames of what the code has thrown. */
   readonly stack?: string | undefined;
@@ -301,7 +318,7 @@ export interface RunHold {
 /** A run that would be held, as `workflow.check` lists it. */
 export interface RunMismatch extends Omit<RunHold, 'sinceMs'> {
   readonly id: string;
-  /** It may depend on the result of a step with `added: true`, which a check does not call. */
+  /** The mismatch may depend on the result of a step with `added: true`, which a check does not call. */
   readonly uncertain?: true;
   /** Only with `strict: true`: the run would not be held, but would execute an added step, sleep or wait that lacks `added: true`. */
   readonly undeclared?: true;
@@ -314,7 +331,7 @@ export interface RunningStep {
   readonly tries: number;
   readonly startedMs: number;
   readonly ageMs: number;
-  /** The process that has the run. */
+  /** The process that is executing the run. */
   readonly worker?: string | undefined;
 }
 
@@ -334,7 +351,7 @@ export interface RunSummary {
 /** What is known about a run. */
 export interface RunInfo<Input = unknown, Result = unknown> extends Omit<RunSummary, 'reason'> {
   readonly input: Input;
-  /** It has been cancelled, and has not undone its steps yet. */
+  /** The run has been cancelled, and has not undone its steps yet. */
   readonly cancelling?: boolean | undefined;
   readonly result?: Result | undefined;
   readonly error?: RunFailure | undefined;
@@ -345,7 +362,10 @@ export interface RunInfo<Input = unknown, Result = unknown> extends Omit<RunSumm
 
 /** A run with its journal. */
 export interface RunDetails<Input = unknown, Result = unknown> extends RunInfo<Input, Result> {
-  /** In the order in which they began. A step appears once its first attempt has ended, or once it waits. */
+  /**
+   * The run's steps, in the order in which they began. A step appears once its first attempt has ended, or once it
+   * waits.
+   */
   readonly steps: readonly StepInfo[];
   /** The attempts that have been running for half a second or longer, if there are any: the oldest twelve. */
   readonly running?: readonly RunningStep[] | undefined;
@@ -369,7 +389,7 @@ export interface StepInfo {
   readonly tries?: number | undefined;
   /** Its result, or the value of its event. */
   readonly value?: unknown;
-  /** That of its last attempt which has failed. */
+  /** The error of the step's last failed attempt. */
   readonly error?: RunFailure | undefined;
   /** The events that it waits for, and the one that it has received. */
   readonly events?: readonly string[] | undefined;

@@ -36,7 +36,11 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
   return {
     get caution() {
       if (children === 0 || hasEnded) return undefined;
-      return `the run waits for ${children === 1 ? 'a child' : `${children} children`}, which its deletion has cancelled. It will learn that, and may then fail and compensate for its steps`;
+      return (
+        `the run waits for ${children === 1 ? 'a child' : `${children} children`}, which ` +
+        'its deletion has cancelled. The restored run will be notified of the ' +
+        'cancellation, and may then fail and compensate for its steps'
+      );
     },
     get count() {
       return count;
@@ -61,7 +65,7 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
       // The deletion has cancelled the run's jobs, and this lets a worker add them again.
       const value = encodeValue({ task: 'mend' } satisfies UpkeepJob);
       yield { body: encoded(Queues.push, { name: upkeepName(workflow), value }), items: 0, isLast: true };
-      options.onNote('if the deletion has told a parent of the run, that stays so');
+      options.onNote('if a parent run was notified of the deletion, that notification is not undone');
     },
   };
 }

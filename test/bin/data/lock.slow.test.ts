@@ -62,7 +62,7 @@ t.test('the program gets signals, and ends if the lock is lost', async (t) => {
   const { owner } = (await client.lock('lost').state()).holders[0]!;
   await lock('lost', '--release', owner);
   t.strictSame(await once(second, 'exit'), [1, null]);
-  t.match(await said, /CONFLICT the lock "lost" is lost.*; the program was ended/);
+  t.match(await said, /CONFLICT the lock "lost" is lost.*; the program was terminated/);
 });
 
 t.test('the lock stays with a program that may not be sent signals', async (t) => {

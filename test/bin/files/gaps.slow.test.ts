@@ -94,7 +94,7 @@ await t.test('a restore of a part lists the gaps, and copies all around them', a
     length: 5,
     0: /^map keys: the keys from "\d+-*" up to "\d+-*"$/,
     1: 'map values: the key "key 2"',
-    2: /^map workflow:flow: the key "run\/b.*input", and with that the whole run$/,
+    2: /^map workflow:flow: the key "run\/b.*input", and therefore the whole run$/,
     3: /^stack undo: the lowest \d+ values$/,
     4: 'queue jobs: the job 3',
   });

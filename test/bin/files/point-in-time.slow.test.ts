@@ -186,7 +186,8 @@ await t.test('a queue that comes back paused says so', async (t) => {
   await until('the backup', () => node.metrics().backup!.shippedIndex >= to);
   t.match(await into('--to', String(to), '--queue', 'held'), {
     code: 0,
-    stdout: /queue held: 1 job\n {2}it is paused, as it was then.*\n {2}it has 1 paused group/,
+    stdout:
+      /queue held: 1 job\n {2}it is paused, as it was at the restore point.*\n {2}it has 1 paused group/,
   });
 });
 

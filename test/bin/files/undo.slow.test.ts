@@ -141,7 +141,7 @@ await t.test('a restore runs no finished job again, unless it is told to', async
   );
   t.match(await undo((await deletions('part'))[0]!), {
     items: [{ written: 0 }],
-    left: [/brought back before/],
+    left: [/was already restored/],
   });
   t.match(await restore(to, 'part', '--queue', 'pay', '--repeat-jobs', '--paused'), {
     stdout: /pay: 3 jobs/,

@@ -106,7 +106,7 @@ t.test('a refusal names the entry that is missing, and that entry helps', async 
     () => client.list({ prefix: 'a/' }).next(),
   ];
   await t.rejects(calls[0]!(), {
-    message: /^"only" of learner does not allow push of "bills" in queues: add /,
+    message: /^the "only" list of learner does not allow push of "bills" in queues: add /,
   });
   const only: Grant[] = [];
   for (const call of calls)
@@ -146,7 +146,7 @@ t.test('a refusal names the role that allows the whole task', async (t) => {
       t.rejects(call, { message: new RegExp(JSON.stringify(grant).slice(1, -1)) }),
     ),
   );
-  await t.rejects(client.queue('bills').drop(), { message: /\["drop"\]\} to it in the --auth file$/ });
+  await t.rejects(client.queue('bills').drop(), { message: /\["drop"\]\} to that list in the --auth file$/ });
   const lister = await connect('lister', { kind: 'queues', prefix: 'mail/', operations: ['queues'] });
   t.equal((await lister.queue('mail/new').stats())?.failed, 1, 'a permission to list still gives the stats');
 });
@@ -154,7 +154,7 @@ t.test('a refusal names the role that allows the whole task', async (t) => {
 t.test('a reader that is refused a query is not advised a role that writes', async (t) => {
   const client = await connect('onlooker', { role: 'read-only', name: 'order' });
   await t.rejects(client.workflow('order').get('1'), {
-    message: /whole task \{"role":"read-only","name":"workflow:order"\}$/,
+    message: /all related operations, \{"role":"read-only","name":"workflow:order"\}$/,
   });
   await t.rejects(client.queue('bills').job(1), { message: /\{"role":"read-only","name":"bills"\}$/ });
   await t.rejects(client.queue('bills').push(1), { message: /\{"role":"producer","name":"bills"\}$/ });

@@ -88,7 +88,7 @@ t.test('past a limit of its view, a transaction goes on only if what it has read
   t.strictSame(await bank.done(client.transaction(readTwo('001'), { maxAttempts: 1 })), [100, 5]);
   await t.rejects(bank.done(client.transaction(readTwo('000'))), {
     code: 'LIMIT',
-    message: /held back more than 1 bytes/,
+    message: /retained more than 1 bytes/,
   });
 });
 

@@ -140,7 +140,7 @@ t.test('a clear is atomic, up to its limit', async (t) => {
   for (const prefix of ['', undefined])
     await t.rejects(
       client.transaction((tx) => tx.map('many').clear(prefix)),
-      { message: /leave it out/ },
+      { message: /omit it to delete all keys/ },
     );
   await client.transaction((tx) => {
     tx.map('many').put('k gone', 1);

@@ -135,7 +135,7 @@ t.test('a read under way that nothing depends on only causes a warning', async (
         tx.counter('one branch').add(isNeeded ? Number(await left) : 1);
       });
   t.equal(await client.counter('one branch').get(), 12);
-  t.match(warnings.splice(0), [/reads were under way/]);
+  t.match(warnings.splice(0), [/reads were still pending/]);
 });
 
 t.test('timeoutMs ends a function that never lets the event loop turn', async (t) => {
@@ -187,7 +187,7 @@ t.test('a transaction inside another happens at most once', async (t) => {
     {
       code: 'UNSUPPORTED',
       outcome: 'unknown',
-      message: /another idempotencyKey/,
+      message: /a different idempotencyKey/,
     },
   );
   t.strictSame(await counts('new keys'), [10, 0]);
@@ -218,7 +218,7 @@ t.test(
     };
     await t.rejects(client.transaction(work), { code: 'CONFLICT', message: /writes through a client/ });
     t.equal(await client.map('direct').get('apple'), 11);
-    t.match(warnings.splice(0), [/repeated in each attempt/]);
+    t.match(warnings.splice(0), [/each attempt repeats that write/]);
   },
 );
 
@@ -278,7 +278,7 @@ t.test('a key that is used for another transaction is refused where that can be 
   await t.rejects(client.transaction(refund, options), {
     code: 'KEY_REUSED',
     outcome: 'not_applied',
-    message: /If it is a repeat, its work is done/,
+    message: /If it is a retry, the work is already done/,
   });
 
   const pay = (cents: number): Promise<void> =>

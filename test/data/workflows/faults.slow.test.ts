@@ -159,8 +159,8 @@ t.test(
     t.match(
       [errors, await warned],
       [
-        [{ message: /give it a fixed one/ }, { message: /strict: true would have held/ }],
-        { message: /onError has thrown/ },
+        [{ message: /use a deterministic name/ }, { message: /strict: true would have held/ }],
+        { message: /onError callback threw/ },
       ],
     );
     await flow.start(null);

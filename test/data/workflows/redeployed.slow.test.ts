@@ -56,7 +56,7 @@ for (const [kind, wait] of Object.entries({ timeouts: timed, races: raced })) {
     t.equal(await deploy((run) => raced(run, 'deadline')), 500);
     t.strictSame(errors, []);
     t.equal(await deploy((run) => wait(run, 'turn 0')), undefined, 'a shorter loop keeps its outcome');
-    t.match(errors, [/has received the event "paid" in a later wait/]);
+    t.match(errors, [/has received the event "paid" in a later occurrence of the wait/]);
   });
 
   t.test(`a wait that replaces a loop of ${kind} goes on waiting`, async (t) => {

@@ -306,7 +306,7 @@ t.test('mistakes in the code fail the run, and say what is wrong', async (t) => 
     [(run) => run.sleepUntil('a', new Date(NaN)), /time must be a date/],
     [(run) => run.waitForAny(['a'] as never, undefined as never), /takes the name of the step/],
     [(run) => run.step('a', () => run.step('b', () => 0)), /inside another step/],
-    [(run) => run.child('a', {} as never, 0), /given by its name/],
+    [(run) => run.child('a', {} as never, 0), /specify a workflow by its name/],
     [() => new Set(), /Set/],
   ];
   const flow = client.workflow('mistakes', (run, i: number) => mistakes[i]![0](run));

@@ -183,7 +183,7 @@ t.test('cron() runs the work once, in one of the programs that are left', async 
   );
   await t.rejects(
     clients[0]!.cron('0 3 * * *', { tz }, () => 0),
-    /give each a name/,
+    /give each cron job a unique name/,
   );
   await t.rejects(
     clients[0]!.cron('@daily', { zone: tz } as never, () => 0),

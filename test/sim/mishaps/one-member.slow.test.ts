@@ -81,7 +81,7 @@ for (const after of ['a restart', 'a drop', 'it was given up'])
         if (isGivenUp) node.storage.disk.unlink('data/journal-mark');
       });
       t.equal(await read(node), 1);
-      if (!isGivenUp) t.match(said(), /what only this node had of it is lost, unless/);
+      if (!isGivenUp) t.match(said(), /that only this node had are lost, unless/);
       await add(100);
       await restart(() => undefined);
       t.strictSame(
@@ -113,7 +113,7 @@ for (const after of ['a restart', 'a drop', 'it was given up'])
       t.strictSame([await read(node), await read(others[0]!)], [111, 101]);
       t.match(node.raft!.explain(), {
         healthy: false,
-        summary: /the other nodes ignore.*move its folder merged/,
+        summary: /the other nodes ignore.*move the folder "merged"/,
       });
       await restart(remove);
       t.strictSame([await read(node), node.raft!.explain().healthy], [101, true]);

@@ -202,7 +202,10 @@ export class BullConnection {
     this.#leaderlessLooks = isLeaderless ? this.#leaderlessLooks + 1 : 0;
     if (this.outageMs > 0)
       this.#report(
-        new CordwoodError('NO_LEADER', 'the cluster has no leader, or cannot be reached: calls wait for it'),
+        new CordwoodError(
+          'NO_LEADER',
+          'the cluster has no leader, or cannot be reached: calls wait until it is available',
+        ),
       );
     this.#cancelWatch = systemRuntime.timer(REPORT_MS, () => this.#watch(), true);
   }
@@ -304,7 +307,8 @@ function isConnection(given: unknown): given is ConnectionOption {
 function noPart(): CordwoodError {
   return new CordwoodError(
     'UNSUPPORTED',
-    'This cluster keeps no BullMQ queues: upgrade its nodes, or add new BullPart() to the parts of their machine.',
+    'This cluster does not support BullMQ queues: upgrade its nodes, or add ' +
+      'new BullPart() to the parts of their state machine.',
   );
 }
 

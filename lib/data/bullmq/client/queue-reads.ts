@@ -162,7 +162,8 @@ export class QueueReads extends QueueLink {
     opts: { start: number; end: number; fetchJobs?: boolean },
   ): Promise<Answer<'paginate'>> {
     const [, id, kind] = /^(.*):(processed|dependencies)$/s.exec(key.slice(this.toKey('').length)) ?? [];
-    if (id === undefined) throw new Error(`Only the children of jobs have pages, and not ${key}.`);
+    if (id === undefined)
+      throw new Error(`Cannot paginate ${key}: only the children of a job can be paginated.`);
     const standing = kind === 'processed' ? Standing.processed : Standing.unprocessed;
     const [children, total] = (
       await this.#readChildren(id, [[standing, ...toRange(opts.start, opts.end)]])

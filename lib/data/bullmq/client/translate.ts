@@ -259,7 +259,7 @@ export function toState(list: List | null): string {
 
 export function toEventId(id: string): EventId {
   const match = /^(\d+)(?:-(\d+))?$/.exec(id);
-  if (match === null) throw new TypeError(`The id of an event looks like 1767225600000-7, not like "${id}".`);
+  if (match === null) throw new TypeError(`An event ID must have the form 1767225600000-7, not "${id}".`);
   return [Number(match[1]), Number(match[2] ?? 0)];
 }
 

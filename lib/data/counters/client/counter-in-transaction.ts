@@ -35,7 +35,7 @@ export class CounterInTransaction {
   add(by = 1, options: { readonly ttlMs?: number | undefined } = {}): void {
     assertKnown(options, ['ttlMs']);
     if (!Number.isSafeInteger(by))
-      throw badArgument(new RangeError(`a counter adds whole numbers, not ${by}`));
+      throw badArgument(new RangeError(`a counter can add only whole numbers, not ${by}`));
     const { ttlMs } = options;
     this.#attempt.change(ttlMs === undefined ? Counters.add : Counters.addExpiring, {
       name: this.name,

@@ -10,19 +10,20 @@ export interface CounterInfo {
 
 /** Options of `counter.add`. */
 export interface AddOptions extends CommandOptions {
-  /** The counter is deleted after this time, unless it has a time to live already. Default: it stays. */
+  /** Deletes the counter after this time. Ignored if the counter already has a time to live. Default: no expiry. */
   readonly ttlMs?: number | undefined;
 }
 
 /** The value of a counter that has a time to live. */
 export interface ExpiringCount {
   readonly value: number;
-  /** In how many milliseconds the counter begins at 0 again. */
+  /** Milliseconds until the counter expires and resets to 0. */
   readonly remainingMs: number;
 }
 
 /**
- * A handle for one counter, made by `client.counter(name)`. That sends no request. A counter that was never used is 0.
+ * A handle for one counter, made by `client.counter(name)`. Creating a handle sends no request. A counter that was
+ * never used is 0.
  *
  * @example
  * const orders = client.counter('orders');
@@ -50,8 +51,8 @@ export class Counter {
   }
 
   /**
-   * Like `add`, and gives the counter a time to live if it has none. Later calls do not prolong it, so the counter counts
-   * what happens within `ttlMs` of the first call.
+   * Like `add`, but also gives the counter a time to live if it has none. Later calls do not extend it, so the
+   * counter counts what happens within `ttlMs` of the first call.
    *
    * @example
    * const { value, remainingMs } = await client.counter(`logins/${user}`).addExpiring(1, 60_000);

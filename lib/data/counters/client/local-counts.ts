@@ -219,7 +219,8 @@ export class LocalCounts {
     this.#nextWarningMs = nowMs + WARNING_INTERVAL_MS;
     warnProcess(
       'CORDWOOD_RATE_LIMIT_SYNC',
-      `rate-limit counts could not be merged, so this process limits on its own until a retry succeeds: ${messageOf(error)}`,
+      'rate-limit counts could not be merged, so this process enforces the limit from ' +
+        `its local counts until a retry succeeds: ${messageOf(error)}`,
     );
   }
 

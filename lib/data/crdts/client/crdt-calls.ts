@@ -88,7 +88,7 @@ export class CrdtCalls implements Calls {
       const next = bytes[start] === PAIR ? skipValue(bytes, start + 1, end) : -1;
       const unheard = next === -1 ? null : decodePlain(bytes, next, end);
       if (!Array.isArray(unheard))
-        throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not about CRDT data');
+        throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid CRDT response');
       this.unheard = unheard as number[];
       return decode(status, bytes, start + 1, next);
     };

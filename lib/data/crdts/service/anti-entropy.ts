@@ -35,8 +35,10 @@ export const OLDER_COPY = 'the CRDT data comes from an older copy of the directo
 
 /** The message about a journal that has come back too late. */
 export const IGNORED_CHANGES: string =
-  'this node has changes of CRDTs that the other nodes ignore, because they went on while its journal was missing or damaged. ' +
-  'Read what you need at this node, and write it again at another. Then stop this node, move its folder merged away, and start it';
+  'this node has CRDT changes that the other nodes ignore, because those nodes ' +
+  'continued while its journal was missing or damaged. Read the data that you need from ' +
+  'this node, and write it again through another node. Then stop this node, move the ' +
+  'folder "merged" out of its data directory, and restart it';
 
 /** The last comparison of this node's data with that of another one. Both numbers are versions of this node's state. */
 interface Standing {
@@ -291,7 +293,7 @@ export class AntiEntropy {
     const { data } = this.#stored;
     if (!this.isOlderCopy && data.hasForgotten(question)) {
       this.isOlderCopy = true;
-      const text = `node ${peer} knows later changes of this node, and sends them. Nothing is counted twice`;
+      const text = `node ${peer} has newer changes that this node made, and is sending them back. Nothing is counted twice`;
       logger.warn({ peer }, `${OLDER_COPY}: ${text}`);
     }
     if (!data.isIgnoredBy(question)) this.ignoring.delete(peer);

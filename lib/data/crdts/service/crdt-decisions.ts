@@ -86,7 +86,7 @@ export class CrdtDecisions {
       if (refusal !== null && refusal.code !== 'BUSY') throw refusal;
       return refusal === null;
     };
-    await waitUntil(loop, propose, limits, 'the members keep changing');
+    await waitUntil(loop, propose, limits, 'the cluster membership keeps changing: try again later');
     const { configIndex, term } = core;
     // If a snapshot of a later term has replaced the entry, nothing tells whether it was committed.
     const isCommitted = (): boolean =>
@@ -103,14 +103,15 @@ export class CrdtDecisions {
     const newest = this.#deps.core.config.decisions?.at(-1)?.number ?? 0;
     if (decisions.settled <= since && data.lastDecision >= newest) return false;
     const message =
-      'an earlier attempt with this idempotency key may have removed the name: read it, and use a new key to remove it now';
+      'an earlier attempt with this idempotency key may have dropped this CRDT: read ' +
+      'it to check, and use a new key if you still want to drop it';
     throw new CordwoodError('OUTCOME_UNKNOWN', message);
   }
 
   /** Proposes the decisions. Returns an error if that is not possible now, or null. */
   #propose(found: readonly Uint8Array[]): CordwoodError | null {
     const { activation, core, loop } = this.#deps;
-    if (core.role !== 'leader') return new CordwoodError('NOT_LEADER', 'this node does not lead');
+    if (core.role !== 'leader') return new CordwoodError('NOT_LEADER', 'this node is not the leader');
     const objection = activation.activate([MERGED]);
     if (objection !== null) {
       const code = objection.status === Status.busy ? 'BUSY' : 'UNSUPPORTED';
@@ -121,11 +122,16 @@ export class CrdtDecisions {
     // The last decision stays, so that the numbers continue from it.
     const kept = before.filter(({ number }, i) => number > known || i === before.length - 1);
     if (kept.length + found.length > 2 * MAX_WAITING)
-      return new CordwoodError('BUSY', 'a member has not carried out earlier decisions yet');
+      return new CordwoodError(
+        'BUSY',
+        'a member has not yet applied earlier cluster-wide CRDT changes, such as ' +
+          'drops: check that all members are running, and try again',
+      );
     let number = Math.max(before.at(-1)?.number ?? 0, this.#stored.data.lastDecision);
     const decisions = [...kept, ...found.map((what) => ({ number: ++number, what }))];
     const index = core.proposeDecisions(decisions);
-    if (typeof index !== 'number') return new CordwoodError('BUSY', 'another change is under way');
+    if (typeof index !== 'number')
+      return new CordwoodError('BUSY', 'another configuration change is in progress: try again');
     loop.wake();
     return null;
   }

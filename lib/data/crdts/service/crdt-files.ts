@@ -99,7 +99,7 @@ export async function recoverCrdts(
   const { damage, doubt, lastIndex, prevIndex } = store.recovery;
   if (damage !== null && core.config.members.length <= 1) {
     const text =
-      'the CRDT data is damaged and no other node has a copy: cordwood recover keeps what can be read of it';
+      'the CRDT data is damaged and no other node has a copy: run cordwood recover to salvage the readable part';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${describeDamage(damage)}`);
   }
   for (const mended of store.recovery.mended ?? [])
@@ -200,7 +200,10 @@ export class JournalCompaction {
     this.#isUnchecked = this.#running !== null;
     const gone = (await store.checkFiles(Infinity, false)).gone.find((damage) => isNeeded(damage, store));
     if (gone !== undefined && !this.#lacksFiles)
-      this.#deps.logger.error({ code: 'FILES_MISSING', ...gone }, 'CRDT data is being written again');
+      this.#deps.logger.error(
+        { code: 'FILES_MISSING', ...gone },
+        'CRDT data files are missing, and are being rewritten',
+      );
     this.#lacksFiles = gone !== undefined;
     if (this.#lacksFiles) void this.compact();
   }
@@ -249,7 +252,7 @@ export class JournalCompaction {
     } catch (error) {
       if (this.#isClosed) return;
       this.failure = error as Error;
-      logger.error({ err: error }, 'the journal of the CRDT data could not be shortened');
+      logger.error({ err: error }, 'the CRDT journal could not be compacted');
     }
   }
 }

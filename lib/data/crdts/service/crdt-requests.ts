@@ -43,16 +43,16 @@ const NOT_JOINED: WriteRefusal = {
 const DISK_LOW: WriteRefusal = { status: Status.diskFull, message: 'the disk of this node is nearly full' };
 export const NO_ROOM: WriteRefusal = {
   status: Status.diskFull,
-  message: 'this node cannot open its CRDT data until its disk has room',
+  message: 'this node cannot open its CRDT data until its disk has free space',
 };
 const UNSAVED: WriteRefusal = {
   status: Status.busy,
-  message: 'files with CRDT data are gone, and this node could not write them again yet',
+  message: 'CRDT data files are missing, and this node has not been able to rewrite them yet',
 };
-const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node cannot keep CRDT data' };
+const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node cannot store CRDT data' };
 const TOO_MANY: WriteRefusal = {
   status: Status.busy,
-  message: 'too many requests wait until the CRDT data is open',
+  message: 'too many requests are waiting for this node to open its CRDT data: try again later',
 };
 const BAD_KEY: WriteRefusal = { status: Status.malformed, message: 'the idempotency key is malformed' };
 const KEY_REUSED: WriteRefusal = {

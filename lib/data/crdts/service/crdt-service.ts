@@ -219,7 +219,7 @@ class CrdtService implements NodeService {
     if (damage !== null) yield warning('disk', 'MERGED_DAMAGED', describeLoss(damage));
     if (sync.ignoring.size > 0) yield problem('disk', 'MERGED_DAMAGED', IGNORED_CHANGES);
     if (compaction.failure !== null) {
-      const message = `the journal of the CRDT data grows, because no snapshot of it could be taken: ${compaction.failure.message}`;
+      const message = `the CRDT journal keeps growing, because a snapshot of the CRDT data failed: ${compaction.failure.message}`;
       yield warning('disk', 'SNAPSHOT_FAILED', message);
     }
     if (sync.isOlderCopy)
@@ -258,7 +258,8 @@ class CrdtService implements NodeService {
   /** Drops a name on all nodes. See `CrdtDecisions.drop`. */
   async #drop(what: Uint8Array, since: number | undefined): Promise<void> {
     // Files would pass for a sign that the cluster has accepted this node.
-    if (this.#deps.core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
+    if (this.#deps.core.role !== 'leader')
+      throw new CordwoodError('NOT_LEADER', 'this node is not the leader');
     // Even if this node has no CRDT data, another one may have the name, and would bring it back.
     this.#openSoon();
     this.#checkOpens();
@@ -341,7 +342,11 @@ class CrdtService implements NodeService {
           this.#requests.refuseUntilOpen(NO_ROOM);
           this.#onWaiting();
         } else if (!lackedDescriptors(error)) throw error;
-        else logger.warn({ err: error }, 'CRDTs wait until the process can open files again');
+        else
+          logger.warn(
+            { err: error },
+            'the process is out of file descriptors: CRDTs are unavailable until it can open files again',
+          );
       }
       do await pause(runtime, ROOM_EVERY_MS, signal);
       while (space.low && !signal.aborted);
@@ -356,9 +361,10 @@ class CrdtService implements NodeService {
   async #awaitCopy(what: string): Promise<void> {
     const { core, logger, options, runtime } = this.#deps;
     const advice =
-      'Put the files back. To go on with what is left, delete the file journal-mark and start the node again';
+      'Put the files back. To continue with the remaining data instead, ' +
+      'delete the file journal-mark and start the node again';
     if (core.config.members.length === 1) throw new CordwoodError('LOG_DAMAGED', `${what}. ${advice}`);
-    const message = `${what}. CRDTs wait for a member that has them: start all members. ${advice}`;
+    const message = `${what}. CRDTs are unavailable until a member with a copy is reachable: start all members. ${advice}`;
     logger.error({ code: 'MERGED_DAMAGED' }, message);
     this.#requests.refuseUntilOpen({ status: Status.busy, message });
     this.#onWaiting();
@@ -373,7 +379,7 @@ class CrdtService implements NodeService {
     const { replies } = this.#requests;
     let open: OpenCrdts | null = null;
     if (files.hadMark === true && !files.exists())
-      await this.#awaitCopy('the folder merged, with the CRDT data, is missing');
+      await this.#awaitCopy('the folder "merged", which holds the CRDT data, is missing');
     const store = await this.#openStore(files, {
       onDurable: (ticket) => open?.journal.durable(ticket),
       onFailure: (error) => {
@@ -436,7 +442,11 @@ class CrdtService implements NodeService {
 }
 
 function describeLoss(damage: string): string {
-  return `a part of the CRDT data was damaged or missing, and what only this node had of it is lost, unless you stop it and put its folder merged back, or have just done so: ${damage}`;
+  return (
+    'part of the CRDT data was damaged or missing. Changes in that part that only ' +
+    'this node had are lost, unless you stop the node and put back an intact copy ' +
+    `of its folder "merged" (or have just done so): ${damage}`
+  );
 }
 
 function droppedName(request: DecodedMap): Uint8Array {

@@ -38,7 +38,7 @@ export class Inheritance {
     if (wasGivenUp(this.#old.data, data)) {
       logger.warn(
         { path, needsOperator: true },
-        'the removed node had changes of CRDTs that were given up by its forced removal',
+        'the removed node had CRDT changes that were discarded because its removal was forced',
       );
     } else {
       absorb(data, this.#old.data, (records) => journal.hear(records, 0, records.length));

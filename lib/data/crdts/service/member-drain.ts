@@ -62,8 +62,8 @@ export class MemberDrain {
     const member = leaving.find((id) => !reached.includes(id));
     if (member === undefined) return;
     const message =
-      `node ${member} cannot be reached, and may have changes of CRDT data that no other node has: start it first, ` +
-      'or use --force to give them up';
+      `node ${member} cannot be reached, and may have CRDT changes that no other node ` +
+      'has: start it first, or use --force to discard those changes';
     throw new CordwoodError('UNREACHABLE', message);
   }
 
@@ -182,7 +182,7 @@ export class MemberDrain {
     this.#closedUntilMs = Infinity;
     for (const peer of staying()) sync.ask(peer);
     try {
-      await this.#until(hasHeir, waiting, 'until another node had all CRDT data of this one');
+      await this.#until(hasHeir, waiting, "for another node to receive all of this node's CRDT data");
     } finally {
       // Once it is removed, it accepts no changes anyway.
       this.#closedUntilMs = loop.now + LEAVING_MS;

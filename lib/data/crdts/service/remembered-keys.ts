@@ -200,7 +200,7 @@ function runsIn(bytes: Uint8Array): Run[] {
   for (let at = 0; at < bytes.length;) {
     const changeAt = at + RUN_BYTES;
     const end = changeAt > bytes.length ? Infinity : changeAt + readU32(bytes, at + 21);
-    if (end > bytes.length) throw malformed('a run is cut off');
+    if (end > bytes.length) throw malformed('a block of idempotency keys is truncated');
     runs.push({
       node: readU32(bytes, at),
       timeMs: readU64(bytes, at + 4),
@@ -216,10 +216,10 @@ function runsIn(bytes: Uint8Array): Run[] {
 function* recordsIn(bytes: Uint8Array): Generator<Entry> {
   for (let at = 0; at < bytes.length;) {
     const keyAt = at + FIXED_BYTES;
-    if (keyAt > bytes.length) throw malformed('an answer is cut off');
+    if (keyAt > bytes.length) throw malformed('a stored response is truncated');
     const bodyAt = keyAt + readU16(bytes, at + 13);
     const end = bodyAt + readU32(bytes, at + 15);
-    if (end > bytes.length) throw malformed('an answer is cut off');
+    if (end > bytes.length) throw malformed('a stored response is truncated');
     const answer = {
       timeMs: readU64(bytes, at),
       command: readU32(bytes, at + 8),

@@ -25,7 +25,7 @@ export const RECORD_BYTES = 8;
 /** Returns where the record at `at` ends. Throws `PROTOCOL_ERROR` if it is cut off. */
 export function recordEnd(view: DataView, at: number, end: number): number {
   const next = at + RECORD_BYTES <= end ? at + view.getUint32(at, true) : Infinity;
-  if (next > end || next < at + RECORD_BYTES) throw malformed('a record is cut off');
+  if (next > end || next < at + RECORD_BYTES) throw malformed('a record is truncated');
   return next;
 }
 

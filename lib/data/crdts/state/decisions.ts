@@ -88,7 +88,7 @@ export class Decisions {
     for (let at = start + HEADER_BYTES; at < end;) {
       const from = at + ITEM_BYTES;
       const next = from + view.getUint16(at + 8, true);
-      if (next > end) throw malformed('a decision is cut off');
+      if (next > end) throw malformed('a decision is truncated');
       const number = getU64(view, at);
       if (number > this.latest) this.#decide(number, bytes.subarray(from, next));
       at = next;

@@ -34,7 +34,8 @@ export class MergeState {
   readonly decisions: Decisions;
 
   constructor(replica: Uint8Array, recentBytes: number) {
-    if (replica.length !== REPLICA_BYTES) throw new TypeError(`A replica's id has ${REPLICA_BYTES} bytes.`);
+    if (replica.length !== REPLICA_BYTES)
+      throw new TypeError(`A replica ID must have ${REPLICA_BYTES} bytes.`);
     this.replica = replica;
     this.recent = new RecentChanges(recentBytes);
     this.decisions = new Decisions(this.store, this.replicas, this.recent);
@@ -62,7 +63,8 @@ export class MergeState {
   /** Reads the output of `save`. */
   async load(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { store, replicas, decisions, recent } = this;
-    if (replicas.list.length > 0) throw new TypeError('A snapshot is read into data that is empty.');
+    if (replicas.list.length > 0)
+      throw new TypeError('A snapshot can be loaded only into an empty CRDT state.');
     const reader = new ChunkReader(chunks);
     try {
       const format = await reader.u32();
@@ -84,7 +86,7 @@ export class MergeState {
       }
       replicas.restored(decisions.latest);
       for (const map of store.maps) await readMap(reader, map);
-      if (!(await reader.atEnd())) throw damaged('bytes after the CRDT data');
+      if (!(await reader.atEnd())) throw damaged('unexpected bytes after the CRDT data');
     } finally {
       await reader.close();
     }

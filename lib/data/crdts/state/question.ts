@@ -73,7 +73,7 @@ export class Question {
   /** `asked` is the replica that receives the question. It only continues comparisons that it began itself. */
   constructor(bytes: Uint8Array, replicas: Replicas, asked: Uint8Array | null = null) {
     if (bytes[0] !== FORMAT || bytes.length < VECTOR_AT)
-      throw malformed(`format ${bytes[0] ?? 0} of a question`);
+      throw malformed(`unknown sync request format ${bytes[0] ?? 0}`);
     const flags = bytes[1]!;
     this.isComparing = (flags & Flag.comparing) !== 0;
     this.#hasGap = (flags & Flag.gap) !== 0;

@@ -167,7 +167,7 @@ export class SliceReader {
     this.#at = upToEnd + 4;
     for (let left = view.getUint32(upToEnd, true); left > 0; left--, this.#at += REPLICA_BYTES)
       this.#replicas.push(replicas.at(bytes, this.#at));
-    if (this.#at > end) throw malformed('a slice is cut off');
+    if (this.#at > end) throw malformed('a slice is truncated');
     this.#bytes = bytes;
     this.#view = view;
     this.#end = end;
@@ -180,7 +180,7 @@ export class SliceReader {
     const [position, at] = readPosition(this.#bytes, this.#at);
     const start = at + 4;
     const end = start + view.getUint32(at, true);
-    if (position === null || end > this.#end) throw malformed('a slice is cut off');
+    if (position === null || end > this.#end) throw malformed('a slice is truncated');
     this.#at = end;
     if (position.kind === EARLY) {
       const [removed] = readPosition(this.#bytes, start + 12);

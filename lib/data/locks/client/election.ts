@@ -13,8 +13,8 @@ import { captureValue } from '../../../util/capture-value.ts';
 const WAIT_MS = 20_000;
 
 /**
- * A handle for one election, made by `client.election(name)`. That sends no request. An election is a lock whose holder
- * leads, and publishes something about itself, such as its address.
+ * A handle for one election, made by `client.election(name)`. Creating a handle sends no request. An election is a
+ * lock whose holder leads, and publishes something about itself, such as its address.
  *
  * @example
  * const election = client.election<string>('scheduler');
@@ -32,7 +32,7 @@ export class Election<Value = unknown> {
   }
 
   /**
-   * Waits until this client leads. It resigns with `release`. `value` has up to 4096 bytes.
+   * Waits until this client is elected. Call `release` to resign. `value` has up to 4096 bytes.
    *
    * @throws CordwoodError `CONFLICT` if others lead for longer than `waitMs`; `ABORTED`
    */

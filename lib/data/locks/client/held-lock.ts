@@ -16,7 +16,7 @@ const PAUSE_MS = 100;
 export class HeldLock implements AsyncDisposable {
   /** Name of the lock. */
   readonly name: string;
-  /** A number that only grows: each holder of the lock has a higher one than all holders before. */
+  /** The fencing token. Each holder of the lock has a higher token than all previous holders. */
   readonly token: number;
   readonly #request: LockRequest;
   readonly #calls: PartCalls;
@@ -110,7 +110,7 @@ export class HeldLock implements AsyncDisposable {
         isRenewal: true,
       });
       if (claim?.token !== this.token) {
-        this.#lose('it had ended');
+        this.#lose('its lease had already ended');
         return;
       }
       this.#claim = { askedMs, safeMs: safePartOf(ttlMs, this.#calls) };

@@ -117,7 +117,7 @@ export function decodeClaim(
   const revisionAt = msgpackEnd(bytes, endMsAt, end, 0);
   const revision = readUint(bytes, revisionAt, end);
   if (bytes[start] !== CLAIM_HEADER || revision < 0)
-    throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not that of a lock');
+    throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid lock response');
   return { token, endMs: readUint(bytes, endMsAt, end), revision };
 }
 

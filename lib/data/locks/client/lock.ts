@@ -13,13 +13,16 @@ const MIN_TTL_MS = 100;
 
 /** Options of `lock.acquire`, `lock.run` and `election.campaign`. */
 export interface AcquireOptions {
-  /** If the cluster does not hear from this client for this long, it gives the lock to the next one. Default 30 s. */
+  /**
+   * Lease duration. If the client does not renew the lock for this long, the next waiting client gets it. Default
+   * 30 s.
+   */
   readonly ttlMs?: number | undefined;
   /** How long to wait for the lock. Default: until `signal` aborts. */
   readonly waitMs?: number | undefined;
   /**
-   * How long no client gets the lock after its holder has vanished, because that holder may still be working. Default
-   * 0.
+   * How long the lock stays unavailable after its holder's lease expires, because that holder may still be
+   * working. Default 0.
    */
   readonly delayMs?: number | undefined;
   /** Stops waiting for the lock. It has no effect on a lock that is held. */
@@ -34,8 +37,8 @@ const RULES: Rules<AcquireOptions> = {
 };
 
 /**
- * A handle for a lock or a semaphore, made by `client.lock(name)` or `client.semaphore(name, permits)`. That sends no
- * request. Those that wait get the lock in the order in which they came.
+ * A handle for a lock or a semaphore, made by `client.lock(name)` or `client.semaphore(name, permits)`. Creating a
+ * handle sends no request. Waiting clients acquire the lock in arrival order.
  *
  * @example
  * await using held = await client.lock('printer').acquire({ waitMs: 10_000 });
@@ -43,7 +46,7 @@ const RULES: Rules<AcquireOptions> = {
  */
 export class Lock {
   readonly name: string;
-  /** How many clients can hold it at a time. */
+  /** Maximum number of concurrent holders. */
   readonly permits: number;
   readonly #calls: PartCalls;
 
@@ -63,14 +66,17 @@ export class Lock {
     return acquireLock(this.#calls, this.name, this.permits, options, Infinity, heldLock);
   }
 
-  /** Does not wait: resolves to null if others hold the lock. It waits only if `waitMs` is set. */
+  /**
+   * Like `acquire`, but resolves to null instead of waiting if other clients hold the lock. Waits only if `waitMs`
+   * is set.
+   */
   tryAcquire(options?: AcquireOptions): Promise<HeldLock | null> {
     return acquireLock(this.#calls, this.name, this.permits, options, 0, heldLockOrNull);
   }
 
   /**
-   * Runs `work` while this client holds the lock, and resolves to its result. Pass `signal` on: it aborts if the lock is
-   * lost.
+   * Runs `work` while this client holds the lock, and resolves to its result. `work` should observe `signal`,
+   * which aborts if the lock is lost.
    */
   async run<Result>(
     work: (held: HeldLock) => Result | Promise<Result>,
@@ -85,7 +91,7 @@ export class Lock {
     }
   }
 
-  /** Resolves to the clients that hold the lock, and the number of waiting ones. */
+  /** Resolves to the current holders and the number of waiting clients. */
   async state(options?: QueryOptions): Promise<LockState> {
     const pages: LockState[] = [];
     for await (const page of listPages<LockState>(this.#calls, Locks.holders, { name: this.name }, options))
@@ -94,7 +100,7 @@ export class Lock {
     return { revision, waiting, holders: pages.flatMap(({ holders }) => holders) };
   }
 
-  /** Resolves to the clients that wait, in the order in which they will get the lock. */
+  /** Resolves to the waiting clients, in the order in which they will acquire the lock. */
   async waiting(options?: QueryOptions): Promise<LockWaiter[]> {
     const fields = { name: this.name };
     const all: LockWaiter[] = [];

@@ -81,9 +81,12 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   /** Replaces the value. */
   async update(value: Value, options: CallOptions = {}): Promise<void> {
     if (this.#released !== null)
-      throw new CordwoodError('CLOSED', `the entry ${JSON.stringify(this.key)} was released: keep it again`);
+      throw new CordwoodError(
+        'CLOSED',
+        `the entry ${JSON.stringify(this.key)} was released: call map.keep to create it again`,
+      );
     if (((options as KeepOptions | null)?.ttlMs ?? this.#ttlMs) !== this.#ttlMs)
-      throw cannotObey('ttlMs', 'release the entry, and keep it again');
+      throw cannotObey('ttlMs', 'release the entry, and call map.keep again');
     const values = this.#values;
     const own = { value: valueToRenew(value) };
     values.push(own);

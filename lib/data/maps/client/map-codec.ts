@@ -120,7 +120,7 @@ export function writeTransaction(
   for (const change of changes) {
     const { map = name, key, value, ttlMs } = change;
     if ((value === undefined) !== (change.delete === true))
-      throw new TypeError('a change has either a value or `delete: true`');
+      throw new TypeError('a change must have either a value or `delete: true`');
     writeArrayHeader(out, change.delete === true ? 2 : ttlMs === undefined ? 3 : 4);
     writeKey(out, map, key);
     if (change.delete === true) continue;
@@ -144,6 +144,6 @@ export function decodeEntryValue(status: number, bytes: Uint8Array, start: numbe
   // Of `[revision, endMs, value]`, only the value is decoded: decoding everything takes three times as long.
   const afterRevision = bytes[start] === ARRAY_OF_3 ? skipValue(bytes, start + 1, end) : -1;
   const valueStart = afterRevision === -1 ? -1 : skipValue(bytes, afterRevision, end);
-  if (valueStart === -1) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an entry of a map');
+  if (valueStart === -1) throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid map entry');
   return decodeOrKeep(bytes, valueStart, end);
 }

@@ -149,9 +149,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     checkChangeOptions(this.#attempt, options, ['ifLock']);
     // `clear(user.prefix)` with a misspelled property must not delete the whole map.
     if (prefix === undefined ? arguments.length === 1 : typeof prefix !== 'string' || prefix === '')
-      throw badArgument(
-        new TypeError('the prefix must be a string that is not empty; leave it out to delete all keys'),
-      );
+      throw badArgument(new TypeError('the prefix must be a non-empty string; omit it to delete all keys'));
     this.#requireLock(options?.ifLock);
     this.#attempt.change(Maps.clearAtOnce, { name: this.name, prefix });
     this.#own.clear(prefix ?? '');
@@ -293,7 +291,7 @@ const decodeStored: Decode<Stored | undefined> = (status, bytes, start, end) => 
   if (status !== Status.ok) throw machineError(status, bytes, start, end);
   const endAt = arrayLength(bytes, start, end) === 3 ? msgpackEnd(bytes, start + 1, end, 0) : -1;
   const valueAt = endAt < 0 ? -1 : msgpackEnd(bytes, endAt, end, 0);
-  if (valueAt < 0) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an entry of a map');
+  if (valueAt < 0) throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid map entry');
   const endMs = readUint(bytes, endAt, end);
   return {
     value: copyOf(bytes, valueAt, end),

@@ -175,7 +175,10 @@ const decodePage: Decode<Page> = (status, bytes, start, end) => {
   if (status === Status.ok)
     return readAnswer(Maps.list.answers!, copyOf(bytes, start, end), 0, end - start, AS_BYTES) as Page;
   if (isUnknown(status, bytes, start, end))
-    throw new CordwoodError('UNSUPPORTED', 'this node cannot list a map in this way: upgrade all nodes');
+    throw new CordwoodError(
+      'UNSUPPORTED',
+      'this node does not support this kind of map listing in a transaction: upgrade all nodes',
+    );
   throw machineError(status, bytes, start, end);
 };
 

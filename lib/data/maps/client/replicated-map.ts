@@ -51,9 +51,9 @@ export interface DeleteOptions extends CommandOptions {
 export interface PutOptions extends CommandOptions {
   /** Put only if the entry still has this revision, or with 0 if the key is new. Otherwise `CONFLICT`. */
   readonly ifRevision?: number | undefined;
-  /** The entry is deleted after this time, unless it is put again. Default: it stays. */
+  /** The entry is deleted after this time, unless it is put again. Default: no expiry. */
   readonly ttlMs?: number | undefined;
-  /** An entry that expires keeps its time. `ttlMs` then applies only to others. */
+  /** Keeps the entry's existing expiry time. `ttlMs` then applies only if the entry has none. */
   readonly keepTtl?: boolean | undefined;
   /** Put only if this client still holds the lock: pass a `HeldLock`. Otherwise `CONFLICT`. */
   readonly ifLock?: LockCondition | undefined;
@@ -75,10 +75,11 @@ const OF_LIST = new Set(['after', 'pageSize']);
 const decodeRevision = decoderOf<number>(Maps.put);
 
 /**
- * A handle for one map, made by `client.map(name)`. That sends no request. A map exists as soon as it has a key.
+ * A handle for one map, made by `client.map(name)`. Creating a handle sends no request. A map exists as soon as it
+ * has a key.
  *
- * `Value` is the type of the values; it is not checked at run time, unless the handle has a schema. `Input` is what that
- * accepts. Keys are text of 1 to 512 bytes.
+ * `Value` is the type of the values; it is not checked at run time, unless the handle has a schema. `Input` is the
+ * type that the schema accepts. Keys are text of 1 to 512 bytes.
  *
  * @example
  * const users = client.map<User>('users');
@@ -105,7 +106,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
     });
   }
 
-  /** Resolves to a value with its revision, for `ifRevision`; to undefined if there is no such key. */
+  /** Resolves to a key's value and revision (for `ifRevision`), or to undefined if the key does not exist. */
   async entry(key: string, options?: QueryOptions): Promise<MapEntry<Value> | undefined> {
     if (!this.#hasGrace) return this.#unexpired(key, options);
     const found = await call<object | undefined>(this.#calls, Maps.get, { name: this.name, key }, options);
@@ -143,9 +144,9 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
   }
 
   /**
-   * Puts an entry that lasts as long as this program. The client renews it, and the cluster deletes it `ttlMs` after it
-   * has last heard from this client. Give each program a key of its own. A value that contains a buffer is copied; for any
-   * other, each renewal stores its current content.
+   * Puts an entry that exists for as long as this program runs. The client renews it, and the cluster deletes it
+   * `ttlMs` after it has last heard from this client. Give each program its own key. A value that contains a
+   * buffer is copied; for any other, each renewal stores its current content.
    *
    * @example
    * await using self = await client.map('services').keep('web-1', '10.0.0.5:80');
@@ -166,8 +167,8 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
   }
 
   /**
-   * Makes all changes, or none if a condition does not hold. They may concern several maps, and have the same revision,
-   * to which the call resolves.
+   * Applies all changes atomically, or none if a condition does not hold. The changes may span several maps. They
+   * share one revision, to which the call resolves.
    *
    * @throws CordwoodError `CONFLICT` if a condition does not hold
    * @example
@@ -182,7 +183,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
     return this.#calls.write(withoutFields(options, IF_LOCK), decodeRevision, (out) => {
       checkTransaction(transaction);
       if ((options as PutOptions | undefined)?.ttlMs !== undefined && transaction.changes.every(staysForever))
-        throw cannotObey('ttlMs', 'give it with each change');
+        throw cannotObey('ttlMs', 'set it on each change instead');
       if (ifLock !== undefined && (transaction.ifLock ?? ifLock) !== ifLock)
         throw new TypeError('a transaction can have only one ifLock');
       writeTransaction(out, this.name, ifLock === undefined ? transaction : { ...transaction, ifLock });
@@ -197,7 +198,10 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
     for await (const { entries } of this.pages(prefix, options)) yield* entries;
   }
 
-  /** Like `list`, page by page. Each page shows the state at one revision, and names it. */
+  /**
+   * Like `list`, but yields one page at a time. Each page is consistent at one revision, and includes that
+   * revision.
+   */
   async *pages(prefix = '', options: MapListOptions = {}): AsyncGenerator<MapPage<Value>, void, undefined> {
     const fields = { name: this.name, prefix, after: options.after, limit: limitOfPages(options) };
     const read = (key: string): Promise<MapEntry<Value> | undefined> =>
@@ -206,14 +210,15 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
       yield this.#hasGrace ? page : { ...page, entries: await unexpiredAmong(page.entries, read) };
   }
 
-  /** Resolves to the number of keys, or of those that begin with `prefix`. */
+  /** Resolves to the number of keys, optionally only those that begin with `prefix`. */
   count(prefix = '', options?: QueryOptions): Promise<number> {
     return callInSteps(this.#calls, Maps.count, { name: this.name, prefix }, options);
   }
 
   /**
-   * Deletes all keys, or those that begin with `prefix`, and resolves to their number. This is done in pieces of up to 500 keys,
-   * so others may see a part of it. After an error, call it again. An empty prefix is refused.
+   * Deletes all keys, or those that begin with `prefix`, and resolves to the number deleted. Keys are deleted in
+   * batches of up to 500, so other clients may see a partly cleared map. After an error, call it again. An empty
+   * prefix is refused.
    */
   clear(prefix?: string, options?: Omit<DeleteOptions, 'ifRevision'>): Promise<number> {
     return callInSteps(
@@ -225,9 +230,9 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
   }
 
   /**
-   * Follows the changes of the keys that begin with `prefix`. It yields those from now on, those after a revision,
-   * or all entries first (`initial`). Each change comes once, in order, even when nodes fail; the watch continues at
-   * another one until you leave the loop, `signal` aborts or the client closes.
+   * Watches for changes to the keys that begin with `prefix`. It yields new changes, the changes after a revision,
+   * or all entries first (`initial`). Each change is delivered once, in order, even when nodes fail; the watch
+   * continues on another node until you leave the loop, `signal` aborts or the client closes.
    *
    * @throws CordwoodError `COMPACTED` if the changes after that revision are no longer kept: a watcher that was away or
    * too slow must list the map again
@@ -271,6 +276,7 @@ function warnIfNull(ifRevision: unknown): void {
   if (ifRevision !== null) return;
   warnOnce(
     'CORDWOOD_NULL_REVISION',
-    'ifRevision is null, so the change has no condition. Give 0 if there must be no such key, or leave it out',
+    'ifRevision is null, so the change has no condition. Pass 0 to ' +
+      'require that the key does not exist, or omit ifRevision',
   );
 }

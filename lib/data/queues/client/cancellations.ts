@@ -78,7 +78,8 @@ export class Cancellations {
           if (CordwoodError.is(error) && error.code === 'UNAUTHORIZED')
             warnOnce(
               'CORDWOOD_CANCELLATIONS',
-              `running jobs hear that they were cancelled only at their next renewal: ${error.message}`,
+              'cannot watch for cancellations, so running jobs detect a ' +
+                `cancellation only at their next lease renewal: ${error.message}`,
             );
           return;
         }

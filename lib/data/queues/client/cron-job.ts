@@ -14,7 +14,10 @@ const LONGEST_CHECK_MS = 3_600_000;
 /** How long after its time a schedule is looked at. */
 const CHECK_AFTER_MS = 5000;
 
-/** What a cron job does. `job.dueMs` is the time that it runs for. The `signal` of `job` aborts if another program may have taken over. */
+/**
+ * The handler of a cron job. `job.dueMs` is the scheduled time. The `signal` of `job` aborts if another program
+ * may have taken over.
+ */
 export type CronWork = (job: Job<null>) => unknown;
 
 /** Options of `client.cron`. */
@@ -26,11 +29,17 @@ export interface CronOptions {
    * and the zone, so two jobs with the same times need names.
    */
   readonly name?: string | undefined;
-  /** How long the job stays with a program that has died. Default 30 s. */
+  /** Lease duration: how long a run stays taken after its program dies. Default 30 s. */
   readonly leaseMs?: number | undefined;
-  /** A run that takes longer has failed. Default: the setting of the job's queue, which has no limit at first. */
+  /**
+   * Time limit per run. A run that exceeds it fails. Default: the setting of the job's queue, which has no limit
+   * at first.
+   */
   readonly timeLimitMs?: number | undefined;
-  /** How often the work is started for one time, for whatever reason; 1: at most once. Default: the setting of its queue. */
+  /**
+   * Maximum number of times the handler is started per scheduled time, for any reason; 1: at most once. Default:
+   * the setting of its queue.
+   */
   readonly maxRuns?: number | undefined;
   /** If no program takes a run for this long, the job and its queue are removed. Default: a week. */
   readonly maxIdleMs?: number | undefined;
@@ -38,19 +47,25 @@ export interface CronOptions {
   readonly closeGraceMs?: number | undefined;
   /** Does the same as `stop`. */
   readonly signal?: AbortSignal | undefined;
-  /** Called with errors that the work throws, with an error that ends this program's turns, and if the schedule is removed. Default: a warning. */
+  /**
+   * Called with errors that the work throws, with an error that stops this program's worker, and if the schedule
+   * is removed. Default: a warning.
+   */
   readonly onError?: ((error: unknown) => void) | undefined;
-  /** Called in one of the programs for each run that fails permanently, also if its program has died. */
+  /** Called in one of the programs for each run that fails permanently, even if its program has died. */
   readonly onFailed?: OnFailed<null> | undefined;
 }
 
-/** A program's share in a cron job. */
+/** A handle for this program's participation in a cron job. */
 export interface CronJob extends AsyncDisposable {
-  /** The queue `cron:NAME`, which has the schedule, the settings and the failed runs. Drop it to end the job for all. */
+  /**
+   * The queue `cron:NAME`, which has the schedule, the settings and the failed runs. Drop it to end the job for
+   * all programs.
+   */
   readonly queue: JobQueue<null>;
   /** When the next run was due at the time of the call, in milliseconds since 1970. */
   readonly nextMs: number;
-  /** Lets this program take no more turns. Resolves when its current run has ended. */
+  /** Stops running the cron job in this program. Resolves when its current run has ended. */
   stop(): Promise<void>;
 }
 
@@ -63,7 +78,7 @@ export async function startCron(
   work: CronWork,
 ): Promise<CronJob> {
   if (typeof cron !== 'string' || typeof options !== 'object' || typeof work !== 'function')
-    throw badArgument(new TypeError('cron takes an expression, options if there are any, and a function'));
+    throw badArgument(new TypeError('cron takes an expression, an optional options object, and a function'));
   assertKnown(options, [
     'tz',
     'name',
@@ -87,7 +102,9 @@ export async function startCron(
   } = options;
   // They would share one queue, and each time only one of them would run.
   if (running.has(name))
-    throw badArgument(new Error(`there is a cron job ${JSON.stringify(name)} already: give each a name`));
+    throw badArgument(
+      new Error(`a cron job named ${JSON.stringify(name)} already exists: give each cron job a unique name`),
+    );
   running.add(name);
   const queue = new JobQueue<null>(calls, `cron:${name}`);
   const setSchedule = async (): Promise<number> => {
@@ -167,7 +184,8 @@ function watchSchedule(
     nextMs = Infinity;
     warnOfFault(
       'CORDWOOD_CRON_CHECK',
-      `a cron job cannot restore its schedule after an absence: ${error.message}`,
+      'a cron job cannot check its schedule, so it cannot recreate the schedule ' +
+        `if it expires during a disconnection: ${error.message}`,
     );
   };
   const plan = (): void => {

@@ -30,7 +30,7 @@ export function ofPushMany(
   maxJobs: number = limitNamedIn(error),
 ): CordwoodError {
   if (maxJobs === 0 || count <= maxJobs) return error;
-  const message = `${error.message}, so ${count} never fit: push fewer at a time, or raise maxJobs`;
+  const message = `${error.message}, so ${count} jobs can never fit: push fewer at a time, or raise maxJobs`;
   return withFault('program', new CordwoodError('LIMIT', message, { cause: error }));
 }
 

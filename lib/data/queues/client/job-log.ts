@@ -50,10 +50,7 @@ export class JobLog {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (calls.level('queue') < QueueLevel.attempts) {
-      warnOnce(
-        'CORDWOOD_JOB_LOG',
-        "the lines of job.log are not kept until the cluster's upgrade is finalized",
-      );
+      warnOnce('CORDWOOD_JOB_LOG', "job.log lines are not stored until the cluster's upgrade is finalized");
       return;
     }
     const answered = (): number => this.#unanswered--;

@@ -81,11 +81,13 @@ const RESULT_RULES: Rules<ResultOptions> = {
 };
 
 /**
- * A handle for one queue, made by `client.queue(name)`. That sends no request. A queue exists as soon as it has a job.
+ * A handle for one queue, made by `client.queue(name)`. Creating a handle sends no request. A queue exists as soon
+ * as it has a job.
  *
- * Each job is taken by one worker at a time, and stays in the cluster until it is acknowledged. If its worker dies,
- * another worker gets it, so a job may run more than once. `Value` and `Result` are the types of values and results; they
- * are not checked at run time, unless the handle has a schema. `Input` is what that accepts.
+ * Each job is taken by one worker at a time, and stays in the cluster until it is acknowledged. If its worker
+ * dies, another worker gets it, so a job may run more than once. `Value` and `Result` are the types of values and
+ * results; they are not checked at run time, unless the handle has a schema. `Input` is the type that the schema
+ * accepts.
  *
  * @example
  * const mails = client.queue<Mail>('mail');
@@ -106,7 +108,8 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Adds a job at the end, and resolves to its id. If a job has the same key, it resolves to the number of that one.
+   * Appends a job to the queue, and resolves to its ID. If a job with the same key exists, resolves to that job's
+   * ID.
    *
    * @throws CordwoodError `LIMIT` if the queue is full
    */
@@ -128,11 +131,13 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     });
   }
 
-  /** Adds up to 10,000 jobs, or none. Resolves to their ids. */
+  /** Adds up to 10,000 jobs atomically, and resolves to their IDs. */
   async pushMany(values: readonly Input[], options?: CommandOptions & JobOptions): Promise<number[]> {
     const { key, debounce = false, maxWaitMs } = (options ?? NO_OPTIONS) as PushOptions;
     if (key !== undefined || debounce || maxWaitMs !== undefined)
-      throw badArgument(new TypeError('only a single job can have a key: use push'));
+      throw badArgument(
+        new TypeError('pushMany does not accept a key, because only a single job can have a key: use push'),
+      );
     // The caller may reuse its array before the answer comes.
     const { length } = values;
     if (length === 0) return [];
@@ -178,8 +183,8 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Waits until a job is done, and resolves to its result. Any program can do that, also while nodes fail. The job or
-   * the queue must have `keepResultMs`.
+   * Waits until a job is done, and resolves to its result. Any program can wait for a result, and the wait
+   * survives node failures. The job or the queue must have `keepResultMs`.
    *
    * @throws CordwoodError `JOB_FAILED` after its last attempt; `NOT_FOUND` if it was cancelled, or no result is kept
    */
@@ -226,18 +231,22 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     }
   }
 
-  /** Resolves to what is known about a job. That is undefined if there is none, or it is done and no result is kept. */
+  /**
+   * Resolves to the state and details of a job. Resolves to undefined if the job does not exist, or is done and
+   * its result is not kept.
+   */
   job(id: number, options?: QueryOptions): Promise<JobInfo<Value, Result> | undefined> {
     return this.#call<JobInfo<Value, Result>>(Queues.job, { id }, options).catch(unlessNotFound);
   }
 
-  /** Like `job`, with each attempt: when, on which worker, how long, why it failed, and the lines that it logged. */
+  /** Like `job`, but includes the start time, worker, duration, failure reason and log lines of each attempt. */
   inspect(id: number, options?: QueryOptions): Promise<JobDetails<Value, Result> | undefined> {
     return this.#call<JobDetails<Value, Result>>(Queues.inspect, { id }, options).catch(unlessNotFound);
   }
 
   /**
-   * Lists the jobs with a key, a group, a state or a reason, with their attempts. The oldest comes first.
+   * Lists the jobs that match a key, group, state or failure reason, with their attempts. The oldest job comes
+   * first.
    *
    * @example
    * for await (const job of mails.find({ group: 'customer-17' })) console.log(job.id, job.state, job.attempts);
@@ -247,8 +256,8 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Cancels the job with a key, or with an id. If a worker has it, its signal aborts at once, and that is no
-   * failure. Resolves to false if there is no such job.
+   * Cancels the job with the given key or ID. If the job is running, its signal aborts immediately, which does not
+   * count as a failure. Resolves to false if there is no such job.
    */
   async cancel(keyOrId: string | number, options?: CommandOptions): Promise<boolean> {
     const job = typeof keyOrId === 'number' ? { id: keyOrId } : { key: keyOrId };
@@ -270,19 +279,19 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     return (await this.#source.take(undefined, options))[0];
   }
 
-  /** Like `take`, for up to `count` jobs with one command. Large jobs come in smaller numbers. */
+  /** Like `take`, but takes up to `count` jobs with one command. Fewer jobs are returned if they are large. */
   async takeMany(count: number, options?: TakeJobOptions): Promise<Job<Value>[]> {
     checkWhole('count', count, 1, MAX_JOBS_AT_ONCE);
     return this.#source.take(count, options);
   }
 
   /**
-   * Takes jobs one after the other, for you to settle. It renews their leases until they are acknowledged, given back or
-   * failed: do one of these with each, because only `concurrency` jobs are at hand at a time.
-   * The loop ends when `signal` aborts.
+   * Takes jobs and yields each one for you to acknowledge, give back or fail. It renews their leases until they
+   * are acknowledged, given back or failed: do one of these with each, because only `concurrency` jobs can be
+   * unsettled at a time. The loop ends when `signal` aborts.
    *
-   * Leaving the loop does not end the renewals, because the program may have handed its jobs on. With `await using`, a
-   * job fails if its round ends before it is settled.
+   * Leaving the loop does not end the renewals, because the program may have handed its jobs on. With `await
+   * using`, a job fails if its loop iteration ends before it is settled.
    *
    * @example
    * for await (await using job of mails.consume({ signal })) {
@@ -318,10 +327,11 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   /* eslint-enable @typescript-eslint/no-invalid-void-type */
 
   /**
-   * Like `work`, with up to `batchSize` jobs in each call of `handler`. It gets the jobs that wait, and no batch waits to
-   * be filled. Jobs that it has not settled itself are all acknowledged. If it throws, they are tried again in smaller
-   * batches, and only a job that fails alone loses an attempt. It may return their results as a `Map` from job to result,
-   * or as an array in the order in which it got them.
+   * Like `work`, with up to `batchSize` jobs in each call of `handler`. A batch contains the jobs that are
+   * available, and the worker never waits for a full batch. Jobs that the handler has not settled itself are all
+   * acknowledged. If it throws, they are retried in smaller batches, and only a job that fails alone loses an
+   * attempt. The handler may return the results as a `Map` from job to result, or as an array in the order in
+   * which it received the jobs.
    */
   workInBatches(
     handler: (jobs: Job<Value>[]) => unknown,
@@ -330,12 +340,15 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     return workInBatches(this.#source, handler, options);
   }
 
-  /** Gives no more jobs to any worker until `resume`. Running jobs go on, and jobs can still be added. */
+  /**
+   * Stops delivering jobs to all workers until `resume` is called. Running jobs continue, and jobs can still be
+   * added.
+   */
   async pause(options?: CommandOptions): Promise<void> {
     await this.#call(Queues.pause, {}, options);
   }
 
-  /** Ends a pause. */
+  /** Resumes a paused queue. */
   async resume(options?: CommandOptions): Promise<void> {
     await this.#call(Queues.resume, {}, options);
   }
@@ -345,12 +358,15 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     await this.#call(Queues.pause, { group: groupName(group) }, options);
   }
 
-  /** Ends the pause of one group. */
+  /** Resumes a paused group. */
   async resumeGroup(group: string, options?: CommandOptions): Promise<void> {
     await this.#call(Queues.resume, { group: groupName(group) }, options);
   }
 
-  /** Resolves to what monitoring needs, such as the age of the oldest job. That is undefined if there is no such queue. */
+  /**
+   * Resolves to monitoring statistics, such as the age of the oldest job. Resolves to undefined if the queue does
+   * not exist.
+   */
   async stats(options?: QueryOptions): Promise<QueueStats | undefined> {
     type Page = { queues: QueueStats[] };
     const fromList = (): Promise<Page> =>
@@ -365,7 +381,10 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     return queues.find(({ name }) => name === this.name);
   }
 
-  /** Resolves to the number of jobs in each state and the settings. That is undefined if there is no such queue. */
+  /**
+   * Resolves to the queue's settings and the number of jobs in each state. Resolves to undefined if the queue does
+   * not exist.
+   */
   async status(options?: QueryOptions): Promise<QueueStatus | undefined> {
     const status = await this.#call<Omit<QueueStatus, 'name'> | undefined>(Queues.info, {}, options);
     return status && { name: this.name, ...status };
@@ -380,13 +399,13 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     await callInSteps(this.#calls, Queues.set, { ...settings, name: this.name }, options);
   }
 
-  /** Gives one group limits of its own, in place of `groupMaxTaken` and `groupPerMinute`. `{}` removes them. */
+  /** Overrides `groupMaxTaken` and `groupPerMinute` for one group. `{}` removes the overrides. */
   async setGroup(group: string, limits: GroupLimits, options?: CommandOptions): Promise<void> {
     assertKnown(limits, ['maxTaken', 'perMinute']);
     await this.#call(Queues.setGroup, { ...limits, group }, options);
   }
 
-  /** Lists the groups that have jobs or limits of their own, sorted by name. */
+  /** Lists the groups that have jobs or their own limits, sorted by name. */
   groups(options?: QueryOptions): AsyncGenerator<GroupInfo, void, undefined> {
     return listItems(this.#calls, Queues.groups, { name: this.name }, options);
   }
@@ -401,14 +420,14 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     return listItems(this.#calls, Queues.failed, { name: this.name }, options);
   }
 
-  /** Counts the failed jobs by their reasons. */
+  /** Counts the failed jobs by failure reason. */
   reasons(filter: Pick<JobFilter, 'group'> = {}, options?: QueryOptions): Promise<FailureSummary> {
     return reasonsOf(this.#calls, this.name, filter, options);
   }
 
   /**
-   * Retries a failed job, those that match a filter, or all of them. Resolves to the number of jobs that are retried. A job
-   * is removed instead if a push with its key and `debounce` has come since.
+   * Retries a failed job, those that match a filter, or all of them. Resolves to the number of jobs that are
+   * retried. A job is removed instead if a later push with the same key and `debounce` has superseded it.
    *
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` for the id of such a job
    */
@@ -417,7 +436,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Removes a job that has failed, waits or is delayed, or the failed jobs that match a filter. Without either, it removes
+   * Removes one failed, waiting or delayed job, or the failed jobs that match a filter. Without either, it removes
    * all failed jobs. Resolves to the number of removed jobs.
    *
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` if a worker has the job
@@ -427,7 +446,8 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Ends the delay of a job, of those that match a filter, or of all. Resolves to the number of these jobs.
+   * Makes one delayed job, those that match a filter, or all of them available immediately. Resolves to the number
+   * of promoted jobs.
    *
    * @example
    * await mails.promote({ onlyRetries: true }); // the mail server is back
@@ -437,8 +457,9 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Adds a job every `everyMs` or by a cron expression, from now on. While the last one is not done, no other is
-   * added. Programs may call this at each start. Resolves to the time of the next job, in milliseconds since 1970.
+   * Adds a job every `everyMs` or on a cron schedule. No job is added while the schedule's previous job is
+   * unfinished. Programs may call this at each start. Resolves to the time of the next job, in milliseconds since
+   * 1970.
    *
    * @example
    * await reports.schedule('weekly', { cron: '0 6 * * mon', tz: 'Europe/Berlin' }, { to: 'all' });
@@ -450,7 +471,11 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     options?: ScheduleOptions,
   ): Promise<number> {
     if (typeof recurrence !== 'object')
-      throw badArgument(new TypeError('a schedule begins with its name and { everyMs } or { cron }'));
+      throw badArgument(
+        new TypeError(
+          'schedule takes a name as its first argument, and { everyMs } or { cron } as its second',
+        ),
+      );
     assertKnown(recurrence, ['everyMs', 'cron', 'tz']);
     const rule = ruleOf(recurrence);
     const fields = { schedule: name, rule, value: value ?? null, maxIdleMs: options?.maxIdleMs };
@@ -468,7 +493,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     return nextTimeOf(rule, nextMs);
   }
 
-  /** Ends a schedule. Resolves to false if there is none with this name. */
+  /** Removes a schedule. Resolves to false if there is none with this name. */
   unschedule(name: string, options?: CommandOptions): Promise<boolean> {
     return this.#call(Queues.unschedule, { schedule: name }, options);
   }

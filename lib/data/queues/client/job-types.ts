@@ -3,34 +3,44 @@ import type { CallOptions, CommandOptions } from '../../../client/options.ts';
 
 /* What programs give to a queue and get from it. */
 
-/** What a push can say about its jobs. */
+/** Per-job options that can be set when a job is pushed. */
 export interface JobOptions {
   /** The W3C trace context that workers get with the job. Default: that of OpenTelemetry, if the app uses it. */
   readonly traceparent?: string | undefined;
-  /** The job can be taken after this time. A fraction is rounded up, and a negative one means at once, the default. */
+  /**
+   * Delay before the job can be taken. Fractions are rounded up, and a negative value means no delay. Default: no
+   * delay.
+   */
   readonly delayMs?: number | undefined;
-  /** The same as a date, or in milliseconds since 1970. It may be in the past. */
+  /** Earliest time at which the job can be taken, as a date or in milliseconds since 1970. It may be in the past. */
   readonly runAt?: Date | number | undefined;
-  /** Groups, such as customers, take turns, and each has its own limits. 1 to 255 bytes. */
+  /** The job's group, such as a customer. Groups are served in turn, and each has its own limits. 1 to 255 bytes. */
   readonly group?: string | undefined;
   /** From −1000 to 1000, default 0. Within a group, no job is taken while one with a higher priority waits. */
   readonly priority?: number | undefined;
-  /** How often the job is tried. Default: the queue's setting. */
+  /** Maximum number of times the job is tried. Default: the queue's setting. */
   readonly maxTries?: number | undefined;
   /**
-   * How often its handler is started at most, also after crashes, outages and deployments, which cost no attempt. With 1,
-   * it runs at most once. A job that has used up its runs unfinished has failed. Default: the queue's setting.
+   * Maximum number of times the handler is started, including runs that a crash, an outage or a deployment
+   * interrupted, which do not count as attempts. With 1, the job runs at most once. A job that uses up its runs
+   * without finishing fails. Default: the queue's setting.
    */
   readonly maxRuns?: number | undefined;
-  /** Pause after the first failure. It doubles with each further one. Default: the queue's setting. */
+  /** Retry delay after the first failure. It doubles with each further failure. Default: the queue's setting. */
   readonly backoffMs?: number | undefined;
-  /** The longest such pause. Default: the queue's setting, or `backoffMs` if that is longer. */
+  /** Maximum retry delay. Default: the queue's setting, or `backoffMs` if that is longer. */
   readonly maxBackoffMs?: number | undefined;
-  /** Shortens each pause by a random share of up to this much, from 0 to 100. Default: the queue's setting. */
+  /**
+   * Shortens each retry delay by a random percentage of up to this value, from 0 to 100. Default: the queue's
+   * setting.
+   */
   readonly jitterPercent?: number | undefined;
-  /** An attempt that takes longer has failed, even if its worker renews the lease. Default: the queue's setting. */
+  /**
+   * Time limit per attempt. An attempt that exceeds it fails, even if its worker renews the lease. Default: the
+   * queue's setting.
+   */
   readonly timeLimitMs?: number | undefined;
-  /** Keeps what the handler returns for this time, at most a week. Default: the queue's setting. */
+  /** How long the handler's result is kept, at most a week. Default: the queue's setting. */
   readonly keepResultMs?: number | undefined;
 }
 
@@ -39,31 +49,32 @@ export interface PushOptions extends CommandOptions, JobOptions {
   /** As long as a job with this key is waiting, delayed or taken, no other one is added. 1 to 255 bytes. */
   readonly key?: string | undefined;
   /**
-   * If a job with the `key` waits or is delayed, this push replaces its value, options and delay. If a worker has it, the
-   * new job runs after that attempt.
+   * If a job with the `key` waits or is delayed, this push replaces its value, options and delay. If that job is
+   * running, the new job runs after that attempt.
    */
   readonly debounce?: boolean | undefined;
-  /** With `debounce`: the job is due at the latest this long after the first push that it replaces. Default: no limit. */
+  /** With `debounce`: the maximum delay, measured from the first push that this job replaces. Default: no limit. */
   readonly maxWaitMs?: number | undefined;
 }
 
 /** Options of `job.fail`. */
 export interface FailOptions extends CommandOptions {
-  /** The job is not tried again. Default: only for an `UnrecoverableError`. */
+  /** Fails the job permanently, without a retry. Default: only for an `UnrecoverableError`. */
   readonly final?: boolean | undefined;
 }
 
 /** Options of `queue.consume`. */
 export interface JobsOptions {
-  /** How many jobs this worker has at a time. Default 1. */
+  /** Maximum number of jobs that this worker holds at a time. Default 1. */
   readonly concurrency?: number | undefined;
-  /** How long a job stays with a worker that has died. Default: the queue's setting. */
+  /** Lease duration: how long a job stays taken after its worker dies. Default: the queue's setting. */
   readonly leaseMs?: number | undefined;
   /** Stops taking jobs. Jobs that were already taken are finished. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * How long `close` of the client or its node waits for running jobs before it gives them back. Their signals abort when a
-   * fifth of it is left, and a handler that uses its signal has this long again from then on. Default 3 s.
+   * How long `close` of the client or its node waits for running jobs before it gives them back. Their signals
+   * abort when a fifth of this period remains, and a handler that uses its signal then gets the full period again.
+   * Default 3 s.
    */
   readonly closeGraceMs?: number | undefined;
 }
@@ -71,8 +82,9 @@ export interface JobsOptions {
 /** Options of `queue.schedule`. */
 export interface ScheduleOptions extends CommandOptions {
   /**
-   * If no worker takes a job of the queue for this long while the schedule's job waits, the schedule is removed when it is
-   * next due. So is the queue, with its failed jobs, if it has no other work. Default: the schedule stays.
+   * If no worker takes a job of the queue for this long while the schedule's job waits, the schedule is removed
+   * when it is next due. The queue and its failed jobs are also removed if the queue has no other work. Default:
+   * the schedule stays.
    */
   readonly maxIdleMs?: number | undefined;
 }
@@ -80,49 +92,49 @@ export interface ScheduleOptions extends CommandOptions {
 /** Options of `queue.take` and `queue.takeMany`. */
 export interface TakeJobOptions extends CallOptions {
   /**
-   * How long to wait for a job, in milliseconds, at most a day. Workers that wait get jobs in the order in which they
-   * came. `timeoutMs` starts after this time. Default: do not wait.
+   * How long to wait for a job, in milliseconds, at most a day. Waiting workers receive jobs in arrival order.
+   * `timeoutMs` starts after this time. Default: do not wait.
    */
   readonly waitMs?: number | undefined;
-  /** How long this worker has the job. Default: the queue's setting, or 30 s if it has none. */
+  /** Lease duration. Default: the queue's setting, or 30 s if it has none. */
   readonly leaseMs?: number | undefined;
 }
 
 /** Options of `queue.result` and `queue.run`. */
 export interface ResultOptions {
-  /** Ends the wait, and not the job. */
+  /** Aborts the wait. The job is not affected. */
   readonly signal?: AbortSignal | undefined;
-  /** The same after this time, with `TIMEOUT`. Default: wait for as long as it takes. */
+  /** Rejects with `TIMEOUT` after this time. The job is not affected. Default: no limit. */
   readonly timeoutMs?: number | undefined;
   /** Called with the latest progress. Reports that follow each other closely may be skipped. */
   readonly onProgress?: ((progress: unknown) => void) | undefined;
 }
 
-/** The limits of one group. For one that is left out, the queue's setting for groups holds; 0 means no limit. */
+/** The limits of one group. An omitted limit defaults to the queue's per-group setting; 0 means no limit. */
 export interface GroupLimits {
   readonly maxTaken?: number | undefined;
   readonly perMinute?: number | undefined;
 }
 
-/** A group, with the limits that hold for it. */
+/** A group and its effective limits. */
 export interface GroupInfo {
   readonly name: string;
   readonly waiting: number;
   readonly taken: number;
-  /** Its jobs in all states. */
+  /** Number of the group's jobs, in all states. */
   readonly jobs: number;
   /** Attempts that count towards `perMinute` now. */
   readonly started: number;
   readonly maxTaken: number;
   readonly perMinute: number;
-  /** Only there while the group is paused. */
+  /** Present only while the group is paused. */
   readonly paused?: true;
 }
 
 /** A job is `done` only as long as its result is kept. */
 export type JobState = 'waiting' | 'delayed' | 'taken' | 'failed' | 'done';
 
-/** A job as others see it. Times are on the cluster's clock, in milliseconds since 1970. */
+/** A read-only description of a job. Times are on the cluster's clock, in milliseconds since 1970. */
 export interface JobInfo<Value = unknown, Result = unknown> {
   readonly id: number;
   readonly state: JobState;
@@ -143,11 +155,11 @@ export interface JobInfo<Value = unknown, Result = unknown> {
   readonly reason?: string;
   /** The first lines of the stack trace of its last failure. */
   readonly stack?: string;
-  /** What was reported last, or null. */
+  /** The most recently reported progress, or null. */
   readonly progress: unknown;
   /** Null once the job is done. */
   readonly value: Value | null;
-  /** Null until then. */
+  /** Null until the job is done. */
   readonly result: Result | null;
 }
 
@@ -160,30 +172,33 @@ export interface JobAttempt {
   readonly outcome: 'running' | 'done' | 'failed' | 'lost' | 'excused' | 'givenBack';
   /** When the job was taken, in milliseconds since 1970. */
   readonly startedMs?: number;
-  /** From then until the cluster learned of its end, or until now. */
+  /**
+   * Time from `startedMs` until the cluster learned that the attempt had ended, or until now if it is still
+   * running.
+   */
   readonly durationMs?: number;
-  /** The process that had it, if that gave its name, as `work` does. */
+  /** The name of the worker process, if it reported one, as `work` does. */
   readonly worker?: string;
-  /** Up to 1 KiB, without the stack. */
+  /** The failure reason, without the stack trace. Up to 1 KiB. */
   readonly reason?: string;
-  /** The last 4 KiB of what it has logged. */
+  /** The last 4 KiB of the attempt's log lines. */
   readonly lines: readonly string[];
 }
 
-/** A job with its attempts. It has its key and its group also after it has failed or is done. */
+/** A job with its attempts. The key and group remain available after the job has failed or is done. */
 export interface JobDetails<Value = unknown, Result = unknown> extends JobInfo<Value, Result> {
-  /** For a job that a schedule has added: the time for which it did. */
+  /** The scheduled time, if a schedule added the job. */
   readonly dueMs?: number;
-  /** The last 32 at most, within 16 KiB. The oldest comes first. */
+  /** The most recent attempts, oldest first: at most 32, and at most 16 KiB in total. */
   readonly attempts: readonly JobAttempt[];
-  /** How many more there have been. */
+  /** Number of attempts that are not included in `attempts`. */
   readonly omittedAttempts: number;
 }
 
-/** Chooses jobs. A job must match all that is given. */
+/** Selects jobs. A job must match every given field. */
 export interface JobFilter {
   readonly group?: string | undefined;
-  /** A text that the reason of its last failure contains. */
+  /** Matches jobs whose last failure reason contains this text. */
   readonly reason?: string | undefined;
   /** The `pattern` of one of `queue.reasons()`. */
   readonly pattern?: string | undefined;
@@ -203,19 +218,19 @@ export interface DelayedJobFilter extends JobFilter {
 
 /** The failed jobs whose reasons differ at most in addresses, numbers and quoted texts. */
 export interface FailureReason {
-  /** What is true of all of them: `…` stands for words in which they differ. */
+  /** The reason that the jobs have in common. `…` replaces the words that differ. */
   readonly reason: string;
-  /** Chooses exactly these jobs in a filter. */
+  /** Selects exactly these jobs in a filter. */
   readonly pattern: string;
   readonly jobs: number;
-  /** The last of them to fail, and when it did. */
+  /** The ID of the most recently failed job with this reason, and its failure time. */
   readonly lastId: number;
   readonly lastFailedMs: number;
 }
 
 /** Why the jobs of a queue have failed. */
 export interface FailureSummary {
-  /** The 1,000 most common ones, the most common first. */
+  /** The 1,000 most common reasons, the most common first. */
   readonly reasons: readonly FailureReason[];
   /** Jobs with rarer reasons. */
   readonly otherJobs: number;
@@ -228,13 +243,13 @@ export interface QueueInfo {
   readonly waiting: number;
   /** Jobs that are not due yet. */
   readonly delayed: number;
-  /** Jobs that workers have. */
+  /** Jobs that workers currently hold. */
   readonly taken: number;
   /** Jobs that have failed permanently. */
   readonly failed: number;
 }
 
-/** What monitoring needs to know about a queue. Times are on the cluster's clock, in milliseconds since 1970. */
+/** Monitoring statistics of a queue. Times are on the cluster's clock, in milliseconds since 1970. */
 export interface QueueStats extends QueueInfo {
   readonly paused: boolean;
   /** How long the oldest waiting job has waited; 0 if there is none. */
@@ -249,10 +264,10 @@ export interface QueueStats extends QueueInfo {
 /** The last and the next run of a schedule. */
 export interface ScheduleStats {
   readonly name: string;
-  /** For people, such as `0 6 * * mon Europe/Berlin` or `5000 ms`. */
+  /** The rule in human-readable form, such as `0 6 * * mon Europe/Berlin` or `5000 ms`. */
   readonly rule: string;
   readonly nextMs: number;
-  /** The time for which it last added a job. */
+  /** The scheduled time of the most recently added job. */
   readonly lastDueMs?: number;
   /** When the last attempt of its jobs ended, and how. */
   readonly lastEndedMs?: number;
@@ -265,11 +280,11 @@ export interface ScheduleStats {
 export interface QueueSettings {
   /** Length of a worker's lease if it does not ask for another one. Default 30 s. */
   readonly leaseMs?: number | undefined;
-  /** How often a job is tried. Default 5. */
+  /** Maximum number of times a job is tried. Default 5. */
   readonly maxTries?: number | undefined;
-  /** Pause after the first failure. It doubles with each further one. Default 1 s. */
+  /** Retry delay after the first failure. It doubles with each further failure. Default 1 s. */
   readonly backoffMs?: number | undefined;
-  /** The longest such pause. Default 1 h. */
+  /** Maximum retry delay. Default 1 h. */
   readonly maxBackoffMs?: number | undefined;
   /**
    * Maximum number of jobs in the queue, in all states together. Further ones are refused with `LIMIT`. Default 0: no
@@ -287,17 +302,23 @@ export interface QueueSettings {
   readonly groupMaxTaken?: number | undefined;
   /** Like `perMinute`, for each group. */
   readonly groupPerMinute?: number | undefined;
-  /** An attempt that takes longer has failed, even if its worker renews the lease. Default 0: no limit. */
+  /**
+   * Time limit per attempt. An attempt that exceeds it fails, even if its worker renews the lease. Default 0: no
+   * limit.
+   */
   readonly timeLimitMs?: number | undefined;
   /** How long the result of each job is kept. Default 0: only for jobs that ask for it. */
   readonly keepResultMs?: number | undefined;
-  /** Shortens each pause by a random share of up to this much, from 0 to 100, to spread out retries. Default 0. */
+  /**
+   * Shortens each retry delay by a random percentage of up to this value, from 0 to 100, to spread out retries.
+   * Default 0.
+   */
   readonly jitterPercent?: number | undefined;
   /** Maximum number of failed jobs. Those that failed first are removed. Default 0: no limit. */
   readonly maxFailed?: number | undefined;
   /** Failed jobs are removed after this time. Default 0: never. */
   readonly keepFailedMs?: number | undefined;
-  /** How often the handler of a job is started at most, for whatever reason. Default 0: no limit. */
+  /** Maximum number of times a job's handler is started, for any reason. Default 0: no limit. */
   readonly maxRuns?: number | undefined;
 }
 
@@ -320,7 +341,7 @@ export type QueueStatus = QueueInfo & {
     >;
 };
 
-/** A job that has failed as often as the queue allows. */
+/** A job that has failed permanently. */
 export interface FailedJob<Value = unknown> {
   readonly id: number;
   readonly value: Value;

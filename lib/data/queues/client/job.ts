@@ -71,17 +71,17 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** Stays the same in every attempt, so it can serve as an idempotency key in other systems. */
   readonly id: number;
   /**
-   * Grows with each take in the cluster. Systems that the job changes can remember the highest token and refuse lower
-   * ones. Then a worker that was wrongly thought dead does no harm.
+   * A fencing token that increases with each take in the cluster. An external system can store the highest token
+   * and reject lower ones, which blocks writes from a worker that has lost its lease.
    */
   readonly token: number;
-  /** How often the job was taken, this time included. */
+  /** The number of this attempt, starting at 1. */
   readonly tries: number;
-  /** How often it is tried at most. Unknown after a take with an idempotency key, and until an upgrade is finalized. */
+  /** Maximum number of attempts. Unknown after a take with an idempotency key, and until an upgrade is finalized. */
   readonly maxTries: number | undefined;
-  /** For a job that a schedule has added: the time for which it did, in milliseconds since 1970. */
+  /** The scheduled time in milliseconds since 1970, if a schedule added the job. */
   readonly dueMs: number | undefined;
-  /** The W3C trace context of its push. `work` continues that trace by itself. */
+  /** The W3C trace context of its push. `work` continues that trace automatically. */
   readonly traceparent: string | undefined;
   /** The group that the job was pushed with. */
   readonly group: string | undefined;
@@ -163,12 +163,15 @@ export class Job<Value = unknown> implements AsyncDisposable {
     );
   }
 
-  /** Whether the job fails permanently if this attempt fails. In `onError`, it says whether the job has. */
+  /**
+   * Whether the job fails permanently if this attempt fails. In `onError`, it says whether the job has failed
+   * permanently.
+   */
   get isLastTry(): boolean {
     return this.isLastRun || (this.counts !== false && this.tries >= (this.maxTries ?? Infinity));
   }
 
-  /** How long the job was taken for, or extended last. */
+  /** The lease duration, as set by the take or by the latest extension. */
   get leaseMs(): number {
     return this.lease.lengthMs;
   }
@@ -193,21 +196,21 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return (this.#wasSeenOver = this.#state !== null || this.#stopReason?.code === 'CONFLICT');
   }
 
-  /** Keeps the job for `leaseMs` from now on, but not past its time limit. Default: as long as before. */
+  /** Extends the lease to `leaseMs` from now, but not past the job's time limit. Default: the previous duration. */
   extend(leaseMs?: number, options?: CommandOptions): Promise<void> {
     return this.#extend(leaseMs, NO_FIELDS, options);
   }
 
   /**
    * Adds a line to the history of this attempt, formatted as by `console.log`. The cluster keeps the last 4 KiB of
-   * them. Nothing waits for them, and if they cannot be stored, they are lost.
+   * lines. Lines are sent in the background, and are lost if they cannot be stored.
    */
   log(...parts: unknown[]): void {
     (this.#log ??= new JobLog(this.#origin, this)).add(parts);
   }
 
   /**
-   * Reports how far the job has got: any value of up to 4 KiB. It need not be awaited. If it is, it resolves once the
+   * Reports the job's progress: any value of up to 4 KiB. It need not be awaited. If it is, it resolves once the
    * report is stored, and rejects like any command, or with `NOT_FOUND` if the job was cancelled.
    */
   progress(progress: unknown, options?: CommandOptions): Promise<void> {
@@ -241,7 +244,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
     });
   }
 
-  /** Like `ack`, with a result for those who wait for it. It is kept for the job's `keepResultMs`, or else an hour. */
+  /**
+   * Like `ack`, but also stores a result. The result is kept for the job's `keepResultMs`, or for an hour if that
+   * is not set.
+   */
   async finish(result: unknown, options?: CommandOptions): Promise<void> {
     await this.#report(QueueOp.ack, fieldsOf(captureValue(result)), options);
   }
@@ -254,10 +260,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Reports that the job has failed. It is retried after a pause; after the last attempt, with `final`, or for an
-   * `UnrecoverableError`, it joins the failed jobs. Of an error, the message, the causes and a short stack are kept.
-   * Resolves to the pause in milliseconds, or to null. In `work` and `consume`, an error of Cordwood that passes, such as a
-   * full quota, costs no attempt.
+   * Reports that the job has failed. It is retried after a delay; after the last attempt, with `final`, or for an
+   * `UnrecoverableError`, it fails permanently. For an error, the message, the causes and a short stack are kept.
+   * Resolves to the retry delay in milliseconds, or to null. In `work` and `consume`, a transient Cordwood error,
+   * such as a full quota, does not count as an attempt.
    */
   fail(reason: unknown = '', options?: FailOptions): Promise<number | null> {
     const isFinal = options?.final ?? isUnrecoverable(reason);

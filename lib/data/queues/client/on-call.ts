@@ -20,7 +20,7 @@ export async function moveJobs(
   const filter = checked(operation, which);
   // `{ group: customer.id }` with an id that is undefined must not discard the jobs of all customers.
   if (Object.values(filter).every((one) => one === undefined || one === null))
-    throw badArgument(new TypeError(`the filter is empty; to ${operation.name} all jobs, leave it out`));
+    throw badArgument(new TypeError(`the filter is empty; to ${operation.name} all jobs, omit the filter`));
   return callInSteps(calls, operation, { ...filter, name }, options);
 }
 
@@ -32,7 +32,7 @@ export async function* findJobs<Value, Result>(
 ): AsyncGenerator<JobDetails<Value, Result>, void, undefined> {
   const filter = checked(Queues.find, query);
   if (filter['state'] !== undefined && !JOB_STATES.some((state) => state === filter['state']))
-    throw badArgument(new RangeError(`the state is one of ${JOB_STATES.join(', ')}`));
+    throw badArgument(new RangeError(`the state must be one of ${JOB_STATES.join(', ')}`));
   for (let after: unknown = 0; after !== null;) {
     const page = await ask(calls, Queues.find, { ...filter, name, after }, options);
     after = page?.['next'] ?? null;
@@ -68,7 +68,8 @@ async function ask(
 }
 
 function checked({ takes }: Operation, filter: object): Fields {
-  if (!isObject(filter)) throw badArgument(new TypeError('a filter is an object, such as { group: "a" }'));
+  if (!isObject(filter))
+    throw badArgument(new TypeError('a filter must be an object, such as { group: "a" }'));
   const names = takes
     .map(({ name }) => name)
     .filter((name) => !['name', 'id', 'after', 'limit'].includes(name));

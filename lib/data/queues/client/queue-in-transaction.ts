@@ -74,7 +74,7 @@ export class QueueInTransaction<Value = unknown> {
     if (Number.isNaN(added))
       throw new CordwoodError(
         'UNSUPPORTED',
-        'a transaction cannot know the size of a queue after a push with a key or a cancel: ask before it',
+        'a transaction cannot know the size of a queue after a push with a key or a cancel: read the size first',
       );
     return (await this.#attempt.known((this.#stored ??= this.#fetch()))) + added;
   }
@@ -84,7 +84,7 @@ export class QueueInTransaction<Value = unknown> {
   cancel(keyOrId: string | number, options?: unknown): void {
     checkChangeOptions(this.#attempt, options);
     if (typeof keyOrId !== 'string' && typeof keyOrId !== 'number')
-      throw badArgument(new TypeError('cancel takes the key or the id of a job'));
+      throw badArgument(new TypeError('cancel takes a job key or a job ID'));
     this.#attempt.change(Queues.cancel, {
       name: this.name,
       [typeof keyOrId === 'number' ? 'id' : 'key']: keyOrId,

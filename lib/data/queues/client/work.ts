@@ -80,10 +80,10 @@ function warn(error: unknown, { id, tries, counts, isLastRun, lease }: Job): voi
   }
   const what =
     counts === false && !isLastRun
-      ? `job ${id} will run again, at no cost`
+      ? `job ${id} will run again, and this run does not count as an attempt`
       : `attempt ${tries} of job ${id} has failed`;
   process.emitWarning(`${what}: ${describeFailure(error)}`, {
     code: 'CORDWOOD_JOB_FAILED',
-    detail: 'Give work() an onError to handle such errors yourself.',
+    detail: 'Pass an onError callback to work() to handle these errors yourself.',
   });
 }

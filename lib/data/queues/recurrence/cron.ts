@@ -172,7 +172,8 @@ export class Cron {
     this.isExtended ||= to < from || range === '?';
     if (by > period)
       this.warnings.push(
-        `"${part}" matches only the ${field.name} ${from}, because steps do not carry over; for such an interval use everyMs`,
+        `"${part}" matches only the ${field.name} ${from}, because cron steps do not ` +
+          'carry over into the next cycle; for such an interval use everyMs',
       );
     const values: number[] = [];
     for (let value = from; value <= (to < from ? to + period : to); value += by)

@@ -41,10 +41,10 @@ export function ruleOf({
   readonly tz?: string | undefined;
 }): SentRule {
   if ((cron === undefined) === (everyMs === undefined))
-    throw badArgument(new TypeError('a schedule has either everyMs or cron'));
+    throw badArgument(new TypeError('a schedule needs either everyMs or cron, but not both'));
   const known = typeof cron === 'string' ? (SYNONYMS.get(cron.trim().toLowerCase()) ?? cron) : cron;
   if (tz === undefined) return known ?? everyMs!;
-  if (known === undefined) throw badArgument(new TypeError('only a schedule with cron has a time zone'));
+  if (known === undefined) throw badArgument(new TypeError('only a schedule with cron can have a time zone'));
   if (typeof tz !== 'string' || plan({ cron: new Cron('@daily'), zone: tz }, 0) === UNPLANNED)
     throw badArgument(
       new RangeError(`${JSON.stringify(tz).slice(0, 100)} is not a time zone such as Europe/Berlin`),
@@ -61,7 +61,7 @@ export function warningOf(rule: SentRule): string | undefined {
   const [cron, tz] = typeof rule === 'string' ? [rule] : rule;
   if (tz === undefined || !/^[a-z]{3}$/i.test(tz) || UNAMBIGUOUS.test(tz)) return new Cron(cron).warnings[0];
   const { timeZone } = new Intl.DateTimeFormat('en-US', { timeZone: tz }).resolvedOptions();
-  return `the time zone "${tz}" is ambiguous, and is taken for ${timeZone}; name a place, such as Europe/London`;
+  return `the time zone "${tz}" is ambiguous, and is interpreted as ${timeZone}; use a location name, such as Europe/London`;
 }
 
 /** Returns the time of the next job, given the answer to `schedule`. For a new rule with a zone, that answer is nil. */

@@ -147,7 +147,7 @@ export class StackClient extends Client {
   popMany(name: string, count: number, options?: CommandOptions): Promise<unknown[]> {
     return this.#write(options, 64, decodeValues, (out) => {
       if (!Number.isSafeInteger(count) || count < 0)
-        throw new RangeError(`count must be an integer from 0 up, not ${count}`);
+        throw new RangeError(`count must be a non-negative integer, not ${count}`);
       writeStackOp(out, StackOp.popMany, name, 3);
       writeValue(out, count);
     });
@@ -260,7 +260,8 @@ function writeStackOp(out: ByteWriter, op: StackOp, name: string, elements = 2):
 function decodeSize(status: number, bytes: Uint8Array, start: number, end: number): number {
   if (status !== Status.ok) throw stackError(status, bytes, start, end);
   const size = decodeValue(bytes, start, end);
-  if (typeof size !== 'number') throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not a size');
+  if (typeof size !== 'number')
+    throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid stack size');
   return size;
 }
 
@@ -287,7 +288,7 @@ function decodeValues(status: number, bytes: Uint8Array, start: number, end: num
   if (status === Status.empty) return [];
   if (status !== Status.ok) throw stackError(status, bytes, start, end);
   const values = decodePlain(bytes, start, end);
-  if (!Array.isArray(values)) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an array');
+  if (!Array.isArray(values)) throw new CordwoodError('PROTOCOL_ERROR', 'the response is not an array');
   return values;
 }
 

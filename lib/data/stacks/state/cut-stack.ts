@@ -45,7 +45,10 @@ export function describeCut(
 ): string | null {
   const cut = cutsOf(table, all).find(({ stack }) => stack.id === owner);
   if (cut === undefined) return null;
-  return `all values from byte ${cut.from} to ${cut.to} go: ${cut.to - cut.from} of the stack's ${cut.stack.bytes} bytes`;
+  return (
+    `all values from byte ${cut.from} to ${cut.to} are discarded: ` +
+    `${cut.to - cut.from} of the stack's ${cut.stack.bytes} bytes`
+  );
 }
 
 /** Removes the values that have a byte in a cut. The stack gets a new id, so the same discard cannot cut it a second time. */

@@ -120,7 +120,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     for (const name of ['maxStacks', 'maxBytes'] as const) {
       const limit: unknown = this.limits[name];
       if (typeof limit !== 'number' || !(limit >= 1) || !Number.isSafeInteger(limit)) {
-        throw new CordwoodError('BAD_OPTION', `${name} is a whole number of at least 1`);
+        throw new CordwoodError('BAD_OPTION', `${name} must be a whole number of at least 1`);
       }
     }
   }

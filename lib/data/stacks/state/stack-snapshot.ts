@@ -108,7 +108,10 @@ export class StackSnapshot implements SnapshotView {
       // Copy before yielding: the slab may be evicted while the reader waits for the disk.
       if (piece !== null) out.bytes(piece, 0, Math.min(rest, piece.length));
       else if (!hasGaps)
-        throw new CordwoodError('BUSY', 'a part of a stack has turned out to be lost: repeat the backup');
+        throw new CordwoodError(
+          'BUSY',
+          'part of a stack was found to be lost during the backup: repeat the backup',
+        );
       if (out.position >= CHUNK_BYTES) yield* this.#flush(out);
     }
   }
@@ -137,7 +140,7 @@ export async function readStacks(
     const isByReference = format === FORMAT_BY_REFERENCE;
     if (isByReference) await readSlabTable(reader, table.pool);
     for (let i = 0; i < count; i++) await readStack(reader, table, nextId, isByReference);
-    if (!(await reader.atEnd())) throw damaged('bytes after the last stack');
+    if (!(await reader.atEnd())) throw damaged('unexpected bytes after the last stack');
     table.finishRestore(nextId);
     return table;
   } finally {
@@ -156,7 +159,7 @@ async function readStack(
   const bytes = await reader.u64();
   const nameField = await reader.u32();
   const nameBytes = nameField & ~WITH_GAPS;
-  if (id < 1 || id >= nextId || table.has(id)) throw damaged('the number of a stack is wrong');
+  if (id < 1 || id >= nextId || table.has(id)) throw damaged('a stack has an invalid ID');
   if (nameBytes < 1 || nameBytes > MAX_STACK_NAME_BYTES) throw damaged('the name of a stack is too long');
   await reader.fill(nameBytes);
   const nameStart = reader.at;
@@ -174,7 +177,7 @@ async function readStack(
       slabs: await (isByReference ? readSlabs(reader) : readWithGaps(reader, table.pool)),
     })
   )
-    throw damaged('the slabs of a stack do not fit its length');
+    throw damaged('the storage blocks of a stack do not match its recorded length');
   if (stack.size !== size) throw damaged('the size of a stack is wrong');
   table.bytes += bytes;
 }
@@ -190,7 +193,7 @@ async function readWithGaps(reader: ChunkReader, pool: SlabPool): Promise<number
   for (let left = await reader.u32(); left > 0; left--) {
     const [slabBytes, bytes] = [await reader.u32(), await reader.u32()];
     if (slabBytes < 1 || slabBytes > MAX_SLAB_BYTES || bytes > slabBytes)
-      throw damaged('a slab has a wrong length');
+      throw damaged('a storage block of a stack has an invalid length');
     await reader.fill(bytes);
     const slab = pool.takeFitting(slabBytes);
     if (bytes === 0) pool.lose(slab);
@@ -219,7 +222,7 @@ async function readItems(reader: ChunkReader, stack: SlabStack, bytes: number): 
     reader.at = at;
     const partial = end - at;
     if (partial > 0) {
-      if (partial === rest) throw damaged('an item is cut off');
+      if (partial === rest) throw damaged('an item is truncated');
       // Read twice as much each time, so that an item that spans many chunks is examined only a few times, not once for
       // each chunk.
       await reader.fill(Math.min(rest, partial * 2));

@@ -155,7 +155,10 @@ export class Attempt {
     const bytes = encodeArgument(value);
     this.#valueBytes += bytes.length;
     if (this.#valueBytes <= Limits.maxFrameBytes) return bytes;
-    throw new CordwoodError('TOO_LARGE', 'a transaction writes at most 4 MiB: split it into several');
+    throw new CordwoodError(
+      'TOO_LARGE',
+      'a transaction can write at most 4 MiB: split it into several transactions',
+    );
   }
 
   /** @internal Whether a handle may keep so many more bytes that it has read. */
@@ -340,7 +343,7 @@ function closed(): CordwoodError {
 function tooManySteps(): CordwoodError {
   return new CordwoodError(
     'LIMIT',
-    `a transaction that writes has at most ${MAX_STEPS} reads and changes: split it into several`,
+    `a transaction that writes can have at most ${MAX_STEPS} reads and changes: split it into several transactions`,
   );
 }
 

@@ -124,5 +124,7 @@ function send(
 function encodeResult(result: unknown): Uint8Array | undefined {
   const bytes = result === undefined ? undefined : encodeArgument(result);
   if (bytes === undefined || bytes.length <= MAX_RESULT_BYTES) return bytes;
-  throw badArgument(new RangeError('the result of a transaction with an idempotency key has at most 64 KiB'));
+  throw badArgument(
+    new RangeError('the result of a transaction with an idempotency key must be at most 64 KiB'),
+  );
 }

@@ -27,7 +27,7 @@ export function holdMsFor(tookMs: number, callTimeoutMs: number, leftMs: number)
 /** Returns what the timeout of a slow transaction adds, whose last conflict was at `key`. */
 export function tooSlowAdvice(tookMs: number, callTimeoutMs: number, key: string): string {
   const limitMs = limitFor(callTimeoutMs);
-  const cause = `. Its function took ${Math.round(tookMs)} ms, during which others changed ${key}`;
+  const cause = `. Its function took ${Math.round(tookMs)} ms, during which other clients changed ${key}`;
   const remedy = 'Do slow work before the transaction';
   if (tookMs < limitMs)
     return `${cause}. ${remedy}, or raise its timeoutMs and that of the clients that write this data`;

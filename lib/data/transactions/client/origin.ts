@@ -83,9 +83,11 @@ export function isRepeat(sent: Origin, answered: unknown): boolean {
   throw new CordwoodError(
     'KEY_REUSED',
     isCertain
-      ? 'the idempotency key belongs to another transaction, which was committed. This one has changed nothing: give it a key of its own'
-      : 'a transaction with this idempotency key was committed, with other data. This one has changed nothing. If it is a ' +
-          'repeat, its work is done; only if it is another transaction, give it a key of its own',
+      ? 'the idempotency key belongs to another transaction, which was committed. ' +
+          'This transaction has changed nothing: give it a unique key'
+      : 'a transaction with this idempotency key was already committed with different ' +
+          'data. This call has changed nothing. If it is a retry, the work is already ' +
+          'done. Use a new key only if it is a different transaction',
   );
 }
 

@@ -87,8 +87,9 @@ export class KeyUse {
     if (!this.#isTaken) return;
     throw new CordwoodError(
       'KEY_REUSED',
-      'another transaction with this idempotency key, probably inside this one, was committed while it ran. This one has ' +
-        'changed nothing. Pass tx to the inner function, or give each a key of its own',
+      'another transaction with this idempotency key, probably inside this one, was committed ' +
+        'while this transaction was running. This transaction has changed nothing. Pass tx to ' +
+        'the inner function, or give each transaction a unique key',
     );
   }
 }

@@ -64,7 +64,7 @@ export class SideEffects {
   /** A sentence for the error of the transaction; null if there is nothing to say. */
   get advice(): string | null {
     if (this.#writingAttempts === 0) return null;
-    return `Its function writes through a client, and those writes were made again in each attempt. ${USE_TX}`;
+    return `The transaction function writes through a client, and those writes were repeated in each attempt. ${USE_TX}`;
   }
 
   /** Runs an attempt. Call `unwatch` when it has ended. */
@@ -99,7 +99,7 @@ export class SideEffects {
   /** Like `admitNested`, for one with a key. `isNew`: whether it had another in the last attempt, so that the key is no protection. */
   admitKeyed(isNew: boolean): void {
     this.#hasSafeNested = true;
-    if (isNew) this.#refuseNested(', and with another idempotencyKey than before');
+    if (isNew) this.#refuseNested(', and with a different idempotencyKey than in the previous attempt');
   }
 
   /** Like `admitNested`, for one that the program has declared safe to repeat. */
@@ -110,8 +110,10 @@ export class SideEffects {
   #refuseNested(detail: string): never {
     throw (this.fault ??= new CordwoodError(
       'UNSUPPORTED',
-      `client.transaction was called inside a transaction that had to run again${detail}. The outer one has changed nothing, ` +
-        'but the inner one may have been committed once, in an earlier attempt. Pass tx to the inner function instead, or give it independent: true if it may be repeated',
+      `client.transaction was called inside a transaction that had to run again${detail}. The ` +
+        'outer transaction has changed nothing, but the inner one may have been committed once, ' +
+        'in an earlier attempt. Pass tx to the inner function instead, or set independent: true ' +
+        'on the inner transaction if it is safe to repeat',
       { outcome: 'unknown' },
     ));
   }
@@ -131,7 +133,8 @@ export class SideEffects {
     if (effects.#isDeclared) return;
     warnOnce(
       'CORDWOOD_WRITE_IN_TRANSACTION',
-      `the function of a transaction is running again, and writes through a client: that is repeated in each attempt. ${USE_TX}`,
+      'a transaction is being retried, and its function writes through a client ' +
+        `instead of tx, so each attempt repeats that write. ${USE_TX}`,
     );
   };
 }

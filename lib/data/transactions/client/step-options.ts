@@ -35,7 +35,7 @@ export function checkChangeOptions(
     if (name === 'idempotencyKey' && !hasKey) throw cannotObey(name, OF_TRANSACTION);
     if (name === 'ifLock') throw cannotObey(name, 'use tx.requireLock');
     if (DECISIVE.test(name))
-      throw cannotObey(name, `in a transaction, it takes ${obeyed.join(' and ') || 'no options'}`);
+      throw cannotObey(name, `in a transaction, this method takes ${obeyed.join(' and ') || 'no options'}`);
     warnIgnored(name, OF_TRANSACTION);
   }
 }

@@ -59,9 +59,9 @@ export interface Refusal {
 }
 
 const NO_TRANSACTIONS =
-  'the cluster has no transactions: upgrade all its nodes, or give new TransactionPart() to combine()';
+  'the cluster does not support transactions: upgrade all its nodes, or pass new TransactionPart() to combine()';
 const TOO_MANY_FIELDS = 'The command has too many fields.';
-const TOO_NEW = 'the transaction uses something that the cluster does not have yet: upgrade all its nodes';
+const TOO_NEW = 'the transaction uses a feature that the cluster does not support yet: upgrade all its nodes';
 
 /** Reads an answer that is not `ok`. `steps` are the conditions and then the changes. */
 export function readRefusal(

@@ -4,7 +4,7 @@ import { warnOnce } from '../../../util/warn-once.ts';
 import type { Step } from './steps.ts';
 
 const AWAIT_THEM =
-  'Await each of them: in place of forEach(async …), use for … of, or await Promise.all(items.map(…))';
+  'Await every read: instead of forEach(async …), use for … of, or await Promise.all(items.map(…))';
 
 /**
  * Judges the reads that a function has left under way. A right program may leave one, such as the loser of a `Promise.race` or
@@ -44,7 +44,8 @@ export class StrayReads {
     if (changes.some(usesPromise)) throw notAwaited();
     warnOnce(
       'CORDWOOD_READ_NOT_AWAITED',
-      `the function of a transaction ended while reads were under way. ${AWAIT_THEM}. With strict: true, it would have failed`,
+      'a transaction function returned while reads were still pending. ' +
+        `${AWAIT_THEM}. With strict: true, the transaction would have failed`,
     );
   }
 }
@@ -52,7 +53,7 @@ export class StrayReads {
 export function notAwaited(): CordwoodError {
   return new CordwoodError(
     'BAD_COMMAND',
-    `the transaction has changed nothing, because its function ended while reads were under way. ${AWAIT_THEM}`,
+    `the transaction has changed nothing, because its function returned while reads were still pending. ${AWAIT_THEM}`,
   );
 }
 

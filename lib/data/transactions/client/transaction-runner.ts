@@ -311,7 +311,8 @@ function checkTransactionOptions(options: TransactionOptions): void {
 function tooManyConflicts(attempts: number, key: string, effects: SideEffects | undefined): CordwoodError {
   return new CordwoodError(
     'CONFLICT',
-    `the transaction has changed nothing: what it read was changed in all ${attempts} attempts, last at ${key}. ` +
+    'the transaction has changed nothing: the data that it read was modified ' +
+      `concurrently in all ${attempts} attempts, most recently at ${key}. ` +
       (effects?.advice ?? 'Read less, use a counter or a lock, or raise maxAttempts'),
   );
 }

@@ -299,7 +299,7 @@ function missOf(status: number, bytes: Uint8Array, start: number, end: number): 
 function viewGone(): CordwoodError {
   return new CordwoodError(
     'CONFLICT',
-    'what this attempt has read is no longer there: the transaction runs again',
+    'the read view of this attempt is no longer available, so the transaction will be retried',
   );
 }
 

@@ -71,7 +71,7 @@ export class Publisher {
       if (this.#waitingBytes > MAX_WAITING_BYTES)
         throw new CordwoodError(
           'BUSY',
-          'too many messages are waiting, so this one was not sent: await earlier ones first',
+          'too many messages are waiting, so this one was not sent: await earlier publish calls first',
         );
       const value = encode(message);
       let topic = this.#topics.get(name);

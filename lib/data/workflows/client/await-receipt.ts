@@ -48,7 +48,7 @@ export async function awaitReceipt(
         return;
       }
       if (head.state === 'failed') {
-        const message = `${noResult(store.workflow, id, head.error).message} (it keeps the event for a retry)`;
+        const message = `${noResult(store.workflow, id, head.error).message} (the run keeps the event for a retry)`;
         throw new CordwoodError('RUN_FAILED', message, { outcome: 'unknown', cause: head.error });
       }
       if (head.state !== 'running')

@@ -31,9 +31,11 @@ export const START_RULES: Rules<RunStartOptions> = {
 };
 
 export function checkStart({ id, group }: RunStartOptions): void {
-  if (id !== undefined) checkName('the id of a run', id);
+  if (id !== undefined) checkName('the run ID', id);
   if (id === '.' || id === '..')
-    throw badArgument(new TypeError('the id of a run must not be "." or "..", which no URL could name'));
+    throw badArgument(
+      new TypeError('the run ID must not be "." or "..", because these cannot be used in a URL path'),
+    );
   if (group !== undefined) checkName('the name of a group', group);
 }
 
@@ -60,9 +62,7 @@ export class Definition {
     checkWorkflowName(name);
     const [options = {}, code, ...others] = typeof rest[0] === 'function' ? [{}, ...rest] : rest;
     if ((code !== undefined && typeof code !== 'function') || others.length > 0)
-      throw badArgument(
-        new TypeError('workflow takes a name, options if there are any, and then a function'),
-      );
+      throw badArgument(new TypeError('workflow takes a name, an optional options object, and a function'));
     checkOptions(options as WorkflowOptions, RULES);
     const {
       schema,
@@ -92,7 +92,7 @@ export class Definition {
     const { definition } = Object(workflow) as { definition?: unknown };
     if (definition instanceof Definition) return definition;
     throw badArgument(
-      new TypeError('a workflow is given by its name, or by what client.workflow has returned'),
+      new TypeError('specify a workflow by its name, or by the handle that client.workflow returned'),
     );
   }
 
@@ -121,7 +121,9 @@ export class Definition {
     checkName('the name of an event', event);
     if (this.#events === undefined || this.#events.has(event)) return this.#events?.get(event);
     const known = [...this.#events.keys()].join(', ');
-    throw badArgument(new TypeError(`${this.label} has no event ${JSON.stringify(event)}: it has ${known}`));
+    throw badArgument(
+      new TypeError(`${this.label} has no event ${JSON.stringify(event)}: its events are ${known}`),
+    );
   }
 
   /** For an event that was received by code which may have declared others. */

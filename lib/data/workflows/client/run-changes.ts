@@ -127,7 +127,7 @@ export async function retryRun(
   const keys = new RunKeys(id);
   const unknown = new Set(steps);
   if (unknown.size > MAX_RETRIED_NAMES)
-    throw new CordwoodError('LIMIT', `a retry names at most ${MAX_RETRIED_NAMES} steps`);
+    throw new CordwoodError('LIMIT', `a retry can name at most ${MAX_RETRIED_NAMES} steps`);
   const names = steps && [...unknown];
   const query = { signal: call.signal, timeoutMs: call.timeoutMs };
   const { head } = await store.head(id, keys, query);

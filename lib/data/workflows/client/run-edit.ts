@@ -198,7 +198,10 @@ export class RunEdit {
   async start(input: unknown, startedMs: number, options: NewRun): Promise<boolean> {
     const isTaken = await this.isTaken();
     if (isTaken && (await this.readAnyHead())?.isRemoved === true)
-      throw new CordwoodError('CONFLICT', `${this.#run} is being deleted: call delete, then start it again`);
+      throw new CordwoodError(
+        'CONFLICT',
+        `${this.#run} is being deleted: call delete to finish the deletion, then start the run again`,
+      );
     if (!isTaken) this.create(input, startedMs, options);
     return !isTaken;
   }
@@ -272,19 +275,23 @@ export class RunEdit {
     const earlier = seen ?? (key === undefined ? undefined : this.#sentKeys.get(key));
     if (earlier === message.event) return false;
     if (earlier !== undefined)
-      throw new CordwoodError('KEY_REUSED', `${this.#run} has got another event with this idempotency key`);
+      throw new CordwoodError(
+        'KEY_REUSED',
+        `${this.#run} was already sent a different event with this idempotency key`,
+      );
     if (head.state === 'done' || head.state === 'cancelled')
-      throw new CordwoodError('CONFLICT', `${this.#run} takes no more events: it is ${head.state}`);
+      throw new CordwoodError('CONFLICT', `${this.#run} accepts no more events: it is ${head.state}`);
     if (head.isLost === true) throw lostRun(this.#workflow, this.#id, head.error!);
     if (head.isCancelling === true && !(await isAwaited(message.event!, reads, keys, head)))
       throw new CordwoodError(
         'CONFLICT',
-        `${this.#run} is being cancelled, and takes only events that its undoing is waiting for`,
+        `${this.#run} is being cancelled, and accepts only events that its onCancel handlers are waiting for`,
       );
     if (!(await hasRoomFor(message.event!, count, reads, keys, head)))
       throw new CordwoodError(
         'LIMIT',
-        `${this.#run} has ${MAX_PENDING_EVENTS} events that it has not received yet: send more when it has`,
+        `${this.#run} has ${MAX_PENDING_EVENTS} events that it has not received ` +
+          'yet: wait until it has received some before sending more',
       );
     if (key !== undefined) {
       map.put(keys.seen + key, message.event, { ttlMs: EVENT_KEY_MS });

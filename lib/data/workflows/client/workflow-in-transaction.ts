@@ -52,7 +52,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     value?: Events[Name],
     options: { readonly idempotencyKey?: string | undefined } = {},
   ): Promise<void> {
-    checkName('the id of a run', id);
+    checkName('the run ID', id);
     checkOptions(options, { idempotencyKey: filledText });
     const { idempotencyKey } = options;
     if (idempotencyKey !== undefined) checkName('the idempotency key of an event', idempotencyKey);

@@ -58,7 +58,7 @@ const SEND_RULES: Rules<RunSendOptions> = { ...COMMAND_RULES, untilReceived: fla
 const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES, reuseId: flag };
 const RETRY_RULES: Rules<RunRetryOptions> = {
   ...CALL_RULES,
-  steps: filledTexts('a list of the names of steps'),
+  steps: filledTexts('a list of step names'),
 };
 const RESULT_RULES: Rules<RunCallOptions> = {
   signal: abortSignal,
@@ -72,10 +72,10 @@ const PAGE_LENGTH = 200;
 const CHECKED_AT_ONCE = 20;
 
 /**
- * A handle for one workflow, made by `client.workflow`. That sends no request.
+ * A handle for one workflow, made by `client.workflow`. Creating a handle sends no request.
  *
- * `Input`, `Result` and `Events` are the types of what its runs take, return and receive. They are not checked at run time,
- * unless the handle has schemas.
+ * `Input`, `Result` and `Events` are the types of what its runs take, return and receive. They are not checked at
+ * run time, unless the handle has schemas.
  *
  * @example
  * void order.work();
@@ -98,13 +98,16 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     this.#transact = transact;
   }
 
-  /** The queue of its runs. Use it to pause them, to limit them, and to see how many wait for a worker. */
+  /**
+   * The queue that holds this workflow's runs. Use it to pause or limit runs, and to see how many wait for a
+   * worker.
+   */
   get queue(): JobQueue {
     return new JobQueue(this.#store.calls, this.#store.name);
   }
 
   /**
-   * Starts a run, unless there is one with the `id`, and resolves to its id.
+   * Starts a run, unless one with the given `id` exists, and resolves to the run ID.
    *
    * @throws CordwoodError `TOO_LARGE`
    */
@@ -142,7 +145,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   }
 
   /**
-   * Waits until a run has ended, and resolves to its result. Any program can do that, also while nodes fail.
+   * Waits until a run has ended, and resolves to its result. Any program can wait for a result, and the wait
+   * survives node failures.
    *
    * @throws CordwoodError `RUN_FAILED`, `RUN_CANCELLED`, `NOT_FOUND`, and `TIMEOUT` after `timeoutMs` if that is given
    */
@@ -152,13 +156,16 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
       (signal) => awaitEnd(this.#store, id, Infinity, { signal }),
       options,
       () =>
-        jobTimeout(`${describeRun(this.name, id)} has not ended within ${options.timeoutMs} ms; it goes on`),
+        jobTimeout(
+          `${describeRun(this.name, id)} has not ended within ${options.timeoutMs} ms; the run continues`,
+        ),
     );
     return resultOf(this.name, id, head) as Result;
   }
 
   /**
-   * Sends an event to a run, which keeps it until it waits for it. A repeat with the same `idempotencyKey` adds none.
+   * Sends an event to a run; the event is stored until the run waits for it. A retry with the same
+   * `idempotencyKey` does not add a second event.
    *
    * @throws CordwoodError `NOT_FOUND` if there is no such run, `CONFLICT` if it is done or cancelled, `LIMIT`, `TOO_LARGE`; with
    *   `untilReceived` also `RUN_FAILED`, after which a retry may still receive the event
@@ -181,7 +188,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
       sendEvent(this.#store, id, { event, value: checked, isChecked: schema && true, receipt }, call),
     );
     if (receipt === undefined) return;
-    const kept = `${describeRun(this.name, id)} has not received the event yet, and keeps it`;
+    const kept = `${describeRun(this.name, id)} has not received the event yet; the event stays queued for the run`;
     await this.#waitFor(
       (signal) => awaitReceipt(this.#store, id, receipt, signal),
       { signal: call.signal, timeoutMs: Math.max(0, untilMs - runtime.now()) },
@@ -205,8 +212,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   }
 
   /**
-   * Continues a failed run from the step that failed. If it is running, its steps that wait for their next attempt make that
-   * now. Resolves to false if there was nothing to do.
+   * Continues a failed run from the step that failed. If the run is still running, steps that are waiting for a
+   * retry are retried immediately. Resolves to false if there was nothing to do.
    *
    * @throws CordwoodError `NOT_FOUND`, and `CONFLICT` if it is done or cancelled, or would only fail again
    */
@@ -217,8 +224,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   }
 
   /**
-   * Lets a held run go on with the present code. Steps of its journal that the code does not come to are passed over, so a
-   * renamed step runs again. Code that throws holds the run again. Resolves to false if it is not held.
+   * Resumes a held run with the deployed code. Recorded steps that the code does not reach are skipped, so a
+   * renamed step runs again. If the code throws, the run is held again. Resolves to false if the run is not held.
    *
    * @throws CordwoodError `NOT_FOUND`
    */
@@ -237,13 +244,13 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     return endHold(this.#store, id, 'fail', options);
   }
 
-  /** Resumes all held runs. Resolves to their number. */
+  /** Resumes all held runs. Resolves to the number of runs resumed. */
   async resumeAll(options: RunCallOptions = {}): Promise<number> {
     checkOptions(options, CALL_RULES);
     return endAllHolds(this.#store, 'resume', options);
   }
 
-  /** Fails all held runs. Resolves to their number. */
+  /** Fails all held runs. Resolves to the number of runs failed. */
   async failAll(options: RunCallOptions = {}): Promise<number> {
     checkOptions(options, CALL_RULES);
     return endAllHolds(this.#store, 'fail', options);
@@ -259,7 +266,10 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     }
   }
 
-  /** Resolves to the live runs that this code would hold, or for which it has undeclared additions. It replays their journals, calls no step, and only reads. */
+  /**
+   * Resolves to the unfinished runs that would be held under this code, or to which it adds undeclared steps. The
+   * check replays their journals without executing any step or writing any data.
+   */
   async check(options: RunCallOptions = {}): Promise<RunMismatch[]> {
     checkOptions(options, CALL_RULES);
     this.#requireCode('check its runs');
@@ -273,21 +283,24 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     return found;
   }
 
-  /** Removes a run now, which frees its id. One that has not ended is cancelled. Resolves to false if there is none. */
+  /**
+   * Deletes a run immediately, which frees its ID. An unfinished run is cancelled. Resolves to false if the run
+   * does not exist.
+   */
   async delete(id: string, options: RunCallOptions = {}): Promise<boolean> {
     checkId(id, options, CALL_RULES);
     return removeRun(this.#store, id, options);
   }
 
-  /** Resolves to the state, input, and result or error of a run; to undefined if there is none. */
+  /** Resolves to the state, input, and result or error of a run, or to undefined if the run does not exist. */
   async get(id: string, options?: QueryOptions): Promise<RunInfo<unknown, Result> | undefined> {
-    checkName('the id of a run', id);
+    checkName('the run ID', id);
     return this.#typed(await getRun(this.#store, id, options)) as RunInfo<unknown, Result> | undefined;
   }
 
-  /** Like `get`, with its steps, what it waits for, and the events that it has not received yet. */
+  /** Like `get`, but includes the run's steps, its current waits, and the events that it has not received yet. */
   async inspect(id: string, options?: QueryOptions): Promise<RunDetails<unknown, Result> | undefined> {
-    checkName('the id of a run', id);
+    checkName('the run ID', id);
     return this.#typed(await inspectRun(this.#store, id, options)) as RunDetails<unknown, Result> | undefined;
   }
 
@@ -303,8 +316,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   }
 
   /**
-   * Starts a run every `everyMs` or by a cron expression, from now on. Resolves to the time of the first. The id of each is
-   * the name of the schedule and the time for which it was started: `nightly:2030-01-31T03:00:00.000Z`.
+   * Starts a run every `everyMs` or on a cron schedule. Resolves to the time of the first run. Each run ID
+   * consists of the schedule name and the scheduled time: `nightly:2030-01-31T03:00:00.000Z`.
    */
   async schedule(
     name: string,
@@ -325,14 +338,14 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     });
   }
 
-  /** Ends a schedule. Resolves to false if there is none. */
+  /** Removes a schedule. Resolves to false if there is none. */
   async unschedule(name: string, options?: CommandOptions): Promise<boolean> {
     checkScheduleName(name);
     return this.#upkeep.unschedule(SCHEDULES + name, options);
   }
 
   /**
-   * Carries out runs, up to `concurrency` at a time, until `signal` aborts or the client closes. Running steps then
+   * Executes runs, up to `concurrency` at a time, until `signal` aborts or the client closes. Running steps then
    * finish, and other workers continue their runs.
    */
   async work(options: WorkflowWorkOptions = {}): Promise<void> {
@@ -361,7 +374,9 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   #requireCode(action: string): void {
     if (this.definition.code === undefined)
       throw badArgument(
-        new TypeError(`only a handle with the code of the workflow can ${action}: give it a function`),
+        new TypeError(
+          `only a handle with the code of the workflow can ${action}: pass the workflow function to client.workflow`,
+        ),
       );
   }
 
@@ -384,6 +399,6 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
 }
 
 function checkId<Options extends object>(id: string, options: Options, rules: Rules<Options>): void {
-  checkName('the id of a run', id);
+  checkName('the run ID', id);
   checkOptions(options, rules);
 }

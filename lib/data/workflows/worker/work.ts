@@ -86,7 +86,10 @@ export async function workOnRuns(
     onError: (error, where) => {
       const tell: (...given: Parameters<typeof onError>) => unknown = onError;
       new Promise((resolve) => resolve(tell(error, where))).catch((thrown: unknown) =>
-        warner(store.workflow)(new AggregateError([thrown, error], 'onError has thrown'), where),
+        warner(store.workflow)(
+          new AggregateError([thrown, error], 'the onError callback threw an error'),
+          where,
+        ),
       );
     },
   };
@@ -154,8 +157,9 @@ function warnOfPlainRace({ code, label }: Definition): void {
   if (found === undefined) return;
   warnOnce(
     'CORDWOOD_WORKFLOW_RACE',
-    `${label} uses ${found}. If that is between steps, use run.race, or a deployment can change the winner of a race ` +
-      'that has been decided. If it is within one step, it is safe: move it into a function of its own',
+    `${label} uses ${found}. To race steps, use run.race instead; otherwise a deployment can ` +
+      'change the winner of a race that has been decided. Inside a single step the call is ' +
+      'safe: move it into a separate function to silence this warning',
   );
 }
 
@@ -163,9 +167,9 @@ function warner(workflow: string): WorkerContext['onError'] {
   return (error, { id, step }) => {
     const run = id === undefined ? `the workflow ${JSON.stringify(workflow)}` : describeRun(workflow, id);
     const where = step === undefined ? run : `the step ${JSON.stringify(step)} of ${run}`;
-    process.emitWarning(`${where} has met an error: ${describeFailure(error)}`, {
+    process.emitWarning(`${where} encountered an error: ${describeFailure(error)}`, {
       code: 'CORDWOOD_WORKFLOW_ERROR',
-      detail: 'Give work() an onError to handle such errors yourself.',
+      detail: 'Pass an onError callback to work() to handle these errors yourself.',
     });
   };
 }

@@ -55,7 +55,7 @@ t.test('run resolves to what the handler returns, and passes on its progress', a
   t.strictSame(seen, [{ step: 1 }, { step: 2 }]);
   t.match(await all(queue.list('done')), { length: 1, 0: { state: 'done', result: 42, value: null } });
   t.equal(await queue.job(plain), undefined);
-  await t.rejects(queue.result(plain), { code: 'NOT_FOUND', message: /no result of it is kept/ });
+  await t.rejects(queue.result(plain), { code: 'NOT_FOUND', message: /its result is not kept/ });
   t.strictSame(errors, []);
 });
 

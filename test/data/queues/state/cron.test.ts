@@ -100,7 +100,7 @@ t.test('only what earlier versions refuse needs level 3', async (t) => {
 t.test('what can only be a mistake gets a warning', async (t) => {
   t.match(warningOf('*/90 * * * *'), /matches only the minute 0/);
   t.match(warningOf(['0 */36 * * *', 'UTC']), /matches only the hour 0/);
-  t.match(warningOf(['@daily', 'BST']), /ambiguous, and is taken for Asia\/Dhaka/);
+  t.match(warningOf(['@daily', 'BST']), /ambiguous, and is interpreted as Asia\/Dhaka/);
   for (const rule of [5000, '*/60 */24 * * *', ['@daily', 'CET'], ['@daily', 'Europe/London']] as const)
     t.equal(warningOf(rule), undefined);
 });

@@ -36,7 +36,9 @@ export function withResults<Value>(
 
 /** If nobody waits for a result, this is no error: the handler may simply have returned the rows of its last query. */
 function unassigned(jobs: readonly Job[], why: string): unknown[] {
-  const lost = lostResult(`${why}, so it is unknown which is whose: return a Map from job to result`);
+  const lost = lostResult(
+    `${why}, so the results cannot be matched to the jobs: return a Map from job to result`,
+  );
   return jobs.map(() => lost);
 }
 

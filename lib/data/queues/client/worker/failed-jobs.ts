@@ -120,7 +120,7 @@ export class FailedJobs<Value> {
     try {
       await inEmptyContext(() => new AsyncResource('CordwoodJob').runInAsyncScope(() => this.#onFailed(job)));
     } catch (error) {
-      const text = `onFailed has thrown for job ${job.id}, and will get it again: ${describeFailure(error)}`;
+      const text = `onFailed threw an error for job ${job.id}, and will be called again for that job: ${describeFailure(error)}`;
       process.emitWarning(text, { code: 'CORDWOOD_ON_FAILED' });
       return;
     }

@@ -316,7 +316,7 @@ export class FreeSlots<Value> {
     if (this.#lostMs < 0) {
       this.#lostMs = nowMs;
       // The user's `onError` expects a job.
-      const text = `a worker cannot take jobs from the queue "${queue}", and ends if that lasts for a minute`;
+      const text = `a worker cannot take jobs from the queue "${queue}", and will stop if the error persists for a minute`;
       warnOfFault('CORDWOOD_QUEUE_BLOCKED', `${text}: ${describeFailure(error)}`);
     }
     return nowMs - this.#lostMs < LOST_MS;

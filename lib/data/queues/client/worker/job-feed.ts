@@ -210,7 +210,7 @@ export class JobFeed<Value> {
   #interrupt(): void {
     const reason = new CordwoodError(
       'CLOSED',
-      'the worker is closing: finish the job soon, or throw to give it back',
+      'the worker is closing: finish the job soon, or throw to return it to the queue',
     );
     for (const job of this.#openJobs()) job.interrupt(reason);
   }

@@ -21,9 +21,12 @@ export function effectOfLoss(jobs: JobStore, range: LostRange): string | null {
     [tables.jobRuns, 'jobs of these queues may lose their maxRuns, so the queues are paused'],
     [
       tables.pausedGroups,
-      'these queues are paused if they have groups, since it is not known which of those were',
+      'these queues are paused if they have groups, since it is not known which groups were paused',
     ],
-    [tables.policies, 'these queues may lose their jitter and their bounds on failed jobs'],
+    [
+      tables.policies,
+      'these queues may lose their jitter setting and their retention limits for failed jobs',
+    ],
     [tables.schedules, 'set the schedules of these queues again'],
     [tables.results, 'these queues may lose results'],
   ]).get(map);

@@ -32,7 +32,7 @@ const MAX_STALLS = 3;
 /** The worker no longer has the job of a run. For the queue this is an outage, so it costs no attempt. */
 export class RunLost extends CordwoodError {
   constructor(cause?: unknown) {
-    super('CLOSED', 'this worker has had to give up the run', { cause });
+    super('CLOSED', 'this worker can no longer execute the run, which will be retried', { cause });
     withFault('passing', this);
   }
 }

@@ -56,8 +56,9 @@ export async function endUnlessEventCame(
     .flatMap(({ value }) => value.event ?? []);
   if (names.length === 0) return;
   const message =
-    `the run has ended without receiving ${names.length} of its events, such as ${JSON.stringify(names[0])}, which inspect ` +
-    'shows. To receive all, end the code with a loop of waitFor(event, { timeoutMs: 0 }). To tell a sender, give send the option untilReceived';
+    `the run has ended without receiving ${names.length} of its events, such as ` +
+    `${JSON.stringify(names[0])}; inspect lists them. To receive all events, end the code with a loop of ` +
+    'waitFor(event, { timeoutMs: 0 }). To let a sender detect this, pass the option untilReceived to send';
   onError(new CordwoodError('CONFLICT', message), { id });
 }
 

@@ -85,15 +85,17 @@ export class ChangingNames {
     if (guess !== undefined)
       yield [
         guess.name,
-        `the new wait ${shown(guess.name)} has taken over what waitFor(${shown(guess.before)}) had got at this point of the ` +
-          `code. If it replaces that, give it the option formerly: ${shown(guess.before)}. If not, check this run`,
+        `the new wait ${shown(guess.name)} has taken over the result that ` +
+          `waitFor(${shown(guess.before)}) received at this point in the code. If the new wait replaces ` +
+          `the old one, give it the option formerly: ${shown(guess.before)}. Otherwise, check this run`,
       ];
     if (twin !== undefined && this.#unasked.has(twin.place))
       yield [
         twin.name,
-        `the new wait ${shown(twin.name)} needs a further event ${shown(this.#unasked.get(twin.place)!.event)}, because the ` +
-          `wait ${shown(parsePlace(twin.place).name)} has received the last one. If it is meant to replace ` +
-          'that wait, give it the option formerly',
+        `the new wait ${shown(twin.name)} needs a further event ` +
+          `${shown(this.#unasked.get(twin.place)!.event)}, because the wait ` +
+          `${shown(parsePlace(twin.place).name)} has received the last one. If the new wait is meant to ` +
+          'replace the old one, give it the option formerly',
       ];
     if (this.#names.size === 0) return;
     for (const place of this.#unasked.keys()) {
@@ -102,8 +104,8 @@ export class ChangingNames {
       if (now === undefined || now === before || this.#isSpent(place)) continue;
       yield [
         now,
-        `the step ${shown(now)} seems to have been ${shown(before)} in an earlier replay. ` +
-          'A name with the time or a random number in it makes a step run again in each replay: give it a fixed one',
+        `the step ${shown(now)} seems to have been named ${shown(before)} in an earlier replay. A name with the ` +
+          'time or a random number in it makes a step run again in each replay: use a deterministic name',
       ];
       return;
     }

@@ -53,8 +53,9 @@ export class EmptyWaits {
     if (this.#reopened !== undefined)
       yield [
         this.#reopened,
-        `the wait ${shown(this.#reopened)} had timed out, and has no timeout now, so it waits for its event again. If the ` +
-          'run has acted on that timeout, check it. With timeoutMs: undefined, a wait keeps a timeout that has ended',
+        `the wait ${shown(this.#reopened)} had timed out, but the current code gives it no timeout, so ` +
+          'it waits for its event again. Check whether the run has already acted on that timeout. To ' +
+          'preserve a timeout that has already expired, pass timeoutMs: undefined',
       ];
     for (const empty of [...this.#timedOut, ...this.#lost]) {
       const place = nextPlace(empty);
@@ -64,9 +65,10 @@ export class EmptyWaits {
       if (!hasWaited(name)) continue;
       yield [
         name,
-        `the run has received the event ${shown(event)} in a later wait ${shown(name)} than the code has come to. If a ` +
-          'deployment has removed that wait, as by shortening a loop, check this run: the code has gone on without the event. ' +
-          'Make such a change only for new runs, with run.lowestVersion',
+        `the run has received the event ${shown(event)} in a later occurrence of the wait ` +
+          `${shown(name)}, which the current code did not reach. If a deployment has removed that ` +
+          'wait, for example by shortening a loop, check this run: the code has continued without the ' +
+          'event. Make such a change only for new runs, with run.lowestVersion',
       ];
       return;
     }

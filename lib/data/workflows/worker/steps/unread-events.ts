@@ -93,7 +93,8 @@ export class UnreadEvents {
 function warnOfOutlived(wait: string): void {
   warnOnce(
     'CORDWOOD_WORKFLOW_EVENT',
-    `the wait ${JSON.stringify(wait)} of a workflow has outlived a race, and has given its event to a function that had ` +
-      'awaited it before. continueAsNew does not keep that event: begin the wait within a branch of the race',
+    `the workflow wait ${JSON.stringify(wait)} was still pending after a race ended, and ` +
+      'delivered its event to a function that had awaited it earlier. continueAsNew does not ' +
+      'carry that event over: start the wait inside a branch of the race',
   );
 }
