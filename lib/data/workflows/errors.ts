@@ -99,8 +99,9 @@ export function describeFailure({ step, message }: RunFailure): string {
 export function adviceAtDeadEnd(steps: readonly string[]): string {
   const names = JSON.stringify(steps);
   return (
-    `a retry does not repeat the steps ${names}, which have failed or timed out, because other steps have begun since and may have undone their ` +
-    `work. If they are safe to repeat, retry with the option steps: ${names}`
+    `a retry does not repeat the steps ${names}, which have failed or timed out, ` +
+    'because later steps have started and may have undone their work. If the failed ' +
+    `steps are safe to repeat, retry with the option steps: ${names}`
   );
 }
 
@@ -121,10 +122,11 @@ export function noResult(workflow: string, id: string, failure: RunFailure | und
 
 /** What is stored with a run that has lost `what`. */
 export function lossOf(workflow: string, what: string, hasEnded = false): RunFailure {
-  const stop = hasEnded ? ' after its end' : ', and cannot go on. To give it up, cancel it';
+  const stop = hasEnded ? ' after it ended' : ', and cannot continue. To abandon the run, cancel it';
   const message =
-    `the run has lost ${what}${stop}. To bring it back, delete it, and run ` +
-    `"cordwood restore BACKUP --workflow ${workflow} --merge" with a backup from before the loss; the steps since then run again`;
+    `the run has lost ${what}${stop}. To restore the run, delete it, and run ` +
+    `"cordwood restore BACKUP --workflow ${workflow} --merge" with a backup from ` +
+    'before the loss; steps that ran after that backup will run again';
   return { name: 'CordwoodError', code: 'DATA_LOST', message };
 }
 
@@ -135,7 +137,8 @@ export function lostRun(workflow: string, id: string, { message }: RunFailure): 
 export function onlyJobLeft(workflow: string, id: string): CordwoodError {
   return new CordwoodError(
     'DATA_LOST',
-    `${describeRun(workflow, id)} has a job, but no record. Unless a restore has brought back the job of a run that has ended, ` +
-      'the run is lost: delete it, and restore the workflow from a backup if you need it',
+    `${describeRun(workflow, id)} has a job, but no record. Unless a restore has ` +
+      'recreated the job of a run that has ended, the run is lost: delete it, and ' +
+      'restore the workflow from a backup if you need it',
   );
 }

@@ -238,7 +238,7 @@ for (const maxRuns of [undefined, 1])
     if (maxRuns === 1) {
       await t.rejects(flow.result('r'), {
         code: 'RUN_FAILED',
-        message: /maxRuns of 1.*may have had its effect/,
+        message: /maxRuns of 1.*may have taken effect/,
       });
       t.equal(starts, 1);
       await flow.retry('r');

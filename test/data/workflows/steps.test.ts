@@ -268,7 +268,7 @@ t.test('a step that comes too late, because the code has awaited something else,
   await parked(flow);
   foreign.open();
   await until('it is reported', () => errors.length > 0);
-  t.match(errors, [{ message: /awaited something that is no step/ }]);
+  t.match(errors, [{ message: /awaited something that is not a step/ }]);
 });
 
 t.test('a long loop of short waits is not replayed for each of them', async (t) => {

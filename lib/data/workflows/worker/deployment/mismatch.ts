@@ -46,7 +46,7 @@ export async function mismatchOf(
   }
   // An error after the last recorded step may come from a placeholder.
   if (ending.kind === 'held' && (!reachesAll || (!infers && !('error' in ending)))) {
-    const reason = `unless the result of an added step leads elsewhere, ${ending.reason}`;
+    const reason = `unless the result of an added step changes the code path, ${ending.reason}`;
     return { id, ...describeHold({ ...ending, reason }), uncertain: true };
   }
   if (places.length === 0) return undefined;
@@ -73,7 +73,7 @@ async function misfitIn(
   } catch (error) {
     return {
       kind: 'held',
-      reason: `it has a value that a schema does not accept: ${messageOf(error)}`,
+      reason: `the run has an input or event that its schema rejects: ${messageOf(error)}`,
       error,
     };
   }

@@ -109,8 +109,8 @@ export class Attempts {
     else
       this.#fail(
         new UnrecoverableError(
-          `the step has used up its maxRuns of ${this.#options.maxRuns} without a stored result. Its last start may have ` +
-            'had its effect, so check that before you retry the run',
+          `the step has used up its maxRuns of ${this.#options.maxRuns} without a stored result. Its ` +
+            'last execution may have taken effect, so check that before you retry the run',
         ),
       );
   }

@@ -132,8 +132,9 @@ export class Race {
     const stops =
       past.unknownStep === undefined ? '' : `stops at the new step ${shown(past.unknownStep)}, and `;
     const message =
-      `a branch that has lost the race ${shown(this.#name)} ${stops}no longer gets the result of ` +
-      `${shown(parsePlace(missed).name)}. If code after the race depends on how far it has come, as to undo its work, check this run`;
+      `a branch that has lost the race ${shown(this.#name)} ${stops}no longer gets the ` +
+      `result of ${shown(parsePlace(missed).name)}. If code after the race depends on that ` +
+      "branch's progress, for example to undo its work, check this run";
     this.#onError(badArgument(new TypeError(message)), { id, step: this.#name });
     replay.save(step, { ...step.record!, isReported: true });
   }

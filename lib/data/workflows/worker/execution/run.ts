@@ -319,8 +319,8 @@ class Run {
         if (!execution.definition.isStrict || (isRefusal(error) && execution.journal.isResumedAt(step.place)))
           return { state: 'failed', event, value, error: failureOf(error) } as const;
         const what = isRefusal(error)
-          ? 'has an event that does not fit its schema, for which resume fails it'
-          : 'has an event whose schema throws';
+          ? 'received an event that does not fit its schema (resuming the run fails this wait)'
+          : 'received an event whose schema threw an error';
         execution.holdAt(faultyStep(step.place, what, error, 'a new worker'));
         return undefined;
       },
@@ -335,7 +335,10 @@ class Run {
     // A replay skips the outer step, so the steps after it would be counted differently.
     if (replay.isInStep)
       throw badArgument(
-        new NestedStep(`the step ${JSON.stringify(name)} is inside another step: call it from the code`),
+        new NestedStep(
+          `the step ${JSON.stringify(name)} is inside another step: steps cannot be ` +
+            'nested, so call it directly from the workflow function',
+        ),
       );
     if (execution?.isInTurn === false) this.#complain(execution, name);
     const isChecked = execution?.journal.checksCourse === true && (kind === 'step' || kind === 'child');
@@ -369,14 +372,14 @@ class Run {
 
   #complain(execution: Execution, step: string): void {
     const what =
-      'the code of a workflow has awaited something that is no step, or has called run from within a step';
+      'the workflow code has awaited something that is not a step, or has called a method of run from within a step';
     if (!execution.isParked)
       warnOnce(
         'CORDWOOD_WORKFLOW_AWAIT',
-        `${what} (${JSON.stringify(step)}), so a replay may take another course`,
+        `${what} (${JSON.stringify(step)}), so a replay may take a different code path`,
       );
     else {
-      const message = `${what}. The run was parked meanwhile, and this step does not run: move what was awaited into a step`;
+      const message = `${what}. The run was suspended in the meantime, so this step is not executed: move the awaited call into a step`;
       execution.context.onError(badArgument(new TypeError(message)), { id: this.id, step });
     }
   }

@@ -72,7 +72,7 @@ export async function conclude(
       if (isRetry && deadEnd !== undefined) {
         // The error of its parent repeats this.
         const whom = head.parent
-          ? `: first ${describeRun(store.workflow, id)}, and then its parent without it`
+          ? `: first retry ${describeRun(store.workflow, id)} with that option, and then its parent without it`
           : '';
         failure = { ...failure, message: `${failure.message} (${adviceAtDeadEnd(deadEnd.steps)}${whom})` };
       }

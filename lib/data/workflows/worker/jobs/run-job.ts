@@ -38,7 +38,7 @@ const NEWER_FORMAT_MS = 5000;
 export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Promise<void> {
   if (typeof (job.value as Partial<RunJob> | null)?.run !== 'string')
     throw new UnrecoverableError(
-      'this is not the job of a run: start runs with workflow.start, not with push',
+      'this job does not belong to a workflow run: start runs with workflow.start, not with push',
     );
   const journal = new Journal(context, job);
   try {
@@ -182,8 +182,9 @@ async function checkInput(
     if (!isStrict || (isRefusal(error) && journal.isResumedAt(undefined)))
       return { kind: 'failed', error, retryFrom: NO_STEP };
     const reason = isRefusal(error)
-      ? `its input does not fit the schema: ${messageOf(error)}. It is tried again by a new worker; if the input is wrong, fail the run`
-      : `the schema of its input throws: ${messageOf(error)}. It is tried again by a new worker, or after resume`;
+      ? `its input does not fit the schema: ${messageOf(error)}. The run is ` +
+        'retried by a new worker; if the input is wrong, fail the run'
+      : `the schema of its input threw an error: ${messageOf(error)}. The run is retried by a new worker, or after resume`;
     return { kind: 'held', reason, error, awaits: 'a new worker' };
   }
   await journal.changeHead((edit) => {

@@ -21,7 +21,7 @@ export async function testedEnding(
   const missed = dry.course.missed.filter((place) => !known.has(place));
   let reason: string;
   if (source !== undefined)
-    reason = `the code calls ${source} outside a step, so a replay gets another value: use run.now(), run.uuid() or a step`;
+    reason = `the code calls ${source} outside a step, so a replay gets a different value: use run.now(), run.uuid() or a step`;
   else if (ending.kind === 'held') reason = ending.reason;
   else if (missed.length > 0) reason = divergence('continues', missed).reason;
   else return ending;

@@ -44,9 +44,10 @@ export const NO_STEP: number = Number.MAX_SAFE_INTEGER;
 export function stalled(ms: number = MAX_STALL_MS): Error {
   return badArgument(
     new TypeError(
-      `the code has awaited something for ${ms / 1000} s while no step was running or waiting. A limiter, semaphore or mutex ` +
-        'around a step is never released when a run pauses: put it inside the step, or use run.map, and restart this process. ' +
-        'If it is a step which a loser of a race has begun, begin it before the race. Move anything else into a step',
+      `the code has awaited something for ${ms / 1000} s while no step was running or waiting. A limiter, ` +
+        'semaphore or mutex around a step is never released when a run pauses: put it inside the step, or use ' +
+        'run.map, and restart this process. If the code awaits a step that a losing branch of a race started, ' +
+        'start that step before the race. Move any other awaited call into a step',
     ),
   );
 }
@@ -78,8 +79,8 @@ function checkValue(what: string, value: unknown): void {
 export function tooLong(): CordwoodError {
   return new CordwoodError(
     'LIMIT',
-    `a run has at most ${MAX_RUN_STEPS} steps, with results of ${MAX_JOURNAL_BYTES >> 20} MiB in all: ` +
-      'use run.continueAsNew, or children. For this run, keep the code of its finished steps, or they could run again, and ' +
-      'call continueAsNew right after them',
+    `a run can have at most ${MAX_RUN_STEPS} steps, with results of ${MAX_JOURNAL_BYTES >> 20} MiB in ` +
+      'total: use run.continueAsNew, or child runs. For this run, keep the code of its finished ' +
+      'steps, or they could run again, and call continueAsNew right after them',
   );
 }

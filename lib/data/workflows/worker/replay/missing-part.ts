@@ -15,7 +15,7 @@ export function missingPart(keys: RunKeys, head: Head, range: Page): string | un
     const part = isMark ? keys.range + key.slice(keys.marks.length) : key;
     // A missing mark counts too: its neighbours may be gone together with their records.
     if (present.has(isMark ? part : keys.markOf(key))) continue;
-    if (part.startsWith(keys.inbox)) return 'an event or the end of a child';
+    if (part.startsWith(keys.inbox)) return 'an event or the outcome of a child run';
     if (!part.startsWith(keys.steps)) continue;
     const { round, name } = parsePlace(part.slice(keys.steps.length));
     if (round >= (head.round ?? 0)) return `a part of its journal, at the step ${JSON.stringify(name)}`;

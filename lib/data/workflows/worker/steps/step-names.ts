@@ -140,11 +140,13 @@ export function ambiguousName(kind: StepKind, name: string): Error {
   const shown = JSON.stringify(name);
   const message =
     kind === 'event'
-      ? `two waits have the name ${shown}, at the same time or for different events, so one could get the event of the ` +
-        'other. Wait in turn, or give each its own name. Instead of a Promise.race, use timeoutMs or run.race'
-      : `the name ${shown} is used twice, perhaps as a formerly, so one step could get the stored result of the other. Put the item or the ` +
-        `number of the turn into it, as in \`${name} \${item.id}\`. Before you retry this run, make sure that its first ` +
-        'such step keeps the old name: under a new one, it would run again';
+      ? `two waits have the name ${shown}, at the same time or for different events, so one ` +
+        'could get the event of the other. Await them sequentially, or give each its own ' +
+        'name. Instead of a Promise.race, use timeoutMs or run.race'
+      : `the name ${shown} is used twice, perhaps in a formerly option, so one step could get ` +
+        'the stored result of the other. Include the item or the loop index in the name, as in ' +
+        `\`${name} \${item.id}\`. Before you retry this run, make sure that its first such step ` +
+        'keeps the old name: under a new name, it would run again';
   return badArgument(new TypeError(message));
 }
 

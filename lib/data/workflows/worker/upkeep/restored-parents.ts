@@ -21,8 +21,9 @@ export async function rejoinChildren(store: RunStore, id: string): Promise<Cordw
     missing &&
     new CordwoodError(
       'DATA_LOST',
-      `it waits for its child, ${describeRun(missing.workflow, missing.id)}, which has lost data or was not restored with it. ` +
-        'If that is listed, do what its error says. Otherwise restore its workflow, or cancel this run',
+      `the run waits for its child, ${describeRun(missing.workflow, missing.id)}, which has lost data or ` +
+        "was not restored with it. If the child is listed among its workflow's runs, follow the advice in " +
+        "its error. Otherwise restore the child's workflow, or cancel this run",
     )
   );
 }
