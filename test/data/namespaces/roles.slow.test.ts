@@ -117,7 +117,7 @@ t.test('a refusal names the entry that is missing, and that entry helps', async 
         (thrown: unknown) => thrown as Error,
       )) !== null;
     ) {
-      t.ok(only.push(JSON.parse(/: add (.*) to it/.exec(error.message)![1]!) as Grant) < 10);
+      t.ok(only.push(JSON.parse(/: add (.*) to that list/.exec(error.message)![1]!) as Grant) < 10);
       shared.file.users['learner']!.only = only;
       await shared.reload();
     }

@@ -43,10 +43,10 @@ t.test('a key is refused for another transaction, but not for another try', asyn
 t.test('what cannot take part is refused by name', async (t) => {
   const wrong: [object, RegExp][] = [
     [{ op: 'queues.take', name: 'mail' }, /"queues.take" cannot be among the changes .* maps.put/],
-    [{ op: 'maps.put', name: 'm', key: 'k', value: 1, ttl: 5 }, /maps.put takes .* no "ttl"/],
+    [{ op: 'maps.put', name: 'm', key: 'k', value: 1, ttl: 5 }, /maps.put takes .* but not "ttl"/],
     [{ op: 'maps.put', name: 'm', key: 'k' }, /"value" of maps.put is missing/],
     [{ op: 'maps.put', name: 'm', key: 'k', value: 1, ifRevision: 0 }, /as separate conditions/],
-    [{ op: 'stacks.pop', name: 'log', waitMs: 5 }, /no "waitMs"/],
+    [{ op: 'stacks.pop', name: 'log', waitMs: 5 }, /but not "waitMs"/],
     [{ op: 'maps.clearAtOnce', name: 'm', prefix: null }, /"prefix" of maps.clearAtOnce must be a string/],
   ];
   for (const [change, message] of wrong) {

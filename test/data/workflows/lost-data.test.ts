@@ -75,7 +75,7 @@ t.test('runs without a head can be deleted, and no later run takes over their st
   await client.map('workflow:ghost').clear('taken/again');
   await clock.advance(10);
   await flow.start(false, { id: 'again' });
-  await reported(working(t, flow), 'after its end');
+  await reported(working(t, flow), 'after it ended');
   await t.rejects(flow.result('again'), LOST);
   await t.rejects(flow.result('done'), LOST);
   await until('each is listed once', async () => (await all(flow.list())).length === 2);

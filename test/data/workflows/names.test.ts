@@ -123,7 +123,7 @@ t.test('a worker warns of an event that may have gone to the loser of a race', a
   for (const event of ['stop', 'next']) await flow.send(id, event);
   working(t, flow);
   await until('the warning has come', () => warnings.length > 2);
-  t.match(warnings[2], /^CORDWOOD_WORKFLOW_EVENT: the wait "stop"/);
+  t.match(warnings[2], /^CORDWOOD_WORKFLOW_EVENT: the workflow wait "stop"/);
 });
 
 t.test('a retry does not ship after a refund that an error of the code has caused', async (t) => {

@@ -119,7 +119,7 @@ t.test('a role stands alone in its entry, and one that is unknown allows nothing
   for (const grant of [{ role: '' }, { role: 'worker', name: '' }, { role: 'worker', kind: 'maps' }])
     t.throws(() => read(grant), { code: 'BAD_OPTION' });
   const { faults } = new Permissions([{ role: 'constructor' }], BUILT_IN, builtInMachine());
-  t.match(faults, [/no role "constructor": there are .*worker/]);
+  t.match(faults, [/no role "constructor": the roles are .*worker/]);
   t.ok(allowsAllOf([{ role: 'worker', prefix: 'a' }], [{ role: 'worker', name: 'ab' }]));
   t.notOk(allowsAllOf([{ role: 'producer' }], [{ role: 'worker', name: 'ab' }]));
 });

@@ -48,7 +48,7 @@ t.test(
     const [view, lost] = [machine.snapshot(), [ranges[1]!, ranges[3]!]];
     t.match(
       machine[LOSS].effectOfDiscard!(lost[0]!, lost),
-      "from byte 4096 to 16384 go: 12288 of the stack's 300000",
+      "from byte 4096 to 16384 are discarded: 12288 of the stack's 300000",
     );
     for (const revision of [1, 2]) machine[LOSS].discard!(lost, revision);
     t.ok(Buffer.from(before).equals(collect(view)));
