@@ -218,7 +218,7 @@ t.test(
       {
         code: 'TIMEOUT',
         message:
-          /others changed counters.expect "hot", and their writes can be delayed for only 4000 ms. Do slow/,
+          /other clients changed counters.expect "hot", and their writes can be delayed for only 4000 ms. Do slow/,
       },
     );
   },
