@@ -30,7 +30,7 @@ export const panel = {
 const STATES = Object.entries({
   failed: 'Failed',
   wait: 'Waiting',
-  prioritized: 'Waiting by priority',
+  prioritized: 'Prioritized',
   delayed: 'Delayed',
   active: 'Active',
   'waiting-children': 'Waiting for children',
@@ -111,15 +111,15 @@ function openQueue(queue, mayWrite) {
         form(
           { role: 'search', class: 'search', key: 'search' },
           (data) => data.get('job') !== '' && openJob(queue, String(data.get('job')), mayWrite),
-          field('job-search', 'Id of a job', { name: 'job' }),
+          field('job-search', 'Job ID', { name: 'job' }),
           h('button', null, 'Find'),
         ),
         h('ul', { class: 'names jobs', 'aria-label': 'Jobs' }, page.jobs.map(rowView)),
         buttons(
           page.jobs.length < countOf(shown) &&
             button(`Next ${PAGE}`, () => attempt(() => load(shown, page?.jobs))),
-          countOf('failed') > 0 && button('By reason', byReason),
-          button('Look again', () => attempt(load)),
+          countOf('failed') > 0 && button('Group by reason', byReason),
+          button('Refresh', () => attempt(load)),
         ),
       ],
   );
@@ -157,9 +157,9 @@ function openJob(queue, id, mayWrite) {
         h(
           'p',
           { role: 'status' },
-          'There is no such job. To keep jobs that are done, leave out ',
+          'No job was found. To keep completed jobs, omit ',
           h('code', null, 'removeOnComplete'),
-          ', or give it an age: ',
+          ', or set a retention time: ',
           h('code', null, '{ age: 86400 }'),
           '.',
         ),
@@ -169,7 +169,7 @@ function openJob(queue, id, mayWrite) {
         textView('Data', indented(job.data)),
         textView('Progress', indented(job.progress ?? '')),
         textView('Result', indented(job.result ?? '')),
-        textView('Stack', stacksIn(job.stacktrace ?? '')),
+        textView('Stack trace', stacksIn(job.stacktrace ?? '')),
         textView('Log', job.logs.join('\n')),
         textView('Options', indented(job.options)),
       ],
@@ -183,7 +183,7 @@ function openJob(queue, id, mayWrite) {
           (isDoomed
             ? button('Discard the job permanently', change(path, { method: 'DELETE' }), { class: 'danger' })
             : button('Discard …', () => attempt(async () => void (isDoomed = true)))),
-        button('Look again', () => attempt(load)),
+        button('Refresh', () => attempt(load)),
       ),
     ],
   );
@@ -212,7 +212,7 @@ function factsOf({ name, attempts, addedMs, finishedMs }) {
   const facts = [
     name,
     `added ${moment(addedMs, Date.now())}`,
-    finishedMs !== undefined && `ended ${moment(finishedMs, Date.now())}`,
+    finishedMs !== undefined && `finished ${moment(finishedMs, Date.now())}`,
     attempts > 0 && counted(attempts, 'attempt'),
   ];
   return facts.filter(Boolean).join(' · ');

@@ -22,17 +22,17 @@ export const panel = {
  */
 function openCounter({ name, value }, rights, onNews) {
   openDialog(name, () => [
-    h('p', null, `It stood at ${count(value)} when it was listed.`),
+    h('p', null, `The value was ${count(value)} when the list was loaded.`),
     closeView(
       rights.includes('write') &&
-        removeButton('Begin at 0 again …', {
-          title: `Delete ${name}`,
-          warning: 'The counter gives out numbers that it has given out before.',
+        removeButton('Reset …', {
+          title: `Reset ${name}`,
+          warning: 'The counter restarts from 0, so it will return numbers that it has returned before.',
           expected: name,
           label: 'Type the name of the counter to continue',
-          action: 'Let it begin at 0',
+          action: 'Reset the counter',
           path: `v1/counters/${encodeURIComponent(name)}`,
-          done: 'The counter begins at 0.',
+          done: 'The counter was reset to 0.',
           onDone: () => onNews(null),
         }),
     ),

@@ -21,7 +21,7 @@ function facts({ holders, waiting }) {
 
 /** @param {number} waiting */
 function waitText(waiting) {
-  return waiting === 1 ? '1 waits' : `${count(waiting)} wait`;
+  return `${count(waiting)} waiting`;
 }
 
 /**
@@ -42,26 +42,26 @@ function openLock({ name }, rights, onNews) {
   };
   const takeAway = (/** @type {Claim} */ { owner }) =>
     rights.includes('write') &&
-    removeButton('Take it away …', {
-      title: `Take ${name} away`,
-      warning: `${owner} may still be working. It is told within a third of its time, and the next one gets the lock now.`,
+    removeButton('Revoke …', {
+      title: `Revoke ${name}`,
+      warning: `${owner} may still be working. That client is notified within a third of its lease duration, but the next waiting client acquires the lock immediately.`,
       expected: name,
       label: 'Type the name of the lock to continue',
-      action: 'Take it away',
+      action: 'Revoke the lock',
       path: `${path}/${encodeURIComponent(owner)}`,
       done: `${owner} no longer holds the lock.`,
       onDone: () => void attempt(load),
     });
   const attempt = openDialog(name, () => [
     state !== null && [
-      h('h3', { id: 'holders' }, state.holders.length === 0 ? 'Nobody holds it' : 'Holds it'),
+      h('h3', { id: 'holders' }, state.holders.length === 0 ? 'Not held' : 'Held by'),
       claimsView('holders', state.holders, takeAway),
       state.waiting > 0 && [
         h('h3', { id: 'waiting' }, waitText(state.waiting)),
         claimsView('waiting', state.next),
       ],
     ],
-    closeView(button('Look again', () => attempt(load))),
+    closeView(button('Refresh', () => attempt(load))),
   ]);
   void attempt(load);
 }
@@ -102,7 +102,7 @@ function claimsView(title, claims, action) {
             null,
             h('bdi', null, claim.owner),
             claim.value !== null && h('div', null, h('bdi', null, shown(claim.value))),
-            h('small', null, `until ${moment(claim.endMs, Date.now())}, unless it renews`),
+            h('small', null, `valid until ${moment(claim.endMs, Date.now())} unless renewed`),
           ),
           action?.(claim),
         ),

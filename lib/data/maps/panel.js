@@ -1,7 +1,7 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted } from '../../server/ui/page/format.js';
+import { counted } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { button } from '../../server/ui/page/widgets.js';
 
@@ -10,7 +10,7 @@ import { button } from '../../server/ui/page/widgets.js';
 /** @typedef {Named & { readonly size: number }} Sized */
 
 /** @type {Kind<Sized>} */
-export const panel = { title: 'Maps', path: 'maps', facts: ({ size }) => count(size), open: openMap };
+export const panel = { title: 'Maps', path: 'maps', facts: ({ size }) => counted(size, 'key'), open: openMap };
 
 const PAGE = 100;
 

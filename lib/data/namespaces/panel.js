@@ -15,17 +15,17 @@ export const panel = {
   facts: ({ bytes, commands }) => `${size(bytes)}, ${counted(commands, 'command')}`,
   open: ({ name, bytes }, rights, onNews) =>
     openDialog(name, () => [
-      h('p', null, `Its data had ${size(bytes)} when it was listed.`),
+      h('p', null, `The namespace held ${size(bytes)} when the list was loaded.`),
       closeView(
         rights.includes('write') &&
           removeButton('Drop …', {
             title: `Drop ${name}`,
-            warning: 'All data of this namespace is deleted, and cannot be brought back.',
+            warning: 'All data in this namespace will be deleted permanently.',
             expected: name,
             label: 'Type the name of the namespace to continue',
             action: 'Drop the namespace',
             path: `v1/namespaces/${encodeURIComponent(name)}`,
-            done: 'The namespace is dropped.',
+            done: 'The namespace was dropped.',
             onDone: () => onNews(null),
           }),
       ),

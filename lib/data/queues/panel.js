@@ -27,8 +27,8 @@ export const panel = { title: 'Queues', path: 'queues', facts, open: openQueue, 
 /** @type {readonly (readonly [state: State, text: string, title: string])[]} */
 const STATES = [
   ['waiting', 'Waiting for a worker', 'Waiting jobs'],
-  ['delayed', 'Waiting for their time', 'Delayed jobs'],
-  ['taken', 'Being worked on', 'Taken jobs'],
+  ['delayed', 'Delayed', 'Delayed jobs'],
+  ['taken', 'Running', 'Running jobs'],
   ['failed', 'Failed permanently', 'Failed jobs'],
 ];
 /** @type {Readonly<Record<JobAttempt['outcome'], string>>} */
@@ -36,9 +36,9 @@ const OUTCOMES = {
   running: 'Running',
   done: 'Done',
   failed: 'Failed',
-  lost: 'Lease ended',
-  excused: 'Not counted',
-  givenBack: 'Given back',
+  lost: 'Lease expired',
+  excused: 'Not counted as an attempt',
+  givenBack: 'Returned to the queue',
 };
 const PAGE = 20;
 const MAX_PROGRESS_SHOWN = 80;
@@ -230,7 +230,7 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
       chosen?.job.id === id && [
         job.state !== 'done' && valueView(chosen.value),
         attemptsView(chosen.job),
-        stack !== undefined && h('pre', { tabindex: '0', 'aria-label': 'Stack' }, stack.replace(/^ +/gm, '')),
+        stack !== undefined && h('pre', { tabindex: '0', 'aria-label': 'Stack trace' }, stack.replace(/^ +/gm, '')),
       ],
     );
   };
@@ -253,13 +253,13 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
     h(
       'h3',
       { id: 'found', hidden: isId },
-      h('a', { href: linkTo({ [isId ? 'job' : 'find']: text }) }, 'Found for ', h('bdi', null, text)),
+      h('a', { href: linkTo({ [isId ? 'job' : 'find']: text }) }, 'Results for ', h('bdi', null, text)),
     ),
     jobs.length === 0
       ? h(
           'p',
           { role: 'status' },
-          'There is no such job. It may be done: to keep such jobs for a day, push them with ',
+          'No job was found. The job may have completed. To keep completed jobs for a day, push them with ',
           h('code', null, '{ keepResultMs: 86_400_000 }'),
           '.',
         )
@@ -296,7 +296,7 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
           attempt(async () =>
             data.get('job') === '' ? void (found = null) : search(String(data.get('job'))),
           ),
-        field('job-search', 'Id, key or group of a job', { name: 'job' }),
+        field('job-search', 'Job ID, key or group', { name: 'job' }),
         h('button', null, 'Find'),
       ),
     ],
@@ -307,20 +307,20 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
         h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
         buttons(
           page.next !== null && action(`Next ${PAGE}`, moreJobs),
-          shown === 'failed' && button('By reason', byReason),
+          shown === 'failed' && button('Group by reason', byReason),
           mayWrite &&
             shown === 'delayed' &&
             action('Run all retries now', () => change('delayed/promote', 'POST', { onlyRetries: true })),
           mayWrite &&
             shown === 'failed' && [
-              action('Retry all that failed', () => change('failed/retry', 'POST')),
-              removeButton('Discard all that failed …', {
+              action('Retry all failed jobs', () => change('failed/retry', 'POST')),
+              removeButton('Discard all failed jobs …', {
                 ...confirmation,
                 title: `Discard the failed jobs of ${name}`,
-                warning: 'Nothing brings them back.',
-                action: 'Discard them',
+                warning: 'Discarded jobs cannot be recovered.',
+                action: 'Discard the jobs',
                 path: pathOf('/failed'),
-                done: 'The failed jobs are gone.',
+                done: 'The failed jobs were discarded.',
                 onDone: () => void attempt(refresh),
               }),
             ],
@@ -336,16 +336,16 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
         removeButton('Drop this queue …', {
           ...confirmation,
           title: `Drop ${name}`,
-          warning: 'All its jobs and schedules are lost, and nothing brings them back.',
-          action: 'Drop it with all jobs',
+          warning: 'The queue and all its jobs and schedules will be deleted permanently.',
+          action: 'Drop the queue',
           path: pathOf(''),
-          done: 'The queue is gone.',
+          done: 'The queue was dropped.',
           onDone: () => {
             onNews(null);
             location.hash = '';
           },
         }),
-      action('Look again', refresh),
+      action('Refresh', refresh),
     ),
   ];
   const parent = { title: name, link: linkTo(sought ? { find: sought } : {}) };
@@ -353,7 +353,7 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
   const attempt = jobId
     ? openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, () => [
         found !== null && foundView(found),
-        buttons(action('Look again', refresh)),
+        buttons(action('Refresh', refresh)),
       ])
     : openPage(parent, queueView);
   void attempt(async () => {
@@ -396,7 +396,7 @@ function attemptsView({ attempts, omittedAttempts }) {
       'ol',
       { class: 'attempts', 'aria-label': 'Attempts' },
       omittedAttempts > 0 &&
-        h('li', { class: 'small' }, `${counted(omittedAttempts, 'more attempt')} not kept`),
+        h('li', { class: 'small' }, `${counted(omittedAttempts, 'more attempt')} not retained`),
       attempts.map(view),
     )
   );
@@ -442,16 +442,16 @@ function settingsText({
   keepFailedMs,
 }) {
   const limits = (/** @type {number | undefined} */ atATime, /** @type {number | undefined} */ rate) =>
-    [atATime && `${count(atATime)} at a time`, rate && `${count(rate)} a minute`]
+    [atATime && `${count(atATime)} at a time`, rate && `${count(rate)} per minute`]
       .filter(Boolean)
       .join(' and ');
   const forAll = limits(maxTaken, perMinute);
   const forGroups = limits(groupMaxTaken, groupPerMinute);
   return [
     `A lease lasts ${duration(leaseMs)}.`,
-    `A job is tried ${counted(maxTries, 'time')}${timeLimitMs ? `, for at most ${duration(timeLimitMs)} each` : ''}.`,
-    forAll && `At most ${forAll}.`,
-    forGroups && `Each group: at most ${forGroups}.`,
+    `A job is attempted up to ${counted(maxTries, 'time')}${timeLimitMs ? `, for at most ${duration(timeLimitMs)} each` : ''}.`,
+    forAll && `Queue limit: ${forAll}.`,
+    forGroups && `Limit per group: ${forGroups}.`,
     maxFailed && `The last ${counted(maxFailed, 'failed job')} are kept.`,
     keepFailedMs && `Failed jobs are removed after ${duration(keepFailedMs)}.`,
   ]
@@ -467,7 +467,7 @@ function settingsText({
 function groupText({ paused, waiting, taken, started, maxTaken, perMinute }) {
   const limit =
     (maxTaken > 0 && taken >= maxTaken && `${count(maxTaken)} at a time`) ||
-    (perMinute > 0 && started >= perMinute && `${count(perMinute)} a minute`);
+    (perMinute > 0 && started >= perMinute && `${count(perMinute)} per minute`);
   const held = paused ? ', paused' : waiting > 0 && limit ? `, at its limit of ${limit}` : '';
   return `${count(waiting)} waiting, ${count(taken)} taken${held}`;
 }

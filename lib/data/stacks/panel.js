@@ -1,7 +1,7 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted } from '../../server/ui/page/format.js';
+import { counted } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
 import { button } from '../../server/ui/page/widgets.js';
@@ -14,7 +14,7 @@ import { button } from '../../server/ui/page/widgets.js';
 export const panel = {
   title: 'Stacks',
   path: 'stacks',
-  facts: ({ size }) => count(size),
+  facts: ({ size }) => counted(size, 'value'),
   open: openStack,
 };
 
@@ -36,12 +36,12 @@ function openStack({ name, size }, rights, onNews) {
       rights.includes('write') &&
         removeButton('Drop this stack …', {
           title: `Drop ${name}`,
-          warning: 'All its values are lost, and nothing brings them back.',
+          warning: 'The stack and all its values will be deleted permanently.',
           expected: name,
           label: 'Type the name of the stack to continue',
-          action: 'Drop it with all values',
+          action: 'Drop the stack',
           path: pathOf(name),
-          done: 'The stack is gone.',
+          done: 'The stack was dropped.',
           onDone: () => onNews(null),
         }),
     ),

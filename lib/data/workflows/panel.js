@@ -133,10 +133,10 @@ function openRuns(place) {
     form(
       { role: 'search', class: 'search', key: 'search' },
       (data) => data.get('run') !== '' && openRun(place, String(data.get('run'))),
-      field('run-search', 'Id of a run', { name: 'run' }),
+      field('run-search', 'Run ID', { name: 'run' }),
       h('button', null, 'Find'),
     ),
-    page?.runs.length === 0 && h('p', { role: 'status' }, 'There is no such run.'),
+    page?.runs.length === 0 && h('p', { role: 'status' }, 'No runs were found.'),
     page !== null &&
       page.runs.length > 0 &&
       h('ul', { class: 'names jobs', 'aria-label': 'Runs' }, page.runs.map(runView)),
@@ -144,7 +144,7 @@ function openRuns(place) {
       page !== null &&
         page.next !== null &&
         button(`Next ${RUNS}`, () => attempt(() => load(shown, page?.next))),
-      button('Look again', () => attempt(load)),
+      button('Refresh', () => attempt(load)),
     ),
   ]);
   void attempt(load);
@@ -207,14 +207,14 @@ function openRun(place, id) {
         h(
           'p',
           null,
-          'It has been cancelled, and has yet to undo its steps. To skip that, use cordwood workflow cancel --force.',
+          'The run was cancelled, but has not undone its steps yet. To skip undoing them, use cordwood workflow cancel --force.',
         ),
       held !== undefined && [
         errorView({ name: 'Held', message: held.reason, stack: held.stack }),
         h(
           'p',
           null,
-          `Held since ${moment(held.sinceMs, Date.now())}. Unless the reason asks for more, it goes on when a worker has code that fits.`,
+          `Held since ${moment(held.sinceMs, Date.now())}. The run continues when a worker has compatible code, unless the reason above requires another action.`,
         ),
         // Either choice can repeat or undo work, so it takes two clicks.
         place.mayWrite &&
@@ -241,14 +241,14 @@ function openRun(place, id) {
         h(
           'p',
           null,
-          'Waits for ',
+          'Waiting for ',
           h('bdi', null, waits.slice(0, 5).map(awaited).join('; ')),
           waits.length > 5 && `, and ${count(waits.length - 5)} more`,
         ),
       error !== undefined && errorView(error),
       found.input !== undefined && valueView('Input', found.input),
       h('h3', { id: 'steps' }, 'Steps'),
-      steps.length === 0 && h('p', { class: 'none' }, 'No step has ended or waits.'),
+      steps.length === 0 && h('p', { class: 'none' }, 'No steps have been recorded yet.'),
       h(
         'ol',
         { class: 'timeline', 'aria-labelledby': 'steps' },
@@ -260,7 +260,7 @@ function openRun(place, id) {
         h(
           'h3',
           { id: 'events' },
-          `Events that it has not received${inbox.next === null ? '' : `: the first ${inbox.events.length}`}`,
+          `Pending events${inbox.next === null ? '' : `: the first ${inbox.events.length}`}`,
         ),
         h(
           'ul',
@@ -298,7 +298,7 @@ function openRun(place, id) {
         (isDoomed
           ? button('Cancel the run permanently', change('cancel'), { class: 'danger' })
           : button('Cancel the run …', () => attempt(async () => void (isDoomed = true)))),
-      button('Look again', () => attempt(load)),
+      button('Refresh', () => attempt(load)),
     ),
   ]);
   void attempt(load);
@@ -318,7 +318,7 @@ function factsOf({ state, startedMs, endedMs, group, held }) {
 function awaited({ kind, name, events = [], child, untilMs }) {
   const at = untilMs === undefined ? '' : moment(untilMs, Date.now());
   if (kind === 'event') return `the event ${events.join(' or ')}${at === '' ? '' : `, until ${at}`}`;
-  if (kind === 'child') return `its child ${child?.id}`;
+  if (kind === 'child') return `the child run ${child?.id}`;
   return kind === 'sleep' ? `the end of ${name}, ${at}` : `the next attempt of ${name}, ${at}`;
 }
 
@@ -335,7 +335,7 @@ function stepView(place, step, fromMs, toMs) {
   const [left, right] = [share(startedMs), share(endedMs ?? (state === 'waiting' ? toMs : startedMs))];
   const facts = [
     kind,
-    state === 'waiting' ? `waits for ${awaited(step)}` : state === 'timedOut' ? 'timed out' : state,
+    state === 'waiting' ? `waiting for ${awaited(step)}` : state === 'timedOut' ? 'timed out' : state,
     moment(startedMs, Date.now()),
     endedMs !== undefined && duration(endedMs - startedMs),
     tries > 1 && counted(tries, 'attempt'),
@@ -368,14 +368,14 @@ function stepView(place, step, fromMs, toMs) {
  * @param {boolean} isPast whether a later attempt has succeeded
  */
 function errorView({ name, message, stack, step }, isPast = false) {
-  const where = isPast ? 'Earlier: ' : step === undefined ? '' : `In ${step}: `;
+  const where = isPast ? 'Earlier attempt: ' : step === undefined ? '' : `In ${step}: `;
   const text = h('bdi', { class: isPast ? 'small' : 'fault' }, `${where}${name}: ${message}`);
   if (stack === undefined) return h('p', null, text);
   return h(
     'details',
     null,
     h('summary', null, text),
-    h('pre', { tabindex: '0', 'aria-label': 'Stack' }, stack.replace(/^ +/gm, '')),
+    h('pre', { tabindex: '0', 'aria-label': 'Stack trace' }, stack.replace(/^ +/gm, '')),
   );
 }
 

@@ -49,7 +49,7 @@ async function logIn(auth: AuthContext | undefined, { incoming, body }: Request)
   const token = (await JsonFields.read(body, ['token'])).text('token').trim();
   if (auth === undefined || auth.isOpen) return describe(auth);
   if (isExposed(incoming))
-    return errorReply(403, 'UNAUTHORIZED', 'tokens are accepted only over https, or on this host');
+    return errorReply(403, 'UNAUTHORIZED', 'tokens are accepted only over https, or from this host');
   if (!auth.logIn(token)) return refuseLogin(auth, token);
   return describe(auth, sessionCookie(incoming.headers, isHttps(incoming), auth.openSession()));
 }

@@ -4,7 +4,7 @@ export class Refused extends Error {
    * @param {string} message
    * @param {number} status 0 if there was no answer
    * @param {string} code
-   * @param {boolean} isUnknown whether the request may have been carried out
+   * @param {boolean} isUnknown whether the request may have been applied
    */
   constructor(message, status, code, isUnknown) {
     super(message);
@@ -50,10 +50,10 @@ export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read
     });
     text = await answer.text();
   } catch {
-    throw new Refused('This node does not answer.', 0, 'NO_ANSWER', method !== 'GET');
+    throw new Refused('This node is not responding.', 0, 'NO_ANSWER', method !== 'GET');
   }
   if (answer.redirected && answer.headers.get('content-type')?.startsWith('text/html') === true)
-    throw new Refused('Your login has ended.', 401, 'UNAUTHORIZED', false);
+    throw new Refused('Your session has expired.', 401, 'UNAUTHORIZED', false);
   if (answer.ok) return text === '' ? undefined : read(text);
   const { code, message, outcome } = errorOf(text);
   throw new Refused(message, answer.status, code, method !== 'GET' && outcome === 'unknown');
@@ -71,13 +71,13 @@ function errorOf(text) {
 }
 
 /**
- * Returns why a request failed, and whether it may have been carried out. Any other error is thrown again.
+ * Returns why a request failed, and whether it may have been applied. Any other error is thrown again.
  *
  * @param {unknown} error
  */
 export function messageOf(error) {
   if (!(error instanceof Refused)) throw error;
   return error.isUnknown
-    ? `${error.message.replace(/\.$/, '')}. It may have been done anyway.`
+    ? `${error.message.replace(/\.$/, '')}. The request may still have been applied.`
     : error.message;
 }

@@ -42,21 +42,21 @@ export function openChanges(overview, id) {
         plan: [
           overview.cluster.leader === null
             ? `node ${node.id} becomes the leader, if a majority agrees`
-            : `node ${overview.cluster.leader} hands over to node ${node.id}`,
-          'writes wait for a moment, and none is lost',
+            : `node ${overview.cluster.leader} transfers leadership to node ${node.id}`,
+          'writes are delayed briefly, but no write is lost',
         ],
       },
     !node.voter && {
       path: 'promote',
       body: { id: node.id },
       id: node.id,
-      action: `Give node ${node.id} a vote`,
+      action: `Promote node ${node.id} to voter`,
     },
-    { path: 'remove', body: { id: node.id }, id: node.id, action: `Remove node ${node.id} for good` },
+    { path: 'remove', body: { id: node.id }, id: node.id, action: `Remove node ${node.id} permanently` },
   ];
   const offered = changes.filter((change) => change !== false);
   openDialog(`Node ${node.id}`, () => [
-    h('p', null, 'You will see the plan before anything happens.'),
+    h('p', null, 'You can review the plan before any change is made.'),
     h(
       'div',
       { class: 'offers' },
@@ -75,12 +75,12 @@ function addView(next) {
   };
   const number = { type: 'number', min: 1, max: 1_000_000, '.defaultValue': String(next) };
   return [
-    h('p', null, 'First start the new node with ', h('code', null, '--join'), ' and an empty directory.'),
+    h('p', null, 'First start the new node with ', h('code', null, '--join'), ' and an empty data directory.'),
     form(
       null,
       onSubmit,
-      field('add-id', 'Number', { name: 'id', required: true, ...number }),
-      field('add-address', 'Address for other nodes', {
+      field('add-id', 'Node ID', { name: 'id', required: true, ...number }),
+      field('add-address', 'Peer address', {
         name: 'address',
         required: true,
         placeholder: '10.0.0.4:12379',
@@ -89,7 +89,7 @@ function addView(next) {
         'label',
         { class: 'check' },
         h('input', { type: 'checkbox', name: 'learner' }),
-        'All data, but no vote',
+        'Learner (replicates all data, but does not vote)',
       ),
       buttons(button('Cancel', closeDialog), h('button', { class: 'main' }, 'Show the plan')),
     ),
@@ -102,14 +102,14 @@ function addView(next) {
  * @param {Change} change
  */
 async function showPlan(change) {
-  openDialog(change.action, () => h('p', { role: 'status' }, 'Working out the plan …'));
+  openDialog(change.action, () => h('p', { role: 'status' }, 'Preparing the plan …'));
   if (change.plan !== undefined) {
     openPlan(change, change.plan, []);
     return;
   }
   try {
     const { configIndex, changed, plan } = await send(change, { dryRun: true });
-    // Even if the members change in the meantime, only this plan can be carried out.
+    // Even if the members change in the meantime, only this plan can be executed.
     const planned = { ...change, body: { ...change.body, expectedConfigIndex: configIndex } };
     if (changed === false && plan.steps.length === 0) openEnd(change.action, 'There is nothing to do.');
     else openPlan(planned, plan.steps, plan.warnings);
@@ -130,7 +130,7 @@ function openPlan(change, steps, warnings) {
     h('ol', { class: 'plan' }, items),
     warnings.map((warning) => h('p', { class: 'fault' }, h('strong', null, 'Warning: '), warning)),
   ];
-  const texts = { expected: String(id), label: `Type ${id}, the id of the node, to continue`, action };
+  const texts = { expected: String(id), label: `Type the node ID (${id}) to continue`, action };
   openConfirmation(action, consequences, texts, () =>
     send(change, {}).then(
       () => openEnd(action, 'Done.'),
@@ -154,7 +154,7 @@ function send({ path, body }, more) {
 function openFailure({ action }, error) {
   if (!(error instanceof Refused)) throw error;
   const outcome = error.isUnknown
-    ? 'It may have been done anyway: look at the nodes.'
+    ? 'The change may still have been applied. Check the list of nodes.'
     : 'Nothing was changed.';
   openDialog(action, () => [
     faultView(error.message),

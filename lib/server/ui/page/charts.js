@@ -38,12 +38,12 @@ const CHARTS = [
     write: perSecond,
     least: 10,
     lines: [
-      { figure: 'answered', name: 'answered' },
-      { figure: 'refused', name: 'refused', isPeak: true },
+      { figure: 'answered', name: 'completed' },
+      { figure: 'refused', name: 'rejected', isPeak: true },
     ],
   },
   {
-    title: 'Time to commit',
+    title: 'Commit latency',
     about: 'on the leader',
     write: duration,
     least: 5,
@@ -53,7 +53,7 @@ const CHARTS = [
     ],
   },
   {
-    title: 'Time to disk',
+    title: 'Disk sync latency',
     about: 'this node',
     write: duration,
     least: 5,
@@ -63,7 +63,7 @@ const CHARTS = [
     ],
   },
   {
-    title: 'Waiting requests',
+    title: 'Pending requests',
     about: 'this node',
     write: bytes,
     least: 65_536,
@@ -74,7 +74,7 @@ const CHARTS = [
     about: 'this node',
     write: percent,
     least: 1,
-    lines: [{ figure: 'busy', name: 'busy' }],
+    lines: [{ figure: 'busy', name: 'utilization' }],
   },
 ];
 
@@ -101,7 +101,7 @@ export function chartsView(history, chosen, choose) {
     h(
       'div',
       { class: 'look-back' },
-      h('label', { for: 'moment' }, 'Look back'),
+      h('label', { for: 'moment' }, 'Point in time'),
       h('input', {
         id: 'moment',
         type: 'range',

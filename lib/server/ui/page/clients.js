@@ -8,13 +8,13 @@ import { button, cardTable, cell } from './widgets.js';
 /** @type {Readonly<Record<string, { text: string, fits: (client: OverviewClient) => boolean }>>} */
 const FILTERS = {
   all: { text: 'All', fits: () => true },
-  plain: { text: 'Plain', fits: ({ tls }) => !tls },
+  plain: { text: 'Plaintext', fits: ({ tls }) => !tls },
   tls: { text: 'TLS', fits: ({ tls }) => tls },
   anonymous: { text: 'Anonymous', fits: ({ via }) => via === 'none' },
 };
 
 const HEADS = [
-  ['Client', 'Address', 'Speaks', 'Encrypted'].map((title) => h('th', { scope: 'col' }, title)),
+  ['Client', 'Address', 'Protocol', 'Encrypted'].map((title) => h('th', { scope: 'col' }, title)),
   ['Connections', 'Requests/s'].map((title) => h('th', { scope: 'col', class: 'number' }, title)),
 ];
 
@@ -40,12 +40,12 @@ export function clientsView({ clients, node }, filter, choose) {
       { class: 'title' },
       h('h2', { id: 'clients-title' }, 'Clients'),
       h('p', null, `${counted(plain + tls, 'connection')} to node ${node}`),
-      h('div', { class: 'choice', role: 'group', 'aria-label': 'Which clients' }, choices),
+      h('div', { class: 'choice', role: 'group', 'aria-label': 'Client filter' }, choices),
     ),
     shown.length === 0
-      ? h('p', { class: 'none' }, 'There is no such client.')
+      ? h('p', { class: 'none' }, 'No clients match this filter.')
       : cardTable('clients-title', HEADS, shown.map(rowOf)),
-    more > 0 && h('p', { class: 'none' }, `${counted(more, 'quieter client')} not listed`),
+    more > 0 && h('p', { class: 'none' }, `${counted(more, 'less active client')} not listed`),
   ];
 }
 
@@ -57,13 +57,13 @@ function rowOf({ identity, address, protocol, via, tls, connections, perSecond, 
     h(
       'th',
       { scope: 'row' },
-      identity ?? 'anybody',
+      identity ?? 'anonymous',
       via === 'certificate' && h('small', null, 'by certificate'),
     ),
     cell('Address', address),
-    cell('Speaks', protocol === 'binary' ? protocol : protocol.toUpperCase()),
+    cell('Protocol', protocol === 'binary' ? protocol : protocol.toUpperCase()),
     cell('Encrypted', tls ? 'TLS' : 'no'),
     cell('Connections', count(connections)),
-    cell('Requests/s', count(perSecond), heldBack && h('small', null, symbolOf('warning'), 'held back')),
+    cell('Requests/s', count(perSecond), heldBack && h('small', null, symbolOf('warning'), 'throttled')),
   );
 }

@@ -20,13 +20,13 @@ export function eventsView({ events, time }) {
         'span',
         null,
         text,
-        times > 1 && h('small', null, ` ${count(times)} times`),
-        !text.includes(`node ${node}`) && h('small', null, ` on node ${node}`),
+        times > 1 && h('small', null, ` (${count(times)} times)`),
+        !text.includes(`node ${node}`) && h('small', null, ` reported by node ${node}`),
       ),
     );
   return [
     h('h2', null, 'Events'),
-    events.length === 0 && h('p', { class: 'none' }, 'Nothing has happened since this node started.'),
+    events.length === 0 && h('p', { class: 'none' }, 'No events since this node started.'),
     h('ol', { class: 'events' }, events.slice(0, FEW).map(row)),
     events.length > FEW &&
       h(

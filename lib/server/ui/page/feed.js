@@ -8,7 +8,7 @@ const RETRY_MS = 500;
 const MAX_RETRY_MS = 2_000;
 
 /**
- * Keeps the page up to date. It requests nothing while the page is not visible, and reconnects by itself.
+ * Keeps the page up to date. It requests nothing while the page is not visible, and reconnects automatically.
  *
  * @typedef {object} Listener
  * @property {(message: Pick<OverviewMessage, 'overview'> & Partial<OverviewMessage>) => void} onNews

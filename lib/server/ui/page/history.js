@@ -89,9 +89,9 @@ export class History {
 
 /** Events that explain a change of the figures, with their letters in the charts. */
 export const MARKS = new Map([
-  ['leader', { letter: 'L', text: 'leader' }],
+  ['leader', { letter: 'L', text: 'leader change' }],
   ['restart', { letter: 'S', text: 'node started' }],
-  ['members', { letter: 'M', text: 'members' }],
+  ['members', { letter: 'M', text: 'membership change' }],
 ]);
 
 export const LATEST = SECONDS - 1;

@@ -34,7 +34,7 @@ export function loginView(fault, isBusy, onToken, onCancel) {
       h(
         'p',
         null,
-        h('a', { href: location.href.replace(/^http:/, 'https:') }, 'Open it with https'),
+        h('a', { href: location.href.replace(/^http:/, 'https:') }, 'Open the page over HTTPS'),
         ', or through a tunnel to this host.',
       ),
     ];
@@ -61,7 +61,7 @@ export function loginView(fault, isBusy, onToken, onCancel) {
     h(
       'p',
       { class: 'small' },
-      'An administrator makes tokens with ',
+      'An administrator can create a token with ',
       h('code', null, 'cordwood token new'),
       '.',
     ),

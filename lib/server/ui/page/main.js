@@ -7,7 +7,7 @@ import { eventsView } from './events.js';
 import { Feed } from './feed.js';
 import { History, LATEST } from './history.js';
 import { logIn, loginView, logOut, session as askSession, whyNot } from './login.js';
-import { Names } from './names/names.js';
+import { DataLists } from './names/data-lists.js';
 import { nodesView, pageOf } from './nodes.js';
 import { followAddress } from './page.js';
 import { panels } from './panels.js';
@@ -35,17 +35,13 @@ let filter = 'all';
 /** Whether the form for the token is open, and why the last token was refused. */
 const login = { isOpen: false, isBusy: false, fault: /** @type {string | null} */ (null) };
 
-const newNames = () =>
-  panels
-    .filter(({ isListed = true }) => isListed)
-    .filter(({ isForOperators = false }) => !isForOperators || session.namespace === undefined)
-    .map((panel) => new Names(panel, update));
-/** Made again with each login, because another user may have other data. */
-let names = newNames();
+/** Recreated at each login, because another user may see other data. */
+let dataLists = new DataLists(session, update);
 const work = new Work(update);
 const feed = new Feed({
   onNews: (news) => {
     overview = news.overview;
+    dataLists.setReadable(overview.health.canRead);
     if (news.newest !== undefined) history.add(news.newest);
     else if (Date.now() - history.end > HISTORY_MS) void loadHistory();
     history.addMarks(overview.events);
@@ -55,7 +51,7 @@ const feed = new Feed({
   onChange: update,
   onLogin: () => {
     overview = null;
-    login.fault = session.login === 'done' ? 'Your login is no longer valid.' : null;
+    login.fault = session.login === 'done' ? 'Your session is no longer valid.' : null;
     void begin();
   },
 });
@@ -82,14 +78,14 @@ async function begin(retryMs = 1_000) {
     if (!(error instanceof Refused)) throw error;
     // The node answers everybody here, so it is the app or a proxy in front of it that refuses.
     const isLoggedOut = [401, 403].includes(error.status);
-    feed.fault = isLoggedOut ? 'Your login has ended. Reload the page to log in again.' : error.message;
+    feed.fault = isLoggedOut ? 'Your session has expired. Reload the page to log in again.' : error.message;
     if (isLoggedOut) followAddress();
     update();
     setTimeout(() => void begin(Math.min(2 * retryMs, MAX_RETRY_MS)), retryMs);
     return;
   }
   feed.fault = null;
-  names = newNames();
+  dataLists = new DataLists(session, update);
   work.stop();
   login.isOpen = !session.rights.includes('read');
   if (session.login === 'done' && login.isOpen)
@@ -98,6 +94,7 @@ async function begin(retryMs = 1_000) {
   followLink();
   // The overview is about the whole cluster.
   if (!login.isOpen && session.namespace === undefined) feed.start(session.isMounted === true);
+  else dataLists.setReadable(!login.isOpen);
   update();
 }
 
@@ -173,14 +170,14 @@ function show() {
       );
     } else if (session.namespace !== undefined) {
       fill('verdict', h('h1', null, 'Namespace ', h('bdi', null, session.namespace)));
-      fill('names', namesView());
+      fill('names', dataLists.view());
     } else if (feed.fault !== null)
-      fill('verdict', h('h1', null, 'No news from this node'), h('p', null, feed.fault));
+      fill('verdict', h('h1', null, 'No response from this node'), h('p', null, feed.fault));
     return;
   }
   const { health, cluster, node } = overview;
   document.title = `${LEVELS[isStale ? 'unknown' : health.level].symbol} ${cluster.name ?? 'Cordwood'}, node ${node}`;
-  fill('where', cluster.name !== null && [h('bdi', null, cluster.name), ' · '], `seen by node ${node}`);
+  fill('where', cluster.name !== null && [h('bdi', null, cluster.name), ' · '], `reported by node ${node}`);
   fill('verdict', isStale ? silenceView(node, feed.heardMs, otherPages(overview)) : verdictView(overview));
   fill('findings', findingsView(overview));
   const mayChange = session.rights.includes('admin') && !isStale;
@@ -189,17 +186,13 @@ function show() {
   fill(
     'history',
     !history.isEmpty && [
-      h('h2', null, 'The last 15 minutes'),
+      h('h2', null, 'Last 15 minutes'),
       chartsView(history, chosen === null ? LATEST : history.secondOf(chosen), chooseSecond),
     ],
   );
   fill('events', eventsView(overview));
   fill('clients', clientsView(overview, filter, chooseFilter));
-  fill('names', namesView());
-}
-
-function namesView() {
-  return names.map((each) => h('div', null, each.view(session.rights)));
+  fill('names', dataLists.view());
 }
 
 /** @param {number} second */

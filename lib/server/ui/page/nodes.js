@@ -6,7 +6,7 @@ import { button, cardTable, cell } from './widgets.js';
 /** @import { Overview, OverviewNode } from '../../overview/overview.ts' */
 
 /** @type {Readonly<Record<string, string>>} */
-const ROLES = { preCandidate: 'Looks for a leader', candidate: 'Candidate' };
+const ROLES = { preCandidate: 'Pre-candidate', candidate: 'Candidate' };
 
 /**
  * The members of the cluster.
@@ -20,12 +20,12 @@ export function nodesView(overview, change) {
   const hasTls = nodes.some(({ certificateUntil }) => certificateUntil !== null);
   const head = (/** @type {import('./element.js').Content} */ title) => h('th', { scope: 'col' }, title);
   const heads = [
-    ['Node', 'Role', 'Reached by'].map(head),
-    ['Behind', 'Disk'].map((title) => h('th', { scope: 'col', class: 'number' }, title)),
+    ['Node', 'Role', 'Reachable from'].map(head),
+    ['Lag (entries)', 'Disk'].map((title) => h('th', { scope: 'col', class: 'number' }, title)),
     head('Version'),
     hasTls && head('Certificate'),
     head('Last contact'),
-    change !== null && head(unseen('Changes')),
+    change !== null && head(unseen('Actions')),
   ];
   const rows = nodes.map((node) => rowOf(node, overview, hasTls, change));
   return [
@@ -33,7 +33,7 @@ export function nodesView(overview, change) {
       'div',
       { class: 'title' },
       h('h2', { id: 'nodes-title' }, 'Nodes'),
-      h('p', null, cluster.changing ? 'The members are being changed.' : sentence(mayFail.text)),
+      h('p', null, cluster.changing ? 'A membership change is in progress.' : sentence(mayFail.text)),
       change !== null && button('Add a node …', () => change(null)),
     ),
     cardTable('nodes-title', heads, rows),
@@ -52,17 +52,17 @@ function needsView({ quorum: { copies, zones, votes, answers }, nodes, merged, b
   /** @type {readonly (readonly [what: string, needs: string])[]} */
   const needs = [
     [
-      'A write needs',
+      'Write quorum:',
       `${copies === 1 ? '1 copy' : `${copies} copies`}${zones === 1 ? '' : ` in ${zones} zones`}`,
     ],
-    ['An election needs', `${votes} of ${counted(voters, 'vote')}`],
-    ['A read needs', counted(answers, 'answer')],
+    ['Election quorum:', `${votes} of ${counted(voters, 'vote')}`],
+    ['Read quorum:', counted(answers, 'node')],
     ...(merged === undefined ? [] : [mergedFact(merged)]),
-    ...(backup === undefined ? [] : [/** @type {const} */ (['The backup', `is ${backup.state}`])]),
+    ...(backup === undefined ? [] : [/** @type {const} */ (['Backup:', backup.state])]),
   ];
   return h(
     'ul',
-    { class: 'needs', 'aria-label': 'What the cluster needs' },
+    { class: 'needs', 'aria-label': 'Quorums and replication' },
     needs.map(([what, text]) => h('li', { key: what }, `${what} `, h('strong', null, text))),
   );
 }
@@ -74,8 +74,8 @@ function needsView({ quorum: { copies, zones, votes, answers }, nodes, merged, b
  * @returns {readonly [what: string, text: string]}
  */
 function mergedFact({ names, canWrite, apart }) {
-  const where = apart.length === 0 ? 'equal on all nodes' : `other data on ${nodeList(apart)}`;
-  return ['CRDTs', `${counted(names, 'name')}, ${canWrite ? where : `no changes here, ${where}`}`];
+  const where = apart.length === 0 ? 'in sync on all nodes' : `not in sync with ${nodeList(apart)}`;
+  return ['CRDTs:', `${counted(names, 'name')}, ${canWrite ? where : `read-only on this node, ${where}`}`];
 }
 
 /**
@@ -99,9 +99,9 @@ function rowOf(node, overview, hasTls, change) {
       node.zone !== null && h('small', null, `zone ${node.zone}`),
     ),
     cell('Role', roleOf(node, overview), node.quarantine !== null && h('small', null, node.quarantine)),
-    cell('Reached by', reachedBy(node, overview)),
+    cell('Reachable from', reachedBy(node, overview)),
     cell(
-      'Behind',
+      'Lag (entries)',
       node.behindEntries === null ? '–' : count(node.behindEntries),
       // The figures arrive once a second, so smaller values mean nothing.
       node.behindMs !== null && node.behindMs > 1_000 && h('small', null, duration(node.behindMs)),
@@ -129,10 +129,10 @@ function rowOf(node, overview, hasTls, change) {
  * @param {Overview} overview
  */
 function roleOf({ id, role, voter, reachable, quarantine }, { cluster }) {
-  if (quarantine !== null) return [symbolOf('problem'), 'In quarantine'];
+  if (quarantine !== null) return [symbolOf('problem'), 'Quarantined'];
   if (!reachable) return [symbolOf('problem'), 'Unreachable'];
   if (id === cluster.leader) return h('strong', null, 'Leader');
-  return voter ? (ROLES[role ?? ''] ?? 'Follower') : 'Learner, no vote';
+  return voter ? (ROLES[role ?? ''] ?? 'Follower') : 'Learner (non-voting)';
 }
 
 /**
@@ -144,12 +144,12 @@ function roleOf({ id, role, voter, reachable, quarantine }, { cluster }) {
  */
 function reachedBy({ id, reachedBy: ids }, { nodes }) {
   if (nodes.length === 1) return '–';
-  if (ids.length === 0) return [symbolOf('problem'), 'nobody'];
+  if (ids.length === 0) return [symbolOf('problem'), 'no node'];
   const missing = nodes.filter(
     (other) => other.id !== id && other.reachedBy.length > 0 && !ids.includes(other.id),
   );
-  if (missing.length === 0) return ids.length === nodes.length - 1 ? 'all' : nodeList(ids);
-  return [symbolOf('warning'), `not by ${nodeList(missing.map((other) => other.id))}`];
+  if (missing.length === 0) return ids.length === nodes.length - 1 ? 'all nodes' : nodeList(ids);
+  return [symbolOf('warning'), `not from ${nodeList(missing.map((other) => other.id))}`];
 }
 
 /**
@@ -161,7 +161,7 @@ function certificateOf({ id, certificateUntil }, { findings, time }) {
   const level = findings.find(({ code, node }) => code === 'CERT_EXPIRES' && node === id)?.level;
   return [
     level !== undefined && symbolOf(level),
-    certificateUntil < time ? 'expired' : `until ${day(certificateUntil)}`,
+    certificateUntil < time ? 'expired' : `expires ${day(certificateUntil)}`,
   ];
 }
 
@@ -194,6 +194,6 @@ function sentence(text) {
 
 /** @param {{ pagedBytes: number, cacheBytes: number, cacheMisses: number }} paging */
 function pagingOf({ pagedBytes, cacheBytes, cacheMisses }) {
-  const lines = [`${bytes(pagedBytes)} paged`, `${bytes(cacheBytes)} cached`, `${count(cacheMisses)} misses`];
+  const lines = [`${bytes(pagedBytes)} paged`, `${bytes(cacheBytes)} cached`, `${count(cacheMisses)} cache misses`];
   return lines.map((line) => h('small', null, line));
 }

@@ -25,8 +25,8 @@ export function symbolOf(level) {
  */
 export function verdictView({ health: { level, sentence, canWrite, canRead, since }, time }) {
   const facts = [
-    canWrite ? 'Writes work' : 'No writes',
-    canRead ? 'reads work' : 'no reads',
+    canWrite ? 'Writes available' : 'Writes unavailable',
+    canRead ? 'reads available' : 'reads unavailable',
     since !== null && `since ${moment(since, time)}`,
   ];
   return [
@@ -47,13 +47,13 @@ export function silenceView(node, heardMs, others) {
   const ago = duration(Math.floor((Date.now() - heardMs) / 1_000) * 1_000);
   return [
     h('p', { class: 'word' }, symbolOf('unknown'), LEVELS.unknown.word),
-    h('h1', null, `No news from node ${node} since ${moment(heardMs, Date.now())}`),
-    h('p', { class: 'facts', 'aria-live': 'off' }, `That is ${ago} ago. This page connects again by itself.`),
+    h('h1', null, `No response from node ${node} since ${moment(heardMs, Date.now())}`),
+    h('p', { class: 'facts', 'aria-live': 'off' }, `Last update: ${ago} ago. This page reconnects automatically.`),
     others.length > 0 &&
       h(
         'nav',
         { class: 'others', 'aria-label': 'Other nodes' },
-        'Ask another node: ',
+        'Open the dashboard of another node: ',
         others.map(({ id, link }) => h('a', { key: id, href: link }, `node ${id}`)),
       ),
   ];
@@ -84,7 +84,7 @@ export function findingsView(overview) {
 
 /** @param {OverviewFinding} finding */
 function findingView({ level, code, node, about, message, since, steps, command }) {
-  const where = about === undefined ? `Node ${node}` : `Node ${node} about node ${about}`;
+  const where = about === undefined ? `Reported by node ${node}` : `Reported by node ${node} about node ${about}`;
   return h(
     'li',
     { key: `${code} ${node} ${about ?? ''}` },

@@ -42,16 +42,16 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
   });
 
   await t.test('the dashboard shows the requirements of a write, an election and a read', async (t) => {
-    const needs = page.getByRole('list', { name: 'What the cluster needs' }).getByRole('listitem');
+    const needs = page.getByRole('list', { name: 'Quorums and replication' }).getByRole('listitem');
     const isSo = async (texts: readonly string[]): Promise<boolean> =>
       texts.join() === (await needs.allTextContents()).join();
     await until('those of a majority', () =>
-      isSo(['A write needs 2 copies', 'An election needs 2 of 3 votes', 'A read needs 2 answers']),
+      isSo(['Write quorum: 2 copies', 'Election quorum: 2 of 3 votes', 'Read quorum: 2 nodes']),
     );
     const members = cluster.nodes.map(({ id }) => ({ id, zone: id === follower.id ? 'b' : 'a' }));
     await client.admin.set({ members, copies: 3, zones: 2 });
     await until('the new ones', () =>
-      isSo(['A write needs 3 copies in 2 zones', 'An election needs 2 of 3 votes', 'A read needs 2 answers']),
+      isSo(['Write quorum: 3 copies in 2 zones', 'Election quorum: 2 of 3 votes', 'Read quorum: 2 nodes']),
     );
     await page.getByText('None may fail.').waitFor();
     t.match(await row(follower.id).textContent(), /zone b/);
@@ -63,19 +63,18 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     const name = '<img src=x onerror=alert(1)>\u202e';
     await client.push(name, '<script>alert(2)</script>');
     await client.push('other', 1);
-    await page.getByRole('search', { name: 'Stacks' }).getByLabel('Names that begin with').fill('<');
-    await page.keyboard.press('Enter');
-    const found = page.getByRole('list', { name: 'Stacks' }).getByRole('button');
+    await page.reload();
+    const found = page.getByRole('list', { name: 'Stacks' }).getByRole('button', { name: '<img' });
     await found.click();
     t.equal(await found.count(), 1);
     t.equal(await page.getByLabel('Value').count(), 0, 'no value is shown by itself');
     await button('Show the top value').click();
     t.equal(await page.getByLabel('Value').textContent(), '"<script>alert(2)</script>"');
     await button('Drop this stack …').click();
-    t.ok(await button('Drop it with all values').isDisabled());
+    t.ok(await button('Drop the stack').isDisabled());
     await page.getByLabel(/^Type/).fill(name);
-    await button('Drop it with all values').click();
-    await page.getByText('The stack is gone.').waitFor();
+    await button('Drop the stack').click();
+    await page.getByText('The stack was dropped.').waitFor();
     await page.keyboard.press('Escape');
     await t.rejects(client.size(name), { code: 'NOT_FOUND' });
     t.equal(await client.size('other'), 1);
@@ -97,7 +96,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
 
   await t.test('the page shows that its own node has stopped', async (t) => {
     await follower.kill();
-    await page.getByRole('heading', { name: `No news from node ${follower.id} since` }).waitFor();
+    await page.getByRole('heading', { name: `No response from node ${follower.id} since` }).waitFor();
     t.match(await page.title(), /^\?/);
     t.equal(await button(/^Change/).count(), 0, 'nothing can be changed meanwhile');
     const links = page.getByRole('navigation', { name: 'Other nodes' }).getByRole('link');
@@ -107,14 +106,14 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
       others,
     );
     follower.start();
-    await page.getByRole('heading', { name: 'No news' }).waitFor({ state: 'detached' });
+    await page.getByRole('heading', { name: 'No response' }).waitFor({ state: 'detached' });
     await rows.getByText('Leader').waitFor();
   });
 
   await t.test('the page shows that there is no majority', async (t) => {
     const others = cluster.nodes.filter((node) => node !== follower);
     await Promise.all(others.map((node) => node.kill()));
-    await page.getByText('No writes · no reads').waitFor();
+    await page.getByText('Writes unavailable · reads unavailable').waitFor();
     await page.getByRole('heading', { name: 'What to do' }).waitFor();
     await page.getByText('Start the unreachable nodes').first().waitFor();
     t.equal(
@@ -125,7 +124,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     t.match(await page.title(), /^✕/);
     for (const node of others) node.start();
     await rows.getByText('Leader').waitFor();
-    await page.getByText('No writes').waitFor({ state: 'detached' });
+    await page.getByText('Writes unavailable').waitFor({ state: 'detached' });
   });
 
   await t.test('a node that waits to join comes with a command to copy', async () => {
@@ -140,12 +139,12 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
   await t.test('a node can be removed after its plan is shown', async (t) => {
     const { id } = cluster.nodes.find((node) => node !== follower)!;
     await button(new RegExp(`^Change node ${id}`)).click();
-    await button(`Remove node ${id} for good …`).click();
+    await button(`Remove node ${id} permanently …`).click();
     await page.getByLabel(/^Type/).waitFor();
     t.ok((await page.getByRole('dialog').getByRole('listitem').count()) > 0, 'the plan has steps');
     t.equal((await follower.status())?.config.voters.length, 3, 'nothing has happened yet');
     await page.getByLabel(/^Type/).fill(String(id));
-    await button(`Remove node ${id} for good`).click();
+    await button(`Remove node ${id} permanently`).click();
     await page.getByText('Done.').waitFor();
     await until('two nodes', async () => (await rows.count()) === 2);
   });

@@ -65,7 +65,7 @@ for (const [width, scheme] of [
 
     const tree = await page.locator('body').ariaSnapshot();
     t.match(tree, /Problem/, 'a word says what the colour says');
-    t.match(tree, /1[01][\d.]* Gi?B paged 10\d Mi?B cached 512 misses/);
+    t.match(tree, /1[01][\d.]* Gi?B paged 10\d Mi?B cached 512 cache misses/);
     const nameless = tree
       .split('\n')
       .filter((line) => /- (button|link|textbox|slider|checkbox|table)( \[.*\])?:?$/.test(line));
@@ -81,9 +81,9 @@ for (const [width, scheme] of [
     t.ok(links.every((protocol) => protocol === 'http:'));
 
     const moment = page.getByRole('status').filter({ hasText: /^(now|\d\d:\d\d:\d\d)$/ });
-    await page.getByLabel('Look back').press('ArrowLeft');
+    await page.getByLabel('Point in time').press('ArrowLeft');
     t.match(await moment.textContent(), /^\d/, 'the figures of an earlier moment');
-    await page.getByLabel('Look back').press('End');
+    await page.getByLabel('Point in time').press('End');
     t.equal(await moment.textContent(), 'now');
 
     const controls = await page.locator('main :is(a, button, input, summary):visible').count();

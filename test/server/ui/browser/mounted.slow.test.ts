@@ -94,7 +94,7 @@ t.test(
     await page.getByRole('heading', { name: 'Nodes' }).waitFor();
     await page.getByRole('button', { name: 'Jobs of bull:mail' }).click();
     t.match(
-      await page.getByLabel('What is wrong').textContent(),
+      await page.getByLabel('Problems').textContent(),
       '2 × the API answered 5031 × the API answered 404',
     );
     await page.getByRole('link', { name: 'Job 2' }).click();
@@ -105,7 +105,7 @@ t.test(
     await page.getByText(/^wait · welcome/).waitFor();
     t.equal(await queue.getFailedCount(), 2);
     await page.goBack();
-    await page.getByLabel('Id of a job').fill('9');
+    await page.getByLabel('Job ID').fill('9');
     await page.keyboard.press('Enter');
     await page.getByText('removeOnComplete').waitFor();
     await page.getByRole('link', { name: 'Overview' }).click();
@@ -113,8 +113,8 @@ t.test(
     await queue.close();
     t.strictSame(browser!.faults, []);
 
-    user = 'nobody';
-    await page.getByText('Your login has ended').waitFor();
+    user = 'no node';
+    await page.getByText('Your session has expired').waitFor();
     t.equal(await page.getByText('Reads and writes work').count(), 0, 'the page no longer claims health');
   },
 );

@@ -10,7 +10,8 @@ import { TestBrowser } from '../support/browser.ts';
 const browser = await TestBrowser.start(t);
 const skip = browser === null && 'there is no browser';
 const file = new AuthFile(t);
-const tokens = { writer: file.add('writer', ['read', 'write']), reader: file.add('reader', ['read']) };
+const tokens = { writer: file.add('writer', ['read', 'write']), reader: file.add('reader', ['read']), limited: file.add('limited', ['read']) };
+file.users['limited']!.only = [{ kind: 'stacks', prefix: 'pile-2' }];
 file.write();
 const { node, server } = await serveOneNode(t, { auth: file.path });
 const client = Client.local(node);
@@ -22,16 +23,14 @@ async function open(who: keyof typeof tokens): Promise<Page> {
   const page = await browser!.open(`http://${server.address}/ui/`, { viewport });
   await page.getByLabel('Token').fill(tokens[who]);
   await page.keyboard.press('Enter');
-  await page.getByRole('heading', { name: 'Nodes' }).waitFor();
+  await page.getByRole('heading', { name: 'Data', exact: true }).waitFor();
   return page;
 }
 
-/** Lists the names of a kind that begin with `prefix`, and opens the one that is there. */
-async function look(page: Page, title: string, prefix: string): Promise<Locator> {
-  const search = page.getByRole('search', { name: title });
-  await search.getByLabel('Names that begin with').fill(prefix);
-  await search.getByRole('button', { name: 'List' }).click();
-  await page.getByRole('list', { name: title }).getByRole('button').click();
+/** Opens the item whose name contains `name`. */
+async function look(page: Page, title: string, name: string): Promise<Locator> {
+  await page.getByText(/^As of /).waitFor();
+  await page.getByRole('list', { name: title }).getByRole('button', { name }).click();
   return page.locator('dialog[open], #page:not([hidden])');
 }
 
@@ -44,6 +43,39 @@ async function confirm(dialog: Locator, name: string, action: string): Promise<v
 
 const sticksOut = 'document.documentElement.scrollWidth - innerWidth';
 
+t.test('the first names are listed without a click, and the others on request', { skip }, async (t) => {
+  const piles = Array.from({ length: 12 }, (_, i) => `pile-${10 + i}`);
+  await Promise.all(piles.map((name) => client.push(name, 1)));
+  const page = await open('reader');
+  await page.getByText(/^As of /).waitFor();
+  const stacks = page.getByRole('list', { name: 'Stacks' }).getByRole('button');
+  t.strictSame(await stacks.allTextContents(), piles.slice(0, 10));
+  t.equal(await page.getByRole('search').count(), 1, 'one filter serves all lists');
+  t.match(await page.locator('#names > p').textContent(), /^No maps, /);
+  t.equal(await page.evaluate(sticksOut), 0);
+
+  await page.getByRole('button', { name: 'Show more stacks' }).click();
+  await stacks.nth(11).waitFor();
+  t.strictSame(await stacks.allTextContents(), piles);
+  await page.getByLabel('Prefix').fill('pile-2');
+  await page.keyboard.press('Enter');
+  await stacks.nth(2).waitFor({ state: 'detached' });
+  await client.map('pile-2x').put('apple', 1);
+  await page.getByRole('button', { name: 'Refresh the data lists' }).click();
+  t.equal(await page.getByRole('list', { name: 'Maps' }).textContent(), 'pile-2x1 key');
+  t.strictSame(await stacks.allTextContents(), ['pile-20', 'pile-21'], 'the filter is kept');
+  await page.close();
+
+  const limited = await open('limited');
+  await limited.getByText(/^As of /).waitFor();
+  t.notMatch(await limited.locator('#names').textContent(), /pile-1|pile-2x/, 'permissions apply');
+  t.equal(await limited.locator('#names').getByRole('alert').count(), 0);
+  await limited.getByLabel('Prefix').fill('pile-2');
+  await limited.keyboard.press('Enter');
+  t.match(await limited.getByRole('list', { name: 'Stacks' }).textContent(), /^pile-20.*pile-21/);
+  await limited.close();
+});
+
 t.test('the holder and the next clients of a lock are shown', { skip }, async (t) => {
   const name = `printer ${STRANGE}`;
   const held = await client.election(name).campaign('10.0.0.5:9000');
@@ -53,17 +85,17 @@ t.test('the holder and the next clients of a lock are shown', { skip }, async (t
 
   const page = await open('writer');
   const dialog = await look(page, 'Locks', 'printer');
-  const row = page.getByRole('list', { name: 'Locks' }).getByRole('listitem');
-  t.match(await row.textContent(), /held, 1 waits$/);
+  const row = page.getByRole('list', { name: 'Locks' }).getByRole('listitem').filter({ hasText: 'printer' });
+  t.match(await row.textContent(), /held, 1 waiting$/);
   t.match(
-    await dialog.getByRole('list', { name: 'Holds it' }).textContent(),
+    await dialog.getByRole('list', { name: 'Held by' }).textContent(),
     /10\.0\.0\.5:9000.*until \d\d:/,
   );
-  t.match(await dialog.getByRole('list', { name: '1 waits' }).textContent(), /"host":"<img .*"port":1/);
+  t.match(await dialog.getByRole('list', { name: '1 waiting' }).textContent(), /"host":"<img .*"port":1/);
   t.equal(await page.evaluate(sticksOut), 0, 'nothing sticks out of a phone');
 
-  await dialog.getByRole('button', { name: 'Take it away …' }).click();
-  await confirm(dialog, name, 'Take it away');
+  await dialog.getByRole('button', { name: 'Revoke …' }).click();
+  await confirm(dialog, name, 'Revoke the lock');
   await dialog.getByText(/no longer holds the lock/).waitFor();
   const leadership = await next;
   t.ok(leadership.token > held.token, 'the next one leads');
@@ -113,12 +145,12 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
     .click();
   await until('one is left', async () => (await failed.count()) === 1);
   t.match(await queue.status(), { waiting: 2, failed: 1 });
-  await dialog.getByRole('button', { name: 'Retry all that failed' }).click();
+  await dialog.getByRole('button', { name: 'Retry all failed jobs' }).click();
   await failed.first().waitFor({ state: 'detached' });
   t.match(await queue.status(), { waiting: 3, failed: 0 });
   await dialog.getByRole('button', { name: 'Drop this queue …' }).click();
-  await confirm(dialog, 'mail', 'Drop it with all jobs');
-  await dialog.getByText('The queue is gone.').waitFor();
+  await confirm(dialog, 'mail', 'Drop the queue');
+  await dialog.getByText('The queue was dropped.').waitFor();
   t.equal(await queue.status(), undefined);
   t.equal(await row.count(), 0);
   t.strictSame(browser!.faults, []);
@@ -139,7 +171,7 @@ t.test(
     const dialog = await look(page, 'Queues', 'imports');
     const click = (name: string): Promise<void> => dialog.getByRole('button', { name, exact: true }).click();
     await dialog.getByRole('button', { name: /^Show job/ }).click();
-    t.match(await dialog.getByLabel('Stack').textContent(), /^at .*names/);
+    t.match(await dialog.getByLabel('Stack trace').textContent(), /^at .*names/);
     t.match(
       await dialog.getByRole('list', { name: 'Jobs', exact: true }).textContent(),
       /oldest pushed (just now|.* ago)/,
@@ -149,9 +181,9 @@ t.test(
       /<img.*at its limit of 1 at a time/,
     );
 
-    await click('Being worked on');
+    await click('Running');
     t.match(
-      await dialog.getByRole('list', { name: 'Taken jobs' }).textContent(),
+      await dialog.getByRole('list', { name: 'Running jobs' }).textContent(),
       /attempt 1.*progress \{"value":5\}/,
     );
     await click(`Show job ${running}`);
@@ -164,9 +196,9 @@ t.test(
     await click(`Discard job ${waiting} permanently`);
     await dialog.getByRole('list', { name: 'Waiting jobs' }).waitFor({ state: 'detached' });
     await click('Failed permanently');
-    await click('Discard all that failed …');
-    await confirm(dialog, 'imports', 'Discard them');
-    await dialog.getByText('The failed jobs are gone.').waitFor();
+    await click('Discard all failed jobs …');
+    await confirm(dialog, 'imports', 'Discard the jobs');
+    await dialog.getByText('The failed jobs were discarded.').waitFor();
     t.match(await queue.status(), { waiting: 0, taken: 1, failed: 0 });
     t.strictSame(browser!.faults, []);
   },
@@ -177,9 +209,9 @@ t.test('a counter can be reset', { skip }, async (t) => {
   const page = await open('writer');
   const dialog = await look(page, 'Counters', 'ord');
   t.match(await page.getByRole('list', { name: 'Counters' }).textContent(), /orders12,345$/);
-  await dialog.getByRole('button', { name: 'Begin at 0 again …' }).click();
-  await confirm(dialog, 'orders', 'Let it begin at 0');
-  await dialog.getByText('The counter begins at 0.').waitFor();
+  await dialog.getByRole('button', { name: 'Reset …' }).click();
+  await confirm(dialog, 'orders', 'Reset the counter');
+  await dialog.getByText('The counter was reset to 0.').waitFor();
   t.equal(await client.counter('orders').get(), 0);
 });
 
@@ -194,16 +226,16 @@ t.test('a user with the right to read sees everything but cannot change it', { s
   for (const [title, name, fact] of [
     ['Locks', 'deploy', 'until'],
     ['Queues', 'images', 'too large'],
-    ['Counters', 'builds', 'stood at 1'],
+    ['Counters', 'builds', 'value was 1'],
   ] as const) {
     const dialog = await look(page, title, name);
     await dialog.getByText(fact).first().waitFor();
     const buttons = (await dialog.getByRole('button').allTextContents()).filter(
-      (text) => !/^(Show|Find|By reason|Waiting for|Being worked on|Failed permanently)/.test(text),
+      (text) => !/^(Show|Find|Group by reason|Waiting for|Delayed|Running|Failed permanently)/.test(text),
     );
     t.strictSame(
       buttons,
-      { Counters: ['Close'], Queues: ['Look again'], Locks: ['Look again', 'Close'] }[title],
+      { Counters: ['Close'], Queues: ['Refresh'], Locks: ['Refresh', 'Close'] }[title],
       title,
     );
     await (title === 'Queues' ? page.goBack() : page.keyboard.press('Escape'));
@@ -224,9 +256,9 @@ t.test('a removal says that it may have been done if a proxy answers for the nod
   await page.route('**/v1/counters/proxied', (route) =>
     route.fulfill({ status: 504, json: { message: 'late' } }),
   );
-  await dialog.getByRole('button', { name: 'Begin at 0 again …' }).click();
-  await confirm(dialog, 'proxied', 'Let it begin at 0');
-  t.match(await dialog.getByRole('status').textContent(), /late.*It may have been done anyway\.$/);
+  await dialog.getByRole('button', { name: 'Reset …' }).click();
+  await confirm(dialog, 'proxied', 'Reset the counter');
+  t.match(await dialog.getByRole('status').textContent(), /late.*The request may still have been applied\.$/);
   t.strictSame(browser!.faults, []);
 });
 

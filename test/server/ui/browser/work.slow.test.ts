@@ -34,10 +34,10 @@ t.test('troubled queues come first, and can be mended', { skip: browser === null
   await page.getByRole('button', { name: '3 failed in mail' }).click();
   const reasons = page.getByRole('list', { name: 'Reasons' }).getByRole('listitem');
   await reasons.filter({ hasText: '2 × no user …' }).getByRole('button', { name: 'Retry' }).click();
-  await page.getByText('This covers 1 job.').waitFor();
+  await page.getByText('This summary covers 1 job.').waitFor();
   await reasons.getByRole('button', { name: 'Discard …' }).click();
   await page.getByLabel('Type the name of the queue').fill('mail');
-  await page.getByRole('button', { name: 'Discard them' }).click();
+  await page.getByRole('button', { name: 'Discard the jobs' }).click();
   await page.getByText('There are no failed jobs.').waitFor();
   t.match(await mail.stats(), { waiting: 2, failed: 0, paused: true });
   t.strictSame(browser!.faults, []);
@@ -75,9 +75,9 @@ t.test(
     const page = await browser!.open(`http://127.0.0.1:${port}/ui/`, { viewport });
     await page.getByRole('button', { name: `Jobs of ${name}` }).click();
     for (const text of ['welcome-ann', 'customer-17', String(id)]) {
-      await page.getByLabel('Id, key or group').fill(text);
+      await page.getByLabel('Job ID, key or group').fill(text);
       await page.keyboard.press('Enter');
-      const found = page.getByRole('list', { name: `Found for ${text}` });
+      const found = page.getByRole('list', { name: `Results for ${text}` });
       t.match(
         await found.getByLabel('Attempts').textContent(),
         /^Failed: 421 try later.*on pod-7connecting to <b>/,

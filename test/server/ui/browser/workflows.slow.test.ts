@@ -24,7 +24,6 @@ t.test('a run is found, explained, retried and cancelled', { skip: browser === n
   await t.rejects(order.result('a/1'));
 
   const page = await browser!.open(`http://127.0.0.1:${port}/ui/`, { viewport: { width: 360, height: 740 } });
-  await page.getByRole('search', { name: 'Workflows' }).getByRole('button', { name: 'List' }).click();
   await page.getByRole('list', { name: 'Workflows' }).getByRole('button', { name: 'order' }).click();
   await page.getByRole('button', { name: 'Failed', exact: true }).click();
   await page.getByRole('link', { name: 'a/1' }).click();
@@ -40,8 +39,8 @@ t.test('a run is found, explained, retried and cancelled', { skip: browser === n
   await page.getByRole('article').getByRole('button', { name: 'Retry' }).click();
   await until('it has its child', async () => (await order.inspect('a/1'))!.steps.length === 4);
   await parked(order);
-  await page.getByRole('button', { name: 'Look again' }).click();
-  await page.getByText(/^Waits for .*the event packed, until/).waitFor();
+  await page.getByRole('button', { name: 'Refresh' }).click();
+  await page.getByText(/^Waiting for .*the event packed, until/).waitFor();
   t.ok(await page.evaluate('document.documentElement.scrollWidth <= 360'), 'it fits a phone');
   await page.getByRole('link', { name: 'order:a/1:ship' }).click();
   await page.getByRole('link', { name: 'order a/1' }).click();
@@ -75,7 +74,7 @@ t.test('a held run is resumed, and shows its running step', { skip: browser === 
   await page.getByRole('button', { name: 'Resume or fail …' }).click();
   await page.getByRole('button', { name: /^Resume, although/ }).click();
   await until('the step shows', async () => (await order.inspect('first'))!.running);
-  await page.getByRole('button', { name: 'Look again' }).click();
+  await page.getByRole('button', { name: 'Refresh' }).click();
   await page.getByText(/charge has been running for .* on /).waitFor();
   t.strictSame(browser!.faults, []);
 });

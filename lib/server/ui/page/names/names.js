@@ -1,7 +1,7 @@
-import { ask, messageOf } from '../api.js';
+import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
 import { indented } from '../format.js';
-import { button, faultView, field, form } from '../widgets.js';
+import { button, faultView } from '../widgets.js';
 
 /** @typedef {{ readonly name: string }} Named */
 
@@ -22,11 +22,11 @@ import { button, faultView, field, form } from '../widgets.js';
  * @property {boolean} [hasReasons] whether its queues answer `failed/reasons`, and retry or discard by `pattern`
  */
 
+const FIRST_PAGE = 10;
 const PAGE = 100;
 
 /**
- * A list of names by prefix, 100 at a time. Nothing is read until somebody asks for it, because reading wakes an idle
- * cluster.
+ * The names of one data type that begin with a prefix, one page at a time.
  *
  * @template {Named} Item
  */
@@ -38,6 +38,10 @@ export class Names {
   #prefix = '';
   /** @type {string | null} */
   #fault = null;
+  /** Whether the user lacks permission to list the names with `#prefix`. */
+  #isDenied = false;
+  /** The number of the latest request. Responses to earlier requests are ignored. */
+  #request = 0;
   #kind;
   #update;
 
@@ -50,9 +54,22 @@ export class Names {
     this.#update = update;
   }
 
+  get path() {
+    return this.#kind.path;
+  }
+
+  /** Why there is nothing to show; null if there are names or an error. */
+  get absence() {
+    if (this.#fault !== null) return null;
+    if (this.#found === null) return 'loading';
+    if (this.#isDenied) return 'denied';
+    return this.#found.length === 0 && this.#next === null ? 'empty' : null;
+  }
+
   /** @param {readonly string[]} rights */
   view(rights) {
     const found = this.#found;
+    if (this.absence !== null) return null;
     const { title, path, facts, open } = this.#kind;
     const replace = (/** @type {Item | null} */ item, /** @type {string} */ name) => {
       this.#found = this.#found?.flatMap((each) => (each.name === name ? (item ?? []) : each)) ?? null;
@@ -64,39 +81,41 @@ export class Names {
       return h('li', { key: item.name }, name, h('span', null, facts(item)));
     };
     const labelled = { 'aria-labelledby': `${path}-title` };
-    return [
-      h('h2', { id: `${path}-title` }, title),
-      form(
-        { role: 'search', class: 'search', ...labelled },
-        (data) => this.#list(String(data.get('prefix')), ''),
-        field(`${path}-prefix`, 'Names that begin with', { name: 'prefix' }),
-        h('button', null, 'List'),
-      ),
+    return h('div', { key: path },
+      h('h3', { id: `${path}-title` }, title),
       faultView(this.#fault),
-      found?.length === 0 && h('p', { class: 'none', role: 'status' }, 'There is none.'),
       found !== null && found.length > 0 && h('ul', { class: 'names', ...labelled }, found.map(itemView)),
-      this.#next !== null && button(`Next ${PAGE}`, () => this.#list(this.#prefix, this.#next ?? '')),
-    ];
+      this.#next !== null && button('Show more', () => this.load(this.#prefix, this.#next ?? ''), { 'aria-label': `Show more ${path}` }),
+    );
   }
 
   /**
    * @param {string} prefix
-   * @param {string} after
+   * @param {string} after empty for the first page
    */
-  async #list(prefix, after) {
+  async load(prefix, after = '') {
     const { path } = this.#kind;
-    const query = new URLSearchParams({ prefix, after, limit: String(PAGE) });
+    const request = ++this.#request;
+    const query = new URLSearchParams({ prefix, after, limit: String(after === '' ? FIRST_PAGE : PAGE) });
     try {
-      const { next, [path]: names } = await ask(`v1/${path}?${query}`);
-      this.#found = after === '' ? names : [...(this.#found ?? []), ...names];
-      this.#next = next;
+      const page = await ask(`v1/${path}?${query}`).catch(nullIfDenied);
+      if (request !== this.#request) return;
+      this.#isDenied = page === null;
+      this.#found = [...(after === '' ? [] : (this.#found ?? [])), ...(page?.[path] ?? [])];
+      this.#next = page?.next ?? null;
       this.#prefix = prefix;
       this.#fault = null;
     } catch (error) {
-      this.#fault = messageOf(error);
+      if (request === this.#request) this.#fault = messageOf(error);
     }
     this.#update();
   }
+}
+
+/** @param {unknown} error */
+function nullIfDenied(error) {
+  if (error instanceof Refused && error.status === 403) return null;
+  throw error;
 }
 
 /**

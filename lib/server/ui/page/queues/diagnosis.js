@@ -32,7 +32,7 @@ export async function diagnose(queue, failed) {
     troubles.length + reasons.length > 0 &&
     h(
       'div',
-      { class: 'diagnosis', role: 'group', 'aria-label': 'What is wrong' },
+      { class: 'diagnosis', role: 'group', 'aria-label': 'Problems' },
       troubles.map(({ code, text }) =>
         h(
           'p',
@@ -45,7 +45,7 @@ export async function diagnose(queue, failed) {
           ),
         ),
       ),
-      failed > SAMPLE && h('small', null, `Among ${SAMPLE} failed jobs:`),
+      failed > SAMPLE && h('small', null, `In a sample of ${SAMPLE} failed jobs:`),
       reasons
         .slice(0, REASONS_SHOWN)
         .map(({ jobs, reason }) =>

@@ -101,14 +101,14 @@ export function openFailures(queue, mayWrite, first) {
       h(
         'p',
         null,
-        'They failed with: ',
+        'These jobs failed with: ',
         h('bdi', null, group.reason || NO_REASON),
-        '. Nothing brings them back.',
+        '. Discarded jobs cannot be recovered.',
       ),
       {
         expected: queue.name.trim(),
         label: 'Type the name of the queue to continue',
-        action: 'Discard them',
+        action: 'Discard the jobs',
       },
       () =>
         change(
@@ -133,7 +133,7 @@ export function openFailures(queue, mayWrite, first) {
     const read = groups?.reduce((sum, { jobs }) => sum + jobs, otherJobs) ?? 0;
     const hidden = (groups?.length ?? 0) - MOST_GROUPS;
     return [
-      read === 0 && h('p', { role: 'status' }, groups === null ? 'Working …' : 'There are no failed jobs.'),
+      read === 0 && h('p', { role: 'status' }, groups === null ? 'Loading …' : 'There are no failed jobs.'),
       h(
         'ul',
         { class: 'names jobs reasons', 'aria-label': 'Reasons' },
@@ -143,13 +143,13 @@ export function openFailures(queue, mayWrite, first) {
         h(
           'p',
           { class: 'small' },
-          `And ${otherJobs > 0 ? 'more than ' : ''}${counted(hidden, 'rarer reason')}.`,
+          `And ${otherJobs > 0 ? 'more than ' : ''}${counted(hidden, 'less frequent reason')}.`,
         ),
       read > 0 &&
         h(
           'p',
           { class: 'small' },
-          `This covers ${counted(read, 'job')}.${hasReasons ? '' : ' If there are more, they follow when these are gone.'}`,
+          `This summary covers ${counted(read, 'job')}.${hasReasons ? '' : ' Any further failed jobs appear after these are retried or discarded.'}`,
         ),
       closeView(),
     ];

@@ -57,7 +57,7 @@ export class Trend {
         viewBox: '0 0 100 24',
         preserveAspectRatio: 'none',
         role: 'img',
-        'aria-label': `Waiting jobs: at most ${count(most)}`,
+        'aria-label': `Waiting jobs: peak of ${count(most)}`,
       },
       h('path', { class: 'axis', d: 'M0,23.5H100' }),
       points.length > 0 && [

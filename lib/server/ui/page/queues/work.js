@@ -57,7 +57,7 @@ export class Work {
       if (request !== this.#request) return;
       // This user may see only some names.
       if (error instanceof Refused && [401, 403].includes(error.status)) return this.stop();
-      this.#faults.list = `These numbers are not current: ${messageOf(error)}`;
+      this.#faults.list = `These numbers may be out of date: ${messageOf(error)}`;
     }
     this.#timer = setTimeout(() => void this.load(), EVERY_MS);
     this.#update();
@@ -85,12 +85,12 @@ export class Work {
       this.#limit = Math.min(MOST_ROWS, this.#limit + MORE_ROWS);
       void this.load();
     };
-    const summary = `${partial ? 'more than ' : ''}${counted(total, 'queue')}, ${troubled === 0 ? 'none' : count(troubled)} in trouble`;
+    const summary = `${partial ? 'more than ' : ''}${counted(total, 'queue')}, ${troubled === 0 ? 'none' : count(troubled)} with problems`;
     return [
       h(
         'div',
         { class: 'title', key: 'title' },
-        h('h2', { id: 'work-title' }, 'Work'),
+        h('h2', { id: 'work-title' }, 'Queue activity'),
         h('p', null, summary),
         (total > FIRST_ROWS || this.#search !== '') &&
           h('div', { class: 'search' }, field('work-search', 'Find a queue', { type: 'search', oninput })),
@@ -211,10 +211,10 @@ export class Work {
       ),
       cell(
         'Per minute',
-        `${rate('pushed')} in`,
+        `${rate('pushed')} added`,
         h('small', null, `${rate('done')} done`),
         (trend.perMinute('failedTries') ?? 0) > 0 &&
-          h('small', { class: 'fault' }, `${rate('failedTries')} failing`),
+          h('small', { class: 'fault' }, `${rate('failedTries')} failed attempts`),
       ),
       cell('Trend', trend.view()),
       h(
@@ -238,7 +238,7 @@ function keyOf({ namespace = '', type, name }) {
 function scheduleView({ name, rule, nextMs, lastEndedMs, failures }, nowMs) {
   const last =
     lastEndedMs === undefined
-      ? 'no run yet'
+      ? 'not run yet'
       : `${failures > 0 ? 'failed' : 'ran'} ${moment(lastEndedMs, nowMs)}`;
   return h(
     'small',
