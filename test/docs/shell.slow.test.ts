@@ -1,5 +1,5 @@
 // Every command that a document shows is run, and answers what the document says it answers. The documents of the data
-// types, the longest document and the tutorial have files of their own beside this one. The steps of docs/security.md need
+// types, the longest document and the tutorials have files of their own beside this one. The steps of docs/security.md need
 // three hosts, so they are not run here.
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -7,7 +7,7 @@ import t from '../support/tap.ts';
 import { DATA_DOCUMENTS, NOT_RUN, runDocument, shellBlocks } from './support/shell-blocks.ts';
 import { root } from '../support/root.ts';
 
-const ELSEWHERE = new Set([...DATA_DOCUMENTS, 'docs/operations.md', 'docs/security.md', 'docs/tutorial.md']);
+const ELSEWHERE = new Set([...DATA_DOCUMENTS, 'docs/operations.md', 'docs/raft-experiments.md', 'docs/security.md', 'docs/tutorial.md']);
 const blocks = shellBlocks();
 
 t.test('blocks that are not run', async (t) => {

@@ -91,7 +91,7 @@ const runsNode = ({ text }: ShellCommand): boolean =>
   /^(npx )?cordwood (start|--id|local up|dapr)\b/.test(text);
 
 /** What `npm start` runs, on other ports. */
-class LocalCluster {
+export class LocalCluster {
   readonly ports: DocumentedPorts;
   readonly place: Workplace;
   readonly #process: Running;
@@ -119,7 +119,7 @@ class LocalCluster {
 }
 
 /** Commands that end, and nodes, which run until the block has. */
-async function runBlock(
+export async function runBlock(
   t: Test,
   commands: readonly ShellCommand[],
   { ports, place }: LocalCluster,
