@@ -10,9 +10,9 @@ export async function killAll(programs: readonly Running[]): Promise<void> {
   await Promise.all(programs.map(({ finished }) => finished));
 }
 
-/** Does what the README's first screen says, in a directory that has the package. */
+/** Runs the README's embedded example, in a directory that has the package. */
 export async function runReadmeReplicas(t: Test, cwd: string): Promise<void> {
-  const [program] = fences('README.md');
+  const program = fences('README.md').find((block) => savedAs(block) !== undefined);
   const file = savedAs(program!)!;
   writeFileSync(path.join(cwd, file), program!.code);
   const run = (): Running => start(process.execPath, [file], { cwd });
