@@ -41,13 +41,16 @@ function untilPrinted(text: string, pattern: RegExp): Promise<true> {
 const nextPrints = (pattern: RegExp): Promise<true> => untilPrinted(commands.shift()!.text, pattern);
 
 function logsOf(ids: readonly number[]): Promise<NodeLog[]> {
-  return Promise.all(ids.map(async (id) => {
-    const response = await fetch(`${urlOf(id)}/v1/admin/log?limit=100`);
-    return (await response.json()) as NodeLog;
-  }));
+  return Promise.all(
+    ids.map(async (id) => {
+      const response = await fetch(`${urlOf(id)}/v1/admin/log?limit=100`);
+      return (await response.json()) as NodeLog;
+    }),
+  );
 }
 
-const entryOf = ({ entries }: NodeLog, command: string) => entries.find(({ lines }) => lines.includes(command));
+const entryOf = ({ entries }: NodeLog, command: string) =>
+  entries.find(({ lines }) => lines.includes(command));
 
 /** Waits until the nodes have applied a command, and returns its entry in each log. */
 function applied(ids: readonly number[], command: string) {
@@ -77,7 +80,8 @@ t.test('2. a killed leader', async (t) => {
 t.test('3. a lost majority', async (t) => {
   await runThrough(t, 'kill 3');
   await until('the survivors have no leader', async () =>
-    (await logsOf([4, 5])).every(({ leader }) => leader === null));
+    (await logsOf([4, 5])).every(({ leader }) => leader === null),
+  );
   await runThrough(t, 'start 1');
   await applied(ALL, 'push 3 10');
 });
@@ -94,7 +98,13 @@ t.test('4. an isolated leader', async (t) => {
     await control({ command: 'heal' });
     await untilPrinted(transfer!.text, /node 1/);
     await fetch(`${urlOf(1)}/sPush`, { method: 'POST', body: 'session,open' });
-    await control({ command: 'partition', groups: [[1, 2], [3, 4, 5]] });
+    await control({
+      command: 'partition',
+      groups: [
+        [1, 2],
+        [3, 4, 5],
+      ],
+    });
     response = await (await fetch(`${urlOf(1)}/sPush`, { method: 'POST', body: '4,30' })).text();
     return false;
   });
@@ -107,7 +117,10 @@ t.test('4. an isolated leader', async (t) => {
   await runThrough(t, 'sPop');
   for (const log of await logsOf(ALL)) t.equal(entryOf(log, 'push 4 30'), undefined, `node ${log.id}`);
   const events = (await logsOf([1, 2])).flatMap((log) => log.events);
-  t.ok(events.some(({ kind }) => kind === 'truncation'), 'the timeline shows the truncation');
+  t.ok(
+    events.some(({ kind }) => kind === 'truncation'),
+    'the timeline shows the truncation',
+  );
   await nextPrints(/(A push 4 40.*){5}/);
 });
 

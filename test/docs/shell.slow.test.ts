@@ -7,7 +7,13 @@ import t from '../support/tap.ts';
 import { DATA_DOCUMENTS, NOT_RUN, runDocument, shellBlocks } from './support/shell-blocks.ts';
 import { root } from '../support/root.ts';
 
-const ELSEWHERE = new Set([...DATA_DOCUMENTS, 'docs/operations.md', 'docs/raft-experiments.md', 'docs/security.md', 'docs/tutorial.md']);
+const ELSEWHERE = new Set([
+  ...DATA_DOCUMENTS,
+  'docs/operations.md',
+  'docs/raft-experiments.md',
+  'docs/security.md',
+  'docs/tutorial.md',
+]);
 const blocks = shellBlocks();
 
 t.test('blocks that are not run', async (t) => {

@@ -10,7 +10,12 @@ import { button } from '../../server/ui/page/widgets.js';
 /** @typedef {Named & { readonly size: number }} Sized */
 
 /** @type {Kind<Sized>} */
-export const panel = { title: 'Maps', path: 'maps', facts: ({ size }) => counted(size, 'key'), open: openMap };
+export const panel = {
+  title: 'Maps',
+  path: 'maps',
+  facts: ({ size }) => counted(size, 'key'),
+  open: openMap,
+};
 
 const PAGE = 100;
 

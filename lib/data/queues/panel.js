@@ -230,7 +230,8 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
       chosen?.job.id === id && [
         job.state !== 'done' && valueView(chosen.value),
         attemptsView(chosen.job),
-        stack !== undefined && h('pre', { tabindex: '0', 'aria-label': 'Stack trace' }, stack.replace(/^ +/gm, '')),
+        stack !== undefined &&
+          h('pre', { tabindex: '0', 'aria-label': 'Stack trace' }, stack.replace(/^ +/gm, '')),
       ],
     );
   };

@@ -75,7 +75,13 @@ function addView(next) {
   };
   const number = { type: 'number', min: 1, max: 1_000_000, '.defaultValue': String(next) };
   return [
-    h('p', null, 'First start the new node with ', h('code', null, '--join'), ' and an empty data directory.'),
+    h(
+      'p',
+      null,
+      'First start the new node with ',
+      h('code', null, '--join'),
+      ' and an empty data directory.',
+    ),
     form(
       null,
       onSubmit,

@@ -194,6 +194,10 @@ function sentence(text) {
 
 /** @param {{ pagedBytes: number, cacheBytes: number, cacheMisses: number }} paging */
 function pagingOf({ pagedBytes, cacheBytes, cacheMisses }) {
-  const lines = [`${bytes(pagedBytes)} paged`, `${bytes(cacheBytes)} cached`, `${count(cacheMisses)} cache misses`];
+  const lines = [
+    `${bytes(pagedBytes)} paged`,
+    `${bytes(cacheBytes)} cached`,
+    `${count(cacheMisses)} cache misses`,
+  ];
   return lines.map((line) => h('small', null, line));
 }

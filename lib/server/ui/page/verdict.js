@@ -48,7 +48,11 @@ export function silenceView(node, heardMs, others) {
   return [
     h('p', { class: 'word' }, symbolOf('unknown'), LEVELS.unknown.word),
     h('h1', null, `No response from node ${node} since ${moment(heardMs, Date.now())}`),
-    h('p', { class: 'facts', 'aria-live': 'off' }, `Last update: ${ago} ago. This page reconnects automatically.`),
+    h(
+      'p',
+      { class: 'facts', 'aria-live': 'off' },
+      `Last update: ${ago} ago. This page reconnects automatically.`,
+    ),
     others.length > 0 &&
       h(
         'nav',
@@ -84,7 +88,8 @@ export function findingsView(overview) {
 
 /** @param {OverviewFinding} finding */
 function findingView({ level, code, node, about, message, since, steps, command }) {
-  const where = about === undefined ? `Reported by node ${node}` : `Reported by node ${node} about node ${about}`;
+  const where =
+    about === undefined ? `Reported by node ${node}` : `Reported by node ${node} about node ${about}`;
   return h(
     'li',
     { key: `${code} ${node} ${about ?? ''}` },

@@ -10,7 +10,11 @@ import { TestBrowser } from '../support/browser.ts';
 const browser = await TestBrowser.start(t);
 const skip = browser === null && 'there is no browser';
 const file = new AuthFile(t);
-const tokens = { writer: file.add('writer', ['read', 'write']), reader: file.add('reader', ['read']), limited: file.add('limited', ['read']) };
+const tokens = {
+  writer: file.add('writer', ['read', 'write']),
+  reader: file.add('reader', ['read']),
+  limited: file.add('limited', ['read']),
+};
 file.users['limited']!.only = [{ kind: 'stacks', prefix: 'pile-2' }];
 file.write();
 const { node, server } = await serveOneNode(t, { auth: file.path });
@@ -87,10 +91,7 @@ t.test('the holder and the next clients of a lock are shown', { skip }, async (t
   const dialog = await look(page, 'Locks', 'printer');
   const row = page.getByRole('list', { name: 'Locks' }).getByRole('listitem').filter({ hasText: 'printer' });
   t.match(await row.textContent(), /held, 1 waiting$/);
-  t.match(
-    await dialog.getByRole('list', { name: 'Held by' }).textContent(),
-    /10\.0\.0\.5:9000.*until \d\d:/,
-  );
+  t.match(await dialog.getByRole('list', { name: 'Held by' }).textContent(), /10\.0\.0\.5:9000.*until \d\d:/);
   t.match(await dialog.getByRole('list', { name: '1 waiting' }).textContent(), /"host":"<img .*"port":1/);
   t.equal(await page.evaluate(sticksOut), 0, 'nothing sticks out of a phone');
 

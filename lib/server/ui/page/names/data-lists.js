@@ -51,7 +51,8 @@ export class DataLists {
 
   view() {
     const [empty, denied] = ['empty', 'denied'].map((reason) =>
-      alternatives.format(this.#lists.filter(({ absence }) => absence === reason).map(({ path }) => path)));
+      alternatives.format(this.#lists.filter(({ absence }) => absence === reason).map(({ path }) => path)),
+    );
     const scope = this.#prefix === '' ? '' : ' with this prefix';
     const state =
       this.#refreshedMs === null
@@ -73,7 +74,12 @@ export class DataLists {
       ),
       this.#lists.map((list) => list.view(this.#rights)),
       empty !== '' && h('p', { class: 'none' }, `No ${empty}${scope}.`),
-      denied !== '' && h('p', { class: 'none' }, `You do not have permission to list all ${denied}${scope}. If your access is limited to a prefix, enter it above.`),
+      denied !== '' &&
+        h(
+          'p',
+          { class: 'none' },
+          `You do not have permission to list all ${denied}${scope}. If your access is limited to a prefix, enter it above.`,
+        ),
     ];
   }
 

@@ -81,11 +81,16 @@ export class Names {
       return h('li', { key: item.name }, name, h('span', null, facts(item)));
     };
     const labelled = { 'aria-labelledby': `${path}-title` };
-    return h('div', { key: path },
+    return h(
+      'div',
+      { key: path },
       h('h3', { id: `${path}-title` }, title),
       faultView(this.#fault),
       found !== null && found.length > 0 && h('ul', { class: 'names', ...labelled }, found.map(itemView)),
-      this.#next !== null && button('Show more', () => this.load(this.#prefix, this.#next ?? ''), { 'aria-label': `Show more ${path}` }),
+      this.#next !== null &&
+        button('Show more', () => this.load(this.#prefix, this.#next ?? ''), {
+          'aria-label': `Show more ${path}`,
+        }),
     );
   }
 
