@@ -1,3 +1,5 @@
+import { LinkedSignal } from './calls/linked-signal.ts';
+
 /**
  * Lets the user of an iterator leave it while it waits for the next item.
  *
@@ -24,7 +26,13 @@ export function leavable<Item>(
   });
 }
 
-/** A signal that aborts with `signal`, or when the user leaves. */
+/**
+ * Returns a signal that aborts with `signal`, or when the user leaves. A generator that ends for another reason must abort
+ * `leaving` itself, which removes the listener from `signal`.
+ */
 export function untilLeft(signal: AbortSignal | undefined, leaving: AbortController): AbortSignal {
-  return signal === undefined ? leaving.signal : AbortSignal.any([signal, leaving.signal]);
+  if (signal === undefined) return leaving.signal;
+  const linked = new LinkedSignal(signal);
+  leaving.signal.addEventListener('abort', () => linked.abort(leaving.signal.reason));
+  return linked.signal;
 }

@@ -12,7 +12,8 @@ class Audience {
   }
 }
 
-const audiences = new Map<AbortSignal, Audience>();
+/** Weak, because a program may abandon an iterator together with its signal. */
+const audiences = new WeakMap<AbortSignal, Audience>();
 
 /**
  * Has `listener` called when `signal` aborts. A signal gets one listener from this process, however many calls wait for

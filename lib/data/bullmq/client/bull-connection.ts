@@ -3,6 +3,7 @@ import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { Client } from '../../../client/client.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
+import { LinkedSignal } from '../../../client/calls/linked-signal.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CallOptions, ClientOptions, QueryOptions } from '../../../client/options.ts';
 import type { PartCalls, PinningCalls } from '../../../client/part-calls.ts';
@@ -150,7 +151,10 @@ export class BullConnection {
     if (this.#users.size === 0 || signal?.aborted === true) return Promise.reject(connectionClosed());
     if (this.#connecting === null) {
       const stop = new AbortController();
-      this.#connecting = { client: this.#keepConnecting(stop), stop };
+      const linked = new LinkedSignal(this.#options!.signal);
+      stop.signal.addEventListener('abort', () => linked.abort(stop.signal.reason));
+      const connected = this.#keepConnecting(stop, linked.signal).finally(() => linked.unlink());
+      this.#connecting = { client: connected, stop };
     }
     const { client } = this.#connecting;
     return new Promise((resolve, reject) => {
@@ -175,9 +179,8 @@ export class BullConnection {
     });
   }
 
-  async #keepConnecting(stop: AbortController): Promise<Client> {
+  async #keepConnecting(stop: AbortController, signal: AbortSignal): Promise<Client> {
     const options = this.#options!;
-    const signal = AbortSignal.any([stop.signal, options.signal ?? []].flat());
     for (;;) {
       try {
         const client = await Client.connect({ ...options, signal });

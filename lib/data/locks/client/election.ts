@@ -57,12 +57,12 @@ export class Election<Value = unknown> {
     // Programs pass the options of `campaign`.
     assertKnown(options, ['signal', 'ttlMs', 'waitMs', 'delayMs']);
     const leaving = new AbortController();
-    return leavable(this.#leaders(untilLeft(options.signal, leaving), leaving.signal), leaving);
+    return leavable(this.#leaders(untilLeft(options.signal, leaving), leaving), leaving);
   }
 
   async *#leaders(
     signal: AbortSignal,
-    left: AbortSignal,
+    leaving: AbortController,
   ): AsyncGenerator<LockHolder<Value> | null, void, undefined> {
     const { runtime } = this.#calls;
     let seen = 0;
@@ -81,7 +81,9 @@ export class Election<Value = unknown> {
         yield leader;
       }
     } catch (error) {
-      if (!left.aborted) throw error;
+      if (!leaving.signal.aborted) throw error;
+    } finally {
+      leaving.abort();
     }
   }
 

@@ -87,6 +87,8 @@ export function watchMap<Value>(
       }
     } catch (error) {
       if (!leaving.signal.aborted) throw error;
+    } finally {
+      leaving.abort();
     }
   }
 }

@@ -1,5 +1,6 @@
 import { MESSAGE_KEY, TOPIC_PREFIX } from '../../../../protocol/client/topic-frames.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { LinkedSignal } from '../../../client/calls/linked-signal.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { isRetryable, retry } from '../../../client/retry.ts';
 import { isolated } from '../../../util/listeners.ts';
@@ -31,7 +32,7 @@ export class Subscriber implements DirectListener {
   readonly #options: SubscriberOptions;
   readonly #map: ReplicatedMap;
   readonly #order: MessageOrder;
-  readonly #ended = new AbortController();
+  readonly #ended: LinkedSignal;
   /** Resolves when the subscription no longer reads the log. */
   #following: Promise<void> | undefined;
   /** False as long as the topic appears to have only durable messages, which a broken connection does not lose. */
@@ -40,7 +41,8 @@ export class Subscriber implements DirectListener {
 
   constructor(calls: PartCalls, options: SubscriberOptions) {
     const { name, isDurable, listener, signal } = options;
-    this.signal = signal === undefined ? this.#ended.signal : AbortSignal.any([signal, this.#ended.signal]);
+    this.#ended = new LinkedSignal(signal);
+    this.signal = this.#ended.signal;
     this.#calls = calls;
     this.#options = options;
     this.#expectsDirect = !isDurable;

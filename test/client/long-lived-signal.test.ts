@@ -1,0 +1,47 @@
+import { getEventListeners } from 'node:events';
+import { BullConnection } from '../../lib/data/bullmq/client/bull-connection.ts';
+import { Client } from '../../lib/index.ts';
+import { startOneNode } from '../node/support/one-node.ts';
+import t from '../support/tap.ts';
+
+/** What a signal retains: its listeners, and the record that `AbortSignal.any` keeps of derived signals. */
+function retainedBy(signal: AbortSignal): unknown[] {
+  const records = Object.getOwnPropertySymbols(signal).filter(
+    (key) => key.description === 'kDependantSignals',
+  );
+  return [...getEventListeners(signal, 'abort'), ...records];
+}
+
+const ITERATORS: Record<string, (client: Client, signal: AbortSignal) => AsyncGenerator<unknown, void>> = {
+  watch: (client, signal) => client.map('m').watch('', { initial: true, progress: true, signal }),
+  observe: (client, signal) => client.election('e').observe({ signal }),
+};
+
+t.test('a signal retains nothing of the iterators and subscriptions that have ended', async (t) => {
+  const node = await startOneNode(t);
+  const { signal } = new AbortController();
+  for (const [name, open] of Object.entries(ITERATORS)) {
+    await using client = Client.local(node);
+    await open(client, signal).return();
+    t.strictSame(retainedBy(signal), [], `${name}, left before its first item`);
+    const items = open(client, signal);
+    await items.next();
+    await client.close();
+    await t.rejects(items.next(), { code: 'CLOSED' });
+    t.strictSame(retainedBy(signal), [], `${name}, ended by an error`);
+  }
+  await using client = Client.local(node);
+  const subscription = await client.topic('t').subscribe(() => undefined, { signal });
+  await subscription.close();
+  t.strictSame(retainedBy(signal), [], 'subscribe');
+});
+
+t.test('a signal retains nothing of a BullMQ connection attempt', async (t) => {
+  const { signal } = new AbortController();
+  const connection = BullConnection.of({ addresses: [], signal });
+  const user = { onOutage: (): void => undefined };
+  connection.acquire(user);
+  await t.rejects(connection.connect({}));
+  await connection.release(user);
+  t.strictSame(retainedBy(signal), []);
+});
