@@ -9,7 +9,8 @@ export interface DiskCount {
 const SECTOR_BYTES = 512;
 /** A device has settled if it gets less than `CALM_BYTES` within `CALM_MS`. One that others use may never do so. */
 const CALM_BYTES = 1 << 20;
-const CALM_MS = 100;
+/** Longer than a log waits after a heavy load before it preallocates space. */
+const CALM_MS = 350;
 const SETTLE_TIMEOUT_MS = 5000;
 
 /**

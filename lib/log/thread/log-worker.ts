@@ -22,6 +22,7 @@ import {
   type ToLogThread,
   toPlainError,
 } from './thread-messages.ts';
+import { PreallocationTiming } from './preallocation-timing.ts';
 import { RingReader } from './thread-ring.ts';
 import type { LogEngine } from '../engine/log-engine.ts';
 import type { LogMender } from '../engine/log-mender.ts';
@@ -80,16 +81,6 @@ const SCRUB_REST_MS = 30_000;
 /** While no append can be delayed, page files are read so many times faster: 10 GiB in 11 minutes, not in three hours. */
 const IDLE_SCRUB_SPEED = 16;
 
-/** After this long without a write, the log will probably stay idle for a while. */
-const QUIET_MS = 5;
-/**
- * The same after a steady stream of writes. At 200 a second, the thread would otherwise wake up between any two of them.
- */
-const QUIET_AFTER_STREAM_MS = 25;
-const STREAM_WRITES = 64;
-/** If a log is never idle, one step of preparation is done after this many blocks, provided that they are small. */
-const STEP_BLOCKS = 32;
-
 class LogThread {
   readonly #port: MessagePort;
   readonly #ring: RingReader;
@@ -107,10 +98,7 @@ class LogThread {
   #closing = false;
   readonly #scrubbing: PeriodicTask;
   readonly #spaceChecks: PeriodicTask;
-  /** When there last was something to do. */
-  #workedMs = 0;
-  /** How often in a row there was something to do before a stream would have counted as over. */
-  #streak = 0;
+  readonly #timing: PreallocationTiming;
   /** When this round of the scrubber began, in milliseconds since 1970. */
   #roundMs = 0;
   /** For how long this round of the scrubber has run at the higher speed. It rests for as long again. */
@@ -120,8 +108,6 @@ class LogThread {
   /** See `LogStore.checkSpace`. It is not done on arrival, which may be in the middle of a write. */
   #neededBytes = 0;
   #isSpaceWanted = false;
-  #blocksBefore = 0;
-  #bytesBefore = 0;
   readonly #never = new Int32Array(new SharedArrayBuffer(4));
 
   /** Begins to work in the next turn, and calls `done` when the log is closed. */
@@ -146,6 +132,7 @@ class LogThread {
       space: (space) => this.#reportSpace(space),
     };
     this.#scheduler = new LogScheduler(engine, events, sizes.maxGroupBytes);
+    this.#timing = new PreallocationTiming(this.#scheduler, sizes.fillBytes / SMALL_SHARE);
     this.#fileCheck = new FileCheck(new NodeDisk(), engine, path, owner, create);
     this.#scrubber = new Scrubber(new NodeDisk(), engine, `${path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
       this.#send({ kind: 'damage', damage });
@@ -185,7 +172,7 @@ class LogThread {
       this.#hurriedMs = 0;
       return restMs;
     }
-    if (!this.#scrubber.isInPages || nowMs - this.#workedMs < scrubIntervalMs) return 0;
+    if (!this.#scrubber.isInPages || nowMs - this.#timing.workedMs < scrubIntervalMs) return 0;
     this.#hurriedMs += scrubIntervalMs / IDLE_SCRUB_SPEED;
     return scrubIntervalMs / IDLE_SCRUB_SPEED - scrubIntervalMs;
   };
@@ -197,7 +184,7 @@ class LogThread {
     const { lowSpaceBytes, spaceIntervalMs } = this.#sizes;
     this.#reportSpace(space);
     // An idle log does not fill the disk; if another program does, that is noticed soon after the next write.
-    const isIdle = nowMs - this.#workedMs > spaceIntervalMs;
+    const isIdle = nowMs - this.#timing.workedMs > spaceIntervalMs;
     return isIdle && space.freeBytes >= lowMark(space, lowSpaceBytes) ? SPACE_REST_MS : 0;
   };
 
@@ -217,15 +204,14 @@ class LogThread {
       }
       const now = performance.now();
       if (worked) {
-        this.#streak = now - this.#workedMs < QUIET_AFTER_STREAM_MS ? this.#streak + 1 : 0;
-        this.#workedMs = now;
+        this.#timing.worked(now);
         // After an idle time, the next check may be ten seconds away, and writes can fill the disk sooner.
         this.#spaceChecks.hurry(now);
       }
       if (this.#isSpaceWanted) this.#checkSpace(now);
       if (now >= this.#removal.dueMs) this.#removal.step();
       const isPreparing = this.#scheduler.next === 'prepare';
-      if (isPreparing && this.#mayPrepare(now)) {
+      if (isPreparing && this.#timing.admitsStep(now)) {
         // No caller waits for preparation, but appends would have to wait for it.
         this.#disk.patient = false;
         this.#scheduler.step();
@@ -233,30 +219,12 @@ class LogThread {
         continue;
       }
       const taskMs = Math.min(now + MAX_SLEEP_MS, this.#scrubbing.dueMs, this.#spaceChecks.dueMs);
-      const wakeMs = Math.min(taskMs, this.#removal.dueMs, isPreparing ? this.#quietAtMs : Infinity);
+      const wakeMs = Math.min(taskMs, this.#removal.dueMs, isPreparing ? this.#timing.quietAtMs : Infinity);
       asleep = wakeMs <= now || (this.#ring.sleep(wakeMs - now) && performance.now() >= taskMs);
     }
     for (const task of [this.#scrubbing, this.#spaceChecks]) task.runIfDue(performance.now());
     setImmediate(this.#run);
   };
-
-  get #quietAtMs(): number {
-    return this.#workedMs + (this.#streak < STREAM_WRITES ? QUIET_MS : QUIET_AFTER_STREAM_MS);
-  }
-
-  /**
-   * Preparation costs a sync of its own, and an append that arrives meanwhile waits for it. A busy log that writes
-   * large blocks gains nothing from it, because it would use up the prepared zeros at once.
-   */
-  #mayPrepare(now: number): boolean {
-    if (now >= this.#quietAtMs) return true;
-    const blocks = this.#scheduler.blocks - this.#blocksBefore;
-    if (blocks < STEP_BLOCKS) return false;
-    const bytes = this.#scheduler.blockBytes - this.#bytesBefore;
-    this.#blocksBefore += blocks;
-    this.#bytesBefore += bytes;
-    return bytes <= blocks * (this.#sizes.fillBytes / SMALL_SHARE);
-  }
 
   #handleOther(message: ToLogThread): void {
     switch (message.kind) {
