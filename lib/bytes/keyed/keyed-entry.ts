@@ -77,18 +77,18 @@ export class KeyedEntry {
   *valuePieces(): Generator<Uint8Array, void, undefined> {
     const at = this.#valueAt;
     const bytes = this.valueBytes;
-    if (this.#isLong) yield* this.#longValues.pieces(this.#firstSlab, bytes, this.#isScan);
+    if (this.#isLong) yield* this.#longValues.pieces(this.#firstSlab(), bytes, this.#isScan);
     else yield bytesOf(this.page, at, at + bytes);
   }
 
   /** @internal Returns the first slab of a long value; −1 if the value is in the page. */
   get valueSlab(): number {
-    return this.#isLong ? this.#firstSlab : -1;
+    return this.#isLong ? this.#firstSlab() : -1;
   }
 
   /** @internal Frees the memory of a long value. Call this before the entry is removed or its value replaced. */
   freeValue(): void {
-    if (this.#isLong) this.#longValues.free(this.#firstSlab, this.valueBytes);
+    if (this.#isLong) this.#longValues.free(this.#firstSlab(), this.valueBytes);
   }
 
   /**
@@ -100,13 +100,13 @@ export class KeyedEntry {
     return true;
   }
 
-  get #firstSlab(): number {
+  #firstSlab(): number {
     return this.page.getUint32(this.#valueAt + 4, true);
   }
 
   #copyLong(out: ByteWriter): void {
     try {
-      this.#longValues.copyTo(out, this.#firstSlab, this.valueBytes, this.#isScan);
+      this.#longValues.copyTo(out, this.#firstSlab(), this.valueBytes, this.#isScan);
     } catch (error) {
       // Otherwise a repair must read all leaves to find out whose value that is.
       if (error instanceof UnreadablePage)

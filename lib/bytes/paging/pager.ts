@@ -177,7 +177,7 @@ export class Pager {
 
   /** Whether there is more data than the cache holds. */
   get isBeyondCache(): boolean {
-    return this.slabBytes > this.#cacheLimitBytes;
+    return this.slabBytes > this.#cacheLimitBytes();
   }
 
   /** Whether a snapshot should name page files instead of copying the data. */
@@ -206,19 +206,19 @@ export class Pager {
     const files = this.#files;
     if (files === null) return false;
     if (!files.isFull && files.queuedBytes > QUEUED_BLOCKS * files.sizes.blockBytes) return true;
-    return this.needsMaintenance && this.#excessBytes > OVERDRAFT_BYTES;
+    return this.needsMaintenance && this.#excessBytes() > OVERDRAFT_BYTES;
   }
 
   /** Whether a slab that is read should stay in memory. One command may read much more than the cache holds. */
   get hasRoom(): boolean {
-    return !this.needsMaintenance || this.#excessBytes < MAX_EVICTED_BYTES / 2;
+    return !this.needsMaintenance || this.#excessBytes() < MAX_EVICTED_BYTES / 2;
   }
 
   get status(): PagingStatus {
     const files = this.#files;
     return {
       cacheBytes: this.#cacheBytes,
-      cacheLimitBytes: Math.min(this.#cacheLimitBytes, Number.MAX_SAFE_INTEGER),
+      cacheLimitBytes: Math.min(this.#cacheLimitBytes(), Number.MAX_SAFE_INTEGER),
       fileBytes: files?.bytes ?? 0,
       liveBytes: files?.liveBytes ?? 0,
       misses: this.#misses,
@@ -492,14 +492,14 @@ export class Pager {
     }
   }
 
-  get #cacheLimitBytes(): number {
+  #cacheLimitBytes(): number {
     const budget = this.#budgetBytes;
     if (budget === Infinity) return budget;
     return Math.max(budget - this.tableBytes, Math.min(budget, MIN_CACHE_BYTES));
   }
 
-  get #excessBytes(): number {
-    return this.#cacheBytes - this.#cacheLimitBytes;
+  #excessBytes(): number {
+    return this.#cacheBytes - this.#cacheLimitBytes();
   }
 
   /** A snapshot by reference needs little memory, and the changed pages that it replaces may be just what does not fit. */
@@ -508,12 +508,12 @@ export class Pager {
   }
 
   #checkBudget(): void {
-    this.needsMaintenance = this.failure !== null || (this.#files !== null && this.#excessBytes > 0);
+    this.needsMaintenance = this.failure !== null || (this.#files !== null && this.#excessBytes() > 0);
   }
 
   /** Second-chance FIFO over chunks. Their order is that of their creation, so a backlog lies on disk in its own order. */
   #evict(files: PageFiles): void {
-    const limit = this.#cacheLimitBytes;
+    const limit = this.#cacheLimitBytes();
     const target = Math.max(limit - Math.min(SLACK_BYTES, limit / 8), this.#cacheBytes - MAX_EVICTED_BYTES);
     let stuckSteps = 0;
     // The iterator also visits the chunks that are added, or put back at the end.
@@ -554,7 +554,7 @@ export class Pager {
   }
 
   #warm(): boolean {
-    if (this.#cacheBytes >= WARM_SHARE * this.#cacheLimitBytes || this.lost !== null) this.#warmer.stop();
+    if (this.#cacheBytes >= WARM_SHARE * this.#cacheLimitBytes() || this.lost !== null) this.#warmer.stop();
     return this.#warmer.step();
   }
 

@@ -198,7 +198,7 @@ export class ReplicatedState {
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     try {
-      return this.#isBroken ? null : this.#changes.dueMs;
+      return this.#isBroken() ? null : this.#changes.dueMs;
     } catch (error) {
       this.#throwUnlessOfPages(error);
       // Only an entry can pause the timers that are lost, and the others wait for that.
@@ -318,7 +318,7 @@ export class ReplicatedState {
   prefetch(frames: Uint8Array, start: number, end: number): number {
     const bytes = this.#plain.of(frames);
     try {
-      return this.#isBroken
+      return this.#isBroken()
         ? end
         : prefetchFrames(this.machine, this.pager, bytes, this.#views.of(bytes), start, end);
     } catch (error) {
@@ -331,7 +331,7 @@ export class ReplicatedState {
   /** Returns for how long to delay the answer to a query frame, see `StateMachine.waitMs`. */
   waitMs(frames: Uint8Array, start: number, end: number, checked: number): number {
     const { machine } = this;
-    if (machine.waitMs === undefined || this.#isBroken) return 0;
+    if (machine.waitMs === undefined || this.#isBroken()) return 0;
     try {
       // A program may return whatever its client has sent.
       const waitMs: unknown = machine.waitMs(
@@ -351,7 +351,7 @@ export class ReplicatedState {
   stock(command: Uint8Array): Stock | null {
     const { machine } = this;
     try {
-      return this.#isBroken ? null : (machine.stock?.(command, 0, command.length) ?? null);
+      return this.#isBroken() ? null : (machine.stock?.(command, 0, command.length) ?? null);
     } catch (error) {
       this.#throwUnlessOfPages(error);
       return null;
@@ -495,7 +495,7 @@ export class ReplicatedState {
       void this.#failure.record('a snapshot restore was started but did not complete');
     if (pager.lost !== null) markBroken();
     // They may need the page that was lost.
-    if (this.#isBroken) this.views.closeAll();
+    if (this.#isBroken()) this.views.closeAll();
     const read = (): ReturnType<typeof readState> =>
       readState(paging?.paced(chunks) ?? chunks, this.machine, paging, markBroken);
     const { head, sessions, keyed } = await (paging?.restoring(pages, read) ?? read()).catch(
@@ -528,7 +528,7 @@ export class ReplicatedState {
     return hashSnapshot(this.snapshot());
   }
 
-  get #isBroken(): boolean {
+  #isBroken(): boolean {
     return this.#failure.isSet || this.pager.failure !== null;
   }
 

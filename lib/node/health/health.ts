@@ -57,12 +57,12 @@ export class Health {
 
   /** How long the oldest write has been in flight. */
   get oldestWriteMs(): number {
-    return this.#writes.length === 0 ? 0 : this.#now - this.#writes[0]!.sinceMs;
+    return this.#writes.length === 0 ? 0 : this.#now() - this.#writes[0]!.sinceMs;
   }
 
   /** How long entries have waited for page files to be written. */
   get pagingMs(): number {
-    return Math.max(0, this.#now - this.#pagingSinceMs);
+    return Math.max(0, this.#now() - this.#pagingSinceMs);
   }
 
   get diskStalled(): boolean {
@@ -71,7 +71,7 @@ export class Health {
 
   /** Whether recent stalls were waits for page files. */
   get readsSlowly(): boolean {
-    return this.#now - this.#slowReads.atMs < STALL_WINDOW * this.#electionTimeoutMs;
+    return this.#now() - this.#slowReads.atMs < STALL_WINDOW * this.#electionTimeoutMs;
   }
 
   get stalls(): number {
@@ -83,7 +83,7 @@ export class Health {
    * enough, and it counts for a long time, because followers, whose timers are seldom due, notice few of their stalls.
    */
   get unwell(): boolean {
-    const sinceMs = this.#now - Math.max(this.#lastStallMs, this.#lastDiskStallMs);
+    const sinceMs = this.#now() - Math.max(this.#lastStallMs, this.#lastDiskStallMs);
     return (
       this.isRepairing ||
       this.#isLagging ||
@@ -92,7 +92,7 @@ export class Health {
     );
   }
 
-  get #now(): number {
+  #now(): number {
     return this.#deps.options.runtime.now();
   }
 
@@ -103,10 +103,10 @@ export class Health {
   paging(isBehind: boolean, slowReadMs: number): void {
     const uncountedMs = slowReadMs - this.#slowReads.countedMs;
     if (uncountedMs >= this.#electionTimeoutMs / 4) {
-      this.#slowReads = { countedMs: slowReadMs, atMs: this.#now };
+      this.#slowReads = { countedMs: slowReadMs, atMs: this.#now() };
       this.stalled(uncountedMs);
     }
-    this.#pagingSinceMs = isBehind ? Math.min(this.#pagingSinceMs, this.#now) : Infinity;
+    this.#pagingSinceMs = isBehind ? Math.min(this.#pagingSinceMs, this.#now()) : Infinity;
   }
 
   /** A follower whose cache is cold may store entries faster than it applies them. As a leader it would answer nothing. */
@@ -120,11 +120,11 @@ export class Health {
   }
 
   persisting(ticket: number): void {
-    this.#writes.push({ ticket, sinceMs: this.#now });
+    this.#writes.push({ ticket, sinceMs: this.#now() });
   }
 
   durable(ticket: number, forMs: number): void {
-    const doneMs = this.#now - forMs;
+    const doneMs = this.#now() - forMs;
     const { id, heartbeatMs } = this.#deps.options;
     while (this.#writes.length > 0 && this.#writes[0]!.ticket <= ticket) {
       const durationMs = doneMs - this.#writes.shift()!.sinceMs;
@@ -136,7 +136,7 @@ export class Health {
 
   /** Records that the event loop stalled for `durationMs`. */
   stalled(durationMs: number): void {
-    const now = this.#now;
+    const now = this.#now();
     // Short pauses are normal: the garbage collector runs, or a snapshot's view is taken.
     const least = this.#electionTimeoutMs / 4;
     // The timer and the turn that it delays may both notice the same stall.

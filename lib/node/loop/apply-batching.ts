@@ -44,13 +44,13 @@ export class ApplyBatching {
     const waitedMs = nowMs - this.#appliedMs;
     if (this.#streamAfter === null || waitedMs > 2 * MAX_WAIT_MS) this.#streamAfter = commitIndex;
     const isStream = applied - this.#streamAfter >= STREAM_ENTRIES;
-    if (isStream && waitedMs < MAX_WAIT_MS && this.#isUnobserved && this.#hasRoom(applied)) return true;
+    if (isStream && waitedMs < MAX_WAIT_MS && this.#isUnobserved() && this.#hasRoom(applied)) return true;
     this.#appliedMs = nowMs;
     return false;
   }
 
   /** A program may look at its own machine directly, and its answers must be compared without delay. */
-  get #isUnobserved(): boolean {
+  #isUnobserved(): boolean {
     const { core, loop, state, waiting } = this.#deps;
     if (core.role !== 'follower' || core.leader === 0) return false;
     return !loop.watched && waiting.count === 0 && state.effects === null;

@@ -23,6 +23,10 @@ class AverageCost {
   #meanMs = 0;
   #previousMs = 0;
 
+  get isEmpty(): boolean {
+    return this.#count === 0;
+  }
+
   get isKnown(): boolean {
     return this.#totalMs >= EVIDENCE_MS || this.#count >= EVIDENCE_COMMANDS;
   }
@@ -78,6 +82,8 @@ export class CommandCosts implements CommandTimer {
 
   /** Returns the end of the first frames in `bytes[start, end)` that fit into one entry. The first frame always fits. */
   entryEnd(bytes: Uint8Array, start: number, end: number): number {
+    // The commands of the built-in data types are never timed.
+    if (this.#overall.isEmpty) return end;
     let totalMs = 0;
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);

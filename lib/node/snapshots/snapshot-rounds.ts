@@ -163,7 +163,7 @@ export class SnapshotRounds {
       index === applier.applied &&
       index > notice.stored &&
       !snapshots.isRunning &&
-      index > this.#stored;
+      index > this.#stored();
     if ((isNext || isHere) && !this.#isLeaving) this.#enter(index);
     wake();
   }
@@ -181,7 +181,12 @@ export class SnapshotRounds {
     const { core, snapshots, state } = this.#deps;
     if (this.#index === 0 && this.#heard.size === 0 && !state.savesByReference) return;
     if (this.#step === 'applying') this.#approach(now);
-    else if (core.role === 'leader' && core.lastIndex > this.#index && !snapshots.isRunning && this.#isAsked)
+    else if (
+      core.role === 'leader' &&
+      core.lastIndex > this.#index &&
+      !snapshots.isRunning &&
+      this.#isAsked()
+    )
       // No node has a later entry, and the notice travels ahead of those.
       this.#enter(core.lastIndex);
     if (this.#waiting !== null && !this.#waitsOn(this.#waiting.sinceMs)) this.#endWait();
@@ -192,7 +197,7 @@ export class SnapshotRounds {
   nextTurnMs(now: number): number {
     const { electionTimeoutMs, heartbeatMs } = this.#deps.options;
     const alignMs = this.#behindSinceMs + this.#pause * electionTimeoutMs;
-    return this.#isActive ? now + heartbeatMs / 2 : Math.max(alignMs, now + heartbeatMs);
+    return this.#isActive() ? now + heartbeatMs / 2 : Math.max(alignMs, now + heartbeatMs);
   }
 
   close(): void {
@@ -200,11 +205,11 @@ export class SnapshotRounds {
     this.#endWait();
   }
 
-  get #isActive(): boolean {
+  #isActive(): boolean {
     return this.#step === 'applying' || this.#step === 'writing' || this.isWaiting || this.isWanted;
   }
 
-  get #isAsked(): boolean {
+  #isAsked(): boolean {
     // The last round answers a request that was sent before it.
     for (const { index, wants, atMs } of this.#heard.values())
       if (wants && (index >= this.#index || this.#step === 'out') && atMs > this.#beganMs) return true;
@@ -217,7 +222,7 @@ export class SnapshotRounds {
   }
 
   /** A snapshot without page files holds up no replay. One on a nearly full disk is replaced too often to follow. */
-  get #stored(): Index {
+  #stored(): Index {
     const { latest } = this.#deps.log.snapshots;
     return latest?.pages === undefined || this.#deps.space.low ? 0 : latest.meta.index;
   }
@@ -293,7 +298,7 @@ export class SnapshotRounds {
   }
 
   #compare(now: number): void {
-    const own = this.#stored;
+    const own = this.#stored();
     let [newest, oldest] = [own, own];
     for (const { stored } of this.#heard.values()) {
       newest = Math.max(newest, stored);
@@ -314,12 +319,12 @@ export class SnapshotRounds {
   }
 
   #announce(now: number): void {
-    const [index, stored, sent] = [this.#index, this.#stored, this.#sent];
+    const [index, stored, sent] = [this.#index, this.#stored(), this.#sent];
     const phase = this.#step === 'applying' || this.#step === 'writing' ? 'busy' : this.#step;
     const wants = this.isWanted && phase !== 'busy';
     const isSame =
       index === sent.index && phase === sent.phase && wants === sent.wants && stored === sent.stored;
-    if (isSame && !(this.#isActive && this.#hasLasted(this.#sentMs, SILENCE / 4))) return;
+    if (isSame && !(this.#isActive() && this.#hasLasted(this.#sentMs, SILENCE / 4))) return;
     this.#sentMs = now;
     this.#send(this.#peers, (this.#sent = { index, phase, wants, stored }));
   }

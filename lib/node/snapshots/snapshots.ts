@@ -104,7 +104,9 @@ export class Snapshots {
   }
 
   get counts(): SnapshotCounts {
-    return { ...this.#counts, running: this.#running !== null };
+    // This is read in every turn. A spread that adds a property would make V8 create a new hidden class each time.
+    const { taken, failed, lastDurationMs } = this.#counts;
+    return { taken, failed, lastDurationMs, running: this.#running !== null };
   }
 
   get isRunning(): boolean {

@@ -93,12 +93,12 @@ export class ReadTurns {
    * Requests that wait for such an event are no work, and may stay for hours. If they counted, the idle consumers and
    * watches of one app could keep the node from reading anybody's larger requests. They have a limit of the same size.
    */
-  get #room(): number {
+  #room(): number {
     return this.#maxUnanswered - this.#unanswered + Math.min(this.#parked, this.#maxUnanswered);
   }
 
   #hasRoom(): boolean {
-    return this.#room > 0 && !this.#node.saturated;
+    return this.#room() > 0 && !this.#node.saturated;
   }
 
   #plan(): void {
@@ -115,7 +115,7 @@ export class ReadTurns {
       return;
     }
     const hadRoom = this.#hasRoom();
-    let room = this.#room;
+    let room = this.#room();
     let resumed = 0;
     for (; resumed < this.#size.count && room > 0 && this.waiting > 0 && this.#hasRoom(); resumed++) {
       const before = this.#unanswered;
