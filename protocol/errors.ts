@@ -1,6 +1,6 @@
 import { Status } from './constants.ts';
 
-/** What a caller knows after an error about whether the operation has happened. */
+/** Whether the operation that failed may have taken effect. */
 export type Outcome =
   /** The operation did not happen and never will. */
   | 'not_applied'
@@ -105,13 +105,13 @@ export interface CordwoodErrorOptions extends ErrorOptions {
  */
 export class CordwoodError extends Error {
   override readonly name = 'CordwoodError';
-  /** Stays the same in later versions, unlike the message. docs/errors.md lists all codes. */
+  /** The error code. Unlike the message, it is stable across versions. docs/errors.md lists all codes. */
   readonly code: ErrorCode;
   /** `unknown` only if the command may have been applied. */
   readonly outcome: Outcome;
   /**
-   * The msgpack bytes of an answer that arrived but cannot be decoded. If a pop fails like this, its value exists
-   * nowhere else.
+   * The msgpack bytes of an answer that arrived but could not be decoded. After a failed pop, these bytes are the
+   * only copy of the popped value.
    */
   declare readonly encoded?: Uint8Array;
   /** If several commands were sent with one call: the outcome of each, as in `Promise.allSettled`. */
@@ -129,13 +129,13 @@ export class CordwoodError extends Error {
       Object.setPrototypeOf(this, badOptionPrototype);
   }
 
-  /** For `instanceof`: a `BAD_OPTION` is a `TypeError`, too, and an object has only one prototype chain. */
+  /** Makes `instanceof CordwoodError` work for `BAD_OPTION` errors, which inherit from `TypeError` instead. */
   static override [Symbol.hasInstance](error: unknown): boolean {
     if (this === CordwoodError) return CordwoodError.is(error);
     return Function.prototype[Symbol.hasInstance].call(this, error);
   }
 
-  /** Recognises errors from every copy of this package. */
+  /** Returns whether `error` is a `CordwoodError`, even if another installed copy of this package created it. */
   static is(error: unknown): error is CordwoodError {
     return typeof error === 'object' && error !== null && brand in error;
   }

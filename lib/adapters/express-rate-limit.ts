@@ -15,7 +15,7 @@ const warn = warner('the rate limit could not refund a request');
 /** Options of a `RateLimitStore`. */
 export interface RateLimitStoreOptions {
   readonly client: Client;
-  /** Keeps the counts of several limiters apart. Default `rl:`. */
+  /** A key prefix that separates the counters of different limiters. Default `rl:`. */
   readonly prefix?: string | undefined;
   /**
    * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
@@ -24,7 +24,7 @@ export interface RateLimitStoreOptions {
   readonly syncMs?: number | undefined;
 }
 
-/** The requests of one key in its present window. */
+/** The hit count of one key in its current window. */
 export interface Hits {
   totalHits: number;
   resetTime: Date;

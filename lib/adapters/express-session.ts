@@ -24,16 +24,20 @@ export interface SessionStoreOptions {
   readonly client: Client;
   /** The sessions are in the map `session:PREFIX`. Default `sess`. */
   readonly prefix?: string | undefined;
-  /** The lifetime in seconds of a session whose cookie has none; default one day. A function decides for all sessions. */
+  /**
+   * The session lifetime in seconds. A number applies only to sessions whose cookie has no expiry; a function
+   * applies to all sessions. Default: one day.
+   */
   readonly ttl?: number | ((data: SessionData) => number) | undefined;
-  /** A request that does not change its session does not prolong it either. */
+  /** If true, a request that does not modify its session does not extend the session's lifetime. */
   readonly disableTouch?: boolean | undefined;
   /**
-   * Lets a read miss what other replicas changed within this many milliseconds, including a logout. The connected node then
-   * answers without asking the others. A session that is not found is looked up again linearizably. Default 0.
+   * Allows reads to be stale by up to this many milliseconds, so that the connected node can answer without a
+   * quorum. A read may then miss a change on another replica, including a logout. A session that is not found is
+   * looked up again with a linearizable read. Default 0.
    */
   readonly maxStalenessMs?: number | undefined;
-  /** Turns a session into text and back. Default `JSON`. */
+  /** Serializes and parses sessions. Default `JSON`. */
   readonly serializer?:
     | { parse(text: string): SessionData | Promise<SessionData>; stringify(data: SessionData): string }
     | undefined;
@@ -155,7 +159,10 @@ export class SessionStore extends session.Store {
     else await this.#map.delete(storedKey(id), { ifRevision });
   }
 
-  /** Prolongs a session. It neither brings back one that has ended, nor undoes a change by another request. */
+  /**
+   * Extends a session's lifetime. Never recreates an expired or destroyed session, or overwrites another request's
+   * change.
+   */
   override touch(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
     return answer(done, async () => {
       if (this.#options.disableTouch === true) return;

@@ -13,8 +13,8 @@ import { CLIENT, lifetime, originalKey, putOrForget, type Stored, storedKey, sto
 /** Options of `KeyvCordwood`. */
 export interface KeyvCordwoodOptions {
   /**
-   * Lets reads miss what others have written in the last so many milliseconds, so that the connected node can answer
-   * without a quorum. Reads always see this store's own writes. Default 0: reads are linearizable.
+   * Allows reads to be stale by up to this many milliseconds, so that the connected node can answer without a
+   * quorum. Reads always see this store's own writes. Default 0: reads are linearizable.
    */
   readonly maxStalenessMs?: number | undefined;
   /**
@@ -46,9 +46,9 @@ interface Target {
  * const keyv = new Keyv({ store: new KeyvCordwood(client, { maxBytes: 100_000_000 }) });
  */
 export class KeyvCordwood extends EventEmitter {
-  /** Keyv sets it. */
+  /** The Keyv namespace. Set by Keyv. */
   namespace: string | undefined;
-  /** Keyv offers `iterator` only for the dialects that it knows. */
+  /** Declares the Redis dialect, because Keyv offers `iterator` only for dialects that it recognizes. */
   opts: { dialect: string; url: string } = { dialect: 'redis', url: '' };
   readonly #client: Client;
   readonly #maxBytes: number | undefined;
@@ -127,7 +127,7 @@ export class KeyvCordwood extends EventEmitter {
     return this.#own.write(key, () => map.delete(storedKey(key)));
   }
 
-  /** Resolves to whether any of the keys was there. */
+  /** Deletes the keys, and resolves to whether any of them existed. */
   async deleteMany(keys: readonly string[]): Promise<boolean> {
     const { map } = this.#target;
     const results = await (keys.length <= CALLS_AT_ONCE

@@ -19,7 +19,7 @@ import { ANY_TEXT, CLIENT, storedKey, warner } from './shared.ts';
 
 /** Options of `createAdapter`. */
 export interface SocketAdapterOptions {
-  /** Keeps the servers of several apps apart. */
+  /** A name that separates the Socket.IO servers of different applications. */
   readonly key?: string | undefined;
   /**
    * With `false`, events bypass the log, as with the Redis adapter: they are not written to disk, need no majority, and
@@ -27,15 +27,19 @@ export interface SocketAdapterOptions {
    * and the results of `fetchSockets`, including handshake cookies, are written to the log and the continuous backup.
    */
   readonly durable?: boolean | undefined;
-  /** `fetchSockets` and acknowledgements go on without a server that does not answer for this long. Default 3000. */
+  /**
+   * How long `fetchSockets` and acknowledgements wait for an unresponsive server before they continue without it.
+   * Default 3000.
+   */
   readonly silenceMs?: number | undefined;
-  /** Called if an event may not have reached the other servers, or this one. Default: a process warning. */
+  /** Called if an event may have been lost on its way to or from the other servers. Default: emit a process warning. */
   readonly onError?: ((error: unknown) => void) | undefined;
 }
 
 /**
- * Lets rooms, broadcasts and acknowledgements reach the sockets of all servers. A server's own sockets get an event at once,
- * also without a majority. With the default options, the others miss it if there is no majority within the client's timeout.
+ * Creates an adapter that makes rooms, broadcasts and acknowledgements work across all servers. A server's own
+ * sockets receive an event immediately, even without a quorum. With the default options, the sockets of other
+ * servers miss the event if no quorum is available within the client's timeout.
  *
  * @example
  * const io = new Server(httpServer, { adapter: createAdapter(client) });

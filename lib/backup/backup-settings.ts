@@ -23,13 +23,19 @@ export interface BackupSettings {
   readonly url?: string | undefined;
   /** Instead of `url`: a store of your own. */
   readonly store?: BackupStore | undefined;
-  /** A file of keys, one a line, each 32 bytes in hex or base64. The first encrypts. Default: no encryption. */
+  /**
+   * A file with one encryption key per line, each 32 bytes in hex or base64. The first key is used to encrypt.
+   * Default: no encryption.
+   */
   readonly keyFile?: string | undefined;
-  /** Instead of `keyFile`: its text. */
+  /** The contents of a key file, as an alternative to `keyFile`. */
   readonly key?: string | undefined;
   /** How far back a restore can go. Default: seven days. */
   readonly keepMs?: number | undefined;
-  /** The least time between two uploads of the log, and so about what is lost with all disks. Default 750. */
+  /**
+   * The minimum interval between log uploads. If all disks are lost, the writes of about this period are lost.
+   * Default 750.
+   */
   readonly intervalMs?: number | undefined;
   /**
    * For S3: called before each request, so it should cache. AWS's credential providers fit: after S3 has rejected the
@@ -39,19 +45,21 @@ export interface BackupSettings {
    */
   readonly credentials?: (() => S3Credentials | Promise<S3Credentials>) | undefined;
   /**
-   * For a single node without a lasting disk: if `dataDir` is empty, restore the latest state first, and stop the node that
-   * had it. A crash then loses the writes of the last `intervalMs`. A directory must have a folder `histories`, which shows
-   * that it is mounted. Default false.
+   * For a single node without a persistent disk: if `dataDir` is empty, restores the latest state at startup, and
+   * stops the node that previously held that state. A crash then loses the writes of the last `intervalMs`. A
+   * backup directory must contain a `histories` subdirectory, which shows that its volume is mounted. Default
+   * false.
    */
   readonly restoreIfEmpty?: boolean | undefined;
   /**
-   * With `restoreIfEmpty` and a machine of your own: start even if the commands in the backup now answer or write something else
-   * than when they ran. The data then differs from what clients were told. Default false.
+   * With `restoreIfEmpty` and a custom machine: start even if replaying the backup's commands produces different
+   * results or writes than the original execution. The data then differs from what clients were told. Default
+   * false.
    */
   readonly acceptOtherReplay?: boolean | undefined;
   /**
-   * Begin no empty cluster while the backup has data or cannot be read: the start waits until `cordwood restore` has filled
-   * `dataDir`. Default false: the cluster begins empty, and warns.
+   * Prevents the creation of an empty cluster while the backup contains data or cannot be read: startup waits until
+   * `cordwood restore` has filled `dataDir`. Default false: the cluster starts empty, with a warning.
    */
   readonly waitForRestore?: boolean | undefined;
 }

@@ -44,9 +44,10 @@ import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
  * A client of a cluster. It finds the leader, follows it when leadership changes, and retries where that is safe: with
  * a session (the default), every command runs at most once, however often it is sent.
  *
- * Every call rejects with a `CordwoodError` whose `outcome` tells whether the command may have run. Commands made
- * without awaiting the ones before are sent and run in that order, unless one has to be sent again or, without a
- * session, its node falls silent. Request bodies are copied before a method returns.
+ * A failed call rejects with a `CordwoodError` whose `outcome` tells whether the command may have been applied.
+ * Pipelined commands (issued without awaiting earlier ones) are sent and applied in call order, unless a command
+ * has to be resent or, without a session, the connected node stops responding. Request bodies are copied before a
+ * method returns.
  *
  * @example
  * await using client = await Client.connect({ addresses: ['127.0.0.1:12380', '127.0.0.1:22380'] });
@@ -90,10 +91,10 @@ export class Client extends StackClient {
   }
 
   /**
-   * Runs `work`, and makes all its changes or none, as if nothing else had happened meanwhile (strict
-   * serializability). All its reads see the same revision. If it writes, and something that it has read has
-   * changed by then, `work` runs again, so it should have no side effects. It runs in this process, and may use
-   * clocks and random numbers. Resolves to its result, or rejects with what it has thrown.
+   * Runs `work` as an atomic, strictly serializable transaction. All reads see the same revision. If the
+   * transaction writes, and data that it read has changed before the commit, `work` is retried, so it should have
+   * no side effects. `work` runs in this process, and may use clocks and random numbers. Resolves to the result of
+   * `work`, or rejects with the error that it threw.
    *
    * @throws CordwoodError `CONFLICT` after `maxAttempts` or for a lost lock or job, `TIMEOUT`, `LIMIT`, `TOO_LARGE`
    * @example
@@ -124,7 +125,10 @@ export class Client extends StackClient {
     name: string,
     options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value> & MapOptions,
   ): ReplicatedMap<ReadBack<Input, Value>, Input>;
-  /** Returns a handle for one map, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
+  /**
+   * Returns a handle for one map. The handle validates values against a Standard Schema, and rejects invalid values
+   * with `BAD_OPTION`.
+   */
   map<Input, Value>(
     name: string,
     options: WithSchema<Input, Value> & MapOptions,
@@ -216,7 +220,10 @@ export class Client extends StackClient {
     name: string,
     options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>,
   ): JobQueue<ReadBack<Input, Value>, Result, Input>;
-  /** Returns a handle for one queue, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
+  /**
+   * Returns a handle for one queue. The handle validates values against a Standard Schema, and rejects invalid
+   * values with `BAD_OPTION`.
+   */
   queue<Input, Value, Result = unknown>(
     name: string,
     options: WithSchema<Input, Value>,
@@ -234,10 +241,10 @@ export class Client extends StackClient {
   }
 
   /**
-   * Runs `work` at the times of a cron expression, in one of the programs that make this call. Resolves as soon as
-   * the cluster has the schedule; this client then acts as one of the job's workers until it is closed. After an
-   * outage, `work` runs once for all times that were missed. If it throws or its process dies, it runs again, like
-   * any job of a queue.
+   * Runs `work` on a cron schedule. Each run executes in one of the processes that make this call. Resolves as soon
+   * as the cluster has stored the schedule; this client is then one of the job's workers until it is closed. After
+   * an outage, `work` runs once, regardless of how many runs were missed. If `work` throws or its process dies, the
+   * run is retried like any other job.
    *
    * @example
    * await client.cron('0 3 * * *', { tz: 'Europe/Berlin' }, () => sendReports());

@@ -32,7 +32,8 @@ export class RaftNode extends EngineNode {
     options: Omit<NodeOptions, 'machine'> & Partial<Pick<NodeOptions, 'machine'>>,
   ): Promise<RaftNode>;
   /**
-   * Starts one of several replicas that have the same settings. In a new cluster, it resolves when all voters have met.
+   * Starts one of several replicas that have the same settings. In a new cluster, resolves when all voters have
+   * discovered each other.
    *
    * @example
    * const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: 'data' });
@@ -49,7 +50,7 @@ export class RaftNode extends EngineNode {
     return startNode(options as EngineOptions, (driver) => new RaftNode(driver), defaults, open);
   }
 
-  /** The status of this node's CRDTs; null if it can have none. */
+  /** The status of this node's CRDTs; null if the node does not support CRDTs. */
   merged(): ServiceStatus | null {
     return this.serviceStatus('merged');
   }

@@ -43,9 +43,9 @@ const ASK_MACHINE_MS = 1000;
 
 /** The answer of a state machine. */
 export interface Answer {
-  /** Below 64; `Status.ok` is 0. */
+  /** The status code that the state machine returned, always below 64. `Status.ok` is 0. */
   readonly status: number;
-  /** A copy that belongs to the caller. */
+  /** The response body. It is a copy, so the caller may keep or modify it. */
   readonly body: Uint8Array;
 }
 
@@ -116,7 +116,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     this.warnsOfDropped = runtime === systemRuntime;
   }
 
-  /** Id of the cluster; null before the first connection. */
+  /** The cluster ID; null before the first connection. */
   get clusterId(): string | null {
     return this.#dispatcher.link.clusterId;
   }
@@ -143,8 +143,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   /**
-   * Whether a call made now would have to wait in the client because the wire is full, or would be refused because the
-   * client's memory is full.
+   * Whether the client is applying backpressure: a new call would be queued because the limit on requests in flight
+   * has been reached, or rejected because the client's memory limit has been reached.
    */
   get saturated(): boolean {
     return this.#dispatcher.calls.saturated;
@@ -160,17 +160,16 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return this.whenWritable(signal);
   }
 
-  /** Resolves when all calls made so far have ended, whatever their outcome. It does not wait for idle workers. */
+  /** Resolves when all calls made so far have settled, whatever their outcome. Does not wait for idle workers. */
   drain(): Promise<void> {
     this.#dispatcher.maker.makeDeferred();
     return this.#dispatcher.calls.drained();
   }
 
   /**
-   * Ends the client. Workers of queues first finish their jobs or give them back (`closeGraceMs`). Then, or at once if there
-   * are none, calls that have not ended reject with `CLOSED`. Call `drain` first to let them end. A command
-   * that was sent may have run; its error then has the outcome `unknown`. If there are such commands, a process warning
-   * says so.
+   * Closes the client. Queue workers, if any, first finish or release their jobs (`closeGraceMs`). Pending calls
+   * then reject with `CLOSED`; call `drain` first to let them complete. A pending command that was already sent may
+   * have been applied: its error has the outcome `unknown`, and the client emits a process warning.
    */
   async close(): Promise<void> {
     const closing = this.closeHooks.run();
@@ -202,21 +201,24 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     await this.close();
   }
 
-  /** Sends a command as bytes, and resolves to the answer once the machine has applied it. `send` does so with values. */
+  /**
+   * Sends a command as bytes, and resolves to the answer once the machine has applied the command. For JavaScript
+   * values, use `send`.
+   */
   command(body: Uint8Array, options?: TakeOptions): Promise<Answer> {
     if (!isBytes(body)) return Promise.reject(notBytes('command', body));
     return this.#requests.write(options, body.length, decodeAnswer, (out) => out.bytes(body));
   }
 
-  /** Sends a query as bytes, and resolves to the answer of the machine. `ask` does so with values. */
+  /** Sends a query as bytes, and resolves to the machine's answer. For JavaScript values, use `ask`. */
   query(body: Uint8Array, options?: QueryOptions): Promise<Answer> {
     if (!isBytes(body)) return Promise.reject(notBytes('query', body));
     return this.#requests.read(options, body.length, decodeAnswer, (out) => out.bytes(body));
   }
 
   /**
-   * Writes: the machine applies `command` on every node, and the promise resolves to the result. Any status but `ok` is an
-   * error. `Result` is what the caller expects; it is not checked. `command` does the same with bytes.
+   * Sends a command, which the machine applies on every node, and resolves to the result. Rejects if the status is
+   * not `ok`. The type `Result` is not checked at run time. For raw bytes, use the method `command`.
    *
    * @example
    * const total = await client.send<number>({ name: 'visits', by: 1 });
@@ -228,12 +230,12 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   /**
-   * Sends many commands at once, as calls of `send` without waiting in between would, at a fraction of their cost.
-   * Resolves to the results, in the order of the commands. They run in this order, each by itself: one may fail and the
-   * next succeed.
+   * Sends a batch of commands. This is equivalent to pipelined calls of `send`, but much cheaper. Resolves to the
+   * results in command order. The commands are applied in that order, but not atomically: one may fail and the next
+   * succeed.
    *
-   * If any command fails, it rejects with the error of the first that did, and `error.results` tells the outcome of
-   * each.
+   * If any command fails, the call rejects with the first failed command's error, and `error.results` contains the
+   * outcome of every command.
    *
    * @example
    * const totals = await client.sendMany<number>(visits.map((name) => ({ name, by: 1 })));
@@ -242,7 +244,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return this.#requests.writeMany(commands, options, decodeAnswerValue as Decode<Result>, writeValue);
   }
 
-  /** Reads: the machine answers `query` and changes nothing. `query` does the same with bytes. */
+  /** Sends a read-only query, and resolves to the machine's answer. For raw bytes, use the method `query`. */
   ask<Answer = unknown>(query: unknown, options?: QueryOptions): Promise<Answer> {
     return this.#requests.read(options, 64, decodeAnswerValue as Decode<Answer>, (out) => {
       writeValue(out, query);

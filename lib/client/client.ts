@@ -80,8 +80,8 @@ export class Client extends ClientCore {
   }
 
   /**
-   * Returns the calls of a machine that `defineMachine` made with `collections`. They go through this client, and know
-   * what each command and query takes and returns.
+   * Returns a typed client for a machine that `defineMachine` created with `collections`. Its calls are sent
+   * through this client, and have the input and result types of the machine's commands and queries.
    *
    * @param _machine the machine, or the function that makes it. Only its type is used: if the node runs in another
    * program, write `client.for<typeof machine>()`

@@ -16,37 +16,40 @@ export interface ChangeCallOptions extends CommandOptions {
   readonly dryRun?: boolean | undefined;
   /** Proceed even if too few voters would be alive or have disk space, or if a moved member does not answer. */
   readonly force?: boolean | undefined;
-  /** Refuse with `CONFIG_MISMATCH` if another configuration is in force. */
+  /** Fail with `CONFIG_MISMATCH` unless the current configuration has this log index. */
   readonly expectedConfigIndex?: number | undefined;
 }
 
 export interface NewMember {
   readonly id: number;
-  /** `host:port` where the other nodes reach it. */
+  /** The new node's peer address (`host:port`), to which the other nodes connect. */
   readonly address: string;
   /** Keep the node a learner: it stores the log but does not vote. Default false. */
   readonly learner?: boolean | undefined;
-  /** The place that may fail as a whole together with this node, such as a rack or a data center. */
+  /** The node's failure domain, such as a rack or a data center. */
   readonly zone?: string | undefined;
 }
 
-/** A member's new address or zone. What is left out stays unchanged. */
+/** A member's new address or zone. Omitted fields stay unchanged. */
 export interface MemberPlace {
   readonly id: number;
   readonly peerAddress?: string | undefined;
   readonly zone?: string | undefined;
 }
 
-/** The quorum settings, while the members stay the same. */
+/** A change of the quorum settings that neither adds nor removes members. */
 export interface QuorumChange extends QuorumSettings {
   /** New zones, and new addresses of members that have moved. */
   readonly members?: readonly MemberPlace[] | undefined;
 }
 
 export interface ReplacementNode {
-  /** Number of the new node. Default: the only node that waits to be added. */
+  /** The ID of the new node. Default: the only node that is waiting to be added. */
   readonly by?: number | undefined;
-  /** `host:port` where the other nodes reach it. Default: the address that the node announces while it waits. */
+  /**
+   * The new node's peer address (`host:port`). Default: the address that the node announces while it waits to be
+   * added.
+   */
   readonly address?: string | undefined;
 }
 
@@ -56,9 +59,9 @@ type Send = (request: object, route: AdminRoute, options: CallOptions | undefine
 const CHANGE_TIMEOUT_MS = 60_000;
 
 /**
- * Manages the members and the leader of a cluster. It is safe to repeat a change: steps that are already done are skipped,
- * and the answer describes the final state. With an `idempotencyKey`, a repeat gets the first answer instead, and cannot
- * undo a later change.
+ * Manages the membership and leadership of a cluster. A change is safe to retry: completed steps are skipped, and
+ * the result describes the final state. With an `idempotencyKey`, a retry returns the original result instead, and
+ * cannot undo a later change.
  *
  * Errors besides those of every call: `CHANGE_PENDING`, `CONFIG_MISMATCH`, `WOULD_LOSE_QUORUM`, `ID_RETIRED`,
  * `NOT_EMPTY`, `UNREACHABLE`, `WRONG_CLUSTER`, `WRONG_NODE`, `BAD_OPTION`.
@@ -85,7 +88,10 @@ export class ClusterAdmin {
     return this.#send({ op: 'explain' }, 'adminQuestion', options) as Promise<Explanation>;
   }
 
-  /** Lists the queues of all data types as the leader sees them, with their workers and troubles, the worst first. */
+  /**
+   * Lists the queues of all data types as the leader sees them, with their workers and problems. The least healthy
+   * queue comes first.
+   */
   work(filter: WorkFilter = {}, options?: CallOptions): Promise<WorkList> {
     return this.#send({ ...filter, op: 'work' }, 'adminQuestion', options) as Promise<WorkList>;
   }
@@ -100,14 +106,15 @@ export class ClusterAdmin {
     return this.#change({ op: 'promote', id }, options);
   }
 
-  /** Removes a member permanently. Its number cannot be used again. */
+  /** Removes a member permanently. Its node ID cannot be reused. */
   remove(id: number, options?: ChangeCallOptions): Promise<ChangeResult> {
     return this.#change({ op: 'remove', id }, options);
   }
 
   /**
-   * Puts a new node in the place of member `id`, which is removed permanently: first as a learner, and once it has caught
-   * up, both change in one step. The new node is the one that waits to be added, unless `replacement` names it.
+   * Replaces member `id` with a new node. The new node joins as a learner. Once it has caught up, it takes the old
+   * member's place and the old member is permanently removed, in one step. Unless `replacement` specifies a node,
+   * the node that is waiting to be added is used.
    */
   replace(id: number, replacement: ReplacementNode = {}, options?: ChangeCallOptions): Promise<ChangeResult> {
     return this.#change({ op: 'replace', id, ...replacement }, options);
@@ -124,8 +131,9 @@ export class ClusterAdmin {
   }
 
   /**
-   * Finalizes an upgrade: activates every feature of the nodes' version. After that, no node can go back to a version without
-   * them. Fails with `UNSUPPORTED` while a member is older or out of reach.
+   * Finalizes an upgrade by activating every feature of the nodes' version. Afterwards, no node can be rolled back
+   * to a version without those features. Fails with `UNSUPPORTED` while a member runs an older version or is
+   * unreachable.
    */
   activateFeatures(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<ActivationResult> {
     return this.#change({ op: 'activate' }, options);
@@ -140,15 +148,15 @@ export class ClusterAdmin {
   }
 
   /**
-   * Gives up the pages of keys and the jobs that no member can read, so that they count as absent. Fails
-   * with `UNREACHABLE` while a member is down that may have a copy.
+   * Discards the data pages and jobs that no member can read. The affected keys and jobs are then treated as
+   * absent. Fails with `UNREACHABLE` while a member that may have a copy is down.
    */
   discardLost(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<DiscardResult> {
     // A second attempt would report that nothing was lost.
     return this.#change({ op: 'discard' }, options, options?.dryRun !== true);
   }
 
-  /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */
+  /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the new leader's ID. */
   async transferLeadershipTo(target?: number, options?: CommandOptions): Promise<number> {
     // Without a target, a second attempt would move leadership on once more.
     const route = target === undefined ? 'adminOnce' : 'adminChange';

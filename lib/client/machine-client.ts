@@ -3,7 +3,10 @@ import type { ClientCore } from './client-core.ts';
 import type { CallOptions, CommandOptions, QueryOptions } from './options.ts';
 import { asSchema, sendChecked, type StandardSchema } from '../util/standard-schema.ts';
 
-/** Standard Schemas for the inputs of commands, by their names. The output of each must be what its command takes. */
+/**
+ * Standard Schemas for command inputs, by command name. Each schema's output type must match the command's input
+ * type.
+ */
 export type CommandSchemas<Machine> = {
   readonly [Name in NamesOf<CommandsOf<Machine>>]?: StandardSchema<
     unknown,
@@ -18,8 +21,7 @@ export type CommandInput<Machine, Schemas, Name extends NamesOf<CommandsOf<Machi
     : InputOf<CommandsOf<Machine>[Name]>;
 
 /**
- * The calls of a client to a machine with named commands and queries, with the types of their inputs and results. Made
- * by `Client.for`.
+ * A typed client for a machine with named commands and queries. Created by `Client.for`.
  *
  * @example
  * const bank = client.for(bankMachine);
@@ -88,8 +90,8 @@ export class MachineClient<Machine, Schemas = unknown> {
   }
 
   /**
-   * Returns a client of the same machine that refuses inputs that do not fit with `BAD_OPTION`, and sends the schemas'
-   * outputs.
+   * Returns a client for the same machine that validates command inputs against the schemas. The client rejects
+   * invalid input with `BAD_OPTION`, and otherwise sends the schema's output.
    *
    * @example
    * const bank = client.for(bankMachine).withSchemas({ deposit: Deposit });

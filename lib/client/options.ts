@@ -23,8 +23,8 @@ import { type TokenOption, type TokenSource, tokenSource } from './security/toke
 /** Options of `Client.connect`. */
 export interface ClientOptions {
   /**
-   * Client addresses (`host:port`) of some nodes. The client learns the others from them. `https://` before one means that
-   * all connections are encrypted.
+   * Client addresses (`host:port`) of one or more nodes, from which the client discovers the other nodes. If any
+   * address starts with `https://`, all connections use TLS.
    */
   readonly addresses: readonly string[];
   /** How long a call may take, retries included. Default 5000. */
@@ -36,7 +36,7 @@ export interface ClientOptions {
    * once. Without a session the client does not resend it, and its outcome is `unknown`.
    */
   readonly session?: boolean | undefined;
-  /** How long the cluster keeps the session of a silent client. Default 10 minutes. */
+  /** How long the cluster keeps the session of an inactive client. Default 10 minutes. */
   readonly sessionTtlMs?: number | undefined;
   /** Connect to the leader (the default), or stay with the first node that answers; followers forward requests. */
   readonly preferLeader?: boolean | undefined;
@@ -51,28 +51,32 @@ export interface ClientOptions {
   readonly maxQueuedBytes?: number | undefined;
   /** Largest answer the client accepts. Default 64 MiB. */
   readonly maxResponseBytes?: number | undefined;
-  /** If a connection with open requests is silent for this long, the client tries another node. Default 500. */
+  /**
+   * If a connection with pending requests receives nothing for this long, the client tries another node. Default
+   * 500.
+   */
   readonly stallMs?: number | undefined;
   /**
-   * In a steady stream of commands that do not wait for each other's answers, one may wait about this long for the next
-   * ones, so that they share their syncs. That saves the nodes CPU, and costs latency. Default 0, at most 10.
+   * Batching delay. In a steady stream of pipelined commands, a command may wait about this long for later
+   * commands, so that they share an fsync. This reduces the nodes' CPU usage and increases latency. Default 0, at
+   * most 10.
    */
   readonly lingerMs?: number | undefined;
   /**
-   * Encrypts all connections. `true` and `https://` accept nodes whose certificate comes from a public CA; `ca` names
-   * others.
+   * Enables TLS for all connections. With `true` or an `https://` address, the client trusts certificates from
+   * public CAs. Use `ca` to specify other CAs.
    */
   readonly tls?: boolean | ClientTlsOptions | undefined;
   /**
-   * Logs the client in: a token, or a function that returns one for each connection. It is sent only if the node asks for
-   * it, and only over TLS or within this host.
+   * The authentication token, or a function that returns a token for each connection. The token is sent only if the
+   * node requests it, and only over TLS or to a node on this host.
    */
   readonly token?: TokenOption | undefined;
   /** A file with the token, read again for each connection. */
   readonly tokenFile?: string | undefined;
   /**
-   * The namespace whose data the client uses. A token or certificate that is confined to one needs no such option, and is
-   * refused with another. Default: that one, or else `default`.
+   * The namespace whose data the client uses. If the client's token or certificate is confined to a namespace, that
+   * namespace is the default and any other is rejected. Otherwise the default is `default`.
    */
   readonly namespace?: string | undefined;
   /** Aborts `connect`. It has no effect once the client is connected. */
@@ -83,7 +87,10 @@ export interface ClientOptions {
 export interface CallOptions {
   /** Stops waiting for the answer. The command may still run: see `error.outcome`. */
   readonly signal?: AbortSignal | undefined;
-  /** How long the call may take, retries included, besides the time that a rate holds it back. Default: the client's. */
+  /**
+   * How long the call may take, including retries but excluding time spent throttled by a rate limit. Default: the
+   * client's `timeoutMs`.
+   */
   readonly timeoutMs?: number | undefined;
   /** @internal The command renews a lease, so it overtakes the calls that a rate holds back. */
   readonly isRenewal?: boolean | undefined;
@@ -105,12 +112,12 @@ export interface CommandOptions extends CallOptions {
 /** Options of a `pop`. */
 export interface TakeOptions extends CommandOptions {
   /**
-   * How long to wait until there is something to take, in milliseconds, at most a day. Clients that wait are served in
-   * the order in which they came. If nothing comes, the command is not sent, and the call ends as if it had found
-   * nothing. `timeoutMs` starts after this time. Default: do not wait.
+   * How long to wait for a value to become available, in milliseconds, at most one day. Waiting clients are served
+   * in arrival order. If no value arrives, the command is not sent, and the call completes as if it had found
+   * nothing. `timeoutMs` starts after this wait. Default: do not wait.
    *
-   * `signal` ends the wait. Once the command has been sent, the call waits for its answer anyway, because the value
-   * that it has taken exists nowhere else.
+   * `signal` aborts the wait. Once the command has been sent, the call waits for the answer even if `signal`
+   * aborts, because the answer contains the only copy of the removed value.
    */
   readonly waitMs?: number | undefined;
 }

@@ -4,31 +4,31 @@ import type { ReadViews } from './read-views.ts';
 import type { Topics } from './topics.ts';
 import type { WriteHolds } from './write-holds.ts';
 
-/** Facts about the command that is being applied. They are the same on every replica. */
+/** Metadata about the command that is being applied. It is the same on every node. */
 export interface ApplyMeta {
   /** Index of the log entry that contains the command. Many commands can share one entry. */
   readonly index: number;
   /**
-   * The cluster's clock in milliseconds since 1970, stamped by the leader. It never decreases and is equal on every
-   * replica. It runs by elapsed time, so it does not follow wall clocks that are set.
+   * The cluster time in milliseconds since 1970, assigned by the leader. It never decreases and is the same on
+   * every node. It advances with elapsed time, and does not follow adjustments of the wall clock.
    */
   readonly timeMs: number;
   /**
-   * Number of this change: it only increases, and is the same on every replica. Each command and each call of `tick`
-   * has its own. 0 until the cluster numbers its changes (docs/internals/parts.md, "Levels"). Absent only if the
-   * machine is called by code other than a node.
+   * The revision of this change, which only increases and is the same on every node. Each command and each call of
+   * `tick` has its own revision. 0 until the cluster has activated revisions (docs/internals/parts.md, "Levels").
+   * Absent only if the machine is called by code other than a node.
    */
   readonly revision?: number;
 }
 
-/** Facts about a change in a cluster that numbers its changes. */
+/** Metadata about a change in a cluster that has activated revisions. */
 export interface ChangeMeta extends ApplyMeta {
   readonly revision: number;
   /** @internal In a transaction: the parts whose timers wait. What they would have removed by now is still there. */
   readonly heldTimers?: readonly string[];
 }
 
-/** Facts about a query. */
+/** Metadata about a query. */
 export interface QueryMeta extends ChangeMeta {
   /** @internal If the query has waited: the revision up to which there was nothing new for it. */
   readonly checked?: number;
@@ -41,20 +41,23 @@ export interface QueryMeta extends ChangeMeta {
 /** @internal The facts for a query whose caller is not a node, and passes none. */
 export const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 
-/** Facts about a call of `tick`. */
+/** Metadata about a call of `tick`. */
 export interface TickMeta extends ChangeMeta {
   /**
-   * Whether a new leader has just taken over. The cluster may have been without a leader for some time, when clients
-   * could not renew anything. So prolong what has expired by now instead of ending it.
+   * Whether a new leader has just taken over. Clients could not renew leases while the cluster had no leader, so if
+   * this is true, extend overdue leases instead of expiring them.
    */
   readonly newLeader: boolean;
 }
 
-/** How much is available for one command, see `StateMachine.stock`. */
+/** The availability of items for a command that takes them, such as a pop. See `StateMachine.stock`. */
 export interface Stock {
-  /** The number of such commands that could each take something now. */
+  /** The number of such commands that could each take an item now. */
   readonly ready: number;
-  /** How much such commands have taken on this node so far. Only differences matter. */
+  /**
+   * A running total of the items that such commands have taken on this node. Only differences between readings
+   * matter.
+   */
   readonly taken: number;
   /** @internal Whether only so many things may be taken at a time, so that finishing one can make another ready. */
   readonly isLimited?: boolean;
@@ -63,33 +66,34 @@ export interface Stock {
 }
 
 /**
- * Tries the steps of one transaction, see `StateMachine.dryRun`. Both methods return `ok` or write a refusal and return
- * its status. They return null for an operation that cannot be such a step.
+ * Validates the steps of one transaction: see `StateMachine.dryRun`. Each method returns `ok`, or writes an error
+ * to `out` and returns its status. It returns null for an operation that is not valid as that kind of step.
  */
 export interface DryRun {
   /** Checks a condition. All conditions come before the first change. */
   condition(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null;
   /**
-   * Checks that `apply` would carry out this command after those that were tried before it. If `apply` then refuses it,
-   * half of a transaction remains. When in doubt, refuse.
+   * Checks that `apply` would accept this command after the commands that were already checked. If the check passes
+   * but `apply` rejects the command, the transaction is left partially applied. When in doubt, reject the command
+   * here.
    */
   change(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null;
 }
 
 /**
- * What a machine does at times of the day. Replicas cannot compute such times: their wall clocks differ, and so does
- * their data about time zones. So only the leader asks the calendar, and sends what it has computed as commands. A
- * calendar changes nothing in the state, and must not throw.
+ * Schedules a machine's commands by wall-clock time. Nodes cannot compute such times deterministically, because
+ * their clocks and time zone data differ. Therefore only the leader consults the calendar, and replicates the
+ * resulting commands. A calendar must not modify the state or throw.
  */
 export interface Calendar {
-  /** Whether there is nothing to ask for. Read in each turn of the leader, so it must be cheap. */
+  /** Whether nothing is scheduled. The leader reads this in every iteration of its loop, so it must be cheap. */
   readonly isEmpty: boolean;
   /** When `commandsAt` may have commands again, in milliseconds since 1970. */
   readonly nextMs: number;
   /**
-   * Returns the commands that are due at `wallMs`, the time that most nodes agree on. A command may run twice, or on a
-   * later state than this one, so it must name what it expects. Must be cheap if nothing is due.
-   * `clusterMs` is the cluster's clock at the same moment.
+   * Returns the commands that are due at `wallMs`, the wall-clock time on which most nodes agree. A command may be
+   * applied twice, or to a later state, so it must include its preconditions. This method must be cheap if nothing
+   * is due. `clusterMs` is the cluster time at the same moment.
    */
   commandsAt(wallMs: number, clusterMs?: number): readonly Uint8Array[];
 }
@@ -200,7 +204,7 @@ export interface MachineCore {
   restore(chunks: AsyncIterable<Uint8Array>, version: number): Promise<void>;
 }
 
-/** Optional members with which a machine acts when no client does. */
+/** Optional members for time-driven changes, which need no client request. */
 export interface MachineTimers {
   /**
    * Returns when `tick` is due, on the cluster's clock in milliseconds since 1970; null if nothing is due. Called after
@@ -209,29 +213,31 @@ export interface MachineTimers {
   dueMs?(): number | null;
 
   /**
-   * Called on every replica at the same place in the log, once the cluster's clock has passed `dueMs`: before the
-   * commands of the next entry, or by itself if no command comes. It is also called once for each new leader, whether
-   * or not anything is due. It follows the rules of `apply`. Handle a limited number of items in each call: if more is
+   * Called on every node at the same log position once the cluster time has passed `dueMs`: before the commands of
+   * the next entry, or separately if no command arrives. Also called once for each new leader, whether or not
+   * anything is due. The rules of `apply` hold here too. Handle a limited number of items per call: if more are
    * due, the next call follows soon.
    */
   tick?(meta: TickMeta): void;
 
-  /** Lets things happen by the wall clock, such as cron jobs. */
+  /** Schedules commands by wall-clock time, for example for cron jobs. */
   readonly calendar?: Calendar | undefined;
 }
 
 /** Optional members with which clients wait instead of polling. */
 export interface MachineWaiting {
   /**
-   * Returns for how long the answer to the query in `bytes[start, end)` should wait for something new, in milliseconds;
-   * 0: not at all. Called for queries of the level `local`, and again after changes. `checked` is the revision at the
-   * previous call, at first 0. This allows clients to follow changes without polling. An error counts as 0.
+   * Returns how many milliseconds the query in `bytes[start, end)` should wait for new data, or 0 to answer
+   * immediately. This lets clients watch for changes without polling. Called for queries at read level `local`, and
+   * again after changes. `checked` is the revision at the previous call, or 0 on the first call. A thrown error is
+   * treated as 0.
    */
   waitMs?(bytes: Uint8Array, start: number, end: number, checked: number): number;
 
   /**
-   * Returns how much is available for the command in `bytes[start, end)`; null if clients cannot wait for it. The
-   * leader calls this for clients that wait until there is something to take (`waitMs` of a call), so it must be cheap.
+   * Returns how many items are available to the command in `bytes[start, end)`; null if the command does not
+   * support waiting. The leader calls this for clients that are waiting for an item (the call option `waitMs`), so
+   * it must be cheap.
    */
   stock?(bytes: Uint8Array, start: number, end: number): Stock | null;
 }
@@ -239,42 +245,43 @@ export interface MachineWaiting {
 /** Optional members that tell a node about the size and the layout of the data. */
 export interface MachineStorage {
   /**
-   * For a machine that keeps its data in buffers: at most how many bytes its state takes in the JavaScript heap, apart
-   * from the objects that manage those buffers. A node reserves no memory for the rest of the heap, which belongs to the
-   * program around it. If it is absent, the node estimates from the size of a snapshot.
+   * For a machine that keeps its data in buffers: an upper bound on the bytes that its state uses in the JavaScript
+   * heap, excluding the objects that manage the buffers. The node reserves no memory for the rest of the heap,
+   * which belongs to the application. Default: an estimate based on the snapshot size.
    */
   readonly heapBytes?: number | undefined;
 
   /**
-   * The size of the data without that of namespaces, for quotas. It must fall when data is removed, and be cheap. No
-   * answer to a command may depend on it: versions count differently.
+   * The data size used for quotas, excluding data in namespaces. It must decrease when data is removed, and be
+   * cheap to read. Command results must not depend on it, because different versions compute it differently.
    */
   readonly storedBytes?: number | undefined;
 
   /**
-   * The memory of this package's data types and collections, which a node moves to disk when it does not fit. A wrapper
-   * that is written by hand passes this on with a getter, because `restore` replaces the pools. It must then restore into
-   * that same machine, whose snapshots may refer to files of the node.
+   * The memory pools of this package's data types and collections, which the node pages to disk when memory is
+   * full. A hand-written wrapper must forward this property with a getter, because `restore` replaces the pools.
+   * The wrapper must also restore into the same inner machine, whose snapshots may refer to the node's files.
    */
   readonly pools?: readonly object[] | undefined;
 
-  /** At most how many bytes of its state are in buffers other than `pools`. Default: 0 with pools, otherwise unknown. */
+  /** An upper bound on the bytes of state in buffers other than `pools`. Default: 0 with pools, otherwise unknown. */
   readonly unpagedBytes?: number | undefined;
 
   /**
-   * Whether the command in `bytes[start, end)` adds no data, but only removes or changes some. When disks or memory
-   * are full, a leader still accepts such commands, so that clients can make room. It must not throw.
+   * Returns whether the command in `bytes[start, end)` only removes or modifies data, without adding any. The
+   * leader accepts such commands even when disks or memory are full, so that clients can free space. Must not
+   * throw.
    *
-   * Without this method, each kind of command is accepted until it has been seen to add data. A full disk can see that only
-   * for collections, and otherwise refuses all commands.
+   * Without this method, the leader accepts each kind of command until it observes that kind adding data. When a
+   * disk is full, this detection works only for collections; all commands of other machines are rejected.
    */
   makesRoom?(bytes: Uint8Array, start: number, end: number): boolean;
 
   /**
-   * Announces the commands that `apply` will get next: `count` of them, which begin at `starts` in `bytes`. A machine
-   * whose state is scattered in memory can read the data for all of them in advance, so that the processor does not
-   * wait for each separately. This method must not change anything; errors are ignored. The bytes may be anything, and
-   * not every command is announced. Returns whether this is useful: if not, the rest of the batch is not announced.
+   * A prefetch hint: announces the next `count` commands for `apply`, which begin at the offsets `starts` in
+   * `bytes`. A machine whose state is scattered in memory can read the data for all these commands in advance, so
+   * that CPU cache misses overlap. This method must not modify the state; errors are ignored. The bytes are not
+   * validated, and not every command is announced. Return false to receive no hints for the rest of the batch.
    */
   lookAhead?(bytes: Uint8Array, starts: Int32Array, count: number): boolean;
 }
@@ -282,18 +289,22 @@ export interface MachineStorage {
 /** Optional members for transactions and namespaces. */
 export interface MachineTransactions {
   /**
-   * Lets the machine take part in transactions. Called once for each transaction that has a step for it. What it returns
-   * follows the rules of `apply`, and changes nothing.
+   * Lets the machine take part in transactions. Called once for each transaction that has a step for this machine.
+   * The methods of the returned `DryRun` must follow the rules of `apply`, and must not modify the state.
    */
   dryRun?(meta: ChangeMeta): DryRun;
 
   /**
-   * Whether the command in `bytes[start, end)` is one of several attempts at a request, which differ in their bytes. An
-   * idempotency key then remembers only the attempt that succeeded, and answers every later one with its result.
+   * Returns whether the command in `bytes[start, end)` is an attempt at a request whose retries may have different
+   * bytes. If so, an idempotency key records only the successful attempt, and later attempts receive that attempt's
+   * result.
    */
   isAttempt?(bytes: Uint8Array, start: number, end: number): boolean;
 
-  /** Called on an empty machine that replaces a deleted one: who follows changes from before `revision` has missed some. */
+  /**
+   * Called on an empty machine that replaces a deleted machine. A watcher that resumes from before `revision` has
+   * missed changes.
+   */
   beginAt?(revision: number): void;
 }
 
@@ -326,9 +337,9 @@ export interface MachineUpgrades {
   restoreFeatures?(features: readonly string[]): void;
 
   /**
-   * Promises that every later release of the machine does the same with old log entries, as the data types of this
-   * package do. Otherwise a node records a digest of each command, checks them when it replays its log, and takes a
-   * snapshot when it is closed.
+   * Declares that every later release of the machine replays old log entries identically, as this package's data
+   * types do. Otherwise the node records a digest of each command, verifies the digests during log replay, and
+   * takes a snapshot at shutdown.
    */
   readonly isStable?: boolean | undefined;
 }
@@ -336,9 +347,9 @@ export interface MachineUpgrades {
 /** Optional members that describe a machine to clients and to monitoring. */
 export interface MachineDescription {
   /**
-   * The kinds of data in this machine for which this package has methods and commands, as plural nouns: `maps`. Empty:
-   * every request means something of its own to this machine, so clients refuse to send it those for maps, locks, queues
-   * or counters. If it is absent, they send them, because the machine may pass them on to a part of this package.
+   * The built-in data types that this machine contains, as plural nouns such as `maps`. An empty list means that
+   * the machine has its own request format, so clients refuse to send it map, lock, queue or counter requests. If
+   * the property is absent, clients send those requests, because the machine may forward them to a built-in part.
    */
   readonly keeps?: readonly string[] | undefined;
 
@@ -349,15 +360,15 @@ export interface MachineDescription {
   readonly dataTypes?: readonly object[] | undefined;
 
   /**
-   * Numbers for monitoring, by name in snake_case. `_total` at the end of a name means that the number only increases.
-   * They are not part of the state. The node reads them regularly, so they must be cheap to compute.
+   * Returns metrics by snake_case name. A name that ends in `_total` denotes a counter, which only increases.
+   * Metrics are not part of the replicated state. The node reads them regularly, so they must be cheap to compute.
    */
   counts?(): Readonly<Record<string, number>>;
 }
 
 /**
- * The state machine that a cluster replicates: the six members of `MachineCore`, and any of the optional ones. No later
- * version will give a meaning to another name, so a class is free to have members of its own.
+ * The state machine that a cluster replicates: the six members of `MachineCore`, and any of the optional members.
+ * Later versions will not reserve additional member names, so a class can safely define its own members.
  *
  * `examples/large-state.ts` is an example. This interface is for advanced use: most machines are made with
  * `defineMachine`. To put code around another machine, use `wrapMachine`.
@@ -426,8 +437,8 @@ export function faultOfName({
  */
 export interface SnapshotView {
   /**
-   * Size of the part of the snapshot that was written when the view was taken, while the node did nothing else. If it
-   * is large, the node's log contains a warning. Default: 0.
+   * The number of snapshot bytes that were written synchronously when the view was created, blocking the node. The
+   * node logs a warning if this number is large. Default: 0.
    */
   readonly bytesAtOnce?: number;
   /** Format of this snapshot, if it is older than the machine's `version`. Default: that version. */

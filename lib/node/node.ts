@@ -52,7 +52,10 @@ import { type SnapshotOptions, type SnapshotResult, takeSnapshot } from './api/t
 export interface NodeEvents {
   /** Emitted when this node learns of a new leader, or that there is none (null). `onLeader` reports the same. */
   leader: LeaderInfo | null;
-  /** Emitted when the node has stopped by itself. `onFailure` also reports a failure from before the call. */
+  /**
+   * Emitted when the node has stopped because of a failure. Unlike this event, `onFailure` also reports a failure
+   * that occurred before the listener was added.
+   */
   failure: NodeFailure;
 }
 
@@ -135,7 +138,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    */
   static start(options: NodeOptions): Promise<RaftNode>;
   /**
-   * Starts one of several replicas that have the same settings. In a new cluster, it resolves when all voters have met.
+   * Starts one of several replicas that have the same settings. In a new cluster, resolves when all voters have
+   * discovered each other.
    *
    * @example
    * const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: 'data', machine });
@@ -149,7 +153,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return startNode(options, (driver) => new RaftNode(driver), { services: [] }, open);
   }
 
-  /** Why the node stopped by itself; null if it has not. */
+  /** The failure that stopped the node; null if the node has not failed. */
   get failure(): NodeFailure | null {
     return this.#driver.failure;
   }
@@ -197,7 +201,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.state;
   }
 
-  /** Advanced: how a server hands request frames to the node. Programs use `Client.local`. */
+  /** Advanced: used by a server to submit request frames to the node. Applications use `Client.local`. */
   submit(
     bytes: Uint8Array,
     start: number,
@@ -237,18 +241,19 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Calls `listener` when the node stops by itself because its disk or its machine failed. If that has already
-   * happened, as it can between the end of `start` and this call, the listener is called soon after this call. An error
-   * that the listener throws is reported as uncaught.
+   * Calls `listener` when the node stops because its disk or its state machine failed. If the node has already
+   * failed, for example just after `start` resolved, the listener is called soon after this call. An error that the
+   * listener throws is reported as an uncaught exception.
    */
   onFailure(listener: (error: NodeFailure) => void): () => void {
     return this.#driver.whenFailed(checkListener(listener));
   }
 
   /**
-   * Resolves when a leader is known and this node can serve: it has everything that was acknowledged before this call.
-   * `start` resolves earlier, because the other nodes may not be up yet. So start all nodes of a process first, and
-   * then wait. A replica that is due to get a vote is ready only when it has that vote.
+   * Resolves when a leader is known and this node has caught up with every write that was acknowledged before this
+   * call. `start` resolves earlier, because the other nodes may not be up yet. If a process runs several nodes,
+   * start all of them before you await `ready`. A replica that is due to become a voter is ready only after its
+   * promotion.
    *
    * @throws CordwoodError `NO_LEADER` or `TIMEOUT` after `timeoutMs`, with the reason; `INCARNATION_CHANGED` or
    * `NODE_REMOVED` at once if the node can never serve; `ABORTED`, `SHUTTING_DOWN`
@@ -272,7 +277,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.view.status();
   }
 
-  /** Returns a sample of the node's important figures. It is cheap enough to call every second. */
+  /** Returns the node's current metrics. This method is cheap enough to call every second. */
   metrics(): NodeMetrics {
     return { ...this.#driver.view.metrics(), findings: this.#warnings?.tracker.counts() ?? {} };
   }
@@ -290,16 +295,17 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Requests a snapshot as soon as there is something new to save, and returns immediately. Peers with page files take one,
-   * too. Use `takeSnapshot` to wait for the result.
+   * Requests a snapshot as soon as there are changes to save, and returns immediately. Peers that have page files
+   * also take a snapshot. Use `takeSnapshot` to wait for the result.
    */
   snapshot(): void {
     this.#driver.snapshots.ask();
   }
 
   /**
-   * Opens a backup of the whole replicated state at a point that a leader confirms: it contains everything that was
-   * acknowledged before this call. Any node can make one, and keeps serving meanwhile.
+   * Opens a backup of the whole replicated state, at a log position confirmed by the leader. The backup contains
+   * every write that was acknowledged before this call. Any node can create a backup, and continues to serve
+   * requests meanwhile.
    *
    * @throws CordwoodError `BUSY` while this node is already making one, `NO_LEADER`, `TIMEOUT` if this node does not
    *   reach that point in time (its disk may be full), `SHUTTING_DOWN`, `ABORTED`
@@ -322,8 +328,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Ends an upgrade of the cluster that this node leads: activates every feature of this version, so that none depends
-   * on all nodes being up at its first use. After that, no node can go back to a version without them.
+   * Finalizes an upgrade by activating every feature of this version, so that the first use of a feature does not
+   * require all nodes to be up. This node must be the leader. Afterwards, no node can be rolled back to a version
+   * without those features.
    *
    * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `BUSY`, `TIMEOUT`, `ABORTED`
    */
@@ -332,8 +339,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Removes deleted data from the disks of all members now, by rewriting their files. Any node can ask for it. The result
-   * says which members are done; the others go on, unless they have failed.
+   * Removes deleted data from the disks of all members now, by rewriting their files. Can be called on any node.
+   * The result reports which members have finished; the others continue in the background unless they have failed.
    *
    * @throws CordwoodError `NO_LEADER`, `TIMEOUT`, `SHUTTING_DOWN`, `ABORTED`
    */
@@ -361,14 +368,17 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.view.members();
   }
 
-  /** Explains why there is no leader, why writes wait or why a peer lags, for people and for programs. */
+  /**
+   * Explains why there is no leader, why writes wait or why a peer lags, in human-readable and machine-readable
+   * form.
+   */
   explain(): Explanation {
     return this.#driver.view.explain();
   }
 
   /**
-   * Adds the results of `source` to every explanation from now on, for parts outside the node, such as its server. The
-   * returned function removes them.
+   * Adds the findings that `source` returns to every later result of `explain`. Intended for components outside the
+   * node, such as its server. Returns a function that unregisters `source`.
    */
   addFindings(source: () => readonly Finding[]): () => void {
     return this.#driver.view.addFindings(checkListener(source));
@@ -385,8 +395,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Checks the certificate files for other nodes now, and loads changed ones. The node does so by itself within 10 s.
-   * Resolves to null without TLS.
+   * Checks the certificate files for peer connections now, and reloads them if they have changed. The node also
+   * does this automatically within 10 s of a change. Resolves to null if TLS is not configured.
    */
   async reloadCertificates(): Promise<PollOutcome | null> {
     return (await this.#driver.environment.certificates?.reload()) ?? null;
@@ -450,8 +460,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Stops the node, answers all pending requests and releases everything it holds. Workers of its local clients first
-   * finish their jobs or give them back, and it waits for those of other nodes that stop at the same time. Idempotent.
+   * Stops the node, answers all pending requests and releases all resources. The workers of the node's local
+   * clients first finish or release their jobs. The node also waits for the workers of other nodes that are
+   * stopping at the same time. Idempotent.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const { transfer = true } = options;

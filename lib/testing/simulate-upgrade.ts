@@ -25,7 +25,7 @@ export interface UpgradeActor {
 
 /** Options of `simulateUpgrade`. */
 export interface SimulateUpgradeOptions {
-  /** Creates the machine that runs today. */
+  /** Creates the currently deployed version of the machine. */
   readonly from: () => StateMachine;
   /** Creates the machine that is to be rolled out. */
   readonly to: () => StateMachine;
@@ -35,11 +35,11 @@ export interface SimulateUpgradeOptions {
    */
   readonly step: (actor: UpgradeActor) => Promise<unknown>;
   /**
-   * The codes of the errors with which a step or a recorded call may end; any other error fails the run. `faultErrors`
-   * has those that faults cause. Default: every code.
+   * The error codes with which a step or a recorded call may fail; any other error fails the run. `faultErrors`
+   * lists the codes that injected faults cause. Default: every code.
    */
   readonly expectedErrors?: readonly ErrorCode[] | undefined;
-  /** Steps of one more client once the new version has begun. Nothing may fail any more. */
+  /** Runs on an additional client after the new version has been activated. Any error fails the run. */
   readonly last?: ((actor: UpgradeActor) => Promise<unknown>) | undefined;
   /** Number of runs. Default 5. */
   readonly seeds?: number | undefined;
@@ -61,9 +61,9 @@ const RULES: Rules<SimulateUpgradeOptions> = {
 };
 
 /**
- * Rolls out a new version of your machine on a simulated cluster of three nodes under load. One node is upgraded and goes
- * back; then all are killed and upgraded one by one. The run fails if the two versions do different things with a command
- * before the new one has begun, or if one cannot read the other's data.
+ * Tests a rolling upgrade of your machine on a simulated three-node cluster under load. One node is upgraded and
+ * rolled back; then all nodes are killed and upgraded one at a time. The run fails if the two versions apply a
+ * command differently before the new version is activated, or if either version cannot read the other's data.
  *
  * @throws Error that names the seed, and the command and the key in which the versions differ
  *   TypeError for options that would test less than intended

@@ -34,18 +34,18 @@ export interface SimulateOptions<I = unknown, O = unknown> {
   /** Creates the state machine for a process that is starting. */
   readonly machine: (node: NodeId) => StateMachine;
   /**
-   * One step of a client, a call or a few; every client repeats it. Take all randomness from `actor.rng`, otherwise a
-   * seed does not reproduce its run.
+   * One step of the workload, consisting of one or a few calls. Every client runs it repeatedly. Take all
+   * randomness from `actor.rng`, or the run cannot be reproduced from its seed.
    */
   readonly step: (actor: Actor<I, O>) => Promise<unknown>;
   /**
-   * The codes of the errors with which a step or a recorded call may end; any other error fails the run. `faultErrors`
-   * has those that faults cause. Default: every code.
+   * The error codes with which a step or a recorded call may fail; any other error fails the run. `faultErrors`
+   * lists the codes that injected faults cause. Default: every code.
    */
   readonly expectedErrors?: readonly ErrorCode[] | undefined;
   /** Called with each replica after each command it has applied. Throw if something is wrong. */
   readonly invariant?: ((replica: Replica) => void) | undefined;
-  /** Steps of one more client after all faults are over, to check the final state. Nothing may fail any more. */
+  /** Checks the final state. Runs on an additional client after all faults have ended. Any error fails the run. */
   readonly last?: ((actor: Actor<I, O>) => Promise<unknown>) | undefined;
   /** Creates the model for a run: the calls recorded with `actor.record` are checked for linearizability against it. */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- the state is the model's own business

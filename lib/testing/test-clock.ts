@@ -8,19 +8,20 @@ import { workOf } from '../machine/questions.ts';
 
 export interface AdvanceOptions {
   /**
-   * How long to wait, in real time, for a job that is running, before the clock moves on and its lease may end. Default 2 s.
-   * Give 0 to test what happens to a job that hangs.
+   * How long to wait, in real time, for a running job before advancing the clock, which may expire the job's lease.
+   * Default 2 s. Use 0 to test a job that hangs.
    */
   readonly handlerMs?: number | undefined;
 }
 
 /** The clock of a test node. It runs in real time, and `advance` moves it forward. */
 export interface TestClock {
-  /** The node's time, in milliseconds since 1970. `Date.now()` does not follow it. */
+  /** Returns the node's time, in milliseconds since 1970. Advancing this clock does not affect `Date.now()`. */
   now(): number;
   /**
-   * Moves the clock forward by `ms`. It stops wherever a delay, a backoff, a lease, a time limit or a lifetime ends or a schedule is due,
-   * and lets workers do the jobs. So when this resolves, everything that was due has happened, in order.
+   * Advances the clock by `ms`. The clock pauses whenever a delay, backoff, lease, timeout or TTL expires or a
+   * schedule is due, and lets workers execute the jobs. When the promise resolves, everything that was due has
+   * happened, in order.
    */
   advance(ms: number, options?: AdvanceOptions): Promise<void>;
 }

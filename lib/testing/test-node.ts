@@ -17,15 +17,15 @@ export interface TestNodeOptions {
   /** Default: `builtInMachine()`, with stacks, maps, queues, locks and counters. */
   readonly machine?: StateMachine | undefined;
   /**
-   * The test runner's way to run something after the test, such as Vitest's `onTestFinished`. It is given the function
-   * that closes the node.
+   * The test runner's cleanup hook, such as Vitest's `onTestFinished`. It is called with a function that closes the
+   * node.
    */
   readonly after?: ((close: () => Promise<void>) => unknown) | undefined;
-  /** The time at which the node's clock begins, from 2020 on. Default: now. */
+  /** The initial time of the node's clock, in 2020 or later. Default: the current time. */
   readonly now?: Date | number | undefined;
   /**
-   * Replays each run of a workflow after every step. A run fails if its code reads a clock or a random number outside a
-   * step, or if it would be held, so that a test does not wait for it. Default false.
+   * Replays each workflow run after every step. A run fails if its code reads a clock or a random number outside a
+   * step. A run that would normally be held also fails, so that the test does not hang. Default false.
    */
   readonly replayWorkflows?: boolean | undefined;
   /** Default: no logging. */
@@ -54,8 +54,8 @@ const RULES: Rules<TestNodeOptions> = {
 };
 
 /**
- * Starts a cluster of one node for a test: in a temporary directory, on a free port of the loopback. It runs in real
- * time, also while the test uses fake timers, and `clock.advance` moves it forward.
+ * Starts a single-node cluster for a test, in a temporary directory and on a free loopback port. The node's clock
+ * runs in real time, even if the test uses fake timers. Use `clock.advance` to move it forward.
  *
  * @example
  * const { client } = await startTestNode({ after: onTestFinished });

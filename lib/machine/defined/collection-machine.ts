@@ -52,8 +52,9 @@ export interface CollectionMachineDefinition<
    */
   readonly name: string;
   /**
-   * Raise it when you add a command or a collection, or change what a command does. The new version begins at one place
-   * in the log, once all nodes run it (docs/embedding.md, "Changing a machine"). Default: 1.
+   * The machine's version. Increase it when you add a command or a collection, or change what a command does. Once
+   * all nodes run the new version, it is activated at the same log position on every node
+   * (docs/embedding.md, "Changing a machine"). Default: 1.
    */
   readonly version?: number | undefined;
   /** The oldest version whose data this one can read. Default: `version`. */
@@ -61,22 +62,24 @@ export interface CollectionMachineDefinition<
   /** The state, by name: `{ accounts: collection<Account>() }`. */
   readonly collections: Types;
   /**
-   * The commands that clients can send. Each runs on every replica and must have the same effect on all of them: it may
-   * use no clock but `meta.timeMs`, no randomness and no I/O. If it throws, nothing is changed, and the caller gets
-   * `BAD_COMMAND` with the message.
+   * The commands that clients can send. Each command runs on every node and must be deterministic: no clock other
+   * than `meta.timeMs`, no randomness and no I/O. If a command throws, its changes are rolled back, and the caller
+   * gets `BAD_COMMAND` with the error message.
    */
   readonly commands: Commands;
   /** The queries that clients can send. They must not change anything. */
   readonly queries?: Queries | undefined;
   /**
-   * For queries whose answer may wait for something new: each returns for how many milliseconds; 0 means that there is
-   * something to answer now. It gets the collections and the query's input, and is asked again after each change. Only
-   * queries of the level `local` wait. When the time is over, they are answered as the state is then.
+   * Enables long polling, by query name. Each function receives the collections and the query's input, and returns
+   * how many milliseconds the query should wait for new data, or 0 to answer immediately. The function is called
+   * again after each change. Only queries at read level `local` wait. When the wait expires, the query is answered
+   * from the current state.
    */
   readonly waits?: WaitFunctions<ReadonlyCollections<Types>, Queries> | undefined;
   /**
-   * The names of the commands that add no data, but only remove or change some. A cluster whose disks or memory are nearly
-   * full still accepts these, so that clients can make room. Default: those that have not been seen to add data.
+   * The names of the commands that only remove or modify data, without adding any. The cluster accepts these
+   * commands even when disks or memory are nearly full, so that clients can free space. Default: the commands that
+   * have not been observed to add data.
    */
   readonly makesRoom?: readonly (keyof Commands & string)[] | undefined;
   /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */

@@ -27,7 +27,10 @@ export interface EntryRange {
   readonly before?: string | undefined;
   /** Begin with the last key and go backwards. Default: false. */
   readonly reverse?: boolean | undefined;
-  /** Leave out this many entries at the beginning of the visit. Like `count`, that looks at each page only. Default: 0. */
+  /**
+   * The number of entries to skip. As with `count`, the cost depends on the number of pages, not entries. Default:
+   * 0.
+   */
   readonly offset?: number | undefined;
 }
 
@@ -43,15 +46,18 @@ export interface ReadonlyCollection<Value> {
   get(key: string): Value | undefined;
   has(key: string): boolean;
   /**
-   * Visits entries in the order of their keys (of their UTF-8 bytes: '10' comes before '9'). The collection may change
-   * meanwhile: entries that are added further on are visited, deleted ones are not.
+   * Iterates over entries in UTF-8 byte order of their keys ('10' comes before '9'). The collection may be modified
+   * during iteration: entries added ahead of the current position are visited, and deleted entries are not.
    */
   entries(range?: EntryRange): Generator<[string, Value], void, undefined>;
   /** Returns the first entry of a range, or undefined if it is empty. With a `prefix` alone, it is about as fast as `get`. */
   first(range?: EntryRange): [string, Value] | undefined;
   /** Visits keys only, which is faster than `entries`. */
   keys(range?: EntryRange): Generator<string, void, undefined>;
-  /** Returns the number of entries in a range. It looks at each page of entries only, of which a million have some thousands. */
+  /**
+   * Returns the number of entries in a range. The cost depends on the number of pages in the range; a million
+   * entries occupy a few thousand pages.
+   */
   count(range?: EntryRange): number;
   [Symbol.iterator](): Generator<[string, Value], void, undefined>;
 }
@@ -61,8 +67,8 @@ export interface Collection<Value> extends ReadonlyCollection<Value> {
   /** Stores a copy of a value, which can be anything that msgpack can represent. */
   set(key: string, value: Value): this;
   /**
-   * Sets some properties of a value that is an object; those that are `undefined` are removed. The other properties are
-   * neither decoded nor encoded, so this is the faster the larger they are. Returns false if there is no such key.
+   * Sets the given properties of an object value, and removes those given as `undefined`. The other properties are
+   * neither decoded nor encoded, which saves time if they are large. Returns false if the key does not exist.
    */
   update(key: string, changes: Partial<Value>): boolean;
   /** Returns false if there was no such key. */

@@ -28,31 +28,34 @@ export type ReadonlyCollections<Types extends CollectionTypes> = {
 /** The values in a collection of this type. */
 export type ValueOf<Type> = Type extends CollectionType<infer Value> ? Value : never;
 
-/** Facts about a command of a defined machine. */
+/** The metadata passed to a command of a defined machine. */
 export interface CommandMeta extends ApplyMeta {
   /**
-   * The version of the machine that is in force, equal on all replicas. A new version begins once all nodes run it. Until
-   * then, its code must do what the version before did.
+   * The active version of the machine, which is the same on every node. A new version is activated once all nodes
+   * run it. Until then, the new code must behave like the previous version.
    */
   readonly version: number;
 }
 
-/** Commands by name. Each gets the collections, its input from the client, and facts about the command. */
+/** Command functions by name. Each receives the collections, the client's input, and the command's metadata. */
 export type CommandFunctions<State> = Readonly<
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- each command declares what it takes
   Record<string, (state: State, input: any, meta: CommandMeta) => unknown>
 >;
 
 /**
- * Queries by name. Each gets the collections, its input from the client, and facts about the state that it reads:
- * `timeMs` is the cluster's clock now, as far as this node knows it.
+ * Query functions by name. Each receives the collections, the client's input, and metadata about the queried state,
+ * in which `timeMs` is this node's estimate of the current cluster time.
  */
 export type QueryFunctions<State> = Readonly<
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- each query declares what it takes
   Record<string, (state: State, input: any, meta: ChangeMeta) => unknown>
 >;
 
-/** For queries that may wait: each returns for how many milliseconds. See `CollectionMachineDefinition.waits`. */
+/**
+ * Functions that return how many milliseconds a query should wait, by query name. See
+ * `CollectionMachineDefinition.waits`.
+ */
 export type WaitFunctions<State, Queries extends QueryFunctions<State>> = {
   readonly [Name in keyof Queries]?: (state: State, input: Parameters<Queries[Name]>[1]) => number;
 };
@@ -96,7 +99,10 @@ export type InputOf<Call> = Call extends (state: never, ...rest: infer Rest) => 
 /** What the caller of a function gets. */
 export type OutputOf<Call> = Call extends (...args: never[]) => infer Output ? Received<Output> : never;
 
-/** A value as it arrives through msgpack: `undefined` is `null`, except in a property, which is left out. */
+/**
+ * The type of a value after a msgpack round trip: `undefined` becomes `null`, and properties that are `undefined`
+ * are omitted.
+ */
 export type Received<Value> = unknown extends Value
   ? Value
   : Value extends undefined

@@ -25,7 +25,8 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
    */
   readonly name: string;
   /**
-   * Raise it when the shape of saved states changes, or what a command does (docs/embedding.md, "Changing a machine").
+   * The machine's version. Increase it when the format of the saved state or the behaviour of a command changes
+   * (docs/embedding.md, "Changing a machine").
    */
   readonly version: number;
   /** The oldest version whose saved states `load` understands. Default: `version`. */
@@ -43,7 +44,7 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
    *
    * `command` is what the client sent, of any shape: check it, and throw a `CommandError` if it is not valid. **Any
    * other error stops the node** (and every node of the cluster, because they all run the same command): after such an
-   * error it is unknown how much of the command was carried out. A result that msgpack cannot represent (a `Map`, a
+   * error it is unknown how much of the command was applied. A result that msgpack cannot represent (a `Map`, a
    * function, a bigint) stops the node too.
    */
   readonly apply: (state: State, command: Command, meta: CommandMeta) => Result;
@@ -53,8 +54,9 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
    */
   readonly query: (state: State, query: Query) => Answer;
   /**
-   * Whether a command adds no data, but only removes or changes some. A cluster whose disks or memory are nearly full still
-   * accepts such commands, so that clients can make room. An error counts as no. Default: none does.
+   * Returns whether a command only removes or modifies data, without adding any. The cluster accepts such commands
+   * even when disks or memory are nearly full, so that clients can free space. A thrown error is treated as false.
+   * Default: false for every command.
    */
   readonly makesRoom?: ((command: Command) => boolean) | undefined;
   /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */

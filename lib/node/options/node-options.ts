@@ -71,21 +71,22 @@ export interface StandIns {
 
 /** Options of `RaftNode.start`. */
 export interface NodeOptions {
-  /** This node's id: its position in `cluster`, counted from 1. */
+  /** This node's ID: its position in `cluster`, counted from 1. */
   readonly id: NodeId;
   /**
-   * Peer addresses (`host:port`; a scheme is ignored). The Nth belongs to node N. The list must be the same on every
-   * node and at every start, or the start fails with `WRONG_CLUSTER`. Once the members have been changed, the
-   * configuration in the log is used instead, and the node reads only its own address here. With a machine that has parts, such
-   * as `builtInMachine()`, another list is a warning in the log, and is read in that way, too.
+   * Peer addresses (`host:port`; a scheme is ignored). The Nth address belongs to node N. The list must be the same
+   * on every node and at every start, or startup fails with `WRONG_CLUSTER`. After a membership change, the node
+   * uses the configuration in its log, and reads only its own address from this list. With a machine that has
+   * parts, such as `builtInMachine()`, a changed list is not an error: the node logs a warning, and likewise reads
+   * only its own address.
    */
   readonly cluster: readonly string[];
   /** Data directory, created if it does not exist. Only one process at a time can use it. */
   readonly dataDir: string;
   /**
-   * How long to wait for the directory and the peer port if another process still has them, as in `pm2 reload` or an
-   * overlapping deployment. That process is asked to pass its leadership on meanwhile. Default 0: the start fails at
-   * once, with `DIRECTORY_LOCKED` or `ADDRESS_IN_USE`.
+   * How long to wait for another process to release the data directory and the peer port, as during `pm2 reload` or
+   * an overlapping deployment. Meanwhile, that process is asked to transfer its leadership. Default 0: startup
+   * fails immediately with `DIRECTORY_LOCKED` or `ADDRESS_IN_USE`.
    */
   readonly takeoverMs?: number | undefined;
   /** @internal Set for the node of a replica. */
@@ -93,8 +94,9 @@ export interface NodeOptions {
   /** The state machine to replicate. It holds the state, so each start needs a new one. */
   readonly machine: StateMachine;
   /**
-   * Runs the node in a worker thread, so that a program that computes for seconds causes no election: docs/embedding.md,
-   * "A thread for the node". Only for the `RaftNode` of `cordwood`, without a `machine`. Default false.
+   * Runs the node in a worker thread, so that blocking the application's event loop for seconds does not trigger an
+   * election: see docs/embedding.md, "A thread for the node". Supported only by the `RaftNode` exported from
+   * `cordwood`, and only without `machine`. Default false.
    */
   readonly thread?: boolean | undefined;
   /** @internal For the simulator, which compares what replicas apply. */
@@ -106,15 +108,15 @@ export interface NodeOptions {
   readonly clientAddress?: string | undefined;
   /** Address to listen on for peers, if it differs from the one in `cluster`. */
   readonly peerListen?: string | undefined;
-  /** Certificates for connections between nodes: docs/security.md, "TLS between nodes". Default: they are plain. */
+  /** Certificates for connections between nodes: see docs/security.md, "TLS between nodes". Default: no encryption. */
   readonly tls?: NodeTlsOptions | undefined;
   /** Separates clusters that happen to use the same addresses, or replicas that use the same `dataDir`. */
   readonly clusterName?: string | undefined;
   /**
-   * Join a running cluster. With a new directory, the node asks the other addresses in `cluster` which cluster it is,
-   * starts empty and without a vote, and waits to be added (`cordwood member add`). With an existing directory, this
-   * option has no effect. `cluster` then names some members and this node's own address: the Nth if `id` is a place in
-   * the list, otherwise the last.
+   * Joins a running cluster. With a new data directory, the node obtains the cluster's identity from the other
+   * addresses in `cluster`, starts empty and without a vote, and waits to be added (`cordwood member add`). With an
+   * existing directory, this option has no effect. For a joining node, `cluster` lists some members and the node's
+   * own address. Its own address is the one at position `id`, or the last one if the list is shorter than that.
    */
   readonly join?: boolean | undefined;
   /** Address at which the other nodes reach a joining node, if it differs from the one in `cluster`. */
@@ -122,17 +124,17 @@ export interface NodeOptions {
   /** How long a joining node waits for a member to answer. Default 60,000. */
   readonly joinTimeoutMs?: number | undefined;
   /**
-   * Wait until this host has the node's peer address and its name resolves, as after a power cut. Default false: the
-   * start fails with `BAD_OPTION`.
+   * Wait until the node's peer address resolves and is assigned to this host, which can take time after a power
+   * failure. Default false: startup fails with `BAD_OPTION` if the address is unavailable.
    */
   readonly waitForAddress?: boolean | undefined;
   /** @internal Refuse any other `cluster` than the first, as long as the members have not changed. */
   readonly checksList?: boolean | undefined;
-  /** Ends the wait for a member to answer, or for the address; the start then fails with `ABORTED`. */
+  /** Aborts the wait caused by `join` or `waitForAddress`. Startup then fails with `ABORTED`. */
   readonly joinSignal?: AbortSignal | undefined;
   /**
-   * Among voters that are caught up, the one with the highest priority should lead: other leaders transfer leadership
-   * to it. A whole number from 0 to 1,000,000. Default 0.
+   * Leadership priority. A leader transfers leadership to the caught-up voter with the highest priority, if that is
+   * higher than its own. An integer from 0 to 1,000,000. Default 0.
    */
   readonly priority?: number | undefined;
   /**
@@ -143,20 +145,18 @@ export interface NodeOptions {
    */
   readonly leaseReads?: boolean | undefined;
   /**
-   * Holds back a new `version` of the machine until `admin.activateFeatures()` or `cordwood activate`. Until then the new
-   * code runs with the old `meta.version`, and every node can go back. One member that has the option is
-   * enough. Default false: a version begins as soon as all members run it.
+   * Defers activation of a new machine `version` until `admin.activateFeatures()` or `cordwood activate`. Until
+   * then, the new code runs with the old `meta.version`, and every node can be rolled back. Setting the option on
+   * one member is sufficient. Default false: a version is activated as soon as all members run it.
    */
   readonly holdVersion?: boolean | undefined;
   /**
-   * Refuses the commands of your own machine or parts with `UNSUPPORTED` while this node leads and knows that replicas
-   * disagree, as they do if a command reads a clock. Default false: it warns, and goes on.
+   * Rejects the commands of a custom machine or custom parts with `UNSUPPORTED` while this node is the leader and
+   * knows that the nodes have diverged, for example because a command reads a clock. Default false: the node warns
+   * and continues to accept commands.
    */
   readonly refuseWhileDiverged?: boolean | undefined;
-  /**
-   * Time between heartbeats. Default 100. An idle leader sends one every seven tenths of `electionTimeoutMs`, if that
-   * is longer.
-   */
+  /** The heartbeat interval. Default 100. An idle leader uses 70% of `electionTimeoutMs` instead, if that is longer. */
   readonly heartbeatMs?: number | undefined;
   /**
    * Base t of the randomised election timeout [t, 1.5t). Default 1000. With `leaseReads`, a node must have been down
@@ -178,21 +178,21 @@ export interface NodeOptions {
    */
   readonly maxUncommittedBytes?: number | undefined;
   /**
-   * Log bytes after which a snapshot is due (or twice what a snapshot has to write again, if that is more). Each node adds
-   * up to half as much again, so that the nodes do not all write at once. Default 256 MiB. Setting this option
-   * disables the default of `snapshotReplayMs`.
+   * The number of log bytes that triggers a snapshot. The threshold is at least twice the amount of data that a
+   * snapshot has to rewrite. Each node adds up to 50% jitter, so that the nodes do not all write snapshots at once.
+   * Default 256 MiB. Setting this option disables the default of `snapshotReplayMs`.
    */
   readonly snapshotLogBytes?: number | undefined;
   /**
-   * Limits the startup time: a snapshot is due when replaying the log since the last one would take this long, or ten times
-   * as long as the snapshot, if that is more. Each node adds up to half as much again. Default 200, unless
-   * `snapshotLogBytes` is set.
+   * Limits startup time by triggering a snapshot when replaying the log since the last snapshot would take this
+   * long. The threshold is at least ten times the duration of a snapshot. Each node adds up to 50% jitter. Default
+   * 200, unless `snapshotLogBytes` is set.
    */
   readonly snapshotReplayMs?: number | undefined;
   /**
-   * Disk space that the log prepares while it is idle, so that it overwrites instead of growing under load: a fifth
-   * more throughput with many calls in flight. Once the log has been compacted, it overwrites its own files anyway. The
-   * default, which is also the minimum, is 1 MiB, plus the next file (4 to 64 MiB) once the current one is half full.
+   * Disk space that the log preallocates while idle, so that its files need not grow under load. This increases
+   * throughput by 20% with many calls in flight. After compaction, the log reuses its files regardless of this
+   * option. The default and minimum is 1 MiB, plus the next file (4 to 64 MiB) once the current file is half full.
    */
   readonly logAheadBytes?: number | undefined;
   /**
@@ -201,19 +201,23 @@ export interface NodeOptions {
    */
   readonly minFreeBytes?: number | undefined;
   /**
-   * The memory that the whole process may take. The node moves data to disk, or else refuses it (`MEMORY_FULL`), before it
-   * gets there: docs/sizing.md, "Memory". Default: the limit of the container, or the memory of the host; the caches of
-   * all nodes in the process then take a quarter of that at most.
+   * The memory limit for the whole process. Before the limit is reached, the node pages data to disk or, failing
+   * that, rejects new data with `MEMORY_FULL`: see docs/sizing.md, "Memory". Default: the container's memory limit
+   * or the host's memory, of which the caches of all nodes in the process use at most 25%.
    */
   readonly maxMemoryBytes?: number | undefined;
   /**
-   * Keeps a continuous backup, from which any moment of the last days can be restored: `s3://bucket/path`, a directory that
-   * all nodes share, or settings. Give all nodes the same. A store that is down stops no write (docs/backup.md).
+   * Enables continuous backup for point-in-time recovery. The value is `s3://bucket/path`, a directory that all
+   * nodes share, or a `BackupSettings` object. Use the same value on every node. An outage of the backup store does
+   * not block writes (docs/backup.md).
    */
   readonly backupTo?: string | BackupSettings | undefined;
   /** Called repeatedly with the progress while the node reads its data directory, which can take a while. */
   readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
-  /** Without one, what endangers data or needs a person is a process warning (docs/warnings.md). */
+  /**
+   * The node's logger. Without a logger, conditions that endanger data or need an operator are emitted as process
+   * warnings (docs/warnings.md).
+   */
   readonly logger?: Logger | undefined;
   /** Clock, timers and random numbers, for tests and the simulator. */
   readonly runtime?: Runtime | undefined;

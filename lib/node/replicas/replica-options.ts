@@ -13,8 +13,8 @@ import type { NodeOptions } from '../options/node-options.ts';
 import { resolveOptions } from '../options/options.ts';
 
 /**
- * Options of `RaftNode.start` for replicas that all have the same settings. Each finds its directory and its id,
- * and the leader keeps the members in order. docs/replicas.md has the rules.
+ * Options of `RaftNode.start` for replicas that all have the same settings. Each replica determines its own data
+ * directory and node ID, and the leader manages membership automatically. See docs/replicas.md.
  */
 export interface ReplicaOptions extends Omit<
   NodeOptions,
@@ -22,52 +22,62 @@ export interface ReplicaOptions extends Omit<
 > {
   /** Runs the node as one of several identical replicas. */
   readonly autopilot?: true | undefined;
-  /** `'auto'` is another way to say `autopilot: true`. One of the two is needed. */
+  /** `id: 'auto'` is equivalent to `autopilot: true`. One of the two is required. */
   readonly id?: 'auto' | undefined;
   /** The replicas keep their data in numbered directories below this one. Any number of them may share it. */
   readonly dataDir: string;
-  /** To rename a cluster: the `clusterName` that it had before. A replica refuses data that has any other name. */
+  /**
+   * The previous `clusterName`, when renaming a cluster. A replica refuses data that has neither the current nor
+   * the previous name.
+   */
   readonly formerClusterName?: string | undefined;
   /**
-   * Refuse the data to replicas with another `clusterName` also if it may be a copy: a volume that was mounted again looks like
-   * one. It counts if either the replica or the last one on the volume has it. A copy then needs `formerClusterName`.
+   * Prevents a replica with a different `clusterName` from using the data even if the data appears to be a copy, as
+   * a remounted volume does. The check applies if either the starting replica or the last replica that used the
+   * volume sets this option. Using a copy under a new name then requires `formerClusterName`.
    */
   readonly strictClusterName?: boolean | undefined;
   /**
-   * How many replicas vote, if they share `dataDir` and have no `cluster`. They find each other through that directory,
-   * so their addresses may change. A new cluster begins when so many have met.
+   * The number of voters, for replicas that share `dataDir` and do not set `cluster`. The replicas discover each
+   * other through that directory, so their addresses may change. A new cluster forms once this many replicas have
+   * discovered each other.
    */
   readonly voters?: number | undefined;
-  /** Instead of `voters`: the peer addresses of the voters. Each replica takes one that is on its host and free. */
+  /**
+   * The peer addresses of the voters, as an alternative to `voters`. Each replica claims a free address on its own
+   * host.
+   */
   readonly cluster?: readonly string[] | undefined;
   /**
-   * The state machine, or a function that creates one. A class of your own needs the function, or a single replica cannot
-   * go on after the others were closed. Default in `cordwood`: `builtInMachine`, with stacks, maps, queues, locks and counters.
+   * The state machine, or a factory function that creates one. For a custom class, pass a factory: otherwise a
+   * single replica cannot continue after the others have been closed. Default in `cordwood`: `builtInMachine`, with
+   * stacks, maps, queues, locks and counters.
    */
   readonly machine?: StateMachine | (() => StateMachine) | undefined;
   /**
-   * With `cluster`: the address of this replica, if it cannot be found out. A replica whose address is not in the list
-   * joins as a learner.
+   * With `cluster`: this replica's peer address, if it cannot be detected automatically. A replica whose address is
+   * not in `cluster` joins as a learner.
    */
   readonly peerAddress?: string | undefined;
   /**
-   * Address to listen on for peers. With `voters`, it must be one that the other replicas can reach, such as
-   * `0.0.0.0:7301` in containers; the default there is a free port of the loopback.
+   * The address on which to listen for peers. With `voters`, the default is a free loopback port, and the other
+   * replicas must be able to reach the address: in containers, use an address such as `0.0.0.0:7301`.
    */
   readonly peerListen?: string | undefined;
   /**
-   * Which of the replicas on this host this is, counted from 0. It waits for its predecessor with the same index to
-   * exit, instead of joining beside it. Default: what PM2 says, if the replica runs under PM2.
+   * The zero-based index of this replica on its host. The replica waits for its predecessor with the same index to
+   * exit, instead of joining as an additional member. Default: the PM2 instance number, if the replica runs under
+   * PM2.
    */
   readonly instance?: number | undefined;
   /**
-   * How long to wait for a slot that another process has. Default 60,000 for a replica with an `instance`, or
-   * with only one possible address. Others wait for none by default, and join as learners.
+   * How long to wait for another process to release a replica slot. Default 60,000 for a replica that has an
+   * `instance` or only one possible address. By default, other replicas do not wait, and join as learners.
    */
   readonly takeoverMs?: number | undefined;
   /**
-   * After this long without an answer, a voter's vote goes to a learner, if there is one. After thirty times as long, a
-   * learner is removed. Default 10,000.
+   * A voter that has not responded for this long is replaced by a learner, if there is one. A learner that has not
+   * responded for 30 times as long is removed. Default 10,000.
    */
   readonly replaceAfterMs?: number | undefined;
 }

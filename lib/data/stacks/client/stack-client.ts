@@ -32,8 +32,8 @@ export interface StackInfo {
 const NOT_FOR_STACKS = ['ttlMs', 'delayMs', 'key'] as const;
 
 /**
- * The methods of a client for stacks. Use `stack(name)` and `stacks()`: the methods that take the name of a stack are
- * older, and do the same.
+ * The client's stack methods. Prefer `stack(name)` and `stacks()` to the older, equivalent methods that take a
+ * stack name.
  */
 export class StackClient extends Client {
   readonly #calls: Calls = {
@@ -62,7 +62,7 @@ export class StackClient extends Client {
   }
 
   /**
-   * Gives a stack another name, in one step. Resolves to its size.
+   * Renames a stack atomically. Resolves to its size.
    *
    * @throws CordwoodError `NOT_FOUND` if the stack does not exist, `CONFLICT` if one with the new name does
    */
@@ -92,8 +92,8 @@ export class StackClient extends Client {
   /** Pushes all values in one atomic step; the last ends up on top. Resolves to the new size. */
   pushMany(name: string, values: readonly unknown[], options?: CommandOptions): Promise<number>;
   /**
-   * Pushes each value onto the stack named before it, as calls of `push` would, at a fraction of their cost. Resolves to the
-   * sizes. Each push succeeds or fails by itself: see `sendMany`.
+   * Pushes a batch of `[stack name, value]` pairs. This is equivalent to separate calls of `push`, but much
+   * cheaper. Resolves to the new stack sizes. Each push succeeds or fails independently: see `sendMany`.
    *
    * @example
    * const sizes = await client.pushMany([['woodpile', 'birch'], ['log', 'birch was added']]);
