@@ -49,7 +49,9 @@ export interface NodeVacuumDeps extends Pick<
 }
 
 /** Ends an attempt whose state has been replaced or repaired. */
-const INTERRUPTED = new Error("the vacuum must restart, because the node's state was replaced or repaired");
+const INTERRUPTED = new Error(
+  "the vacuum restarts automatically, because the node's state was replaced or repaired",
+);
 
 /** Replaces all files of one node that may hold deleted data. Nothing of it is recorded: after a restart, it must be asked for again. */
 export class NodeVacuum {

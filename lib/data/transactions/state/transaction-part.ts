@@ -267,7 +267,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     if (views === undefined) return this.#reader.refuse(out, 'Unknown operation.');
     const queries = this.#queries;
     if (bytes[queries.start] !== 0x91)
-      return this.#reader.refuse(out, 'The queries must be an array of one.');
+      return this.#reader.refuse(out, 'The queries must be an array that contains exactly one query.');
     if (this.#conditions.isGiven) {
       const before = out.position;
       const { status } = this.#try(bytes, boundsOf(bytes, this.#conditions), [], out, meta, false);
