@@ -14,6 +14,7 @@ export interface LoadTarget {
 
 /** Prevents a busy loop if operations fail immediately. */
 const RETRY_DELAY_MS = 10;
+const USES_PER_CLOCK_READING = 256;
 
 /**
  * Schedules and times operations, in constant memory.
@@ -25,6 +26,8 @@ const RETRY_DELAY_MS = 10;
 export class LoadGenerator {
   /** `operations` and `latencies` change only while this is true. */
   isMeasuring = false;
+  /** The first response after this time stops the load, even if a saturated event loop delays the caller's timer. */
+  deadlineMs: number = Infinity;
   operations = 0;
   readonly latencies: Histogram = new Histogram();
   /** Operations that were due, but still waiting for a free slot, when the load stopped. */
@@ -48,7 +51,8 @@ export class LoadGenerator {
   #timer: NodeJS.Timeout | undefined;
   #onDrained = (): void => {};
   #nowMs = 0;
-  #isClockStale = true;
+  /** Calls of `#now` since the current batch of responses began. */
+  #clockUses = 0;
 
   /** @param ratePerS operations per second, or 0 for a closed loop */
   constructor(target: LoadTarget, slots: number, ratePerS: number) {
@@ -125,6 +129,7 @@ export class LoadGenerator {
         hasSucceeded = true;
         this.#endGap(this.#now());
         this.record(startMs, this.#target.onSuccess(slot, response));
+        if (this.#nowMs >= this.deadlineMs) this.stop();
       }
     } catch (error) {
       this.#failure ??= error as Error;
@@ -142,18 +147,16 @@ export class LoadGenerator {
   }
 
   /**
-   * Reads the clock once per turn of the event loop. Reading it for every response would take 5 % of a client's CPU time.
+   * Returns the time. Responses that arrive together share a reading of the clock, because reading it for every response
+   * would take 5 % of a client's CPU time. One turn of the event loop is too coarse: under load, it can last for seconds.
    */
   #now(): number {
-    if (this.#isClockStale) {
-      this.#isClockStale = false;
-      this.#nowMs = performance.now();
-      setImmediate(this.#expireClock);
-    }
+    if (this.#clockUses === 0) process.nextTick(this.#expireClock);
+    if (this.#clockUses++ % USES_PER_CLOCK_READING === 0) this.#nowMs = performance.now();
     return this.#nowMs;
   }
 
   readonly #expireClock = (): void => {
-    this.#isClockStale = true;
+    this.#clockUses = 0;
   };
 }

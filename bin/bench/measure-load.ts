@@ -76,6 +76,7 @@ export async function measureLoad(
   const beginMeasuring = (): void => {
     generator.isMeasuring = true;
     startMs = performance.now();
+    generator.deadlineMs = startMs + plan.durationMs;
     let previous = { elapsedMs: 0, operations: 0 };
     const report = (): void => {
       const { operations, latencies } = generator;

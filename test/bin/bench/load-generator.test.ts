@@ -50,3 +50,16 @@ t.test('idle time at a low rate is not a gap', async (t) => {
   await finished;
   t.strictSame([generator.operations, generator.missed, generator.longestGapMs], [2, 0, 7]);
 });
+
+t.test('a saturated event loop distorts neither the latencies nor the duration', async (t) => {
+  let nowMs = 0;
+  t.intercept(performance, 'now', { value: () => nowMs });
+  const send = async (): Promise<void> => {
+    if (++nowMs === 10_000) generator.stop();
+  };
+  const generator = new LoadGenerator({ send, onSuccess: () => 1, onFailure: () => {} }, 1, 0);
+  generator.deadlineMs = 1000;
+  await generator.run();
+  t.ok(nowMs < 1100, `stopped at ${nowMs}`);
+  t.ok(generator.longestGapMs < 100, `longest gap ${generator.longestGapMs}`);
+});
