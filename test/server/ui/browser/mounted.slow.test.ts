@@ -99,7 +99,7 @@ t.test(
     );
     await page.getByRole('link', { name: 'Job 2' }).click();
     await page.reload();
-    t.equal(await page.getByLabel('Data').textContent(), '{\n  "status": 404\n}');
+    t.equal(await page.getByRole('article').getByLabel('Data').textContent(), '{\n  "status": 404\n}');
     t.equal(await page.evaluate('document.documentElement.scrollWidth'), 360, 'it fits a phone');
     await page.getByRole('button', { name: 'Retry' }).click();
     await page.getByText(/^wait · welcome/).waitFor();
@@ -113,7 +113,7 @@ t.test(
     await queue.close();
     t.strictSame(browser!.faults, []);
 
-    user = 'no node';
+    user = 'nobody';
     await page.getByText('Your session has expired').waitFor();
     t.equal(await page.getByText('Reads and writes work').count(), 0, 'the page no longer claims health');
   },
