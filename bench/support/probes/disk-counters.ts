@@ -8,9 +8,9 @@ export interface DiskCount {
 
 const SECTOR_BYTES = 512;
 /** A device has settled if it gets less than `CALM_BYTES` within `CALM_MS`. One that others use may never do so. */
-const CALM_BYTES = 1 << 20;
+const CALM_BYTES = 4 << 20;
 /** Longer than a log waits after a heavy load before it preallocates space. */
-const CALM_MS = 350;
+const CALM_MS = 400;
 const SETTLE_TIMEOUT_MS = 5000;
 
 /**
