@@ -12,6 +12,8 @@ const DELETED = [
   ...['lib/data/crdts', 'test/data/crdts'],
   // It checks who owns the values of every data type.
   'test/client/owned-values.test.ts',
+  // It checks every call that takes a long-lived signal.
+  'test/client/long-lived-signal.test.ts',
   // They check that a backup has every data type.
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
   ...['test/node/start/data-0.4.0.slow.test.ts', 'test/node/support/story-0.4.0.ts'],
