@@ -5,7 +5,7 @@ import { oneLine } from '../../lib/util/text.ts';
 import { DEFAULT_LOG_ENTRIES, MAX_LOG_ENTRIES } from '../../protocol/client/log-report.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { ClusterLogs, VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
-import { LogChanges } from '../log/log-changes.ts';
+import { LogChanges, type SkippedEntries } from '../log/log-changes.ts';
 import { logsIn, logTable, styleOfStdout } from '../log/log-table.ts';
 import { printRepeatedly } from '../log/print-repeatedly.ts';
 
@@ -24,7 +24,7 @@ export function register(program: Command): void {
     .summary('show the Raft log of every node, side by side')
     .description(
       'Shows the role, term, vote and latest log entries of every node, and a timeline of elections, truncations ' +
-        'and snapshot transfers. Works without a leader or a quorum. Requires the permission "admin".',
+        'and snapshot transfers. Works without a leader or a quorum. Requires the permissions "admin" and "read".',
     )
     .option('-f, --follow', 'continue to print changes until interrupted')
     .option(
@@ -55,15 +55,17 @@ async function showLog(options: LogOptions): Promise<void> {
   // A node that has compacted its log starts later, and its entries must not displace the requested ones.
   const entries = from === undefined ? limit : Infinity;
   const style = styleOfStdout();
-  const asJson = (): string => oneLine(JSON.stringify({ nodes: logs.reports }));
+  const asJson = (skipped: readonly SkippedEntries[] = []): string =>
+    oneLine(JSON.stringify({ nodes: logs.reports, ...(follow && { skipped }) }));
   process.stdout.write(
     `${json ? asJson() : logTable(logs.reports, { entries, events: SHOWN_EVENTS }, style)}\n`,
   );
   if (!follow) return;
   const changes = new LogChanges(logs.reports, style);
   await printRepeatedly(() => {
+    const skipped = changes.skippedIn(logs.reports);
     const lines = changes.next(logs.reports);
-    const text = lines.length === 0 ? '' : `${json ? asJson() : lines.join('\n')}\n`;
+    const text = lines.length === 0 ? '' : `${json ? asJson(skipped) : lines.join('\n')}\n`;
     void logs.refresh();
     return text;
   });

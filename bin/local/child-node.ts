@@ -5,7 +5,7 @@ import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../../lib/command-line/addresses.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
 import type { FirewallRules } from '../node/peer-firewall.ts';
-import { FIREWALL_VARIABLE, type FromNode, type ToNode } from '../node/supervisor.ts';
+import { ADDRESSES_VARIABLE, FIREWALL_VARIABLE, type FromNode, type ToNode } from '../node/supervisor.ts';
 import { SUPERVISED } from '../node/environment.ts';
 import { suspendProcess } from './suspend-process.ts';
 
@@ -21,6 +21,8 @@ export interface ChildSpec {
   /** Program and arguments that run this node. */
   readonly command: readonly string[];
   readonly logFile: string;
+  /** The client addresses of all nodes, starting with node 1. */
+  readonly clientAddresses: readonly string[];
 }
 
 /** When the node starts, a log larger than this is set aside (one older log is kept). */
@@ -84,6 +86,7 @@ export class ChildNode {
       env: {
         ...withHugePages(process.env),
         [SUPERVISED]: '1',
+        [ADDRESSES_VARIABLE]: this.#spec.clientAddresses.join(),
         [FIREWALL_VARIABLE]: JSON.stringify(this.#firewall),
         [`${SUPERVISED}_FROM`]: path.resolve(path.dirname(this.#spec.logFile)),
       },

@@ -42,6 +42,7 @@ export class LocalCluster {
     this.#say = options.say;
     this.ended = new Promise((resolve) => (this.#onDown = resolve));
     const peers = options.nodes.map((node) => `http://${node.peerAddress}`).join(',');
+    const clientAddresses = options.nodes.map((node) => node.clientAddress);
     const events = {
       onLeader: (leader: number | null, term: number) => this.#onLeader(leader, term),
       onDeath: ({ place: { id }, note }: ChildNode) => {
@@ -54,7 +55,7 @@ export class LocalCluster {
       const own = ['--id', place.id, '--cluster', peers, '--port', place.clientPort, '--data', dataDir];
       const command = [...options.program, ...own.map(String), ...options.nodeArgs];
       const logFile = path.join(options.dataDir, `${place.id}.log`);
-      return new ChildNode({ place, command, logFile }, events);
+      return new ChildNode({ place, command, logFile, clientAddresses }, events);
     });
   }
 

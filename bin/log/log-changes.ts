@@ -2,6 +2,13 @@ import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import type { LogReport, NodeLog, RaftEvent } from '../../protocol/client/log-report.ts';
 import { entryLines, eventLine, inTermColour, logsIn, nodeFacts, type TableStyle } from './log-table.ts';
 
+/** An inclusive range of one node's log that was missed between two reports. */
+export interface SkippedEntries {
+  readonly node: number;
+  readonly first: number;
+  readonly last: number;
+}
+
 /** Turns successive reports into the lines of `cordwood log --follow`. */
 export class LogChanges {
   readonly #style: TableStyle;
@@ -22,7 +29,9 @@ export class LogChanges {
     const lines = [
       ...events.map((event) => eventLine(event, this.#style)),
       ...nodeLines.filter((line) => !this.#nodeLines.includes(line)),
-      ...logs.flatMap((log) => this.#skippedEntries(log)),
+      ...this.skippedIn(reports).map(({ node, first, last }) =>
+        oneLine(`node ${node}: entries ${first} to ${last} are not shown`),
+      ),
       ...this.#changedEntries(logs),
     ];
     this.#nodeLines = nodeLines;
@@ -30,15 +39,25 @@ export class LogChanges {
     return lines;
   }
 
+  /** Returns the entries that lie between the reports last passed to `next` and these reports. */
+  skippedIn(reports: readonly LogReport[]): SkippedEntries[] {
+    return logsIn(reports).flatMap(({ id, entries: [oldest], lastIndex }) => {
+      const known = this.#logs.get(id);
+      if (known === undefined) return [];
+      // The leader of another term may have overwritten the uncommitted entries that were shown.
+      const isContinued = known.entries.some(({ term }) => term === oldest?.term);
+      const uncommitted = isContinued
+        ? undefined
+        : known.entries.find(({ index }) => index > known.commitIndex);
+      const first = uncommitted?.index ?? known.lastIndex + 1;
+      const last = (oldest?.index ?? lastIndex + 1) - 1;
+      return first <= last ? [{ node: id, first, last }] : [];
+    });
+  }
+
   #newEvents({ id, events }: NodeLog): RaftEvent[] {
     const known = this.#logs.get(id)?.events ?? [];
     return events.filter(({ time, text }) => !known.some((old) => old.time === time && old.text === text));
-  }
-
-  #skippedEntries({ id, entries, lastIndex }: NodeLog): string[] {
-    const first = (this.#logs.get(id)?.lastIndex ?? Infinity) + 1;
-    const last = (entries[0]?.index ?? lastIndex + 1) - 1;
-    return first <= last ? [oneLine(`node ${id}: entries ${first} to ${last} are not shown`)] : [];
   }
 
   /** Nodes on which the same entry has reached the same state share a line. */

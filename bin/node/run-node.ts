@@ -85,7 +85,8 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       waitForAddress: true,
       signal: joining.signal,
     };
-    server = await startOwnServer({ ...port, node, listen, logger });
+    const localClientAddresses = supervisor.clientAddresses;
+    server = await startOwnServer({ ...port, node, listen, logger, localClientAddresses });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;
     tuneV8();

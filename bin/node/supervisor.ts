@@ -8,6 +8,8 @@ import { type FirewallRules, PeerFirewall } from './peer-firewall.ts';
 
 /** The variable with a supervised node's first `FirewallRules`. A message could arrive after the node's first dial. */
 export const FIREWALL_VARIABLE: string = `${SUPERVISED}_FIREWALL`;
+/** The variable with the comma-separated client addresses of all supervised nodes. */
+export const ADDRESSES_VARIABLE: string = `${SUPERVISED}_ADDRESSES`;
 
 /**
  * Connects a node to the `cordwood local up` that started it: reports events and receives commands. Without a
@@ -24,6 +26,11 @@ export class Supervisor {
     this.#supervised = process.send !== undefined && isSupervised(dataDir);
     const rules = this.#supervised ? process.env[FIREWALL_VARIABLE] : undefined;
     this.#firewall = rules === undefined ? null : new PeerFirewall(JSON.parse(rules) as FirewallRules);
+  }
+
+  /** The client addresses of the local cluster, starting with node 1. */
+  get clientAddresses(): string[] | undefined {
+    return this.#supervised ? process.env[ADDRESSES_VARIABLE]?.split(',') : undefined;
   }
 
   /** Called when the node is up. */

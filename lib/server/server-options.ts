@@ -52,6 +52,8 @@ export interface ServerOptions {
   readonly privateAuth?: string | undefined;
   /** @internal Refuses `GET /v1/admin/log` even to an admin. */
   readonly hidesLog?: boolean | undefined;
+  /** @internal The client addresses of the nodes of `cordwood local up`, starting with node 1. */
+  readonly localClientAddresses?: readonly string[] | undefined;
   /** A file for the audit log: who did what, when and from where. */
   readonly audit?: string | AuditSettings | undefined;
   /**
@@ -76,6 +78,7 @@ const RULES: Rules<ServerOptions> = {
   auth: filledText,
   privateAuth: filledText,
   hidesLog: flag,
+  localClientAddresses: filledTexts('a list of addresses'),
   audit: { form: 'a path or an object', fits: (value) => filledText.fits(value) || object.fits(value) },
   proxyFrom: filledTexts('a list of networks'),
   tls: object,

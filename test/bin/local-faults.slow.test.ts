@@ -85,6 +85,12 @@ t.test('partitions, crashes and pauses', async (t) => {
   t.equal(await peersOf(1), '', 'the partition survives a restart');
   t.ok((await statusOf(1)).commitIndex < first, 'the isolated node does not learn of the push');
   t.equal((await fetch(`http://${layout[0]!.clientAddress}/v1/status`)).status, 200, 'but it serves clients');
+  const restarted = layout[0]!.clientAddress;
+  const { stdout } = await run(['log', '--json', '--addr', restarted, '--timeout', '60s']);
+  t.equal(stdout.match(/"state":"up"/g)?.length, 3, 'and it leads cordwood log to the other side');
+  await until('its Raft page shows the other side', async () =>
+    (await (await fetch(`http://${restarted}/v1/admin/log?node=2`)).text()).includes('push pile oak'),
+  );
 
   await control({ command: 'pause', id: 3 });
   t.match((await reports())[2], { state: 'paused', status: null });

@@ -58,6 +58,7 @@ const OPS: Readonly<Record<string, EngineOp>> = {
   explain: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.explain() },
   log: {
     right: 'admin',
+    showsData: true,
     fields: ['node', 'from', 'limit'],
     isLocal: true,
     run: (request, { logInspector }) =>

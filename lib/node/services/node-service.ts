@@ -136,6 +136,8 @@ export interface NodeService extends NodeHooks {
 export interface AdminOp {
   /** The permission that a client needs. */
   readonly right: Right;
+  /** The response contains users' data, so the client also needs the permission `read`. */
+  readonly showsData?: boolean;
   /** The fields that the request may have, besides `op`. */
   readonly fields: readonly string[];
   /** Any node answers the request by itself. */

@@ -315,6 +315,8 @@ export class Intake implements RequestHandler {
     const right = op === null ? (RIGHT_OF_KIND.get(kind) as Right | null) : (known?.right ?? 'admin');
     if (right !== null) auth.countAnonymous(right, 1);
     if (!auth.may(right) || this.#failedLogin !== null) this.#refuseUnauthorized(bytes, start, end, 1, right);
+    else if (known?.showsData === true && !auth.may('read'))
+      this.#refuseUnauthorized(bytes, start, end, 1, 'read');
     else if (op === 'waitToTake')
       (this.#waits ??= new ConnectionWaiters(
         { query: (...frame) => this.#target.query(...frame), detach: (sink) => node.detach(sink) },

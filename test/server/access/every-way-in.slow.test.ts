@@ -115,6 +115,8 @@ const OPS: Readonly<Record<string, Right>> = {
   vacuumNode: 'admin',
   'not yet invented': 'admin',
 };
+/** These also need `read`, so no single right is enough. */
+const SHOWS_DATA = ['log', 'GET /v1/admin/log'];
 
 const cluster = await MemoryCluster.start(t, 2);
 const leader = await cluster.leader();
@@ -176,7 +178,11 @@ for (const [place, server] of servers) {
         requests.push([kind, frameOf(kind, requests.length + 2), isEnough(needed, right)]);
       }
       for (const [op, needed] of Object.entries(OPS))
-        requests.push([`admin ${op}`, frameOf('admin', requests.length + 2, op), isEnough([needed], right)]);
+        requests.push([
+          `admin ${op}`,
+          frameOf('admin', requests.length + 2, op),
+          needed === right && !SHOWS_DATA.includes(op),
+        ]);
 
       const client = new BinaryClient(server.port);
       const welcome = (await client.frame(1)).value as { auth: string; leader: unknown };
@@ -218,7 +224,7 @@ for (const [place, server] of servers) {
           headers,
           ...(body === undefined ? {} : { body }),
         });
-        const isAllowed = needed === null || needed === right;
+        const isAllowed = needed === null || (needed === right && !SHOWS_DATA.includes(route));
         const what = `${route} with ${right}: ${answer.status}`;
         if (isAllowed) t.notOk([401, 403].includes(answer.status), what);
         else {

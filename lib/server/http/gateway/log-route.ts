@@ -25,7 +25,13 @@ export function logRoute(server: ServerState): Route {
     method: 'GET',
     path: '/v1/admin/log',
     right: 'admin',
-    async handle({ query: parameters }) {
+    async handle({ query: parameters, mayRead }) {
+      if (!mayRead)
+        return errorReply(
+          403,
+          'UNAUTHORIZED',
+          'the Raft log contains data, so it requires the permission "read" in addition to "admin"',
+        );
       if (server.options.hidesLog === true)
         return errorReply(
           403,
@@ -37,10 +43,20 @@ export function logRoute(server: ServerState): Route {
       const query = parseQuery(parameters);
       const report =
         (await askClientPort(server, query)) ??
-        (await operation.run(new DecodedMap({ ...query }, 'log'), { isGone: () => false }));
-      return jsonReply(200, report, { 'cache-control': 'no-store' });
+        ((await operation.run(new DecodedMap({ ...query }, 'log'), { isGone: () => false })) as LogReport);
+      return jsonReply(200, withClientAddresses(server, report), { 'cache-control': 'no-store' });
     },
   };
+}
+
+/** A node that started during a partition has not learned the client addresses of the other side from its peers. */
+function withClientAddresses({ options }: ServerState, report: LogReport): LogReport {
+  if (report.state !== 'up') return report;
+  const peers = report.peers.map((peer) => ({
+    ...peer,
+    clientAddress: peer.clientAddress ?? options.localClientAddresses?.[peer.id - 1] ?? null,
+  }));
+  return { ...report, peers };
 }
 
 function parseQuery(parameters: URLSearchParams): LogQuery {
@@ -64,10 +80,11 @@ async function askClientPort(
 ): Promise<LogReport | null> {
   if (id === undefined || (options.auth ?? options.privateAuth ?? options.tls) !== undefined) return null;
   const peer = node.status().peers.find((one) => one.id === id);
-  if (!peer?.clientAddress) return null;
+  const clientAddress = peer?.clientAddress ?? options.localClientAddresses?.[id - 1];
+  if (peer === undefined || !clientAddress) return null;
   const signal = AbortSignal.timeout(CLIENT_PORT_TIMEOUT_MS);
   try {
-    const address = parseAddress(peer.clientAddress);
+    const address = parseAddress(clientAddress);
     // The loopback address that a member on another host announces would lead to a different process.
     if (!isLoopback(address.host) || !isLoopback(parseAddress(peer.peerAddress).host)) return null;
     const request = {

@@ -5,19 +5,24 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import t from '../../../support/tap.ts';
+import { LogChanges, type SkippedEntries } from '../../../../bin/log/log-changes.ts';
 import { createDashboard, startServer } from '../../../../lib/server/index.ts';
+import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { encodeAdminRequest, encodeLogin } from '../../../../protocol/client/client-codec.ts';
 import type { NodeLog } from '../../../../protocol/client/log-report.ts';
 import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
-import { cordwood, PROGRAM, start } from '../../../support/run-program.ts';
+import { cordwood, PROGRAM, type Running, start } from '../../../support/run-program.ts';
 import { testDir } from '../../../support/test-dir.ts';
 import { until } from '../../../support/until.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';
+import { BinaryClient } from '../../support/binary.ts';
 import { ask, type HttpAnswer } from '../../support/http.ts';
 
 const cluster = await MemoryCluster.start(t, 3, { snapshotLogBytes: 4_096 });
 const node = cluster.nodes.get(1)!;
 const file = new AuthFile(t);
-const admin = file.add('ops', ['admin']);
+const admin = file.add('ops', ['admin', 'read']);
+const operator = file.add('operator', ['admin']);
 const user = file.add('app', ['read', 'write', 'backup', 'metrics']);
 const tenant = file.add('shop', ['read', 'write']);
 file.users['shop']!.namespace = 'shop';
@@ -34,19 +39,88 @@ const as = (token: string): { env: NodeJS.ProcessEnv } => ({
 });
 const connection = ['--addr', server.address, '--timeout', '60s'];
 
-t.test('only an admin reads logs, directly or through another node', async (t) => {
-  for (const token of [user, tenant])
+t.test('only an admin who may read data reads logs, directly or through another node', async (t) => {
+  for (const token of [user, tenant, operator])
     for (const query of ['', '?node=2']) t.equal((await get(query, token)).status, 403);
   for (const query of ['?limit=101', '?from=-1', '?node=x', '?limt=1'])
     t.equal((await get(query)).status, 400, query);
   t.match(JSON.parse((await get('?node=9')).text), { id: 9, state: 'unreachable' });
   await until('the push in all three logs', async () => {
     const { stdout } = await cordwood(['log', '--json', ...connection], '', as(admin));
-    return stdout.match(/push s \\"value 0/g)?.length === 3;
+    const { nodes } = JSON.parse(stdout) as { nodes: unknown[] };
+    return nodes.filter((log) => JSON.stringify(log).includes('push s \\"value 0')).length === 3;
   });
   const refused = await cordwood(['log', ...connection], '', as(user));
   t.equal(refused.stdout, '');
   t.match(refused.stderr, 'admin');
+});
+
+t.test('the binary protocol requires the same permissions', async (t) => {
+  for (const [token, expected] of [
+    [admin, { id: 1, state: 'up' }],
+    [operator, { code: 'UNAUTHORIZED', message: /"read"/ }],
+  ] as const) {
+    const client = new BinaryClient(server.port);
+    t.teardown(() => client.destroy());
+    const out = new ByteWriter(64);
+    encodeLogin(out, 1, token);
+    encodeAdminRequest(out, 2, { op: 'log' });
+    client.socket.write(out.take());
+    t.match((await client.frame(3)).value, expected);
+  }
+});
+
+t.test('watching adds no entries, and --follow --json accounts for every entry', async (t) => {
+  // A single voter holds no further elections, so only requests can extend its log.
+  const single = await MemoryCluster.start(t, 1);
+  const leader = await single.leader();
+  await using open = await startServer({ node: leader, listen: { port: 0 } });
+  const run = (...args: string[]): Running => {
+    const running = start(process.execPath, [PROGRAM, ...args, '--addr', open.address, '--timeout', '60s']);
+    t.teardown(() => running.child.kill());
+    return running;
+  };
+  const follow = run('log', '--follow', '--json', '--limit', '1');
+  const watch = run('status', '--watch');
+  await until('both views', () => follow.stdout() !== '' && watch.stdout().includes('voted for 1'));
+  await until('repeated requests', async () => {
+    const { text } = await ask(open.port, '/metrics');
+    return Number(/route="\/v1\/admin\/log".*200.*} (\d+)/.exec(text)?.[1]) >= 6;
+  });
+  const { entries } = JSON.parse((await ask(open.port, '/v1/admin/log?from=1')).text) as NodeLog;
+  t.strictSame(
+    entries.filter(({ kind }) => kind !== 'noop' && kind !== 'config'),
+    [],
+  );
+
+  for (let i = 0; i < 10; i++) await single.push(i, i + 1);
+  const { lastIndex } = leader.status();
+  const updates = await until('the last entry', () => {
+    const lines = follow.stdout().split('\n').slice(0, -1);
+    const all = lines.map((line) => JSON.parse(line) as { nodes: [NodeLog]; skipped?: SkippedEntries[] });
+    return all.at(-1)!.nodes[0].lastIndex >= lastIndex && all;
+  });
+  for (let index = entries.at(-1)!.index + 1; index <= lastIndex; index++) {
+    const isShown = updates.some(({ nodes }) => nodes[0].entries[0]?.index === index);
+    const ranges = updates.flatMap(({ skipped = [] }) => skipped);
+    t.equal(
+      ranges.some(({ first, last }) => first <= index && index <= last),
+      !isShown,
+      `entry ${index}`,
+    );
+  }
+});
+
+t.test('--follow reports entries that were overwritten outside its window', async (t) => {
+  const logOf = (index: number, term: number): NodeLog[] => {
+    const entries = [{ index, term, state: 'stored', lines: [], more: 0 }];
+    return [
+      { id: 1, state: 'up', commitIndex: 4, lastIndex: index, entries, events: [] } as unknown as NodeLog,
+    ];
+  };
+  const changes = (): LogChanges => new LogChanges(logOf(5, 1), { columns: 80, hasColours: false });
+  t.match(changes().next(logOf(9, 1)).join(), 'entries 6 to 8 are not shown');
+  t.match(changes().next(logOf(9, 2)).join(), 'entries 5 to 8 are not shown');
 });
 
 t.test('status --watch shows the plain status to other users', async (t) => {

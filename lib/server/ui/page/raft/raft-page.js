@@ -20,7 +20,7 @@ let timer;
 
 /** @param {Session} session */
 export function mayReadLog({ rights, isMounted, raftLog }) {
-  return rights.includes('admin') && (isMounted !== true || raftLog === true);
+  return rights.includes('admin') && rights.includes('read') && (isMounted !== true || raftLog === true);
 }
 
 /**
@@ -33,7 +33,9 @@ export function openRaftPage(session) {
   clearInterval(timer);
   if (!mayReadLog(session)) {
     const needed =
-      session.isMounted === true ? 'the option raftLog of createDashboard' : 'the permission "admin"';
+      session.isMounted === true
+        ? 'the option raftLog of createDashboard'
+        : 'the permissions "admin" and "read"';
     openPage(place, () =>
       h('p', null, `The log contains the data of all users, so this page requires ${needed}.`),
     );
