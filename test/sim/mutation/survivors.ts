@@ -140,6 +140,9 @@ export const recoverySurvivors: Survivors = {
   'It only narrows the type: `recoverLog` returns null without segments, and one has just been found.': [
     'log/recovery/log-recovery recoverTail: rest !== null',
   ],
+  'It only narrows the type: no segment is earlier than `undefined`, so the next guard returns null too.': [
+    'log/recovery/log-recovery recoverTail: last === undefined',
+  ],
   'It only narrows the type: a string has no `owner`, so the comparison beside it rejects the segment too.': [
     "log/recovery/log-recovery lastSegmentAfter: typeof header === 'string'",
     "log/recovery/log-recovery readSegmentChain: typeof header !== 'string'",
