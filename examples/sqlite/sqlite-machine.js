@@ -1,5 +1,13 @@
 // A replicated SQLite database. It needs node:sqlite: Node.js 22.13 or later.
-import { constants, copyFileSync, createReadStream, mkdirSync, renameSync, rmSync } from 'node:fs';
+import {
+  accessSync,
+  constants,
+  copyFileSync,
+  createReadStream,
+  mkdirSync,
+  renameSync,
+  rmSync,
+} from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -9,40 +17,41 @@ import { decodeValue, writeValue } from 'cordwood/protocol';
 // ERROR (such as malformed JSON or a repeated migration), TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on the
 // command and the data, provided that every replica's SQLite supports the statements.
 const REJECTIONS = [1, 18, 19, 20, 25];
+const BUSY = 5;
+const READONLY = 8;
 const isParameter = (value) =>
   value === null || value instanceof Uint8Array || ['string', 'number'].includes(typeof value);
 
 /**
  * Clients send `[name, ...parameters]` to execute a statement of `commands` or `queries`. Commands must be deterministic:
- * pass times and random values as parameters. Each node needs a `workDir` of its own, outside its `dataDir`.
+ * pass times and random values as parameters. Each command is one statement and one transaction. `workDir` must be on a
+ * local disk, outside `dataDir`.
  */
 export function sqliteMachine({ workDir, schema, commands, queries }) {
-  // The database must start empty. The node restores its snapshot and replays its log at every start, so a file
-  // from the previous run would receive those commands twice.
-  const directory = path.join(workDir, 'sqlite-working-copy');
-  rmSync(directory, { recursive: true, force: true });
-  mkdirSync(directory, { recursive: true });
-  const file = path.join(directory, 'state.db');
+  const work = claimEmptyDirectory(workDir);
+  const file = path.join(work.directory, 'state.db');
   let snapshots = 0;
-  let db = open();
-  db.exec(schema);
+  withConnection(file, (db) => db.exec(schema));
 
-  function open() {
-    const opened = new DatabaseSync(file);
-    opened.exec('PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY'); // The Raft log provides durability.
-    return opened;
-  }
-
-  const executor = (statements) => (bytes, start, end, out) => {
+  const executor = (statements, isQuery) => (bytes, start, end, out) => {
     const reply = (status, value) => (writeValue(out, value), status);
     const [name, ...parameters] = decodeList(bytes, start, end);
     if (typeof name !== 'string' || !Object.hasOwn(statements, name) || !parameters.every(isParameter))
       return reply(Status.badCommand, 'Send the name of a statement, followed by its parameters.');
+    accessSync(file); // Stops the node if the file was deleted, because SQLite would create an empty one.
     try {
-      const statement = db.prepare(statements[name]);
-      statement.setReadBigInts(true); // Otherwise an integer above 2^53 throws.
-      return reply(Status.ok, statement.all(...parameters.map(toSql)));
+      return withConnection(file, (db) => {
+        if (isQuery) db.exec('PRAGMA query_only = ON'); // A query runs on only one replica.
+        const statement = db.prepare(statements[name]);
+        if (statement.sourceSQL.trim() !== statements[name].trim())
+          return reply(Status.badCommand, 'Define one SQL statement, with no text after its semicolon.');
+        statement.setReadBigInts(true); // Otherwise an integer above 2^53 throws.
+        const rows = statement.all(...parameters.map(toSql));
+        db.exec('BEGIN; COMMIT'); // Fails if the statement opened a transaction, which cannot span commands.
+        return reply(Status.ok, rows);
+      });
     } catch (error) {
+      if (isQuery && error.errcode === READONLY) return reply(Status.badCommand, 'A query cannot write.');
       // Any other error, such as a full disk, may affect only this replica. Throwing stops it before it diverges.
       if (!REJECTIONS.includes(error.errcode & 0xff)) throw error;
       // The reply is replicated, and SQLite's messages can differ between versions.
@@ -54,21 +63,54 @@ export function sqliteMachine({ workDir, schema, commands, queries }) {
     name: 'sqlite',
     version: 1,
     keeps: [],
-    apply: executor(commands),
-    query: executor(queries),
+    apply: executor(commands, false),
+    query: executor(queries, true),
     snapshot() {
       // Copy the database before the next command changes it. Reading the copy does not block the node.
-      const copy = path.join(directory, `snapshot-${++snapshots}.db`);
+      const copy = path.join(work.directory, `snapshot-${++snapshots}.db`);
       copyFileSync(file, copy, constants.COPYFILE_FICLONE);
       return { chunks: () => createReadStream(copy), release: () => rmSync(copy, { force: true }) };
     },
     async restore(chunks) {
       await writeFile(`${file}.new`, chunks);
-      db.close();
       renameSync(`${file}.new`, file);
-      db = open();
     },
   };
+}
+
+/** Locks a subdirectory that no other machine uses. The lock is held for as long as the result is referenced. */
+function claimEmptyDirectory(workDir) {
+  mkdirSync(workDir, { recursive: true });
+  for (let number = 1; ; number++) {
+    const directory = path.resolve(workDir, `sqlite-working-copy-${number}`);
+    const lock = new DatabaseSync(`${directory}.lock`);
+    try {
+      lock.exec('BEGIN EXCLUSIVE');
+    } catch (error) {
+      lock.close();
+      if (error.errcode === BUSY) continue;
+      throw error;
+    }
+    // The database must start empty. The node restores its snapshot and replays its log at every start, so a file
+    // from the previous run would receive those commands twice.
+    rmSync(directory, { recursive: true, force: true });
+    mkdirSync(directory);
+    return { directory, lock };
+  }
+}
+
+/**
+ * A snapshot contains only the file, so the state of a connection must not outlive a command: open transactions,
+ * temporary tables, pragmas and `last_insert_rowid()` would differ on a replica that has restarted.
+ */
+function withConnection(file, use) {
+  const db = new DatabaseSync(file);
+  try {
+    db.exec('PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY'); // The Raft log provides durability.
+    return use(db);
+  } finally {
+    db.close();
+  }
 }
 
 /** node:sqlite binds every number as a REAL, which a TEXT column would store as '1.0'. */

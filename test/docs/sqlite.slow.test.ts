@@ -47,6 +47,42 @@ t.test('a parameter that a SQL function rejects stops no replica', { skip }, asy
   t.strictSame(await run(program), documentedOutput(example));
 });
 
+/** The beginning of a program whose `open` starts a single replica. `send` and `ask` print the result or the error code. */
+const singleReplica = `${example.slice(0, example.indexOf('const dataDir'))}
+  let node, client;
+  const machine = () => sqliteMachine({ ...sql, workDir: 'work' });
+  async function open() {
+    node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data', machine: machine() });
+    await node.ready();
+    client = Client.local(node);
+  }
+  const close = () => client.close().then(() => node.close());
+  const print = (call) => call.then(JSON.stringify, (error) => error.code).then(console.log);
+  const send = (...command) => print(client.send(command, { timeoutMs: 60_000 }));
+  const ask = (...query) => print(client.ask(query, { timeoutMs: 60_000 }));`;
+
+t.test('a second machine in the same workDir does not affect the first', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    await open(); await send('add', 'a'); machine(); await close();
+    await open(); await ask('count'); await close();`);
+  t.strictSame(output, ['[{"id":1}]', '[{"notes":1}]']);
+});
+
+t.test('statements leave no state that the log and the snapshot lack', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    sql.commands.begin = 'BEGIN';
+    sql.commands.two = 'SELECT 1; DELETE FROM notes';
+    sql.commands.last = ' SELECT last_insert_rowid() AS last; ';
+    sql.queries.clear = 'DELETE FROM notes';
+    await open(); await send('begin'); await send('add', 'a'); await send('two'); await ask('clear');
+    await send('last'); await close();
+    await open(); await send('last'); await ask('count'); await close();`);
+  const [refused, last] = ['BAD_COMMAND', '[{"last":0}]'];
+  t.strictSame(output, [refused, '[{"id":1}]', refused, refused, last, last, '[{"notes":1}]']);
+});
+
 t.test('the machine passes a simulation with invalid commands', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${example.slice(0, example.indexOf('const dataDir'))}
