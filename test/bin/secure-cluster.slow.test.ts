@@ -61,6 +61,7 @@ t.test('every command connects with --ca and --token-file', async (t) => {
     [['explain'], new RegExp(`^${address} `)],
     [['member', 'promote', '1', '--dry-run'], /nothing to do/],
     [['backup', path.join(directory, 'backup')], /every checksum is correct/],
+    ['bench --quiet --duration 0.1 -c 2 --connections 2 --timeout 60s'.split(' '), /none lost/],
   ];
   for (const [args, output] of commands) {
     const { code, stdout, stderr } = await host.run([...args, ...options]);
