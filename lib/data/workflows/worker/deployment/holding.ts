@@ -57,7 +57,10 @@ export function mustWait(
   return code === definition.identity && (held.awaits === 'other code' || startedMs <= atMs);
 }
 
-/** Tells `onError` of a hold, unless `head` had it already. */
+/**
+ * Reports a hold to `onError`, unless `head` had it already. A worker of another release may have stored that reason, so
+ * rewording a reason causes existing holds to be reported again.
+ */
 export function reportHold(
   { store, onError }: WorkerContext,
   id: string,
