@@ -17,6 +17,12 @@ const OWN_LINES: Readonly<Record<string, string>> = {
   help: 'list the commands, or describe one: help pop',
   quit: 'end the session; exit and Ctrl-D do the same',
 };
+/** The options that lines accept in addition to those that their operation declares. */
+const COMMON_OPTIONS: Readonly<Record<string, string>> = {
+  '--idempotency-key': 'a command that is repeated with the same key runs only once',
+  '--key': 'the same as --idempotency-key',
+  '--json-value': 'parse the value as JSON',
+};
 const OWN_WORDS = [...Object.keys(OWN_LINES).map((usage) => usage.split(' ')[0]!), 'exit'];
 const GROUPS = [...new Set(ALL_LINES.flatMap(({ words }) => (words.length > 1 ? words[0]! : [])))];
 
@@ -45,7 +51,9 @@ export function helpOn(topic: string, isInteractive: boolean): string {
 }
 
 function detailsOf(syntax: Syntax): string[] {
-  const options = flagsOf(syntax).map((flag) => [flag, syntax.options.get(flag)?.help ?? ''] as const);
+  const options = flagsOf(syntax).map(
+    (flag) => [flag, syntax.options.get(flag)?.help ?? COMMON_OPTIONS[flag]] as const,
+  );
   const note = isRestOfLine(syntax)
     ? ['  The last argument is the rest of the line. Options need cordwood nc --shell.']
     : [];

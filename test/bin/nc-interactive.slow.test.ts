@@ -64,6 +64,8 @@ t.test('completion and help', async (t) => {
       .every((line) => line.length <= 100),
   );
   t.match(helpOn('pop', true), /^pop NAME\n.*--wait/s);
+  t.match(helpOn('map put', true), /^ +--key +the same as --idempotency-key$/m);
+  t.notMatch(helpOn('map put', true), /^ +--\S+$/m, 'every option has a description');
   for (const topic of ['', 'pop', 'queue', 'exit']) t.notMatch(helpOn(topic, false), /\n/);
 });
 
