@@ -45,7 +45,7 @@ async function run(directories: readonly string[], settlement: Settlement): Prom
       clusterId ??= identity.clusterId;
       if (identity.clusterId !== clusterId)
         throw new UsageError(
-          `${directory} belongs to another cluster than the first directory: specify directories of one cluster only`,
+          `${directory} belongs to a different cluster from the first directory: specify directories of one cluster only`,
         );
       const { members } = inspectDirectory(disk, directory).config?.config ?? identity;
       if (!members.some(({ id }) => id === settlement.keep))

@@ -95,7 +95,10 @@ function readSettings(value: unknown): Settings {
   const { features, copies, zones, outgoingCopies, memberZones, decisions, amendment, ...unknown } =
     value as Record<string, unknown>;
   const [strange] = Object.keys(unknown);
-  if (strange !== undefined) throw bad(`the setting ${JSON.stringify(strange)} is not known here`);
+  if (strange !== undefined)
+    throw bad(
+      `the setting ${JSON.stringify(strange)} is not known here (if a newer version of Cordwood wrote it, use that version)`,
+    );
   return {
     ...(features === undefined ? {} : { features: featuresOf(features) }),
     ...(copies === undefined ? {} : { copies: countOf(copies, 'copies') }),

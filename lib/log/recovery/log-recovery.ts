@@ -243,7 +243,7 @@ class LogReplay {
   #replayEntry(block: Block, at: number, size: number, kind: number, segment: Segment): string | null {
     const { bytes } = block;
     if (kind !== EntryKind.noop && kind !== EntryKind.batch && kind !== EntryKind.config) {
-      return `records of kind ${kind} are not known here`;
+      return `records of kind ${kind} are not known here (if a newer version of Cordwood wrote the file, use that version)`;
     }
     const index = recordIndex(bytes, at);
     const term = recordTerm(bytes, at);

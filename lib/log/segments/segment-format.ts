@@ -54,7 +54,7 @@ export function decodeSegmentHeader(b: Uint8Array): SegmentHeader | string {
   if (readU32(b, 0) !== SEGMENT_MAGIC) return 'not a segment';
   if (crc32(b.subarray(0, 60)) !== readU32(b, 60)) return 'checksum of the segment header';
   if (b[4] !== SEGMENT_VERSION || b[5] !== 0)
-    return `segment format ${b[4]! | (b[5]! << 8)} is not known here`;
+    return `segment format ${b[4]! | (b[5]! << 8)} is not known here (if a newer version of Cordwood wrote the file, use that version)`;
   if ((b[6]! & ~FLAG_RESET) !== 0 || b[7] !== 0) return 'unknown flags in the segment header';
   const header: SegmentHeader = {
     nonce: copyOf(b, 8, 16),

@@ -103,7 +103,7 @@ export function decodeSnapshotHeader(b: Uint8Array): SnapshotHeader | string {
   if (snapshotHeaderBytes(b) !== b.length) return 'not a snapshot';
   if (headerCrc(b) !== readU32(b, 12)) return 'checksum of the snapshot header does not verify';
   if ((b[4] !== VERSION && b[4] !== VERSION_WITH_SETTINGS) || b[5] !== 0)
-    return `snapshot format ${b[4]! | (b[5]! << 8)} is not known here`;
+    return `snapshot format ${b[4]! | (b[5]! << 8)} is not known here (if a newer version of Cordwood wrote the file, use that version)`;
   const manifest = decodeManifest(b.subarray(SNAPSHOT_HEADER_BYTES));
   if (typeof manifest === 'string') return manifest;
   const chunkBytes = readU32(b, 20);

@@ -36,8 +36,8 @@ export async function joinCluster(
   }
   if (config.members.some((member) => member.id === id)) {
     const message =
-      `node ${id} is a member of this cluster already, with another data directory than this new one: start ` +
-      'it with its original directory, or remove the member and join under an ID that was never used';
+      `node ${id} is a member of this cluster already, but was started with a new data directory: start ` +
+      'the node with its original directory, or remove the member and join under an ID that was never used';
     throw new CordwoodError('INCARNATION_CHANGED', message);
   }
   mustKnowFeatures(config, options.features);

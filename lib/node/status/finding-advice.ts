@@ -57,7 +57,10 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   MEMORY_LOW: FREE_MEMORY,
   MEMORY_FULL: FREE_MEMORY,
   CATCHING_UP: WAIT,
-  ON_HOLD: () => ['Keep all members running. The message says what ends the hold.'],
+  ON_HOLD: ({ node }) => [
+    `Keep all members running. Node ${node} has suspended some of its work, ` +
+      'and resumes it when the condition described in this finding is met.',
+  ],
   SNAPSHOT_FAILED: ({ node }) => [`Free up space on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or reduce the write rate.`],
   ANSWERS_DIFFER: ({ node, about }) => [

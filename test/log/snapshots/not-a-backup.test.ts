@@ -46,5 +46,8 @@ t.test('a backup of a later format says so', async (t) => {
   t.equal(problemOf('rotten', bytes), 'FILE: checksum of the snapshot header does not verify');
   const afterChecksum = bytes.subarray(16, 24 + bytes.readUInt32LE(8));
   bytes.writeUInt32LE(crc32(afterChecksum, crc32(bytes.subarray(0, 12))), 12);
-  t.equal(problemOf('later', bytes), 'FILE: snapshot format 9 is not known here');
+  t.equal(
+    problemOf('later', bytes),
+    'FILE: snapshot format 9 is not known here (if a newer version of Cordwood wrote the file, use that version)',
+  );
 });

@@ -57,7 +57,7 @@ const TOO_MANY: WriteRefusal = {
 const BAD_KEY: WriteRefusal = { status: Status.malformed, message: 'the idempotency key is malformed' };
 const KEY_REUSED: WriteRefusal = {
   status: Status.keyReused,
-  message: 'this idempotency key was used for another request',
+  message: 'this idempotency key was used for another request: use a new key for each distinct request',
 };
 
 /** Requests that may wait while the journal is opened for the first time. */

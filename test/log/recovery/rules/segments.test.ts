@@ -109,7 +109,10 @@ t.test('each inconsistency is reported with its own reason', async (t) => {
     ['block 2 is damaged, a later one at 176 is whole', segmentOf(first, 'damaged', [2, entry(2)])],
     ['a hard state record is malformed', segmentOf([0, entry(1, 1, HARD_STATE_KIND)])],
     ['the term goes back to 1', segmentOf([0, vote(2), vote(1)])],
-    ['records of kind 99 are not known here', segmentOf([1, entry(1, 1, 99)])],
+    [
+      'records of kind 99 are not known here (if a newer version of Cordwood wrote the file, use that version)',
+      segmentOf([1, entry(1, 1, 99)]),
+    ],
     ['entry 3 follows entry 1', segmentOf([3, entry(1), entry(3)])],
     ['the log should end at 2 here, not at 1', segmentOf([2, entry(1)])],
     ['the log ends at 1, before it begins', { prevIndex: 5 }],
