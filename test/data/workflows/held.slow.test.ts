@@ -70,7 +70,7 @@ t.test('a broken deployment holds sleeping runs without waking them, until its r
   const broken = working(t, client.workflow('parcel', bug));
   await until('it is held', () => broken.errors.length > 0);
   t.match(broken.errors, [
-    { code: 'RUN_HELD', message: /before it came to the sleep "trip": TypeError: a bug/ },
+    { code: 'RUN_HELD', message: /before it reached the sleep "trip": TypeError: a bug/ },
   ]);
   for (const runs of [good.held(), good.list()])
     t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
@@ -414,7 +414,7 @@ t.test('a schema that throws holds the run, and uses up no event', async (t) => 
   const schema = { '~standard': { version: 1, vendor: 'test', validate: bug } } as const;
   await flow.send('r', 'end', 1);
   for (const options of [{ schema }, { events: { end: schema } }]) {
-    t.match(await deploy(steps(), { strict: true, ...options }), { held: { reason: /schema.* throws/ } });
+    t.match(await deploy(steps(), { strict: true, ...options }), { held: { reason: /schema.* threw/ } });
     await clock.advance(10);
   }
   t.match(await deploy(steps()), { result: 1 });

@@ -50,7 +50,9 @@ export function awaitChild(
       !(started.code === 'CONFLICT' && journal.isResumedAt(step.place))
     ) {
       const what =
-        started.code === 'CONFLICT' ? 'with its id, and fails if that is so at a resume' : 'with its input';
+        started.code === 'CONFLICT'
+          ? 'with its ID (the step fails if the ID is still in use when you resume the run)'
+          : 'with its input';
       execution.holdAt(faultyStep(step.place, `cannot be started ${what}`, started, 'a new worker'));
       return;
     }

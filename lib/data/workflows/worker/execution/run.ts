@@ -319,8 +319,8 @@ class Run {
         if (!execution.definition.isStrict || (isRefusal(error) && execution.journal.isResumedAt(step.place)))
           return { state: 'failed', event, value, error: failureOf(error) } as const;
         const what = isRefusal(error)
-          ? 'has an event that does not fit its schema, for which resume fails it'
-          : 'has an event whose schema throws';
+          ? 'received an event that does not fit its schema (resuming the run fails this wait)'
+          : 'received an event whose schema threw an error';
         execution.holdAt(faultyStep(step.place, what, error, 'a new worker'));
         return undefined;
       },

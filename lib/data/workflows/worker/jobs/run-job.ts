@@ -182,8 +182,9 @@ async function checkInput(
     if (!isStrict || (isRefusal(error) && journal.isResumedAt(undefined)))
       return { kind: 'failed', error, retryFrom: NO_STEP };
     const reason = isRefusal(error)
-      ? `its input does not fit the schema: ${messageOf(error)}. It is tried again by a new worker; if the input is wrong, fail the run`
-      : `the schema of its input throws: ${messageOf(error)}. It is tried again by a new worker, or after resume`;
+      ? `its input does not fit the schema: ${messageOf(error)}. The run is ` +
+        'retried by a new worker; if the input is wrong, fail the run'
+      : `the schema of its input threw an error: ${messageOf(error)}. The run is retried by a new worker, or after resume`;
     return { kind: 'held', reason, error, awaits: 'a new worker' };
   }
   await journal.changeHead((edit) => {

@@ -20,7 +20,7 @@ export interface Hold {
 
 const MAX_SHOWN = 20;
 const HOW_TO_DECLARE =
-  'Raise version and keep the old path for old runs, or use added: true if old runs should do this too';
+  'Raise version and keep the old path for old runs, or use added: true if old runs should follow the new code too';
 const BUGS = [TypeError, ReferenceError, RangeError, SyntaxError];
 const BUG_CODES: readonly unknown[] = [
   'ERR_ASSERTION',
@@ -61,7 +61,7 @@ export function thrownBy(error: unknown, next: string | undefined, last: string 
   const where =
     place === undefined
       ? 'at its start'
-      : `${next === undefined ? 'after' : 'before it came to'} ${describePlace(place)}`;
+      : `${next === undefined ? 'after' : 'before it reached'} ${describePlace(place)}`;
   const advice = next === undefined ? '. To fail a run on purpose, throw an UnrecoverableError' : '';
   const reason = `the code has thrown ${where}: ${describeError(error)}${advice}`;
   return { kind: 'held', reason, step: place && parsePlace(place).name, error };
@@ -103,15 +103,16 @@ export function mayBeUndone(place: string): Hold {
 
 export function reordered(place: string, follower: string): Hold {
   const reason =
-    `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them the other way round. ` +
-    'Roll the code back, or raise version and keep the old order for old runs';
+    `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them in the ` +
+    'opposite order. Roll the code back, or raise version and keep the old order for old runs';
   return { kind: 'held', reason, step: parsePlace(place).name, missed: [place] };
 }
 
 export function overtaken(wait: string, place: string): Hold {
   const reason =
-    `the run is at ${describePlace(wait)}, and earlier code had ${describePlace(place)} elsewhere. This code would execute that ` +
-    'step now: is an await missing? If it is meant, declare the step with added: true';
+    `the run is at ${describePlace(wait)}, and earlier code had ${describePlace(place)} at ` +
+    'a different position. This code would execute that step now: is an await missing? If ' +
+    'the change is intended, declare the step with added: true';
   return { kind: 'held', reason, step: parsePlace(wait).name };
 }
 
@@ -128,7 +129,9 @@ export function faultyStep(
   awaits: NonNullable<Hold['awaits']>,
   hasRunsLeft = true,
 ): Hold {
-  const next = hasRunsLeft ? 'It is tried again by' : 'It has used up its maxRuns, so it fails with';
+  const next = hasRunsLeft
+    ? 'The step is retried by'
+    : 'The step has used up its maxRuns, so it will fail when the run is picked up by';
   const reason = `${describePlace(place)} ${what}: ${describeError(error)}. ${next} ${awaits}, or after resume`;
   return { kind: 'held', reason, step: parsePlace(place).name, error, awaits };
 }

@@ -402,7 +402,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected divergenceAt(deferred: readonly Deferred[]): Hold {
     const fresh = deferred.filter((one) => one.step.record === undefined);
     const { step } = fresh.find(({ call }) => call.added !== true) ?? fresh[0] ?? deferred[0]!;
-    const version = this.isRollback ? `of the older version ${this.definition.version} ` : '';
+    const version = this.isRollback ? `(as the older version ${this.definition.version}) ` : '';
     return divergence(`${version}continues with ${describePlace(step.place)}`, this.course.missed);
   }
 
@@ -462,7 +462,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       this.end({
         kind: 'held',
         reason:
-          'it is to be undone, but the code lacks undoOnCancel. To end it as it is, cancel it with force',
+          'the run is cancelled and must undo its steps, but the deployed code lacks ' +
+          'undoOnCancel. To end the run without undoing them, cancel it with force',
       });
     else if (hiding !== undefined) this.end(hidesUndoing(hiding));
     else if (!this.course.isAtFront || !this.fits([]))

@@ -48,9 +48,11 @@ export class Undoing {
     const [answer] = this.#afterFailure;
     let why: string;
     if (record === undefined && answer !== undefined)
-      why = `may repeat ${describePlace(answer)}, if that has undone work after a failure. Resume the run to carry it out, or cancel it with force`;
+      why =
+        `may repeat ${describePlace(answer)}, which may already have undone work after a failure. ` +
+        'Resume the run to execute the onCancel step, or cancel the run with force';
     else if ((record?.order ?? Infinity) < this.from && !this.#afterFailure.has(place))
-      why = 'has the name of a finished step. Give it a name of its own, or resume the run to skip it';
+      why = 'has the name of a finished step. Give it a unique name, or resume the run to skip it';
     else return undefined;
     return {
       kind: 'held',

@@ -185,11 +185,11 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
   return async ({ id: jobId, value, reason }) => {
     const id = (value as Partial<RunJob> | null)?.run;
     if (typeof id !== 'string') return;
-    const message = cut(`no worker could carry out the run: ${reason}`, 1300);
+    const message = cut(`no worker could execute the run: ${reason}`, 1300);
     const awaits = context.definition.requiresDeclarations ? 'a higher version' : 'other code';
     const hold: Hold = {
       kind: 'held',
-      reason: `${message}. It is tried again by ${awaits}, or after resume`,
+      reason: `${message}. The run is retried by ${awaits}, or after resume`,
       awaits,
     };
     let held: Head | undefined;
