@@ -192,6 +192,10 @@ export class Deployment {
     }
   }
 
+  get operatorRuntime(): SimRuntime {
+    return this.#operator.runtime;
+  }
+
   /** Runs `action` with a new client, as the `cordwood` command does. */
   administer<T>(action: (client: Client) => Promise<T>): Promise<T> {
     return this.within(this.#operator.runtime, async () => {

@@ -7,7 +7,6 @@ import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../../lib/built-in/services.ts';
 import type { Disk } from '../../../lib/log/disk/disk.ts';
 import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
-import { SimRuntime } from '../../../lib/testing/cluster/sim-runtime.ts';
 import { streamBeginning, writeBeginning } from '../../../lib/log/directory/new-directory.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
@@ -194,7 +193,8 @@ export const events: readonly ClusterEvent[] = [
       await deployment.until('the backup', () => raft!.metrics().backup!.lagMs === 0);
       const members = deployment.nodes.map(({ id }) => memberOf(id));
       for (const node of deployment.nodes) deployment.kill(node);
-      const repository = store.repository().with({ runtime: SimRuntime.current! });
+      // With the system's runtime, large objects would go to the thread pool, for which virtual time does not wait.
+      const repository = store.repository().with({ runtime: deployment.operatorRuntime });
       const point = await findRestorePoint(repository, { timeMs });
       const owner = SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null;
       const disks: Disk[] = [];
