@@ -85,7 +85,9 @@ export function logTable(
   const table = new Table({
     head: [
       'index',
-      ...reports.map((report) => wrap([`node ${report.id}`, ...nodeFacts(report)], Math.min(width, MAX_NOTE_WIDTH)).join('\n')),
+      ...reports.map((report) =>
+        wrap([`node ${report.id}`, ...nodeFacts(report)], Math.min(width, MAX_NOTE_WIDTH)).join('\n'),
+      ),
     ],
     style: { head: [], border: [], compact: true },
   });
