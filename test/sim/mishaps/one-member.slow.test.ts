@@ -39,7 +39,7 @@ t.test('an empty journal of another member does not replace a lost one', async (
   for (const disk of disks.slice(1)) disk.unlink('data/journal-mark');
   await cluster.start();
   await simulation.run(3000);
-  t.match(JSON.stringify(simulation.nodes[0]!.raft!.explain()), 'CRDTs wait');
+  t.match(JSON.stringify(simulation.nodes[0]!.raft!.explain()), 'CRDTs are unavailable');
   await cluster.stop(true);
   mishap!.undo(true);
   await cluster.start();

@@ -45,7 +45,7 @@ for (const [size, end] of [
     await cluster.halted();
     t.match(
       JSON.stringify(nodes[0]!.raft!.explain().findings),
-      end === 'allowed' ? /read and write pages/ : /is missing.*pages back/,
+      end === 'allowed' ? /read and write access to pages/ : /is missing.*pages back/,
     );
     for (const { raft } of nodes) t.equal(await cluster.one(raft!.isCaughtUp()), false);
     for (const { disk, path } of files)
