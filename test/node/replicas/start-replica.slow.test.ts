@@ -348,7 +348,7 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   await replicas.stopAll();
   await refused(staging, /"production"/);
   await refused({ cluster: undefined, voters: 1, clusterName: 'staging' }, /"production"/);
-  await refused(two!, /this replica no clusterName/);
+  await refused(two!, /this replica has no clusterName/);
 
   const copy = new Replicas(t, staging);
   cpSync(replicas.dataDir, copy.dataDir, { recursive: true });

@@ -36,7 +36,7 @@ t.test('a command whose answer is too large runs once, and its client gets an er
   await using near = Client.local(leader, { timeoutMs: 60_000 });
   await using far = Client.local(follower, { timeoutMs: 60_000 });
   const told = { code: 'TOO_LARGE', outcome: 'unknown', message: /it ran/ };
-  await t.rejects(far.send(17 * MIB), told);
+  await t.rejects(far.send(17 * MIB), { ...told, message: /the request ran/ });
   // After this one the leader may think itself unwell and hand over.
   await t.rejects(near.send(65 * MIB), told);
   t.equal(await near.ask(0), 2);

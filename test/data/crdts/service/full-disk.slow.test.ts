@@ -36,7 +36,7 @@ t.test("a node whose disk is full survives the cluster's first CRDT, and a resta
   await at(leader).counter('likes').add(5);
   for (const round of ['running', 'restarted']) {
     const node = cluster.nodes.get(full)!;
-    await until('a refusal', () => node.merged()!.refusal?.includes('room'));
+    await until('a refusal', () => node.merged()!.refusal?.includes('until its disk has free space'));
     await t.rejects(at(full).counter('likes').get(), { code: 'DISK_FULL' }, round);
     await t.rejects(at(full).counter('likes').add(), { code: 'DISK_FULL', outcome: 'not_applied' });
     await t.rejects(node.backup(), { code: 'DISK_FULL' });
