@@ -146,7 +146,10 @@ t.test('the last entry, which only two nodes have, does not pass for a torn writ
   wipeEntry(leader, valuesOf(leader)[3]!);
   await start(cluster, [away, hurt]);
   t.equal(cluster.simulation.leader, undefined);
-  t.match(hurt.raft!.status().quarantine, `The end of the log is lost. This node is waiting for node ${leader.id}`);
+  t.match(
+    hurt.raft!.status().quarantine,
+    `The end of the log is lost. This node is waiting for node ${leader.id}`,
+  );
   await healed(cluster);
   t.strictSame(await cluster.unread(VALUES + 1), []);
 });
