@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import t, { type Test } from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
+import { JobQueue } from '../../../lib/data/queues/client/job-queue.ts';
 import { describeWorkflows } from '../../../lib/data/workflows/health.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
@@ -340,6 +341,26 @@ for (const [name, code] of Object.entries(UNDECLARED))
     await parked(flow);
     t.equal((await flow.get('r'))!.held, undefined);
   });
+
+t.test('the check of sleeping runs after a deployment does not undo a concurrent resume', async (t) => {
+  const { deploy, flow } = await started(t);
+  await deploy(steps('charge', 'mail'));
+  const upkeep = client.queue(`workflow:${t.name}/upkeep`);
+  await upkeep.pause();
+  t.match(await deploy(steps('mail', 'charge')), { held: { step: 'charge' } });
+  await flow.queue.pause();
+  // The resume arrives just after the check has found the run's job asleep.
+  const find = Reflect.get(JobQueue.prototype, 'find');
+  let isResumed = false;
+  t.capture(JobQueue.prototype, 'find', async function* (this: JobQueue, ...given: Parameters<typeof find>) {
+    yield* find.apply(this, given);
+    if (this.name === flow.queue.name) isResumed ||= await flow.resume('r');
+  });
+  await upkeep.resume();
+  await until('the resume', () => isResumed);
+  await parked({ queue: upkeep });
+  t.equal((await flow.get('r'))!.held, undefined);
+});
 
 t.test('without strict, a run that has refunded because of a bug does not ship by itself', async (t) => {
   const { deploy, effects, flow } = await started(t);

@@ -47,13 +47,15 @@ export async function wakeRuns(context: WorkerContext, job: Job, from: string | 
 
 async function tryCode(context: WorkerContext, id: string): Promise<void> {
   const { store, definition } = context;
+  // The head is read before the job, so a sleeping job proves that no resume or retry was pending in this head.
+  const first = await store.head(id, new RunKeys(id));
   const states: string[] = [];
   for await (const { state } of new JobQueue(store.calls, store.name).find({ key: id })) states.push(state);
   // A run that is due keeps its place in the queue.
   if (states.includes('waiting')) return;
   // A dry run would stop at the step that is running, and never release a limiter around it.
   if (!states.includes('delayed') || states.includes('taken')) {
-    const { head } = await store.head(id, new RunKeys(id));
+    const { head } = first;
     if (head?.state === 'running' && head.held === undefined) await store.edit(id, (edit) => edit.wake(head));
     return;
   }
@@ -63,7 +65,8 @@ async function tryCode(context: WorkerContext, id: string): Promise<void> {
   const head = stored.head!;
   if (head.held !== undefined || (isAtRest && (head.canUndo === true || !definition.undoesOnCancel))) return;
   const isOurs = (head.version ?? 0) <= definition.version || !(await hasNewerWorkers(context));
-  if (hold === undefined || !isOurs)
+  // If the head has changed, an operator may have resumed or retried the run, which only the job's worker can honor.
+  if (hold === undefined || !isOurs || stored.headRevision > first.revision)
     return store.edit(id, (edit) => edit.wake({ ...head, priority: -MAX_PRIORITY }));
   try {
     await store.edit(id, (edit) => {
