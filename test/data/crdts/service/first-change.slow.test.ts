@@ -49,12 +49,15 @@ t.test(
   'the first change of a cluster is kept if its node is removed before others have heard of it',
   async (t) => {
     let isAsked = false;
+    let isLeavingLeader = (): boolean => false;
     const cluster = await start(t, (kind) => {
-      isAsked ||= kind === PeerKind.mergedClose;
+      // If the node has been elected meanwhile, it removes itself, and hands over its data without being asked.
+      isAsked ||= kind === PeerKind.mergedClose || isLeavingLeader();
       return !isAsked && DATA.includes(kind);
     });
     const gone = await followerOf(cluster);
     await new MergedCaller(cluster.nodes.get(gone)!).add('likes', 5);
+    isLeavingLeader = () => cluster.nodes.get(gone)!.core.role === 'leader';
     const leader = await remove(cluster, gone);
     t.equal(await new MergedCaller(leader).count('likes'), 5);
   },
