@@ -8,7 +8,6 @@ const FIRST = [
   'docs',
   'cluster',
   'server/ui/browser',
-  'sim',
   'package-types',
   'data/bullmq',
   'bench',

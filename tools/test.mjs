@@ -12,24 +12,19 @@
 // docs/internals/testing.md describes the variables TAP_TIMEOUT, TAP_FILE and TEST_SHARD.
 import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism, cpus } from 'node:os';
+import { availableParallelism, constants, setPriority } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { chooseTests, sharesProcess } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
+import { isSimulation, scheduleTests } from './schedule-tests.mjs';
 
-/**
- * One process more than there are cores runs, and further ones while time is left: some tests only compute, and others wait for
- * elections and leases most of the time, so no fixed number suits them all.
- */
 const CORES = Math.max(2, availableParallelism());
-const MIN_JOBS = CORES + 1;
-const MAX_JOBS = 3 * CORES;
-const MAX_IDLE_CORES = 0.25;
-const LOOK_MS = 400;
 /** A file that shares its process gets a line of its own if it takes this long. */
 const NAMED_FROM_MS = 3_000;
 /** Only what hangs is ended: on a busy computer, five nodes take several times as long. */
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
+/** A simulation gets only the CPU time that the other tests leave. */
+const SIMULATION_TIMEOUT_S = 5 * TIMEOUT_S;
 /** Time for a file to say what it was waiting for, after its timeout. */
 const REPORT_GRACE_MS = 10_000;
 /** tap answers SIGALRM with a list of what is still open. Windows has no such signal. */
@@ -47,7 +42,7 @@ const COMPUTING_FLAGS = [
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const tapFile = process.env.TAP_FILE;
-const env = { ...process.env, TAP_TIMEOUT: String(TIMEOUT_S) };
+const env = { ...process.env };
 delete env.TAP_FILE;
 delete env.TEST_SHARD;
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
@@ -58,26 +53,36 @@ const running = new Set();
 function argumentsFor(files) {
   if (files.length > 1) return [...COMPUTING_FLAGS, 'tools/together.mjs', ...files];
   const [file] = files;
-  const flags = file.startsWith('sim/') || sharesProcess(root, file) ? COMPUTING_FLAGS : [];
+  const flags = isSimulation(file) || sharesProcess(root, file) ? COMPUTING_FLAGS : [];
   return [...flags, `build/test/${file}.test.js`];
+}
+
+function lowerPriority(pid) {
+  try {
+    setPriority(pid, constants.priority.PRIORITY_BELOW_NORMAL);
+  } catch {
+    // The process has already ended, or has inherited an even lower priority.
+  }
 }
 
 /** Runs files in one process. Resolves to what it printed, and how it ended. */
 function run(files) {
   return new Promise((resolve) => {
+    const timeoutS = isSimulation(files[0]) ? SIMULATION_TIMEOUT_S : TIMEOUT_S;
     const child = spawn(process.execPath, argumentsFor(files), {
       cwd: root,
-      env,
+      env: { ...env, TAP_TIMEOUT: String(timeoutS) },
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     running.add(child);
+    if (isSimulation(files[0])) lowerPriority(child.pid);
     const output = [];
     const errors = [];
     child.stdout.on('data', (chunk) => output.push(chunk));
     child.stderr.on('data', (chunk) => errors.push(chunk));
     const timers = [
-      setTimeout(() => child.kill(REPORT_SIGNAL), TIMEOUT_S * 1_000 + REPORT_GRACE_MS),
-      setTimeout(() => child.kill('SIGKILL'), TIMEOUT_S * 1_000 + 2 * REPORT_GRACE_MS),
+      setTimeout(() => child.kill(REPORT_SIGNAL), timeoutS * 1_000 + REPORT_GRACE_MS),
+      setTimeout(() => child.kill('SIGKILL'), timeoutS * 1_000 + 2 * REPORT_GRACE_MS),
     ];
     child.on('exit', (status, signal) => {
       timers.forEach(clearTimeout);
@@ -141,38 +146,6 @@ async function report(files) {
   if (errors !== '') console.log(errors.trimEnd());
 }
 
-/** Time in which cores did no work. `times.idle` leaves out the time in which they waited for the disk. */
-const idleMs = () =>
-  cpus().reduce(
-    (sum, { times }) => sum + performance.now() - times.user - times.nice - times.sys - times.irq,
-    0,
-  );
-
-function runAll(groups) {
-  return new Promise((resolve) => {
-    let jobs = 0;
-    let last = { atMs: performance.now(), idleMs: idleMs() };
-    const looking = setInterval(() => {
-      const before = last;
-      last = { atMs: performance.now(), idleMs: idleMs() };
-      // Time that the host takes from a virtual machine looks idle. Measured against LOOK_MS, each late look would add a job.
-      const idleCores = (last.idleMs - before.idleMs) / (last.atMs - before.atMs);
-      if (idleCores > MAX_IDLE_CORES) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
-    }, LOOK_MS);
-    function fillUpTo(wanted) {
-      for (; jobs < wanted && groups.length > 0; jobs++)
-        void report(groups.shift()).then(() => {
-          jobs--;
-          fillUpTo(MIN_JOBS);
-        });
-      if (jobs > 0) return;
-      clearInterval(looking);
-      resolve();
-    }
-    fillUpTo(MIN_JOBS);
-  });
-}
-
 let queue;
 try {
   queue = chooseTests(root, process.argv.slice(2), process.env.TEST_SHARD || undefined);
@@ -186,7 +159,7 @@ for (const signal of ['SIGINT', 'SIGTERM'])
     process.exit(1);
   });
 if (tapFile) writeFileSync(tapFile, 'TAP version 14\n');
-await runAll(queue);
+await scheduleTests(queue, CORES, report);
 if (total.files.length > 0) console.log(`\nfailed: ${total.files.join(' ')}`);
 console.log(`\n${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed === 0 ? 0 : 1;

@@ -10,7 +10,6 @@ import { replacedOnce } from './changed-copy.ts';
 import { coreBugs } from './core-bugs.ts';
 import { findSeed } from './find-bugs.ts';
 
-t.setTimeout(480_000);
 const directory = testDir(t);
 /** The seed that found each bug last. A change of the core shifts them, and `UPDATE_SEEDS=1` saves the new ones. */
 const SEEDS_FILE = join(root, 'test', 'sim', 'known-bugs', 'core-bug-seeds.json');
@@ -18,7 +17,6 @@ const seeds = JSON.parse(readFileSync(SEEDS_FILE, 'utf8')) as Record<string, num
 
 for (const [number, bug] of coreBugs.entries())
   t.test(bug.name, async (t) => {
-    t.setTimeout(480_000);
     const plant = (file: string, source: string): string =>
       file === `lib/core/${bug.file}.ts`
         ? bug.change.reduce((code, [from, to]) => replacedOnce(code, from, to), source)

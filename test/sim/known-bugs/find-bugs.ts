@@ -31,11 +31,9 @@ export interface Scenario {
 
 /** Puts each bug into a copy of the compiled code, and lets the run look for it. */
 export function findBugs(t: Test, scenario: Scenario, bugs: readonly Bug[]): void {
-  t.setTimeout(480_000);
   const { module, name, folder = 'lib' } = scenario;
   for (const bug of bugs) {
     t.test(bug.name, async (t) => {
-      t.setTimeout(480_000);
       const copy = new ChangedCopy(testDir(t), [module]);
       for (const [from, to] of bug.change) copy.change(`${folder}/${bug.file}`, from, to);
       const run = (await copy.load<Record<string, (seed: number, options?: object) => unknown>>(module))[

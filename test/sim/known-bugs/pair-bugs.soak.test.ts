@@ -14,7 +14,6 @@ const SEEDS = 10;
 const EVENTS = 'test/sim/pairs/events';
 const RUNNER = 'test/sim/pairs/pair-run';
 
-t.setTimeout(480_000);
 const copy = new ChangedCopy(
   testDir(t),
   [EVENTS, RUNNER, ...pairBugs.map(({ file }) => `test/${file}`)],
@@ -28,7 +27,6 @@ const { runPair } = await copy.load<typeof Runner>(RUNNER);
 
 for (const [number, bug] of pairBugs.entries())
   t.test(bug.name, async (t) => {
-    t.setTimeout(480_000);
     Object.assign(globalThis, { pairBug: number });
     const { workloads } = await copy.load<{ workloads: Workload[] }>(`test/${bug.file}`);
     const workload = workloads.find(({ name }) => name === bug.workload)!;

@@ -22,10 +22,8 @@ for (const pair of ranked) if (!has('event', pair) || !has('workload', pair)) sa
 /** One process for all of them would come near its time limit on a slow computer. */
 export function testHalf(t: Test, half: 'first' | 'second'): void {
   const middle = sample.length >> 1;
-  t.setTimeout(480_000);
   for (const pair of half === 'first' ? sample.slice(0, middle) : sample.slice(middle))
     t.test(nameOf(pair), async (t) => {
-      t.setTimeout(480_000);
       const again = `--workload "${pair.workload.name}" --event "${pair.event.name}" --seed ${seed}`;
       await t.resolves(runPair(pair, seed), `npm run soak -- --kind pairs ${again}`);
     });

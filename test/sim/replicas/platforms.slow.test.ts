@@ -8,14 +8,12 @@ const [first = 1, last = first] = (chosen ?? '1-3').split('-').map(Number);
 const outcomeOf = (run: Promise<unknown>): Promise<string> => run.then(() => 'holds', String);
 
 t.test('replicas need nobody, whatever starts them and whatever happens to them', async (t) => {
-  t.setTimeout(480_000);
   const trace = first === last ? (line: string) => console.error(line) : undefined;
   for (let seed = first; seed <= last; seed++)
     t.equal(await outcomeOf(replicaRun(seed, { trace })), 'holds', `seed ${seed}`);
 });
 
 t.test('every event happens on some platform', { skip: chosen !== undefined }, async (t) => {
-  t.setTimeout(480_000);
   const scenarios: Record<string, readonly string[]> = {
     'PM2 with voters': [
       'rolling update',

@@ -6,8 +6,6 @@ import { lockChaos } from '../support/lock-chaos.ts';
 import { queueScenario } from '../support/queue-scenario.ts';
 import { waitingScenario } from '../support/waiting-scenario.ts';
 
-t.setTimeout(480_000);
-
 t.test('histories of maps are linearizable, and watches have no gaps', async (t) => {
   let operations = 0;
   let seenChanges = 0;

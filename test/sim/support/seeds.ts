@@ -12,8 +12,6 @@ export type Tally = Map<string, number>;
  * with everything that happens in it. Returns what happened: runs in which nothing did prove nothing.
  */
 export async function runSeeds(t: Test, kind: Kind, first: number, count: number): Promise<Tally> {
-  // On its own too the file may take longer than tap gives it, where others use the machine as well.
-  for (let test: Test | undefined = t; test; test = test.parent as Test | undefined) test.setTimeout(480_000);
   const tally: Tally = new Map();
   const failures: string[] = [];
   for (let seed = first; seed < first + count; seed++) {

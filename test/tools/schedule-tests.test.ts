@@ -1,0 +1,46 @@
+// @shares-process
+import path from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import t from '../support/tap.ts';
+import { root } from '../support/root.ts';
+
+const { scheduleTests } = (await import(pathToFileURL(path.join(root, 'tools/schedule-tests.mjs')).href)) as {
+  scheduleTests: (
+    groups: string[][],
+    cores: number,
+    run: (files: string[]) => Promise<void>,
+    watchIdle: (onIdle: () => void) => () => void,
+  ) => Promise<void>;
+};
+
+t.test(
+  'simulations use idle time before further real-time tests do, and every test is awaited',
+  async (t) => {
+    const running = new Map<string, () => void>();
+    let onIdle!: () => void;
+    let isDone = false;
+    const done = scheduleTests(
+      [['a'], ['b'], ['c'], ['sim/x'], ['sim/y']],
+      1,
+      ([file]) => new Promise((resolve) => running.set(file!, resolve)),
+      (listener) => ((onIdle = listener), () => undefined),
+    ).then(() => (isDone = true));
+    const after = async (...finished: string[]): Promise<string[]> => {
+      for (const file of finished) {
+        running.get(file)!();
+        running.delete(file);
+      }
+      await setImmediate();
+      onIdle();
+      onIdle();
+      return [...running.keys()].sort();
+    };
+    t.strictSame(await after(), ['a', 'sim/x']);
+    t.strictSame(await after('sim/x'), ['a', 'b', 'sim/y']);
+    t.strictSame(await after('a', 'sim/y'), ['b', 'c']);
+    t.strictSame([await after('c'), isDone], [['b'], false]);
+    t.strictSame(await after('b'), []);
+    await done;
+  },
+);
