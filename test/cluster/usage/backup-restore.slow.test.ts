@@ -16,7 +16,7 @@ import { Client } from '../../../lib/client/index.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
-import { until } from '../../support/until.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 const COUNT = 2_000;
@@ -155,9 +155,10 @@ t.test('three directories made one by one are one new cluster with the same stac
   const [one, two, three] = nodes as [TestNode, TestNode, TestNode];
   one.start();
   two.start();
-  await until('a leader', async () => (await one.status())?.leader);
+  // A node votes before it opens its client port, so each node must answer for itself.
+  for (const node of [one, two]) await until('a leader', async () => (await node.status())?.leader);
   t.equal(await keyedPush(two.url), '1\n', 'a repeated request is recognised');
-  const fresh = await Client.connect({ addresses: [one.address, two.address], timeoutMs: 20_000 });
+  const fresh = await Client.connect({ addresses: [one.address, two.address], timeoutMs: PATIENCE_MS });
   t.teardown(() => fresh.close());
   t.not(fresh.clusterId, client.clusterId);
   t.equal(await fresh.size('keyed'), 1);

@@ -14,7 +14,7 @@ import { fences, savedAs } from '../../docs/support/fences.ts';
 import { runReadmeReplicas } from '../../docs/support/readme-replicas.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';
-import { until } from '../../support/until.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
 import { root } from '../../support/root.ts';
 
 const dir = mkdtempSync(path.join(tmpdir(), 'cordwood-embed-'));
@@ -108,7 +108,7 @@ export const all: unknown[] = [Client, RaftNode, startServer, Alone, PROTOCOL_VE
       () => `the node to be up: ${node.stderr()}`,
       () => node.stderr().includes('node is up'),
     );
-    const at = ['--addr', `127.0.0.1:${port}`];
+    const at = ['--addr', `127.0.0.1:${port}`, '--timeout', String(PATIENCE_MS)];
     if (round === 'first') t.equal(run(command, ['push', 'jobs', 'a', 'b', ...at], project).code, 0);
     t.equal(run(command, ['pop', 'jobs', ...at], project).out, round === 'first' ? 'b\n' : 'a\n');
     for (const file of ['', 'main.js', 'style.css'])

@@ -7,7 +7,7 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
-import { until } from '../../support/until.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 t.test('idle clients leave files to the node', { skip: !fs.existsSync('/proc/self/limits') }, async (t) => {
@@ -21,7 +21,15 @@ t.test('idle clients leave files to the node', { skip: !fs.existsSync('/proc/sel
   let log = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
   const exited = new Promise((resolve) => child.on('exit', (code, signal) => resolve({ code, signal })));
-  await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: 20_000 });
+  await until(
+    () => `the node to be up: ${log}`,
+    () => log.includes('node is up'),
+  );
+  await using client = await Client.connect({
+    addresses: [`127.0.0.1:${port}`],
+    timeoutMs: PATIENCE_MS,
+    connectTimeoutMs: PATIENCE_MS,
+  });
   const stack = client.stack('a');
   await stack.push(1);
   await until('its warning', () => log.includes('client connections, because'));

@@ -9,7 +9,7 @@ import type { Test } from 'tap';
 import { http } from '../../support/cluster/http-stacks.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
-import { until } from '../../support/until.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 interface Started {
@@ -30,7 +30,7 @@ async function startChild(t: Test, run: (args: string[]) => ChildProcess, data: 
   const exited = once(child, 'exit');
   t.teardown(() => child.kill('SIGKILL'));
   const serves = async (): Promise<boolean> =>
-    (await http(`http://127.0.0.1:${port}/sPush`, 'a,1', { timeoutMs: 1000 })).status === 200;
+    (await http(`http://127.0.0.1:${port}/sPush`, 'a,1', { timeoutMs: PATIENCE_MS })).status === 200;
   await until('the node to serve', serves);
   const stop = async (): Promise<unknown> => {
     child.kill('SIGTERM');

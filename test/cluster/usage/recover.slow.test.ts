@@ -7,7 +7,7 @@ import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
-import { until } from '../../support/until.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
 
 const COUNT = 3_000;
 
@@ -73,7 +73,7 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
   t.teardown(() => alone.kill());
   alone.start();
   await until('it leads', async () => (await alone.status())?.role === 'leader');
-  const fresh = await Client.connect({ addresses: [alone.address], timeoutMs: 20_000 });
+  const fresh = await Client.connect({ addresses: [alone.address], timeoutMs: PATIENCE_MS });
   t.teardown(() => fresh.close());
   t.not(fresh.clusterId, clusterId);
   t.strictSame(

@@ -8,7 +8,7 @@ import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { Link, type LinkState, PeerGate } from './link-proxy.ts';
 import { freePorts } from '../free-ports.ts';
 import { TestNode } from './test-node.ts';
-import { pause, until } from '../until.ts';
+import { PATIENCE_MS, pause, until } from '../until.ts';
 
 export interface ClusterOptions {
   readonly nodes?: number;
@@ -208,7 +208,12 @@ export class TestCluster {
 
   /** A client of all nodes, closed with the cluster. */
   async client(options: Partial<ClientOptions> = {}): Promise<Client> {
-    const client = await Client.connect({ addresses: this.addresses, timeoutMs: 20_000, ...options });
+    const client = await Client.connect({
+      addresses: this.addresses,
+      timeoutMs: 20_000,
+      connectTimeoutMs: PATIENCE_MS,
+      ...options,
+    });
     this.#clients.add(client);
     return client;
   }

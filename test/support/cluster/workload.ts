@@ -5,7 +5,7 @@ import type { TestCluster } from './test-cluster.ts';
 import { EMPTY, History, type Op, type OpKind } from './history.ts';
 import { http, httpError } from './http-stacks.ts';
 import { Random } from '../random.ts';
-import { pause } from '../until.ts';
+import { PATIENCE_MS, pause } from '../until.ts';
 
 /** How a worker talks to the cluster. */
 export type Style =
@@ -106,7 +106,12 @@ export class Workload {
 
   async #client(options: { session?: boolean; preferLeader?: boolean; timeoutMs?: number }): Promise<Client> {
     const { addresses } = this.#cluster;
-    const client = await Client.connect({ addresses, timeoutMs: this.#options.timeoutMs, ...options });
+    const client = await Client.connect({
+      addresses,
+      timeoutMs: this.#options.timeoutMs,
+      connectTimeoutMs: PATIENCE_MS,
+      ...options,
+    });
     this.#clients.push(client);
     return client;
   }
