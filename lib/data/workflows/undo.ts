@@ -37,8 +37,8 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
     get caution() {
       if (children === 0 || hasEnded) return undefined;
       return (
-        `the run waits for ${children === 1 ? 'a child' : `${children} children`}, which ` +
-        'its deletion has cancelled. The restored run will be notified of the ' +
+        `the run waits for ${children === 1 ? 'a child' : `${children} children`} that ` +
+        'Cordwood cancelled when the run was deleted. The restored run will be notified of the ' +
         'cancellation, and may then fail and compensate for its steps'
       );
     },

@@ -54,7 +54,7 @@ export function describeNode(
   };
   to.gauge(
     'cordwood_index',
-    'Raft log indexes of this node, by position.',
+    'Raft log indexes of this node, such as the last, durable, commit and applied index.',
     Object.entries(indexes).map(([at, index]) => [{ at }, index]),
   );
   to.gauge(

@@ -79,7 +79,10 @@ export class CoreChecker {
     this.#leaders.set(term, node.id);
     const { hardState } = node.disk;
     if (hardState.term < term || (hardState.term === term && hardState.vote !== node.id)) {
-      fail(node, `leads term ${term}, its disk says ${hardState.term} for ${hardState.vote}`);
+      fail(
+        node,
+        `leads term ${term}, but its disk has term ${hardState.term} and the vote ${hardState.vote}`,
+      );
     }
     for (let i = node.log.prevIndex + 1; i <= this.committedIndex; i++) {
       // A late winner of an old term need not have entries that newer terms committed.
@@ -136,11 +139,15 @@ export class CoreChecker {
   sent(node: CheckedNode, to: NodeId, m: Message): void {
     if ((m.kind === 'voteRequest' || m.kind === 'voteResponse') && m.pre) return;
     const { hardState } = node.disk;
-    if (hardState.term < m.term) fail(node, `sent ${m.kind} of term ${m.term}, durable is ${hardState.term}`);
+    if (hardState.term < m.term)
+      fail(node, `sent ${m.kind} of term ${m.term}, but the durable term is ${hardState.term}`);
     const votedFor = m.kind === 'voteRequest' ? node.id : m.kind === 'voteResponse' && m.granted ? to : 0;
     if (votedFor !== 0) {
       if (hardState.term === m.term && hardState.vote !== votedFor) {
-        fail(node, `vote for ${votedFor} in ${m.term} left, durable is one for ${hardState.vote}`);
+        fail(
+          node,
+          `sent a vote for node ${votedFor} in term ${m.term}, but the durable vote is ${hardState.vote}`,
+        );
       }
       const key = `${node.id}/${m.term}`;
       const before = this.#votes.get(key);
@@ -197,7 +204,10 @@ export class CoreChecker {
     if (leases !== true || core.role !== 'leader' || nowMs >= core.leaseUntil(() => electionTimeoutMs))
       return;
     if (core.commitIndex < this.committedIndex) {
-      fail(node, `holds a lease at commit ${core.commitIndex}, but ${this.committedIndex} is committed`);
+      fail(
+        node,
+        `holds a read lease with commit index ${core.commitIndex}, but the cluster has committed entry ${this.committedIndex}`,
+      );
     }
     this.leasesHeld++;
   }
@@ -245,13 +255,16 @@ export class CoreChecker {
     }
     for (const i of [log.prevIndex, log.prevIndex + 1, log.lastIndex, core.commitIndex]) {
       if (core.termAt(i) !== log.termAt(i))
-        fail(node, `term at ${i}: ${core.termAt(i)}, model ${log.termAt(i)}`);
+        fail(node, `entry ${i} has term ${core.termAt(i)}, but the model log has term ${log.termAt(i)}`);
     }
     for (let i = log.entries.length - 1; i >= 0; i--) {
       const e = log.entries[i]!;
       if (e.kind !== EntryKind.config) continue;
       if (core.configIndex !== e.index)
-        fail(node, `config of ${core.configIndex} in force, newest is ${e.index}`);
+        fail(
+          node,
+          `uses the configuration of entry ${core.configIndex}, but the newest one is in entry ${e.index}`,
+        );
       break;
     }
   }

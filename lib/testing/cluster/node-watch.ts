@@ -71,7 +71,10 @@ export class NodeWatch {
     if (core.role === 'leader') this.#checker.leads(node, core.term);
     this.#countChanges();
     if (node.log.lastIndex !== core.lastIndex) {
-      fail(node, `its log ends at ${core.lastIndex}, what it wrote at ${node.log.lastIndex}`);
+      fail(
+        node,
+        `its log ends at ${core.lastIndex}, but the entries that it wrote end at ${node.log.lastIndex}`,
+      );
     }
   }
 
@@ -80,7 +83,8 @@ export class NodeWatch {
     if (index < this.#lastApplied) fail(this.#node, `applied ${index} after ${this.#lastApplied}`);
     this.#lastApplied = index;
     const { commitIndex } = this.#core;
-    if (index > commitIndex) fail(this.#node, `applied ${index}, committed is ${commitIndex}`);
+    if (index > commitIndex)
+      fail(this.#node, `applied entry ${index}, but the commit index is ${commitIndex}`);
   }
 
   /**
@@ -144,10 +148,13 @@ export function checkRecovery(node: CheckedNode, before: SimLog, now: SimLog): v
   const { hardState, log } = before.disk;
   const found = recovery.hardState;
   if (found.term < hardState.term) {
-    fail(node, `term ${hardState.term} was durable, found is ${found.term}`);
+    fail(node, `term ${hardState.term} was durable, but recovery found term ${found.term}`);
   }
   if (found.term === hardState.term && found.vote !== hardState.vote && hardState.vote !== 0) {
-    fail(node, `the vote of term ${found.term} is another one`);
+    fail(
+      node,
+      `a vote for node ${hardState.vote} in term ${found.term} was durable, but recovery found the vote ${found.vote}`,
+    );
   }
   const from = Math.max(log.prevIndex, now.disk.log.prevIndex, recovery.snapshot?.index ?? 0);
   for (const entry of log.entries) {

@@ -101,7 +101,8 @@ export class CoreNode {
     this.#announces = true;
     this.#turnPlanned = false;
     this.#tickAtMs = Infinity;
-    if (this.core.term < before) fail(this, `started in term ${this.core.term}, durable was ${before}`);
+    if (this.core.term < before)
+      fail(this, `started in term ${this.core.term}, but the durable term was ${before}`);
     this.#lastTerm = this.core.term;
     this.#lastCommit = this.core.commitIndex;
     this.#lastConfig = this.core.config;
@@ -480,7 +481,7 @@ export class CoreNode {
       this.#cluster.checker.commitMoved(this, this.#lastCommit, core.commitIndex, [config]);
       const { commitIndex, state } = core;
       if (core.role !== 'leader' && commitIndex > state.verifiedIndex)
-        fail(this, `commit ${commitIndex}, verified is ${state.verifiedIndex}`);
+        fail(this, `the commit index is ${commitIndex}, but the verified index is ${state.verifiedIndex}`);
       this.#lastCommit = core.commitIndex;
     }
   }
