@@ -122,17 +122,36 @@ export async function findRestorePoint(repository: Repository, given: Target): P
   };
 }
 
-/** Resolves to whether the first history of the cluster with this tag proves that it began with the log up to `point`. */
-export async function isInherited(
+/**
+ * Resolves to the histories through which the cluster with this tag provably inherited the log up to `point`, oldest first
+ * and ending with its own first history. The list is empty without such proof. It never includes a sibling, such as a drill.
+ */
+export async function lineageOf(
+  repository: Repository,
+  point: RestorePoint,
+  cluster: string,
+): Promise<Extent[]> {
+  if (point.history.cluster === cluster) return [];
+  const extents = await listExtents(repository);
+  const lineage: Extent[] = [];
+  let heir = extents.find(({ history }) => history.cluster === cluster);
+  while (heir !== undefined && follows(heir, point.extent) && !lineage.includes(heir)) {
+    lineage.unshift(heir);
+    const own = repository.with(heir.history.isEncrypted ? {} : { keys: [] });
+    const { restoredFrom }: AboutBase = (await readBase(own, heir.history, heir.bases[0]!)).about;
+    if (await beganWith(repository, point, { first: heir, own, restoredFrom })) return lineage;
+    if (restoredFrom === undefined || restoredFrom.index < point.end.index) break;
+    heir = extents.find(({ history }) => history.name === restoredFrom.history);
+  }
+  return [];
+}
+
+/** Resolves to whether the history `first`, which `own` can read, proves that it began with the log up to the restore point. */
+async function beganWith(
   repository: Repository,
   { base, end, extent }: RestorePoint,
-  cluster: string,
+  { first, own, restoredFrom }: { first: Extent; own: Repository; restoredFrom: AboutBase['restoredFrom'] },
 ): Promise<boolean> {
-  if (extent.history.cluster === cluster) return false;
-  const first = (await listExtents(repository)).find(({ history }) => history.cluster === cluster);
-  if (first === undefined || !follows(first, extent)) return false;
-  const own = repository.with(first.history.isEncrypted ? {} : { keys: [] });
-  const { restoredFrom } = (await readBase(own, first.history, first.bases[0]!)).about;
   if (restoredFrom?.history === extent.history.name) {
     const { index, crc } = restoredFrom;
     if (index <= end.index) return index === end.index && crc === end.crc;

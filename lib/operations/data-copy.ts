@@ -74,6 +74,8 @@ export interface JobChoice {
   readonly spent: Set<JobId>;
   /** Those for which the later log shows that `onFailed` has completed. */
   reported?: Set<JobId>;
+  /** Those that failed permanently after the restore point. Each function returns the record of `FailureTracking.read`. */
+  failures?: Map<JobId, () => Uint8Array>;
   /** The copy sets this if it has left jobs that a repeat may be able to bring back. */
   hasDeferred?: boolean;
 }
@@ -91,6 +93,16 @@ export interface JobReport {
   readonly isCancel?: boolean;
   /** Set if the queue gives its ids again after this command; `unlessBusy` if a taken job makes the cluster refuse it. */
   readonly reusesIds?: 'always' | 'unlessBusy';
+}
+
+/** How a replay of the log finds the jobs that failed permanently, so that they are restored as failed jobs. */
+export interface FailureTracking {
+  /** Whether the cluster accepts failed jobs without finalizing an upgrade. */
+  canRestore(client: Client): boolean;
+  /** Makes `state` call `listener` before it removes a failed job, except when it drops a whole queue. */
+  beforeRemoval(state: CopySource, listener: (id: JobId) => void): void;
+  /** Returns a msgpack record of the job's permanent failure; null if it is not a failed job. */
+  read(state: CopySource, name: string, id: JobId): Uint8Array | null;
 }
 
 /** What a restore must know of a kind of queue, so that it runs no job twice. */
@@ -112,6 +124,10 @@ export interface JobTracking {
    * `JobChoice.live`. It changes nothing in the cluster. Absent if jobs always keep their identity.
    */
   preview?(source: CopySource, name: string, options: PreviewOptions): Promise<string[]>;
+  /** Whether a later state still contains this job of `source`, and not another job with its ID, or only its result. */
+  isSameIn(later: CopySource, source: CopySource, name: string, id: JobId): boolean;
+  /** If this is absent, only `finishedOn` can prove a permanent failure. */
+  readonly failures?: FailureTracking;
   /** Whether the running cluster has the queue, with or without jobs. */
   isThere(client: Client, name: string): Promise<boolean>;
   /** The ops of the commands that finish, fail or cancel jobs. */

@@ -17,7 +17,7 @@ import {
   writeSign,
 } from '../../lib/backup/object-names.ts';
 import { drain, Repository } from '../../lib/backup/repository.ts';
-import { findRestorePoint, isInherited } from '../../lib/backup/restore-point.ts';
+import { findRestorePoint, lineageOf } from '../../lib/backup/restore-point.ts';
 import { deleteExpired } from '../../lib/backup/retention.ts';
 import { Problems, surveyHistory } from '../../lib/backup/survey.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
@@ -303,7 +303,7 @@ await t.test('a later first base does not prove that a cluster has inherited a s
   const heir = new Author(repository, { startMs: START_MS + DAY_MS, after: old, cluster: 'heir' });
   await heir.base(52);
   const point = await findRestorePoint(repository, { history: old.history.name });
-  t.equal(await isInherited(repository, point, heir.history.cluster), false);
+  t.strictSame(await lineageOf(repository, point, heir.history.cluster), []);
 });
 
 await t.test('what version 0.3.0 has written can be restored', async (t) => {

@@ -125,6 +125,13 @@ export const copy: DataCopy = {
           );
     },
     finishedOn,
+    isSameIn(later, source, name, id) {
+      const [job, old] = [later, source].map((state) =>
+        partOf(state).look(name, (store, queue) => store.job(queue, id as string)),
+      );
+      if (job === undefined || job.state === List.completed || job.state === List.failed) return false;
+      return job.timestamp === old?.timestamp;
+    },
     isThere: async (client, name) => (await settingsOn(client, name)).size > 0,
     finishing: [BULL_OP],
     finishedBy,

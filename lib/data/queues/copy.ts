@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -10,6 +11,7 @@ import {
   type DataCopy,
   encoded,
   itemsIn,
+  type JobChoice,
   namesIn,
   runOn,
   tryOn,
@@ -26,6 +28,7 @@ import { type ComparedJob, pushSteps } from './job-pushes.ts';
 import { finishedBy } from './job-reports.ts';
 import { deletionOf } from './undo.ts';
 import { previewJobs } from './job-preview.ts';
+import { laterFailures, readableJob, withLaterFailure } from './later-failures.ts';
 import type { PastJob } from './state/queries/past-job.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
@@ -103,6 +106,7 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
     if (pausedGroups > 0)
       onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had at the restore point`);
     const hasLevel = (): boolean => client.partCalls.level('queue') >= QueueLevel.attempts;
+    const restored = (job: PastJob): PastJob => changed(withLaterFailure(job, options.jobs));
     async function* jobs(): AsyncGenerator<ComparedJob> {
       // They come last: one that found its key free would take it, and the job that has it now would be dropped.
       const waitingForKeys: { id: number; isLive: boolean }[] = [];
@@ -115,9 +119,9 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
         const past = unlessLost(() => part.pastJob(name, job.id));
         if (past instanceof UnreadablePage) onGap(`the job ${job.id}`);
         else if (past?.push['waitsForKey'] === true) waitingForKeys.push(job);
-        else if (past !== null) yield { ...job, ...changed(past) };
+        else if (past !== null) yield { ...job, ...restored(past) };
       }
-      for (const job of waitingForKeys) yield { ...job, ...changed(part.pastJob(name, job.id)!) };
+      for (const job of waitingForKeys) yield { ...job, ...restored(part.pastJob(name, job.id)!) };
     }
     yield* pushSteps(jobs(), options, live !== undefined);
     if (unset['maxJobs'])
@@ -153,7 +157,12 @@ export const copy: DataCopy = {
           yield { ...job, isFailed: state === 'failed' };
       }
     },
-    preview: (source, name, options) => previewJobs(readableJobs(source, name), options),
+    preview: (source, name, options) => previewJobs(readableJobs(source, name, options.jobs), options),
+    isSameIn(later, source, name, id) {
+      const value = readableJob(later, name, id)?.push['value'];
+      return value !== undefined && isDeepStrictEqual(value, readableJob(source, name, id)?.push['value']);
+    },
+    failures: laterFailures,
     isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
     finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel, QueueOp.fail],
     finishedBy,
@@ -169,11 +178,10 @@ export const copy: DataCopy = {
   },
 };
 
-function* readableJobs(source: CopySource, name: string): Generator<PastJob> {
-  const part = source.parts.find((each) => each instanceof QueuePart)!;
+function* readableJobs(source: CopySource, name: string, choice: JobChoice | undefined): Generator<PastJob> {
   for (const id of allIds(source, name, () => undefined)) {
-    const job = unlessLost(() => part.pastJob(name, id));
-    if (job !== null && !(job instanceof UnreadablePage)) yield job;
+    const job = readableJob(source, name, id);
+    if (job !== null) yield withLaterFailure(job, choice);
   }
 }
 

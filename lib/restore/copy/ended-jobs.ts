@@ -80,7 +80,7 @@ export class EndedJobs {
   }
 }
 
-function dropsNamespace(change: Uint8Array, namespace: string): boolean {
+export function dropsNamespace(change: Uint8Array, namespace: string): boolean {
   return (
     opIn(change) === NamespaceOp.drop &&
     namespace !== DEFAULT_NAMESPACE &&

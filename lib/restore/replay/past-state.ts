@@ -55,6 +55,8 @@ export function contentOf(point: RestorePoint): PastContent {
 export interface ReplayWatcher {
   /** The first entry that it wants to see. */
   readonly index: number;
+  /** Called before that entry is applied, if the log contains it. */
+  onStart?(): void;
   /** Is given each command that the cluster ran, with the state right before it. The command runs afterwards, unless `run` was called. */
   onCommand(body: Uint8Array, at: ApplyMeta, run: () => Answer): void;
   onEntry(timeMs: number): Promise<void> | undefined;
@@ -169,6 +171,7 @@ export class PastState {
         progress.add(bytes.length);
         for (const at of recordsIn(bytes)) {
           if (state.pager.isBehind) await state.pager.caughtUp();
+          if (state.appliedIndex + 1 === watcher?.index) watcher.onStart?.();
           applyNext(state, bytes, at);
           if (watcher !== undefined && state.appliedIndex >= watcher.index) {
             await watcher.onEntry(state.timeMs);

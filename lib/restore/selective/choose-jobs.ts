@@ -1,21 +1,15 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
 import { toStderr } from '../../command-line/numbers.ts';
-import type { LogSlice } from '../../log/log-store.ts';
 import type { CopySource, JobChoice, JobId } from '../../operations/data-copy.ts';
 import { counted, oneLine } from '../../util/text.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import type { Receipts } from '../copy/receipts.ts';
 import { EndedJobs } from '../copy/ended-jobs.ts';
 import { visitCommands } from '../replay/logged-commands.ts';
-
-/** The log after a restored state. */
-export interface LaterLog {
-  /** See `awaitShipped`. */
-  isCurrent(): Promise<boolean>;
-  entries(last?: number): AsyncIterable<LogSlice>;
-}
+import type { JobReplay, JobsByQueue } from './job-replay.ts';
+import type { LaterLog } from './later-log.ts';
 
 export interface JobFacts {
   readonly client: Client;
@@ -25,6 +19,9 @@ export interface JobFacts {
   readonly receipts: Receipts | null;
   /** Null for a file. */
   readonly later: LaterLog | null;
+  /** The logs of the restored clusters through which the running cluster has inherited `source`. Its own is the last. */
+  readonly successors: readonly LaterLog[];
+  readonly replay: JobReplay;
   /** See `CopyOptions.isInPlace`. */
   readonly isInPlace: boolean;
   /** Whether the copy gets another name, so that the original's workers do not see it. */
@@ -36,16 +33,19 @@ export interface JobFacts {
 /** The jobs of a backup's queue of which the running cluster knows nothing. */
 interface Missing {
   readonly ids: Set<JobId>;
-  /** Those that had failed. They come back as failed jobs, and so do not run. */
+  /** Those that had failed at the restore point. They are restored as failed jobs, and so do not run. */
   readonly failed: Set<JobId>;
+  /** Those for which the later log has a failed attempt, and those for which it has a cancellation. */
+  readonly attempted: Set<JobId>;
+  readonly cancelled: Set<JobId>;
 }
 
 /**
- * Sets `jobs` of each queue among `items`. A job is left out only if a record proves that it has finished: the log, or where that
- * does not reach the present, the running queue's own. The running queue is asked first and the log afterwards: in the other
- * order, a job that finishes in between would be in neither.
+ * Sets `jobs` of each queue among `items`. A job that the running queue lacks keeps its last recorded outcome: it is skipped if
+ * it has succeeded, and does not run if it has failed permanently. Every other job is restored. The running queue is queried
+ * before the log is read: in the other order, a job that finishes in between would be in neither.
  *
- * @returns warnings about jobs that come back although they may have finished
+ * @returns warnings about jobs that are restored although they may have finished
  */
 export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promise<string[]> {
   const missing = new Map<Item, Missing>();
@@ -53,38 +53,25 @@ export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promi
     const jobs = await compare(item, (item.jobs = { live: new Set(), spent: new Set() }), facts);
     if (jobs.ids.size > 0 && !facts.repeats && !facts.isBeside) missing.set(item, jobs);
   }
-  const { client, isInPlace, later, source } = facts;
-  const isCurrent = missing.size > 0 && (await later?.isCurrent()) === true;
-  const doubts =
-    missing.size > 0 && later !== null ? await markEnded(later, missing, facts).catch(withAdvice) : [];
-  for (const [item, { ids, failed }] of missing) {
-    const { as, copy, name, notes } = item;
-    const runnable = [...ids].filter((id) => !failed.has(id));
-    const back = [...failed].filter((id) => ids.has(id));
-    if (back.length > 0)
-      notes.push(`removed after the restore point, and restored as failed: ${jobsText(back)}`);
-    if (isCurrent || runnable.length === 0) continue;
-    const hasFinished = isInPlace && (await copy.jobs!.finishedOn?.(source, name, client));
-    if (hasFinished) for (const id of runnable.filter(hasFinished)) item.jobs!.spent.add(id);
-    else
-      doubts.push(
-        `this backup is not up to date, so ${counted(runnable.length, 'job')} of the ${copy.noun} ` +
-          `${oneLine(as)} may have finished since the backup, and will run again`,
-      );
-  }
+  const doubts = new Set<string>();
+  const traced = await traceJobs(missing, facts, doubts);
+  for (const [item, jobs] of missing)
+    for (const doubt of await settle(item, jobs, traced.get(item), facts)) doubts.add(doubt);
   for (const { jobs, notes } of items)
     if (jobs?.spent.size)
       notes.push(
         `skipped, because already finished or restored earlier: ${jobsText([...jobs.spent])}. ` +
           'Use --repeat-jobs to restore these jobs too',
       );
-  return doubts;
+  return [...doubts];
 }
 
 function jobsText(ids: readonly JobId[]): string {
-  return oneLine(
-    `${counted(ids.length, 'job')} (${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''})`,
-  );
+  return `${counted(ids.length, 'job')} (${idsText(ids)})`;
+}
+
+function idsText(ids: readonly JobId[]): string {
+  return oneLine(`${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`);
 }
 
 async function compare(
@@ -97,7 +84,7 @@ async function compare(
   // A queue that is gone has taken the copies of an earlier restore with it.
   const hasReceipts = !repeats && (hasJobs || (await tracking.isThere(client, item.as)));
   const restored = hasReceipts ? await receipts?.read(item) : null;
-  const missing: Missing = { ids: new Set(), failed: new Set() };
+  const missing: Missing = { ids: new Set(), failed: new Set(), attempted: new Set(), cancelled: new Set() };
   try {
     for await (const { id, isFailed, isLive } of tracking.compare(
       source,
@@ -114,39 +101,105 @@ async function compare(
   return missing;
 }
 
-/** Resolves to what the log leaves in doubt. */
-async function markEnded(
-  later: LaterLog,
+/** Follows the jobs through every history after the restore point. Resolves to those whose record reaches the present. */
+async function traceJobs(
   queues: ReadonlyMap<Item, Missing>,
-  { namespace, receipts, source }: JobFacts,
-): Promise<string[]> {
-  const missing = new Map(Array.from(queues, ([item, { ids }]) => [item, ids]));
-  const ended = new EndedJobs(source, namespace, missing);
-  await visitCommands(later.entries(), (command, entriesBefore) => ended.read(command, entriesBefore));
-  const leaveOut = (item: Item, ids: Iterable<JobId>): void => {
-    for (const id of ids) if (missing.get(item)!.delete(id)) item.jobs!.spent.add(id);
-  };
-  // The copies of an earlier restore may have finished before their queue was dropped again.
-  for (const item of ended.withOthers) leaveOut(item, (await receipts?.read(item)) ?? []);
-  const doubts: string[] = [];
-  for (const [item, failed] of ended.failed) {
-    const ids = [...failed].filter((id) => missing.get(item)!.has(id) && !queues.get(item)!.failed.has(id));
-    if (ids.length > 0)
-      doubts.push(
-        `${jobsText(ids)} of the ${item.copy.noun} ${oneLine(item.as)} had a failed attempt ` +
-          'after the restore point, and will run again even if that was the final attempt',
+  facts: JobFacts,
+  doubts: Set<string>,
+): Promise<JobsByQueue> {
+  const { client, later, replay, source, successors } = facts;
+  if (later === null || queues.size === 0) return new Map();
+  const isCurrent = await (successors.at(-1) ?? later).isCurrent();
+  const missing: JobsByQueue = new Map(Array.from(queues, ([item, { ids }]) => [item, ids]));
+  await markEnded(later, source, missing, { queues, facts, doubts }).catch(withAdvice);
+  let traced = missing;
+  for (const log of [later, ...successors]) {
+    if ([...missing.values()].every(({ size }) => size === 0)) break;
+    try {
+      if (log !== later)
+        traced = await replay.withInherited(log, source, missing, (start, inherited) =>
+          markEnded(log, start, inherited, { queues, facts, doubts }),
+        );
+      const runnable = new Map<Item, Set<JobId>>();
+      for (const [item, ids] of traced) {
+        const open = [...ids].filter((id) => !queues.get(item)!.failed.has(id));
+        if (open.length > 0 && item.copy.jobs!.failures?.canRestore(client) === true)
+          runnable.set(item, new Set(open));
+      }
+      if (runnable.size > 0) await replay.findFailures(log, source, runnable);
+    } catch (error) {
+      // Only a transient error is worth a retry. Any other must not make an intact restore point unusable.
+      if (CordwoodError.is(error) && error.code === 'BACKUP_UNAVAILABLE') throw error;
+      const [reason] = messageOf(error).split('. ');
+      doubts.add(
+        oneLine(`the history ${log.history} cannot be replayed after entry ${log.index}: ${reason!}`),
       );
+      traced = new Map();
+    }
   }
-  for (const [item, cancelled] of ended.cancelled) {
-    const ids = [...cancelled].filter((id) => missing.get(item)!.has(id));
-    if (ids.length > 0)
-      toStderr(
-        `this restore reverses the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
-      );
+  return isCurrent ? traced : new Map();
+}
+
+/** Reads the commands of `log`, which follow the state `start`, and removes the finished jobs from `jobs` and `queues`. */
+async function markEnded(
+  log: LaterLog,
+  start: CopySource,
+  jobs: JobsByQueue,
+  { doubts, facts, queues }: { queues: ReadonlyMap<Item, Missing>; facts: JobFacts; doubts: Set<string> },
+): Promise<void> {
+  const ended = new EndedJobs(start, facts.namespace, jobs);
+  await visitCommands(log.entries(), (command, entriesBefore) => ended.read(command, entriesBefore));
+  for (const [item, open] of jobs) {
+    const { attempted, cancelled, ids } = queues.get(item)!;
+    const { spent } = item.jobs!;
+    // The copies of an earlier restore may have finished before their queue was dropped again.
+    if (ended.withOthers.has(item))
+      for (const id of (await facts.receipts?.read(item)) ?? []) if (open.delete(id)) spent.add(id);
+    for (const id of spent) ids.delete(id);
+    for (const id of ended.failed.get(item)!) attempted.add(id);
+    for (const id of ended.cancelled.get(item)!) cancelled.add(id);
   }
   if (ended.namespaceDrops > 1 && ended.withOthers.size > 0)
-    doubts.push(
+    doubts.add(
       'the namespace has been dropped more than once, so jobs that were restored between the drops will run again',
+    );
+}
+
+/** Consults the running queue's own records where the log is inconclusive. Resolves to warnings about what remains unknown. */
+async function settle(
+  { as, copy, jobs, name, notes }: Item,
+  { attempted, cancelled, failed, ids }: Missing,
+  traced: ReadonlySet<JobId> | undefined,
+  { client, isInPlace, source, successors }: JobFacts,
+): Promise<string[]> {
+  const { failures, spent } = jobs!;
+  const restored = (test: (id: JobId) => boolean): JobId[] =>
+    [...ids].filter((id) => !spent.has(id) && test(id));
+  const isFailed = (id: JobId): boolean => failed.has(id) || failures?.has(id) === true;
+  const untraced = restored((id) => !isFailed(id) && traced?.has(id) !== true);
+  const unclear = [...untraced, ...restored((id) => !isFailed(id) && attempted.has(id))];
+  const hasFinished =
+    unclear.length > 0 && isInPlace && (await copy.jobs!.finishedOn?.(source, name, client));
+  if (hasFinished) for (const id of unclear.filter(hasFinished)) spent.add(id);
+
+  const queue = `the ${copy.noun} ${oneLine(as)}`;
+  const asFailed = restored(isFailed);
+  if (asFailed.length > 0)
+    notes.push(`removed after the restore point, and restored as failed: ${jobsText(asFailed)}`);
+  const revived = restored((id) => cancelled.has(id));
+  if (revived.length > 0)
+    toStderr(`this restore reverses the cancellation of ${jobsText(revived)} in ${queue}`);
+  const doubts: string[] = [];
+  const retried = restored((id) => !isFailed(id) && attempted.has(id));
+  if (retried.length > 0)
+    doubts.push(
+      `${jobsText(retried)} of ${queue} had a failed attempt ` +
+        'after the restore point, and will run again even if that was the final attempt',
+    );
+  if (!hasFinished && untraced.length > 0)
+    doubts.push(
+      `this backup ${successors.length > 0 ? "lacks part of the restored cluster's log" : 'is not up to date'}, so ` +
+        `${counted(untraced.length, 'job')} of ${queue} may have finished since the backup, and will run again (${idsText(untraced)})`,
     );
   return doubts;
 }

@@ -15,6 +15,7 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import type { BackupFile } from '../../log/snapshots/backup-file.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
 import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
 import { commandIn, type CopySource } from '../../operations/data-copy.ts';
 import { counted, oneLine, shellCommand } from '../../util/text.ts';
@@ -24,13 +25,13 @@ import { openBackup } from '../source/open-backup.ts';
 import { describeLostEntries, WITHOUT_ENTRIES } from '../source/backup-gaps.ts';
 import {
   describePoint,
-  isContinuedBy,
   isContinuous,
   openRepository,
   refuseContinuousOptions,
   shortfallOf,
   sourceFlags,
   type SourceOptions,
+  successorsOf,
   targetOf,
 } from '../source/backup-source.ts';
 import { CopyProgress, type Origin } from '../copy/copy-progress.ts';
@@ -39,8 +40,9 @@ import { importMachine } from '../replay/past-machine.ts';
 import { contentOf, type PastContent, PastState } from '../replay/past-state.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
-import { awaitShipped } from '../source/await-shipped.ts';
-import { chooseJobs, type LaterLog } from './choose-jobs.ts';
+import { chooseJobs } from './choose-jobs.ts';
+import { JobReplay } from './job-replay.ts';
+import { type LaterLog, laterLogs } from './later-log.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
 import { repeatedRuns } from './repeated-runs.ts';
@@ -67,8 +69,8 @@ const WITHOUT_NOTES =
 interface Read extends Origin {
   readonly text: string;
   readonly later: LaterLog | null;
-  /** Whether the running cluster is known to have inherited this state, and so its jobs. */
-  readonly isInherited?: boolean;
+  /** See `JobFacts`. */
+  readonly successors: readonly LaterLog[];
 }
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
@@ -115,12 +117,18 @@ async function restorePart(
 ): Promise<number> {
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
-  const machine =
-    options.machine === undefined ? undefined : await importMachine(options.machine, { anyVersion: true });
+  const newMachine = async (): Promise<StateMachine | undefined> =>
+    options.machine === undefined ? undefined : importMachine(options.machine, { anyVersion: true });
+  const machine = await newMachine();
   const destination = { namespace: to, connection: connectionFlags(options) };
   // Connected first, so that a wrong address is not found out after an hour of reading.
   return whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
+    const replay = new JobReplay(from, async () => {
+      const another = await newMachine();
+      // If the module always returns one instance, a second replay with it would overwrite the state to be restored.
+      return another === machine ? undefined : another;
+    });
     try {
       const origin = await withContent(given, options, { from, client }, (content) =>
         past.load(content, machine),
@@ -145,7 +153,7 @@ async function restorePart(
       const done = await progress.find(destination);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
       const isOwn = origin.clusterId === client.clusterId && !isBeside;
-      const isContinued = origin.clusterId === client.clusterId || origin.isInherited === true;
+      const isContinued = origin.clusterId === client.clusterId || origin.successors.length > 0;
       const isInPlace = isContinued && !isBeside;
       const preview = async (replaces: boolean): Promise<void> => {
         // A copy under another name consists of new jobs by request.
@@ -191,6 +199,8 @@ async function restorePart(
         namespace: from,
         receipts,
         later: origin.later,
+        successors: origin.successors,
+        replay,
         isInPlace,
         isBeside,
         repeats,
@@ -239,7 +249,7 @@ async function restorePart(
         );
       return ExitCode.ok;
     } finally {
-      await past.close();
+      await Promise.all([past.close(), replay.close()]);
     }
   });
 }
@@ -296,16 +306,15 @@ async function withContent(
     if (shortfall !== null) toStderr(shortfall);
     const { base } = point;
     await use(contentOf(point));
+    const lineage = await successorsOf(client.clusterId ?? '', repository, point);
+    const [later, ...successors] = laterLogs(client, repository, point, lineage, options);
     return {
-      later: {
-        isCurrent: () => awaitShipped(client, repository, point.history, options.timeout),
-        entries: (last) => point.laterEntries(last),
-      },
+      later: later!,
+      successors,
       text: describePoint(point),
       clusterId: base.about.clusterId,
       index: point.end.index,
       gaps: point.gaps,
-      isInherited: await isContinuedBy(client.clusterId ?? '', repository, point),
     };
   }
   if (!existsSync(given)) refuseContinuousOptions(given, options, ['to']);
@@ -343,7 +352,13 @@ async function withContent(
       content: () => (refused.length === 0 ? content() : withRefusals(content(), refused)),
       entries: () => backup.entries(index),
     });
-    return { text: `a backup of cluster ${clusterId} at entry ${index}`, clusterId, index, later: null };
+    return {
+      text: `a backup of cluster ${clusterId} at entry ${index}`,
+      clusterId,
+      index,
+      later: null,
+      successors: [],
+    };
   } finally {
     backup.close();
   }

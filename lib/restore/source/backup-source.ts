@@ -3,6 +3,7 @@ import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { readKeyFile } from '../../backup/backup-keys.ts';
 import {
+  type Extent,
   heirsOf,
   listExtents,
   listText,
@@ -12,7 +13,7 @@ import {
   wallText,
 } from '../../backup/choose-history.ts';
 import { Repository } from '../../backup/repository.ts';
-import { isInherited, type RestorePoint } from '../../backup/restore-point.ts';
+import { lineageOf, type RestorePoint } from '../../backup/restore-point.ts';
 import { isUrl, openStore } from '../../backup/stores/open-store.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
@@ -168,10 +169,20 @@ export async function isContinuedBy(
   repository: Repository,
   point: RestorePoint,
 ): Promise<boolean> {
-  if (point.base.about.clusterId === clusterId) return true;
-  return isInherited(repository, point, clusterTagOf(clusterId)).catch((error: unknown) => {
+  return (
+    point.base.about.clusterId === clusterId || (await successorsOf(clusterId, repository, point)).length > 0
+  );
+}
+
+/** Resolves to the histories that lead from `point` to the running cluster, if that is a restored one. See `lineageOf`. */
+export function successorsOf(
+  clusterId: string,
+  repository: Repository,
+  point: RestorePoint,
+): Promise<Extent[]> {
+  return lineageOf(repository, point, clusterTagOf(clusterId)).catch((error: unknown) => {
     // The running cluster's own history may be damaged, or have another key. That is no reason to refuse this one.
-    if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return false;
+    if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return [];
     throw error;
   });
 }

@@ -265,13 +265,14 @@ await t.test('a restored cluster gets no job twice that it has inherited and sti
   await cordwood('restore', copy, '--voters', '1', '--data', dataDir);
   // After this first run, no base of the new cluster can contain an entry of the old history.
   const first = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir }));
-  await kept(Client.local(first)).counter('starts').add(1);
+  // No history records the end of this job, either.
+  await (await kept(Client.local(first, { namespace: 'heir' }))
+    .queue('pay')
+    .take())!.ack();
   await first.takeSnapshot();
   await first.close();
   const heir = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir, backupTo: copy }));
   const { address } = kept(await startServer({ node: heir, listen: { port: 0 } }));
-  const queue = kept(Client.local(heir, { namespace: 'heir' })).queue('pay');
-  await (await queue.take())!.ack();
   await until('its history', () => heir.metrics().backup!.shippedIndex > 0);
   const part = ['--namespace', 'heir', '--queue', 'pay', '--merge', '--addr', address];
   t.match(await cordwood('restore', copy, '--history', history, '--to', to, ...part), {

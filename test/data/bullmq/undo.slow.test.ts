@@ -47,7 +47,7 @@ await t.test('a restore leaves out a job with a large result, and names one that
 
 // Only the events prove that a failure was not refused.
 const AFTER_A_DRAIN = {
-  log: { back: ['drained', 'failed'], stderr: /1 job \(2\) .* had a failed attempt/ },
+  log: { back: ['drained'], stderr: /^(?![^]*warning)/ },
   file: { back: ['drained'], stderr: /^(?![^]*warning)/ },
   trimmed: { back: ['done', 'drained', 'failed'], stderr: /3 jobs .* may have finished/ },
 };

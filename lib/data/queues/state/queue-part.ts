@@ -291,6 +291,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     return isPush ? this.#queries.supplies(op, this.#command) : 0;
   }
 
+  /** @internal See `FailureTracking.beforeRemoval`. */
+  beforeFailedRemoval(listener: (id: number) => void): void {
+    this.#jobs.beforeFailedRemoval = listener;
+  }
+
   /** @internal See `pastJobOf`. */
   pastJob(name: string, id: number): PastJob | null {
     return pastJobOf(this.#jobs, name, id);
