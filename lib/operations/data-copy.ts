@@ -230,6 +230,8 @@ export interface Capture {
   readonly isOpen?: boolean | undefined;
   /** What bringing it back may set off for good, in words for people. `undo` then needs `--accept-cancelled`. */
   readonly caution?: string | undefined;
+  /** The workflows that must be restored first to avoid what `caution` describes. */
+  readonly childWorkflows?: ReadonlySet<string>;
   /** What it counts. Default: `DataCopy.item`. */
   readonly item?: string;
   /**

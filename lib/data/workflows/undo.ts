@@ -13,7 +13,7 @@ import { Maps } from '../maps/operations.ts';
 import { stashEntry } from '../maps/undo.ts';
 import { Queues } from '../queues/operations.ts';
 import { idOf, waitingParent, workflowCopy } from './copy.ts';
-import { type Head, RunKeys, storeName, type UpkeepJob, upkeepName } from './layout.ts';
+import { type Head, RunKeys, type StepRecord, storeName, type UpkeepJob, upkeepName } from './layout.ts';
 
 /** Recognises the put with which the deletion of a run begins. */
 export function runDeletionOf([, name, key, head]: Elements): Deletion | null {
@@ -33,7 +33,9 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
   const name = storeName(workflow);
   const { head, range, seen } = new RunKeys(id);
   let [count, children, hasEnded] = [0, 0, false];
+  const childWorkflows = new Set<string>();
   return {
+    childWorkflows,
     get caution() {
       if (children === 0 || hasEnded) return undefined;
       return (
@@ -54,7 +56,10 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
         const entry: Result = { ...runOn(state, Maps.get, { name, key }), key };
         if (key === head)
           hasEnded = (decodeValue(entry['value'] as Uint8Array) as Head).endedMs !== undefined;
-        if (waitingParent(entry) !== undefined) children++;
+        if (waitingParent(entry) !== undefined) {
+          children++;
+          childWorkflows.add((decodeValue(entry['value'] as Uint8Array) as StepRecord).child!.workflow);
+        }
         stashEntry(stash, name, entry);
       }
       if (run() !== undefined) count = entries.length;

@@ -186,7 +186,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   QUEUE_FAILED_JOBS: () => ['Check why the jobs failed, then retry or discard them.'],
   RUNS_HELD: () => [
-    'Fix the workflow code or roll it back. "cordwood workflow held NAME" shows why the runs are held.',
+    'List the held runs to see why they are held. Then fix the workflow code or roll it back.',
   ],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk that holds the audit log of node ${node}.`],
@@ -220,11 +220,20 @@ function commandFor({ about, addresses, code, localData, message }: AdvisedFindi
     /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the (?:host|machine) of ))/.exec(
       message,
     ) ?? [];
-  const command = inMessage ?? COMMANDS[code];
+  const command = code === 'RUNS_HELD' ? heldRunsCommand(message) : (inMessage ?? COMMANDS[code]);
   if (command === undefined)
     return code === 'PEER_DOWN' && localData !== undefined
       ? shellCommand('cordwood', 'local', 'start', about, '--data', localData)
       : null;
   const needsAddress = addresses.length > 0 && !/^cordwood cert | --addr /.test(command);
   return needsAddress ? `${command} ${shellCommand('--addr', addresses.join(','))}` : command;
+}
+
+/** The message of `RUNS_HELD` names the workflow as a JSON string. */
+function heldRunsCommand(message: string): string | undefined {
+  const [, name, namespace] =
+    /^the workflow ("(?:[^"\\\p{Cc}]|\\["\\])*")(?: in the namespace (\S+))? has \d/u.exec(message) ?? [];
+  if (name === undefined) return undefined;
+  const where = namespace === undefined ? [] : ['--namespace', namespace];
+  return shellCommand('cordwood', 'workflow', 'held', JSON.parse(name) as string, ...where);
 }

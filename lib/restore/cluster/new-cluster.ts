@@ -116,7 +116,7 @@ function checkPlaces(places: NewCluster['places']): void {
     if (places.length === 1 || !CordwoodError.is(error)) throw error;
     const advice =
       'if an earlier attempt was interrupted, create each missing ' +
-      'node directory separately with --id N --data DIR/N';
+      `node directory separately with --id N ${shellCommand('--data', path.join(places[0]!.directory, '../N'))}`;
     throw new CordwoodError(error.code, `${error.message}; ${advice}`, { cause: error });
   }
 }

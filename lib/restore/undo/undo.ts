@@ -208,14 +208,18 @@ class Undo {
       this.#caution = replay.capture?.caution;
       if (this.#caution !== undefined) this.#say('beware', this.#caution);
       if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
-      if (this.#caution !== undefined && this.#options.acceptCancelled !== true)
+      if (this.#caution !== undefined && this.#options.acceptCancelled !== true) {
+        const commands = Array.from(replay.capture!.childWorkflows ?? [], (name) =>
+          this.#restoreCommand('--workflow', name, '--merge'),
+        );
         throw new CordwoodError(
           'CONFLICT',
           `${this.#caution}. Nothing was changed. To let the run continue, first delete its ` +
-            `child runs and restore their workflow (${this.#restoreCommand('--workflow', 'NAME', '--merge')}, ` +
-            'where NAME is that workflow), and then repeat this command with --accept-cancelled. ' +
+            `child runs and restore their workflow (${oneLine(commands.join(' && '))}), ` +
+            'and then repeat this command with --accept-cancelled. ' +
             'To accept that the run fails, only add --accept-cancelled',
         );
+      }
       if (this.#options.yes !== true && !(await confirm('Restore this data?')))
         return this.#end('declined', 'the undo was not confirmed');
       return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));

@@ -104,14 +104,16 @@ await t.test(
     await until('the child', async () => (await child.get('c')) !== undefined);
     await parent.delete('p');
     const [entry] = await deletions('family');
-    t.match(await cordwood('undo', url, entry!, '--yes'), {
+    const refusal = await cordwood('undo', url, entry!, '--yes');
+    t.match(refusal, {
       code: 1,
       stdout: /^beware +the run waits for a child/m,
       stderr: /Nothing was changed.*--accept-cancelled/,
     });
     t.equal(await parent.get('p'), undefined);
     await child.delete('c');
-    await restore(parseInt(entry!) - 1, 'family', '--workflow', 'child', '--merge');
+    const [, suggested] = /\(cordwood (restore .*?)\)/.exec(refusal.stderr)!;
+    t.match(await cordwood(...suggested!.split(' ')), { code: 0 });
     await undo(entry!, '--accept-cancelled');
     await child.send('c', 'go', 7);
     t.equal(await parent.result('p'), 7, 'the advice of the refusal works');

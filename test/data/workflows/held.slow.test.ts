@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import t, { type Test } from '../../support/tap.ts';
+import { adviceFor } from '../../../lib/node/status/finding-advice.ts';
 import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
 import { JobQueue } from '../../../lib/data/queues/client/job-queue.ts';
 import { describeWorkflows } from '../../../lib/data/workflows/health.ts';
@@ -76,9 +77,11 @@ t.test('a broken deployment holds sleeping runs without waking them, until its r
   for (const runs of [good.held(), good.list()])
     t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
   t.equal(metric('cordwood_workflow_held_runs', 'parcel'), 1);
-  t.match(
-    node.explain().findings.find(({ code }) => code === 'RUNS_HELD'),
-    { message: /"parcel" has 1 held run/ },
+  const finding = node.explain().findings.find(({ code }) => code === 'RUNS_HELD')!;
+  t.match(finding, { message: /"parcel" has 1 held run/ });
+  t.equal(
+    adviceFor({ ...finding, node: 1, about: 1, addresses: ['a:1'] }).command,
+    'cordwood workflow held parcel --addr a:1',
   );
   await broken.stop();
   working(t, good);

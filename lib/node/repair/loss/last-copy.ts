@@ -8,6 +8,7 @@ import { fullMark } from '../../../log/disk/disk.ts';
 import { pageBytesOf } from '../../../log/pages/named-pages.ts';
 import type { LogTail } from '../../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../../util/finding.ts';
+import { shellCommand } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { DamagedOffer } from '../../holds/node-hold.ts';
 import { ABSENCES, AbsentFiles, cannotOpen, GIVE_UP_ALL, isCutShort } from '../../snapshots/absent-files.ts';
@@ -251,6 +252,6 @@ function adviceFor(path: string): string {
   return (
     `${path} has this node's data from before it caught up, and may contain ` +
     'data that the other nodes have lost. Restore map keys with cordwood restore ' +
-    'FILE --lost, and other data with --as. Then delete the file'
+    `${shellCommand(path)} --lost, and other data with --as. Then delete the file`
   );
 }
