@@ -459,6 +459,9 @@ export interface SnapshotView {
   /**
    * Releases the view. Called exactly once, whether or not all chunks were read. If the snapshot is cancelled, an
    * asynchronous read may still be in progress; its result is ignored.
+   *
+   * If this method throws, or returns a promise that rejects, the snapshot or backup fails and the node continues. The node
+   * waits up to 2 s for the promise, and reports a later rejection as a process warning.
    */
   release(): void;
 }

@@ -1,6 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
+import { discardViews, releaseViews } from '../shared/release-views.ts';
 import { readRecord } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
 import { offerChunks, borrowChunks, checkedView } from '../shared/snapshot-chunks.ts';
@@ -32,7 +33,7 @@ export class CombinedSnapshot implements SnapshotView {
         this.#sections.push({ name: machine.name, version: view.version ?? machine.version, view });
       }
     } catch (error) {
-      this.release();
+      discardViews([this]);
       throw error;
     }
   }
@@ -65,8 +66,8 @@ export class CombinedSnapshot implements SnapshotView {
     yield out.buffer.subarray(0, out.position);
   }
 
-  release(): void {
-    for (const { view } of this.#sections) view.release();
+  release(): unknown {
+    return releaseViews(this.#sections.map(({ view }) => view));
   }
 }
 

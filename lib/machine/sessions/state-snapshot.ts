@@ -6,6 +6,7 @@ import type { KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import type { LiveView } from '../shared/live-views.ts';
+import { releaseViews } from '../shared/release-views.ts';
 import { NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
 import { NEVER_RESTORED, type Restored } from './restoration.ts';
 import { FieldReader, readKeyedAnswer, readSession } from './session-codec.ts';
@@ -98,10 +99,8 @@ export class StateSnapshot implements SnapshotView {
     return writeBlocks(this.#pieces());
   }
 
-  release(): void {
-    this.#sessions.release();
-    this.#keyed.release();
-    this.#machine.release();
+  release(): unknown {
+    return releaseViews([this.#sessions, this.#keyed, this.#machine]);
   }
 
   *#pieces(): Generator<Uint8Array, void, undefined> {

@@ -3,6 +3,7 @@ import { crc32 } from '../../../protocol/crc.ts';
 import { writeU32 } from '../../../protocol/byte-writer.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { SnapshotView } from '../state-machine.ts';
+import { releaseViews } from './release-views.ts';
 import { borrowChunks, pendingRead } from './snapshot-chunks.ts';
 
 /**
@@ -107,7 +108,7 @@ export async function hashSnapshotAsync(view: SnapshotView): Promise<string> {
     }
     return hash.digest('hex');
   } finally {
-    view.release();
+    await releaseViews([view]);
   }
 }
 

@@ -7,6 +7,7 @@ import { encodeBackupEnd, type LogTail, originOfTail } from '../../log/snapshots
 import { SnapshotEncoder } from '../../log/snapshots/snapshot-file.ts';
 import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import { discardViews, releaseAndWait } from '../../machine/shared/release-views.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
@@ -153,14 +154,15 @@ export class Backups {
     let isOpen = true;
     let hasBegun = false;
 
-    const close = (): void => {
-      if (!isOpen) return;
+    /** Ends the backup, and returns the views that have not been released yet. */
+    const end = (): (SnapshotView | null)[] => {
+      if (!isOpen) return [];
       isOpen = false;
-      view.release();
-      journal?.release();
       if (!isBehind) this.#running = false;
       signal?.removeEventListener('abort', close);
+      return [view, journal];
     };
+    const close = (): void => discardViews(end());
     // A caller that gave up may never ask for the next piece.
     signal?.addEventListener('abort', close);
 
@@ -193,6 +195,7 @@ export class Backups {
           yield encodeBackupEnd(secondAt, 'journal');
         }
         if (lost.length > 0) yield encodeBackupEnd(lost.length, 'gaps');
+        await releaseAndWait(end(), loop.runtime);
       } finally {
         close();
       }
@@ -228,7 +231,7 @@ async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: 
 function usualViewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
   const [view, missed] = state.pager.bad.watch(() => viewOf(state, namespace));
   if (missed === null || missed.missing?.isLost === true) return view;
-  view.release();
+  discardViews([view]);
   throw new CordwoodError('BUSY', 'this node is repairing a page: try again, or ask another node');
 }
 

@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { writeBase, writeJournal } from '../../backup/images.ts';
 import { type Base, type History, Journals, type Mark, type Writer } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
+import { releaseAndWait } from '../../machine/shared/release-views.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
@@ -95,7 +96,7 @@ export class ImageShipper {
       this.#shippedVersion ??= version;
       return base;
     } finally {
-      for (const view of views) view.release();
+      await releaseAndWait(views, leader.node.runtime);
     }
   }
 

@@ -2,6 +2,7 @@ import { messageOf } from '../../../protocol/errors.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { SnapshotReader, SnapshotStore, StoredSnapshot } from '../../log/log-store.ts';
+import { discardViews, releaseAndWait } from '../../machine/shared/release-views.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, type Runtime, yieldToIo } from '../../util/runtime.ts';
 import { borrowChunks, pendingRead } from '../../machine/shared/snapshot-chunks.ts';
@@ -126,6 +127,7 @@ export async function draftSnapshot(
 ): Promise<DraftSnapshot | null> {
   const unpin = (): void => checkpoint?.release();
   let draft: DraftSnapshot | null = null;
+  let isReleased = false;
   try {
     const writer = await snapshots.create(meta);
     let encodingMs = 0;
@@ -151,7 +153,10 @@ export async function draftSnapshot(
       }
       if (after !== undefined) await after;
       const pages = checkpoint && (await checkpoint.finish());
-      if (pages !== undefined && isCancelled?.() === true) {
+      isReleased = true;
+      const releasing = releaseAndWait([view], runtime);
+      if (releasing !== undefined) await releasing;
+      if ((pages !== undefined || releasing !== undefined) && isCancelled?.() === true) {
         await writer.abort();
         return null;
       }
@@ -167,7 +172,7 @@ export async function draftSnapshot(
       throw error;
     }
   } finally {
-    view.release();
+    if (!isReleased) discardViews([view]);
     if (draft === null) unpin();
   }
 }

@@ -2,6 +2,7 @@ import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import type { NodeId } from '../../core/types.ts';
 import { factoryOf } from '../../machine/factories.ts';
 import { intercept } from '../../machine/published/adapt.ts';
+import { releaseViews } from '../../machine/shared/release-views.ts';
 import { borrowChunks, pendingRead } from '../../machine/shared/snapshot-chunks.ts';
 import { askMachine, NO_CHANGE, type QueryMeta, type StateMachine } from '../../machine/state-machine.ts';
 
@@ -46,7 +47,11 @@ export function useStrictBuffers(machine: StateMachine, node: NodeId, stopClock:
             yield chunk;
           }
         },
-        release: () => view.release(),
+        release(): unknown {
+          const released = releaseViews([view]);
+          if (released !== undefined) stopClock(Promise.allSettled([released]).then(() => undefined));
+          return released;
+        },
       };
     },
   }));
