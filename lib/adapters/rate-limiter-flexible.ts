@@ -8,9 +8,11 @@ import flexible, {
   type RateLimiterRes,
   type RateLimiterStoreAbstract,
 } from 'rate-limiter-flexible';
+import { warnIgnored } from '../client/calls/check-call.ts';
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
 import { type LocalCounts, type Merge, SYNC_MS } from '../data/counters/client/local-counts.ts';
-import { checkOptions } from '../util/check-options.ts';
+import { checkOptions, givenOf } from '../util/check-options.ts';
+import { nearName } from '../util/text.ts';
 import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
 import { CLIENT, lifetime, storedName } from './shared.ts';
@@ -21,6 +23,25 @@ export const StoreLimiter: typeof RateLimiterStoreAbstract = Object.getPrototype
 ) as typeof RateLimiterStoreAbstract;
 /** Stands for a duration of 0, which never ends. */
 const FOREVER_MS = lifetime(Infinity);
+/** `syncMs`, and the options that rate-limiter-flexible declares for all stores. */
+const KNOWN_OPTIONS: readonly string[] = [
+  'syncMs',
+  'storeClient',
+  'keyPrefix',
+  'points',
+  'duration',
+  'execEvenly',
+  'execEvenlyMinDelayMs',
+  'blockDuration',
+  'blockOnConsumed',
+  'inMemoryBlockOnConsumed',
+  'inMemoryBlockDuration',
+  'insuranceLimiter',
+  'storeType',
+  'dbName',
+  'tableName',
+  'tableCreated',
+] satisfies (keyof IRateLimiterStoreOptions | 'syncMs')[];
 
 /**
  * Counts points in the counters `rate:KEYPREFIX:KEY`. Without a majority, a call rejects with an `Error` after the client's
@@ -50,6 +71,13 @@ export class RateLimiterCordwood extends StoreLimiter {
     super(options);
     const { storeClient, syncMs } = options;
     checkOptions({ storeClient, syncMs }, { storeClient: CLIENT, syncMs: SYNC_MS });
+    // Version 0.4.0 accepted any option, so an unknown one is not an error. The base class has a property for each
+    // option that it uses, which covers the options of other versions of rate-limiter-flexible.
+    for (const name of Object.keys(givenOf(options))) {
+      if (KNOWN_OPTIONS.includes(name) || Reflect.has(this, name)) continue;
+      const meant = nearName(name, KNOWN_OPTIONS);
+      warnIgnored(name, meant === undefined ? 'remove it' : `did you mean ${meant}?`, 'RateLimiterCordwood');
+    }
     this.#client = storeClient;
     this.#local = syncMs ? storeClient.localCounts(syncMs) : undefined;
   }

@@ -108,11 +108,12 @@ export function adviceFor(name: ChangeOption): string {
 
 const warnedOf = new Set<string>();
 
-/** Warns, once in a process for each option, that a call ignores it. */
-export function warnIgnored(name: string, advice: string): void {
-  if (warnedOf.has(name)) return;
-  warnedOf.add(name);
-  process.emitWarning(`this call ignores the option ${name}: ${advice}`, {
+/** Warns, once in a process for each option, that `subject` ignores it. */
+export function warnIgnored(name: string, advice: string, subject = 'this call'): void {
+  const problem = `${subject} ignores the option ${name}`;
+  if (warnedOf.has(problem)) return;
+  warnedOf.add(problem);
+  process.emitWarning(`${problem}: ${advice}`, {
     type: 'CordwoodWarning',
     code: 'CORDWOOD_IGNORED_OPTION',
   });

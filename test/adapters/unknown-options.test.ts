@@ -1,0 +1,49 @@
+import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
+import { SessionStore } from '../../lib/adapters/express-session.ts';
+import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
+import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
+import { createAdapter } from '../../lib/adapters/socket-io.ts';
+import { builtInMachine, Client } from '../../lib/index.ts';
+import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import t from '../support/tap.ts';
+
+const cluster = await MemoryCluster.start(t, 1, { machineOf: () => builtInMachine() });
+const client = Client.local(await cluster.leader());
+
+t.test('RateLimiterCordwood warns once of each unknown option, and still limits', async (t) => {
+  const warnings = t.capture(process, 'emitWarning');
+  const open = (options: object) =>
+    new RateLimiterCordwood({ storeClient: client, points: 5, duration: 600, ...options });
+  open({
+    syncMs: 0,
+    keyPrefix: 'a',
+    blockDuration: 1,
+    inMemoryBlockOnConsumed: 6,
+    tableName: 't',
+    unset: undefined,
+  });
+  t.strictSame(warnings.args(), []);
+  open({ syncMS: 100 });
+  const limiter = open({ syncMS: 100, useRedisPackage: true });
+  const kind = { type: 'CordwoodWarning', code: 'CORDWOOD_IGNORED_OPTION' };
+  t.strictSame(warnings.args(), [
+    ['RateLimiterCordwood ignores the option syncMS: did you mean syncMs?', kind],
+    ['RateLimiterCordwood ignores the option useRedisPackage: remove it', kind],
+  ]);
+  t.equal((await limiter.consume('k')).remainingPoints, 4);
+});
+
+t.test('the other adapters reject a misspelt option', async (t) => {
+  const cases: [string, (options: object) => unknown][] = [
+    ['syncMs', (options) => new RateLimitStore({ client, ...options })],
+    ['maxStalenessMs', (options) => new SessionStore({ client, ...options })],
+    ['maxStalenessMs', (options) => new KeyvCordwood(client, options)],
+    ['maxBytes', (options) => new KeyvCordwood(client, options)],
+    ['durable', (options) => createAdapter(client, options)],
+  ];
+  for (const [name, open] of cases)
+    t.throws(() => open({ [name.slice(0, -1)]: 1 }), {
+      code: 'BAD_OPTION',
+      message: `did you mean ${name}?`,
+    });
+});
