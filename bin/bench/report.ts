@@ -74,8 +74,10 @@ export function formatProgress(
   { elapsedMs, operationsPerSecond, latencies, errors }: LoadProgress,
   plan: LoadPlan,
 ): string {
+  // Progress is still reported after the duration, while the last operations complete.
+  const seconds = Math.min(Math.round(elapsedMs / 1000), plan.durationMs / 1000);
   return [
-    `${Math.round(elapsedMs / 1000)}/${grouped(plan.durationMs / 1000)} s`.padStart(9),
+    `${grouped(seconds)}/${grouped(plan.durationMs / 1000)} s`.padStart(9),
     `${grouped(operationsPerSecond)} ops/s`.padStart(13),
     `p50 ${milliseconds(latencies.percentile(0.5))}`,
     `p99 ${milliseconds(latencies.percentile(0.99))}`,
