@@ -98,8 +98,10 @@ export class BenchRun {
     const { local, nodes, namespace } = this.#options;
     if (local !== true) return this.#connectAndRun(connectOptions(this.#options));
     this.#showProgress(`Starting a temporary cluster of ${counted(nodes, 'node')}.`);
-    const report = await withTemporaryCluster(nodes, (addresses) =>
-      this.#connectAndRun({ addresses, namespace }),
+    const report = await withTemporaryCluster(
+      nodes,
+      (addresses) => this.#connectAndRun({ addresses, namespace }),
+      { signal: this.#stopping.signal },
     );
     return { ...report, cleanedUp: true };
   }

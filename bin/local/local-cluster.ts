@@ -37,15 +37,20 @@ export class LocalCluster {
   #onDown: () => void = () => {};
   /** Resolves when `down` has stopped all nodes. */
   readonly ended: Promise<void>;
+  /** Resolves to the node ID and the reason when the first node exits without a request to stop. */
+  readonly firstDeath: Promise<string>;
 
   constructor(options: LocalClusterOptions) {
     this.#say = options.say;
     this.ended = new Promise((resolve) => (this.#onDown = resolve));
+    let reportDeath: (description: string) => void;
+    this.firstDeath = new Promise((resolve) => (reportDeath = resolve));
     const peers = options.nodes.map((node) => `http://${node.peerAddress}`).join(',');
     const clientAddresses = options.nodes.map((node) => node.clientAddress);
     const events = {
       onLeader: (leader: number | null, term: number) => this.#onLeader(leader, term),
       onDeath: ({ place: { id }, note }: ChildNode) => {
+        reportDeath(`node ${id}: ${note}`);
         if (!this.#ending)
           this.#say(`node ${id} is down: ${note}. Start it again with: ${options.startCommand(id)}`);
       },
