@@ -3,9 +3,16 @@ import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../../lib/command-line/addresses.ts';
+import type { LocalFaults } from '../../lib/node/status/finding-advice.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
 import type { FirewallRules } from '../node/peer-firewall.ts';
-import { ADDRESSES_VARIABLE, FIREWALL_VARIABLE, type FromNode, type ToNode } from '../node/supervisor.ts';
+import {
+  ADDRESSES_VARIABLE,
+  FAULTS_VARIABLE,
+  FIREWALL_VARIABLE,
+  type FromNode,
+  type ToNode,
+} from '../node/supervisor.ts';
 import { SUPERVISED } from '../node/environment.ts';
 import { suspendProcess } from './suspend-process.ts';
 
@@ -49,6 +56,8 @@ export class ChildNode {
   #exited: Promise<void> = Promise.resolve();
   /** The rules with which the next process starts. The running process has been sent the same rules. */
   #firewall: FirewallRules = { blockedPorts: [] };
+  /** The `LocalFaults` as JSON with which the next process starts. The running process has been sent the same. */
+  #faults: string | undefined;
   /** Resumes the process. Not null exactly while the node is paused. */
   #resume: (() => void) | null = null;
   /** The requests that the process has not answered yet, by sequence number. */
@@ -88,6 +97,7 @@ export class ChildNode {
         [SUPERVISED]: '1',
         [ADDRESSES_VARIABLE]: this.#spec.clientAddresses.join(),
         [FIREWALL_VARIABLE]: JSON.stringify(this.#firewall),
+        [FAULTS_VARIABLE]: this.#faults,
         [`${SUPERVISED}_FROM`]: path.resolve(path.dirname(this.#spec.logFile)),
       },
     });
@@ -164,6 +174,11 @@ export class ChildNode {
     if (child === null) return true;
     const reply = this.#request({ type: 'firewall', seq: ++this.#seq, rules }, FIREWALL_TIMEOUT_MS);
     return this.state === 'paused' || (await reply) !== null || this.#process !== child;
+  }
+
+  setFaults(faults: LocalFaults): void {
+    this.#faults = JSON.stringify(faults);
+    this.#send({ type: 'faults', json: this.#faults });
   }
 
   async report(): Promise<NodeReport> {

@@ -51,6 +51,7 @@ export class LocalCluster {
       onLeader: (leader: number | null, term: number) => this.#onLeader(leader, term),
       onDeath: ({ place: { id }, note }: ChildNode) => {
         reportDeath(`node ${id}: ${note}`);
+        this.#publishFaults();
         if (!this.#ending)
           this.#say(`node ${id} is down: ${note}. Start it again with: ${options.startCommand(id)}`);
       },
@@ -192,10 +193,16 @@ export class LocalCluster {
     return this.#announce(result + remarks.join(''));
   }
 
-  /** Reports a change both in the terminal of `local up` and to the caller. */
+  /** Reports a change to the nodes, in the terminal of `local up`, and to the caller. */
   #announce(message: string): ControlReply {
+    this.#publishFaults();
     this.#say(message);
     return { ok: true, message };
+  }
+
+  #publishFaults(): void {
+    const paused = this.#nodes.filter(({ state }) => state === 'paused').map(({ place }) => place.id);
+    for (const node of this.#nodes) node.setFaults({ paused, partition: this.#partition });
   }
 
   #onLeader(leader: number | null, term: number): void {

@@ -10,6 +10,8 @@ import { type FirewallRules, PeerFirewall } from './peer-firewall.ts';
 export const FIREWALL_VARIABLE: string = `${SUPERVISED}_FIREWALL`;
 /** The variable with the comma-separated client addresses of all supervised nodes. */
 export const ADDRESSES_VARIABLE: string = `${SUPERVISED}_ADDRESSES`;
+/** The variable with the current `LocalFaults` as JSON, from which the dashboard derives its advice. */
+export const FAULTS_VARIABLE: string = `${SUPERVISED}_FAULTS`;
 
 /**
  * Connects a node to the `cordwood local up` that started it: reports events and receives commands. Without a
@@ -73,6 +75,7 @@ export class Supervisor {
 
   readonly #onMessage = (message: ToNode): void => {
     if (message.type === 'stop') this.#stop('asked to', message.transfer);
+    else if (message.type === 'faults') process.env[FAULTS_VARIABLE] = message.json;
     else if (message.type === 'firewall') {
       this.#firewall?.apply(message.rules);
       this.#tell({ type: 'firewall', seq: message.seq });
@@ -103,6 +106,7 @@ function isSupervised(dataDir: string): boolean {
 export type ToNode =
   | { readonly type: 'status'; readonly seq: number }
   | { readonly type: 'firewall'; readonly seq: number; readonly rules: FirewallRules }
+  | { readonly type: 'faults'; readonly json: string }
   /** `transfer`: transfer leadership first. */
   | { readonly type: 'stop'; readonly transfer: boolean };
 

@@ -5,6 +5,7 @@ import { parsePartition, partitionProblem } from '../../bin/local/partition.ts';
 import { FIREWALL_VARIABLE, Supervisor } from '../../bin/node/supervisor.ts';
 import { checkPorts } from '../../bin/commands/local.ts';
 import { localLayout } from '../../lib/command-line/addresses.ts';
+import type { Overview } from '../../lib/server/overview/overview.ts';
 import { hasSubscribers } from 'node:diagnostics_channel';
 import type { Test } from 'tap';
 import { freePortRange } from '../support/free-ports.ts';
@@ -69,6 +70,15 @@ t.test('partitions, crashes and pauses', async (t) => {
     const statuses = await Promise.all([1, 2, 3].map(statusOf));
     return Math.max(...statuses.map((status) => status.commitIndex));
   };
+  /** Waits until the dashboard of node `id` suggests `cordwood local WORDS` for a problem with node `peer`. */
+  const suggests = (id: number, peer: number, words: string) =>
+    until(`node ${id} to suggest "local ${words}"`, async () => {
+      const response = await fetch(`http://${layout[id - 1]!.clientAddress}/v1/overview`);
+      const { findings } = (await response.json()) as Overview;
+      return findings.some(
+        ({ about, command }) => about === peer && command?.startsWith(`cordwood local ${words} --data `),
+      );
+    });
 
   t.match(await local('partition', '1', '2,3'), { code: 0, stdout: 'partitioned: 1 | 2,3\n' });
   t.match(await control({ command: 'partition', groups: [[1], [2]] }), {
@@ -76,6 +86,7 @@ t.test('partitions, crashes and pauses', async (t) => {
     message: /node 3 is not/,
   });
   t.match((await local('status')).stdout, /partitioned: 1 \| 2,3\. .* local heal/);
+  await suggests(2, 1, 'heal');
   t.match(await control({ command: 'kill', id: 1 }), { ok: true });
   t.match((await reports())[0], { state: 'down', pid: null, note: 'killed by SIGKILL' });
   for (const command of ['kill', 'pause', 'resume'] as const)
@@ -83,6 +94,7 @@ t.test('partitions, crashes and pauses', async (t) => {
   t.match(await control({ command: 'start', id: 1 }), { ok: true });
   const first = await commitThrough(2);
   t.equal(await peersOf(1), '', 'the partition survives a restart');
+  await suggests(1, 2, 'heal');
   t.ok((await statusOf(1)).commitIndex < first, 'the isolated node does not learn of the push');
   t.equal((await fetch(`http://${layout[0]!.clientAddress}/v1/status`)).status, 200, 'but it serves clients');
   const restarted = layout[0]!.clientAddress;
@@ -95,6 +107,7 @@ t.test('partitions, crashes and pauses', async (t) => {
   await control({ command: 'pause', id: 3 });
   t.match((await reports())[2], { state: 'paused', status: null });
   t.match(await control({ command: 'start', id: 3 }), { ok: false, message: /use "resume"/ });
+  await suggests(2, 3, 'resume 3');
   t.strictSame(await control({ command: 'partition', groups: [[1, 2], [3]] }), {
     ok: true,
     message: 'the network is partitioned: 1,2 | 3',
@@ -107,6 +120,11 @@ t.test('partitions, crashes and pauses', async (t) => {
   await control({ command: 'heal' });
   await until('node 3 catches up', async () => (await statusOf(3)).commitIndex >= second);
   t.equal((await control({ command: 'status' })).partition, undefined);
+
+  await control({ command: 'pause', id: 3 });
+  await control({ command: 'kill', id: 3 });
+  await suggests(1, 3, 'start 3');
+  await control({ command: 'start', id: 3 });
 
   const pids = (await reports()).map(({ pid }) => pid!);
   for (const id of [1, 2, 3]) await control({ command: 'pause', id });

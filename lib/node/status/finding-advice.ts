@@ -12,6 +12,14 @@ export interface AdvisedFinding {
   readonly addresses: readonly string[];
   /** The `--data` of the `cordwood local up` that runs the nodes, if one does. */
   readonly localData?: string | undefined;
+  readonly localFaults?: LocalFaults | undefined;
+}
+
+/** The faults that `cordwood local` is currently simulating. A node cannot distinguish them from a stopped peer. */
+export interface LocalFaults {
+  readonly paused: readonly number[];
+  /** Groups of node IDs, or null if the network is not partitioned. */
+  readonly partition: readonly (readonly number[])[] | null;
 }
 
 export interface Advice {
@@ -208,9 +216,36 @@ const COMMANDS: Readonly<Record<string, string>> = {
 };
 
 export function adviceFor(finding: AdvisedFinding): Advice {
+  const simulated = adviceForLocalFault(finding);
+  if (simulated !== null) return simulated;
   const steps = STEPS[finding.code]?.(finding) ?? [];
   const command = commandFor(finding);
   return command === null ? { steps } : { steps, command };
+}
+
+/** Findings about a failure to communicate with one particular node, and with the other nodes in general. */
+const PEER_FAILURES = ['PEER_DOWN', 'PEER_SILENT'];
+const CLUSTER_FAILURES = ['QUORUM_UNREACHABLE', 'NOT_REACHED'];
+
+/** Returns null unless a simulated fault explains the finding. */
+function adviceForLocalFault({ about, code, localData, localFaults, node }: AdvisedFinding): Advice | null {
+  if (localData === undefined || localFaults === undefined) return null;
+  const concerns = (id: number): boolean =>
+    CLUSTER_FAILURES.includes(code) || (PEER_FAILURES.includes(code) && id === about);
+  const paused = localFaults.paused.find(concerns);
+  if (paused !== undefined)
+    return {
+      steps: [`Node ${paused} was paused with cordwood local pause. Run the suggested command to resume it.`],
+      command: shellCommand('cordwood', 'local', 'resume', paused, '--data', localData),
+    };
+  if (localFaults.partition?.some((group) => !group.includes(node) && group.some(concerns)) === true)
+    return {
+      steps: [
+        'The network was partitioned with cordwood local partition. Run the suggested command to reconnect the nodes.',
+      ],
+      command: shellCommand('cordwood', 'local', 'heal', '--data', localData),
+    };
+  return null;
 }
 
 /** Returns a command that works as it is pasted: in any directory, and whatever ports the cluster has. */

@@ -5,7 +5,7 @@ import { spareText, spareVoters, type SpareVoters } from '../../node/members/quo
 import type { ServiceStatus } from '../../node/services/node-service.ts';
 import type { MembersView, MemberView, NodeStatus } from '../../node/status/status.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';
-import { adviceFor } from '../../node/status/finding-advice.ts';
+import { adviceFor, type LocalFaults } from '../../node/status/finding-advice.ts';
 import type {
   Overview,
   OverviewClients,
@@ -262,6 +262,8 @@ function knownCluster(telemetry: Telemetry, status: NodeStatus): KnownCluster {
 
 /** The variable in which `cordwood local up` tells its nodes its own directory. */
 const LOCAL_DATA = 'CORDWOOD_SUPERVISED_FROM';
+/** The variable that holds the current `LocalFaults` of such a cluster, as JSON. */
+const LOCAL_FAULTS = 'CORDWOOD_SUPERVISED_FAULTS';
 
 const ORDER = { problem: 0, warning: 1, info: 2 } as const;
 /** The topics of findings about the whole cluster, for which the report of one node is enough. */
@@ -308,6 +310,8 @@ export class OverviewFindings {
       .map(({ clientAddress }) => clientAddress ?? '')
       .filter((one) => one !== '');
     const localData = process.env[LOCAL_DATA];
+    const faults = process.env[LOCAL_FAULTS];
+    const localFaults = faults === undefined ? undefined : (JSON.parse(faults) as LocalFaults);
     return [...found]
       .map(([key, finding]): OverviewFinding => {
         const { code, message, node, peer, severity } = finding;
@@ -321,7 +325,7 @@ export class OverviewFindings {
           ...(peer === undefined ? {} : { about: peer }),
           message,
           since: this.#sinceMs.get(key)!,
-          ...adviceFor({ code, message, node, about, addresses, localData }),
+          ...adviceFor({ code, message, node, about, addresses, localData, localFaults }),
         };
       })
       .sort((a, b) => ORDER[a.level] - ORDER[b.level]);

@@ -13,6 +13,7 @@ const mode =
 const tell = (message: FromNode): void => void process.send!(message);
 
 process.on('message', (message: ToNode) => {
+  if (message.type === 'faults') return;
   if (message.type === 'stop') {
     console.error(`stop transfer=${message.transfer}`);
     process.exit(0);

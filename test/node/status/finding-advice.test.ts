@@ -43,3 +43,18 @@ t.test('the command in a message is the one to copy', async (t) => {
     'a command names the cluster that it is for',
   );
 });
+
+t.test('the advice for a simulated fault is the command that ends it', async (t) => {
+  const command = (code: string, paused: number[], partition: number[][] | null) =>
+    adviceFor({ ...finding, code, localData: 'd', localFaults: { paused, partition } }).command;
+  for (const code of ['PEER_DOWN', 'PEER_SILENT', 'QUORUM_UNREACHABLE']) {
+    t.equal(command(code, [], [[1], [2, 3]]), 'cordwood local heal --data d', code);
+    t.equal(command(code, [2], null), 'cordwood local resume 2 --data d', code);
+  }
+  t.equal(
+    command('PEER_DOWN', [3], [[1, 2], [3]]),
+    'cordwood local start 2 --data d',
+    'the faults concern another node',
+  );
+  t.equal(command('DISK_LOW', [2], [[1], [2, 3]]), undefined);
+});
