@@ -13,7 +13,7 @@ import { settle, type Settlement } from '../../lib/node/answers/settle.ts';
 export function register(program: Command): void {
   program
     .command('settle')
-    .summary('choose which replica to keep after a custom state machine has diverged')
+    .summary("choose which node's state to keep after a custom state machine has diverged")
     .description(
       'Selects the node whose state is kept after STATE_DIVERGED or ANSWERS_DIFFER. Stop all nodes, then run this ' +
         "command on every node's data directory with the same --keep ID. On startup, the other nodes replace their " +

@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { AnswerFiles } from '../../log/directory/answer-files.ts';
 
-/** An operator's choice between replicas that disagree. */
+/** An operator's choice between nodes that disagree. */
 export interface Settlement {
   /** The node whose history stays. */
   readonly keep: NodeId;
