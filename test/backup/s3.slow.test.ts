@@ -10,7 +10,7 @@ import { Client, RaftNode } from '../../lib/index.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { cordwood, PROGRAM, type Running, start } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
-import { until } from '../support/until.ts';
+import { PATIENCE_MS, until } from '../support/until.ts';
 import { CREDENTIALS, startRclone, startSeaweed, toolPath, VARIABLES } from './support/s3-servers.ts';
 import { checkStore } from './support/store-contract.ts';
 
@@ -87,8 +87,10 @@ await t.test('SeaweedFS', without('weed'), async (t) => {
     t.teardown(() => client.close());
     const leader = (): Promise<number> => until('a leader', async () => (await client.status()).leader);
     const current = async (): Promise<boolean> => {
-      const metrics = await fetch(`http://${addresses[(await leader()) - 1]}/metrics`).then((answer) =>
-        answer.text(),
+      // A node that has just started can become the leader before it opens its client port.
+      const metrics = await fetch(`http://${addresses[(await leader()) - 1]}/metrics`).then(
+        (answer) => answer.text(),
+        () => '',
       );
       return (
         /^cordwood_backup_shipping 1$/m.test(metrics) && /^cordwood_backup_lag_seconds 0$/m.test(metrics)
@@ -125,7 +127,7 @@ await t.test('SeaweedFS', without('weed'), async (t) => {
     );
     t.match(made, { code: 0 });
     await using node = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });
-    await using restored = Client.local(node);
+    await using restored = Client.local(node, { timeoutMs: PATIENCE_MS });
     t.equal(await restored.map('orders').count(), orders);
   });
 });

@@ -15,6 +15,7 @@ import { FakeNode } from '../server/support/fake-node.ts';
 import { CommandHost, run } from './support/run-command.ts';
 import type { CommandResult } from './support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
+import { PATIENCE_MS } from '../support/until.ts';
 
 const node = new FakeNode();
 const server = await startServer({ node, listen: { port: 0 } });
@@ -284,11 +285,12 @@ t.test('each outcome has its own exit status', async (t) => {
   const other = await startServer({ node: silent, listen: { port: 0 } });
   t.teardown(() => other.close());
   silent.leader = { id: 1, address: other.address };
-  const args = ['--addr', other.address, '--timeout', '400'];
+  const push = (value: string, timeoutMs: number): ReturnType<typeof host.run> =>
+    host.run(['push', 'a', value, '--addr', other.address, '--timeout', String(timeoutMs)]);
   silent.setLeader(null);
-  t.match(await host.run(['push', 'a', '1', ...args]), { code: 3, stderr: /\(not_applied\)\n$/ });
+  t.match(await push('1', 400), { code: 3, stderr: /\(not_applied\)\n$/ });
   silent.setLeader({ id: 1, address: other.address });
-  t.equal((await host.run(['push', 'a', '1', ...args])).code, 0);
+  t.equal((await push('1', PATIENCE_MS)).code, 0);
   let losing = false;
   const submit = silent.submit.bind(silent);
   silent.submit = (bytes, start, end, sink) => {
@@ -296,7 +298,8 @@ t.test('each outcome has its own exit status', async (t) => {
     if (!losing || bytes[start + 4] !== Kind.command) submit(bytes, start, end, sink);
   };
   losing = true;
-  t.match(await host.run(['push', 'a', '2', ...args]), { code: 4, stderr: /\(unknown\)\n$/ });
+  // The outcome is unknown only if the session opens before the timeout.
+  t.match(await push('2', 4000), { code: 4, stderr: /\(unknown\)\n$/ });
 });
 
 const FULL = '/dev/full';

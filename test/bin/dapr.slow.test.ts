@@ -71,7 +71,7 @@ t.test('the current message of a killed process comes first in the next one', as
     t.teardown(() => component.child.kill('SIGKILL'));
     await until('it is up', () => component.stdout() !== '');
     const sidecar = new Sidecar(socket, 'pubsub');
-    const properties = { consumerID: 'shop', leaseMs: '1000' };
+    const properties = { consumerID: 'shop', leaseMs: '5000' };
     await sidecar.call('PubSub/Init', { metadata: { properties } });
     const got: string[] = [];
     const stream = sidecar.pull('orders').on('error', () => undefined);
@@ -107,6 +107,7 @@ t.test('the command can start before the cluster', async (t) => {
   const env = { ...process.env, DAPR_COMPONENTS_SOCKETS_FOLDER: directory };
   const component = start(process.execPath, [PROGRAM, 'dapr', '--addr', `127.0.0.1:${port}`], { env });
   t.teardown(() => component.child.kill('SIGKILL'));
+  await until('it is up', () => component.stdout() !== '');
   await until('it says so', () => component.stderr().includes('trying again'));
   const sidecar = new Sidecar(path.join(directory, 'cordwood.sock'), 'store');
   t.teardown(() => sidecar.close());

@@ -16,6 +16,7 @@ import { start } from '../support/run-program.ts';
 import { PROGRAM } from './support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
 import { modulePath } from '../support/module-path.ts';
+import { PATIENCE_MS, until } from '../support/until.ts';
 
 const program = [process.execPath, modulePath('test/bin/support/fake-program.ts')];
 
@@ -57,6 +58,14 @@ function bench(t: Test, nodes = 3): Bench {
     },
     log: (id) => readFileSync(path.join(dataDir, `${id}.log`), 'utf8'),
   };
+}
+
+/** Waits for reports in which every running node has answered. A node that stalls for a second is reported as silent. */
+function answeredReports(cluster: LocalCluster): ReturnType<LocalCluster['reports']> {
+  return until('all running nodes to answer', async () => {
+    const reports = await cluster.reports();
+    return reports.every(({ state }) => state !== 'silent') && reports;
+  });
 }
 
 /** Node `id` behaves as `mode` says, until the test is over. */
@@ -103,9 +112,9 @@ t.test('the standard layout is that of the original stack server', async (t) => 
 t.test('a local cluster can be started, shown and stopped', async (t) => {
   const { cluster, dataDir, said, log } = bench(t);
   await cluster.up();
-  t.equal(await cluster.leaderKnown(10_000), true);
+  t.equal(await cluster.leaderKnown(PATIENCE_MS), true);
   t.strictSame(said, ['node 1 is the leader (term 7)']);
-  const reports = await cluster.reports();
+  const reports = await answeredReports(cluster);
   t.strictSame(
     reports.map(({ id, state, status }) => [id, state, status?.role]),
     [
@@ -226,7 +235,7 @@ t.test('a node that is killed from outside is reported and stays down', async (t
   );
   t.match((await cluster.reports())[1], { state: 'down', pid: null, note: 'killed by SIGKILL' });
   t.match(await cluster.handle({ command: 'restart', id: 2 }), { ok: true });
-  t.match((await cluster.reports())[1], { state: 'up' });
+  t.match((await answeredReports(cluster))[1], { state: 'up' });
 });
 
 t.test('a frozen node is shown as silent and not as up', async (t) => {
@@ -236,7 +245,7 @@ t.test('a frozen node is shown as silent and not as up', async (t) => {
   process.kill(pid, 'SIGSTOP');
   t.match((await cluster.reports())[0], { state: 'silent', status: null });
   process.kill(pid, 'SIGCONT');
-  t.match((await cluster.reports())[0], { state: 'up' });
+  t.match((await answeredReports(cluster))[0], { state: 'up' });
 });
 
 t.test('if a node cannot start, the others are stopped, and the reason is shown', async (t) => {

@@ -7,7 +7,8 @@ import { until } from '../support/until.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { moduleUrl } from '../support/module-path.ts';
 
-const TTL_MS = 1500;
+/** Long enough that an accidental stall does not end the lock before the first write. */
+const TTL_MS = 4000;
 
 /** Takes the lock, and writes with its token for each line that it gets. */
 const HOLDER = `

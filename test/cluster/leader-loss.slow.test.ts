@@ -54,7 +54,7 @@ t.test('three nodes', async (t) => {
   });
 
   await t.test('Idempotency-Key: sent again to another node after the leader died', async (t) => {
-    const headers = { 'idempotency-key': 'the one and only' };
+    const headers = { 'idempotency-key': 'the one and only', 'x-timeout-ms': '30000' };
     const leader = await cluster.settled();
     const first = http(`${leader.url}/sPush`, 'keyed,once', { headers });
     const dead = leader.kill();

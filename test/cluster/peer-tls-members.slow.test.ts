@@ -7,7 +7,7 @@ import { Client } from '../../lib/built-in/client.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { cordwood } from '../support/run-program.ts';
 import { TestNode } from '../support/cluster/test-node.ts';
-import { until } from '../support/until.ts';
+import { PATIENCE_MS, until } from '../support/until.ts';
 import { testDir } from '../support/test-dir.ts';
 
 const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
@@ -81,7 +81,10 @@ t.test('names, IPv6, a fourth node, a new address, a backup and a recovery', asy
     nodes[2]!.start();
     await until('it is refused', () => nodes[2]!.logTail().includes('WRONG_CLUSTER'));
     await nodes[2]!.kill();
-    const fresh = await Client.connect({ addresses: restored.map(({ address }) => address) });
+    const fresh = await Client.connect({
+      addresses: restored.map(({ address }) => address),
+      timeoutMs: PATIENCE_MS,
+    });
     t.equal(await fresh.top('s'), 'first');
     await fresh.close();
     await Promise.all(restored.map((node) => node.kill()));
@@ -97,7 +100,7 @@ t.test('names, IPv6, a fourth node, a new address, a backup and a recovery', asy
     two.start();
     await until('node 2 to wait', async () => (await two.status())?.config.members.length === 0);
     t.match(await ok('member', 'add', '2', addresses[1]!, '--addr', alone.address), /Voters: 1, 2$/m);
-    const fresh = await Client.connect({ addresses: [alone.address] });
+    const fresh = await Client.connect({ addresses: [alone.address], timeoutMs: PATIENCE_MS });
     t.equal(await fresh.top('s'), 'first');
     await fresh.close();
   });

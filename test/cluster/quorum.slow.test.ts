@@ -4,6 +4,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';
 import type { TestNode } from '../support/cluster/test-node.ts';
+import { PATIENCE_MS } from '../support/until.ts';
 
 t.test('five nodes', async (t) => {
   const cluster = await TestCluster.start(t, { nodes: 5 });
@@ -76,7 +77,7 @@ t.test('five nodes', async (t) => {
     const acknowledged = new Set<string>();
     // The nodes die in the middle of this.
     const pushes = more.map((value) =>
-      client.push('flood', value, { timeoutMs: 60_000 }).then((size) => {
+      client.push('flood', value, { timeoutMs: PATIENCE_MS }).then((size) => {
         acknowledged.add(`${size} ${value}`);
         if (acknowledged.size === 500) for (const node of cluster.nodes) void node.kill();
       }),

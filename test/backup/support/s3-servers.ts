@@ -77,19 +77,23 @@ async function ready(t: Test, server: Running, port: number): Promise<string> {
     await server.finished;
   });
   const endpoint = `http://127.0.0.1:${port}`;
-  await until('the bucket', async () => {
+  const put = async (name: string, body = ''): Promise<boolean> => {
     if (server.child.exitCode !== null) throw new Error(`the server has ended: ${server.stderr()}`);
     const request = {
       ...CREDENTIALS,
       method: 'PUT',
-      url: `${endpoint}/backups`,
+      url: `${endpoint}/${name}`,
+      body,
       service: 's3',
       region: 'us-east-1',
     };
     const { headers } = await new AwsV4Signer(request).sign();
-    const answer = await fetch(request.url, { method: 'PUT', headers }).catch(() => null);
+    const answer = await fetch(request.url, { method: 'PUT', headers, body }).catch(() => null);
     await answer?.arrayBuffer();
     return answer?.ok === true || answer?.status === 409;
-  });
+  };
+  await until('the bucket', () => put('backups'));
+  // SeaweedFS can create a bucket before its volume server has started.
+  await until('the first object', () => put('backups/ready', 'ready'));
   return endpoint;
 }

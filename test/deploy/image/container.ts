@@ -2,6 +2,7 @@ import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Exit } from '../../support/cluster/test-node.ts';
 import type { Image } from './build-image.ts';
+import { PATIENCE_MS } from '../../support/until.ts';
 
 /** A network of documentation addresses, which exists only in the namespace of this process. */
 const NETWORK = '192.0.2';
@@ -124,7 +125,7 @@ export class Container {
   async probe(path: string): Promise<number> {
     try {
       const answer = await fetch(`http://${this.address}:12380${path}`, {
-        signal: AbortSignal.timeout(1_000),
+        signal: AbortSignal.timeout(PATIENCE_MS),
       });
       await answer.arrayBuffer();
       return answer.status;

@@ -43,6 +43,10 @@ const allReady = (all: readonly Container[]): Promise<boolean> =>
     (await Promise.all(all.map((container) => container.probe('/readyz')))).every((code) => code === 200),
   );
 
+/** A node contacts its peers before it opens its client port. */
+const listening = (container: Container): Promise<boolean> =>
+  until(`${container.name} to listen`, async () => (await container.probe('/healthz')) !== 0);
+
 async function statusOf({ address }: Container): Promise<NodeStatus> {
   return (await (await fetch(`http://${address}:12380/v1/status`)).json()) as NodeStatus;
 }
@@ -95,6 +99,7 @@ t.test('kubernetes: a pod that lost its volume is replaced by one command, and p
   three.makeVolume();
   three.start();
   await until('it waits', async () => /^4\twaiting/m.test(await one.exec('cordwood', 'members')));
+  await listening(three);
   t.equal(await three.probe('/readyz'), 503);
   t.match(await one.exec('cordwood', 'member', 'replace', '3'), /Voters: 1, 2, 4$/m);
   await allReady(members);
@@ -103,6 +108,7 @@ t.test('kubernetes: a pod that lost its volume is replaced by one command, and p
 
   for (const container of all) container.know(all);
   four.start();
+  await listening(four);
   const [, command] = await until('it says how it is added', () =>
     /cordwood (member add [^"]*)/.exec(four.log),
   );

@@ -51,7 +51,7 @@ const withNc: readonly Take[] = [
     return reply.error ?? reply.value;
   },
 ];
-const ways = [...overHttp, ...withClient, ...withNc];
+const ways = [...withNc, ...overHttp, ...withClient];
 
 let names = 0;
 
@@ -104,7 +104,12 @@ for (const [title, end] of Object.entries({ ...losses, 'the server stops': stop 
       const { server, takers } = await enter(t, ways);
       for (const taker of takers) await fill(taker);
       holding.hold();
-      const taken = takers.map((taker, i) => ways[i]!(taker, waitMs));
+      const ncIsHeld = holding.untilHeld(withNc.length);
+      const taken = takers.map(async (taker, i) => {
+        // A held call would time out while the process of nc starts, so the other calls begin after that.
+        if (i >= withNc.length) await ncIsHeld;
+        return ways[i]!(taker, waitMs);
+      });
       // Both requests over HTTP go through one client, which may send them together.
       await holding.untilHeld(ways.length);
       await end(server, takers);

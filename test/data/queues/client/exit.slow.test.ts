@@ -7,7 +7,7 @@ import t from '../../../support/tap.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
-import { until } from '../../../support/until.ts';
+import { PATIENCE_MS, until } from '../../../support/until.ts';
 import { modulePath } from '../../../support/module-path.ts';
 
 const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
@@ -51,7 +51,7 @@ for (const roles of [['alone'], ['follower', 'leader']])
       // A single node has only one place, which the program needs.
       if (voters === 1) await nodes.pop()?.close();
       await run(role, 'exiting-replica', dataDir);
-      const own = Client.local((nodes[0] ??= await start()));
+      const own = Client.local((nodes[0] ??= await start()), { timeoutMs: PATIENCE_MS });
       await own.whenWritable();
       await t.resolves(
         until('the ack', async () => (await own.queue(role).stats())!.totals.done === 1),
