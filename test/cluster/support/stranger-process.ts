@@ -9,6 +9,7 @@ import { parseAddress } from '../../../protocol/address.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { encodeIntroduce } from '../../../protocol/peer/introduction.ts';
 import { encodeHello } from '../../../protocol/peer/peer-handshake.ts';
+import { PATIENCE_MS } from '../../support/until.ts';
 
 export interface Told {
   readonly port: 'client' | 'peer';
@@ -33,7 +34,8 @@ const PATHS = [
   '/v1/admin/backup',
   '/ui/',
 ];
-const PATIENCE_MS = 2_000;
+/** A connection that stays open after an answer is closed after this much silence. */
+const SILENCE_MS = 2_000;
 
 /** From an authority of the stranger's own, with the names that nodes have. */
 const own = issueCertificate(createAuthority('stranger', 30), {
@@ -77,6 +79,7 @@ async function ask(address: string, isEncrypted: boolean, bytes: Uint8Array): Pr
   socket.setEncoding('latin1').on('data', (text: string) => (answer += text));
   socket.on('error', () => undefined);
   socket.setTimeout(PATIENCE_MS, () => socket.destroy());
+  socket.once('data', () => socket.setTimeout(SILENCE_MS));
   socket.write(bytes);
   await new Promise((resolve) => socket.on('close', resolve));
   return answer;

@@ -5,7 +5,7 @@ import { Client, RaftNode } from '../../../lib/index.ts';
 import { PROGRAM, run } from '../../bin/support/run-command.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
-import { until } from '../../support/until.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
 import { cpSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { startServer } from '../../../lib/server/index.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
@@ -55,7 +55,11 @@ await t.test('a server with the settings of the manifests starts when it has bee
     () => /this node waits.*cordwood restore/.test(log),
   );
   t.match(await run(['restore', backupTo.url, ...place, '--id', '1']), { code: 0 });
-  await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], connectTimeoutMs: 60_000 });
+  await using client = await Client.connect({
+    addresses: [`127.0.0.1:${port}`],
+    timeoutMs: PATIENCE_MS,
+    connectTimeoutMs: PATIENCE_MS,
+  });
   t.equal(await client.map('orders').get('a'), 1);
 });
 
@@ -166,6 +170,10 @@ for (const way of ['restore', 'member remove'])
     if (way === 'restore') await restore(3);
     else {
       t.match(await run(removal), { code: 0 });
+      await until(
+        () => `the third to be up: ${log}`,
+        () => log.includes('node is up'),
+      );
       t.match(await run(await suggested('add')), { code: 0 });
     }
     await until('the third to be ready', () =>
