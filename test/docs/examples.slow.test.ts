@@ -6,7 +6,7 @@ import ts from 'typescript';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';
 import type { Running } from '../support/run-program.ts';
-import { until } from '../support/until.ts';
+import { PATIENCE_MS, until } from '../support/until.ts';
 import { documentedOutput } from './support/documented-output.ts';
 import { DocumentedPorts } from './support/documented-ports.ts';
 import { fences, readDocument } from './support/fences.ts';
@@ -69,7 +69,12 @@ async function checkProgram(t: Test, code: string, needs?: string): Promise<void
 async function checkClient(t: Test, code: string): Promise<void> {
   const cluster = await TestCluster.start(t);
   const place = await Workplace.open(t);
-  const result = await place.module(code, cluster.addresses);
+  // The expected output requires that no push times out, however slow the machine is.
+  const timeout = `timeoutMs: ${PATIENCE_MS}`;
+  const program = code
+    .replace('timeoutMs: 500', timeout)
+    .replace('{ addresses }', `{ addresses, ${timeout} }`);
+  const result = await place.module(program, cluster.addresses);
   t.equal(result.code, 0, result.stderr);
   const [size, popped, list] = result.stdout.split(/\n(?=\[|jobs)/);
   t.equal(size, '10000');

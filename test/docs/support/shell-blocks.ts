@@ -1,5 +1,6 @@
 import type { Test } from 'tap';
 import type { Running } from '../../support/run-program.ts';
+import { http } from '../../support/cluster/http-stacks.ts';
 import { until } from '../../support/until.ts';
 import { DocumentedPorts } from './documented-ports.ts';
 import { documents, type Fence, fences } from './fences.ts';
@@ -110,6 +111,12 @@ export class LocalCluster {
     const cluster = new LocalCluster(ports, place, nodes);
     t.teardown(() => cluster.interrupt());
     await heard(cluster.#process, /Ctrl-C stops all nodes/);
+    // The command waits only briefly for the followers.
+    for (const address of ports.addresses.slice(0, nodes))
+      await until(
+        `${address} to be ready`,
+        async () => (await http(`http://${address}/readyz`, '', { method: 'GET' })).status === 200,
+      );
     return cluster;
   }
 
@@ -128,6 +135,10 @@ export async function runBlock(
   for (const command of commands) {
     if (runsNode(command)) {
       nodes.push(await startNode(t, place, await ports.replaceIn(command.text)));
+      if (commands.some(({ text }) => text.includes('member replace')))
+        await until('the leader to know the replacement', async () =>
+          (await place.shell('cordwood members')).stdout.includes('\twaiting\t'),
+        );
       continue;
     }
     const isCurl = command.text.startsWith('curl ');

@@ -1,4 +1,13 @@
-import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Test } from 'tap';
@@ -86,7 +95,9 @@ export class Workplace {
 
   #write(code: string): string {
     const file = path.join(this.dir, 'program.js');
-    writeFileSync(file, code);
+    // A process that was started earlier may be reading the file right now.
+    writeFileSync(`${file}.new`, code);
+    renameSync(`${file}.new`, file);
     return file;
   }
 }
