@@ -20,23 +20,40 @@ const REJECTIONS = [1, 18, 19, 20, 25];
 const BUSY = 5;
 const READONLY = 8;
 const isParameter = (value) =>
-  value === null || value instanceof Uint8Array || ['string', 'number'].includes(typeof value);
+  value === null ||
+  (typeof value === 'bigint' && value === BigInt.asIntN(64, value)) ||
+  value instanceof Uint8Array ||
+  ['string', 'number'].includes(typeof value);
 
 /**
  * Clients send `[name, ...parameters]` to execute a statement of `commands` or `queries`. Commands must be deterministic:
  * pass times and random values as parameters. Each command is one statement and one transaction. `workDir` must be on a
  * local disk, outside `dataDir`.
+ *
+ * Never change `schema` or `commands` after the first deployment. Add later commands to `upgrades`, in one named group per
+ * release. The cluster activates a group on its first use, provided that every replica has it.
  */
-export function sqliteMachine({ workDir, schema, commands, queries }) {
+export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {} }) {
   const work = claimEmptyDirectory(workDir);
   const file = path.join(work.directory, 'state.db');
+  const features = Object.keys(upgrades);
+  let activeFeatures = [];
   let snapshots = 0;
   withConnection(file, (db) => db.exec(schema));
 
-  const executor = (statements, isQuery) => (bytes, start, end, out) => {
+  // Until a group is active, its commands are rejected exactly as they are by a replica that does not have it.
+  const activeCommands = () =>
+    Object.assign(
+      {},
+      commands,
+      ...features.filter((name) => activeFeatures.includes(name)).map((name) => upgrades[name]),
+    );
+
+  const executor = (isQuery) => (bytes, start, end, out) => {
+    const statements = isQuery ? queries : activeCommands();
     const reply = (status, value) => (writeValue(out, value), status);
     const [name, ...parameters] = decodeList(bytes, start, end);
-    if (typeof name !== 'string' || !Object.hasOwn(statements, name) || !parameters.every(isParameter))
+    if (typeof name !== 'string' || typeof statements[name] !== 'string' || !parameters.every(isParameter))
       return reply(Status.badCommand, 'Send the name of a statement, followed by its parameters.');
     accessSync(file); // Stops the node if the file was deleted, because SQLite would create an empty one.
     try {
@@ -46,12 +63,15 @@ export function sqliteMachine({ workDir, schema, commands, queries }) {
         if (statement.sourceSQL.trim() !== statements[name].trim())
           return reply(Status.badCommand, 'Define one SQL statement, with no text after its semicolon.');
         statement.setReadBigInts(true); // Otherwise an integer above 2^53 throws.
+        db.exec('BEGIN'); // After an error, closing rolls back even the rows that RAISE(FAIL) would keep.
         const rows = statement.all(...parameters.map(toSql));
-        db.exec('BEGIN; COMMIT'); // Fails if the statement opened a transaction, which cannot span commands.
+        db.exec('COMMIT');
         return reply(Status.ok, rows);
       });
     } catch (error) {
       if (isQuery && error.errcode === READONLY) return reply(Status.badCommand, 'A query cannot write.');
+      if (error.code === 'ERR_INVALID_STATE')
+        return reply(Status.badCommand, 'The statement contains no SQL.');
       // Any other error, such as a full disk, may affect only this replica. Throwing stops it before it diverges.
       if (!REJECTIONS.includes(error.errcode & 0xff)) throw error;
       // The reply is replicated, and SQLite's messages can differ between versions.
@@ -63,8 +83,15 @@ export function sqliteMachine({ workDir, schema, commands, queries }) {
     name: 'sqlite',
     version: 1,
     keeps: [],
-    apply: executor(commands, false),
-    query: executor(queries, true),
+    apply: executor(false),
+    query: executor(true),
+    features,
+    featureOf(bytes, start, end) {
+      const [name] = decodeList(bytes, start, end);
+      return features.findLast((feature) => Object.keys(upgrades[feature]).includes(name)) ?? null;
+    },
+    activate: (feature) => void activeFeatures.push(feature),
+    restoreFeatures: (restored) => void (activeFeatures = [...restored]),
     snapshot() {
       // Copy the database before the next command changes it. Reading the copy does not block the node.
       const copy = path.join(work.directory, `snapshot-${++snapshots}.db`);

@@ -83,6 +83,36 @@ t.test('statements leave no state that the log and the snapshot lack', { skip },
   t.strictSame(output, [refused, '[{"id":1}]', refused, refused, last, last, '[{"notes":1}]']);
 });
 
+t.test('a rejected statement changes nothing and stops no replica', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    sql.commands.partial = "INSERT OR FAIL INTO notes (text) VALUES ('a'), (NULL)";
+    sql.commands.empty = '-- Nothing to migrate.';
+    sql.commands.missing = undefined;
+    await open(); await send('partial'); await send('empty'); await send('missing'); await send('add', 2n ** 63n);
+    await send('add', 2n ** 63n - 1n); await close();`);
+  t.strictSame(output, [...Array<string>(4).fill('BAD_COMMAND'), '[{"id":1}]']);
+});
+
+t.test('a rolling upgrade adds a command that clients already send', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    import { simulateUpgrade } from 'cordwood/testing';
+    const upgrades = { second: { insert: sql.commands.add } };
+    const outcomes = new Set();
+    await simulateUpgrade({
+      from: machine,
+      to: () => sqliteMachine({ ...sql, upgrades, workDir: 'work' }),
+      seeds: 2,
+      step: ({ client }) => client.send(['insert', 'a']).then(() => outcomes.add('ok'), ({ code }) => outcomes.add(code)),
+    });
+    console.log(outcomes.has('BAD_COMMAND'), outcomes.has('ok'));
+    sql.upgrades = upgrades;
+    await open(); await send('insert', 'a'); await close();
+    await open(); await send('insert', 'b'); await close();`);
+  t.strictSame(output, ['true true', '[{"id":1}]', '[{"id":2}]']);
+});
+
 t.test('the machine passes a simulation with invalid commands', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${example.slice(0, example.indexOf('const dataDir'))}
