@@ -18,6 +18,7 @@ import type { TransportEvents } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import { refusalOfLeader, refusalOfRecords } from '../health/older-leader.ts';
 import { RemoteSink } from '../requests/forwarder.ts';
+import { ReplyOutbox } from '../requests/reply-outbox.ts';
 import type { Driver } from './driver.ts';
 import { isDiscard } from '../../machine/sessions/discard-frame.ts';
 
@@ -39,9 +40,11 @@ const READ_MESSAGES: ReadonlySet<Message['kind']> = new Set([
 /** Reacts to what happens on the connections with the other members, and hands their frames to the parts they are for. */
 export class PeerEvents implements TransportEvents {
   readonly #driver: Driver;
+  readonly #outbox: ReplyOutbox;
 
   constructor(driver: Driver) {
     this.#driver = driver;
+    this.#outbox = new ReplyOutbox(driver);
   }
 
   onFrame(peer: NodeId, lane: Lane, bytes: Uint8Array, start: number, end: number): void {
@@ -71,6 +74,7 @@ export class PeerEvents implements TransportEvents {
       core.campaignSoon();
       core.peerReached(peer);
     }
+    if (lane === Lane.data) this.#outbox.sendTo(peer);
     if (lane === Lane.bulk) transfers.announce(peer);
     else this.#driver.rounds.peerUp(peer);
     // Messages sent before are certainly lost, so there is no need to wait for the next heartbeat's answer to find out.
@@ -106,6 +110,7 @@ export class PeerEvents implements TransportEvents {
   onRedialled(peer: NodeId, lane: Lane): void {
     if (lane === Lane.control) this.#driver.core.answersLost(peer);
     if (lane !== Lane.data) return;
+    this.#outbox.discard(peer);
     this.#driver.admin.relay.endWaits((leader) => leader === peer);
     this.#driver.rounds.peerUp(peer);
   }
@@ -254,7 +259,7 @@ export class PeerEvents implements TransportEvents {
       }
       at = next;
     }
-    const sink = new RemoteSink(transport, from, token);
+    const sink = new RemoteSink(transport, from, token, this.#outbox);
     const limit = FORWARD_SLACK * options.maxUncommittedBytes;
     if (core.role !== 'leader') {
       // Do not pass the run on a second time: two nodes that take each other for the leader would pass it back and

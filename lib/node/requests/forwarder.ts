@@ -18,6 +18,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import type { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
+import type { ReplyOutbox } from './reply-outbox.ts';
 
 /** Most bytes of answers in one frame, unless a single answer is larger. All other frames on the lane wait for it. */
 const MAX_REPLY_BYTES = 1 << 20;
@@ -151,16 +152,18 @@ export class RemoteSink implements Sink {
   readonly #transport: Transport;
   readonly peer: NodeId;
   readonly #token: number;
+  readonly #outbox: ReplyOutbox | undefined;
   /** The ids of the requests, if their answers are not written in one turn. */
   #awaited: number[] | null = null;
   /** The number and size of the answers in `out` at the last flush that found some missing. */
   #answers = 0;
   #answerBytes = 0;
 
-  constructor(transport: Transport, peer: NodeId, token: number) {
+  constructor(transport: Transport, peer: NodeId, token: number, outbox?: ReplyOutbox) {
     this.#transport = transport;
     this.peer = peer;
     this.#token = token;
+    this.#outbox = outbox;
   }
 
   answerTogether(bytes: Uint8Array, start: number, end: number): void {
@@ -180,9 +183,13 @@ export class RemoteSink implements Sink {
       const to = fits ? end : answers.length;
       const frame = new ByteWriter(FORWARD_HEADER_BYTES + to - from);
       encodeForwardReply(frame, this.#token, answers, from, to, end < position);
-      // If this frame is lost, the other side notices it by its timeout. Stop here, because later answers would be
-      // taken for the lost ones.
-      if (!this.#transport.send(this.peer, Lane.data, [frame.buffer.subarray(0, frame.position)])) break;
+      const reply = frame.buffer.subarray(0, frame.position);
+      if (!this.#transport.send(this.peer, Lane.data, [reply])) {
+        // Only a complete reply can be sent later: after a lost part, the next answers would be taken for the lost ones.
+        // The follower detects any other loss by its timeout.
+        if (start === 0 && end === position) this.#outbox?.keep(this.peer, reply);
+        break;
+      }
       start = end;
     }
     this.out.clear();
