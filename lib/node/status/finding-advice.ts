@@ -79,9 +79,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
       'stop them, and choose the state to keep with cordwood settle.',
   ],
   SETUP: ({ node }) => [`Change the configuration of node ${node} as the message says, and restart it.`],
-  LEADER_UNREACHABLE: ({ about }) => [
+  LEADER_UNREACHABLE: ({ node }) => [
     'Wait a few seconds for an election.',
-    `If this persists, check node ${about} and the network to it.`,
+    `If this persists, check the last leader, and the network between it and node ${node}.`,
   ],
   NOT_ADDED: () => ['Run the suggested command on a host that can reach the cluster.'],
   MERGED_DAMAGED: ({ node }) => [

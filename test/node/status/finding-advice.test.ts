@@ -58,3 +58,11 @@ t.test('the advice for a simulated fault is the command that ends it', async (t)
   );
   t.equal(command('DISK_LOW', [2], [[1], [2, 3]]), undefined);
 });
+
+t.test('the advice for an unreachable leader does not blame the reporting node', async (t) => {
+  // This finding has no `peer`, so `about` is the reporting node.
+  t.equal(
+    adviceFor({ ...finding, about: 1, code: 'LEADER_UNREACHABLE' }).steps.at(-1),
+    'If this persists, check the last leader, and the network between it and node 1.',
+  );
+});
