@@ -3,14 +3,23 @@
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
 import { until } from '../support/until.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { HoldingNode } from '../server/support/holding-node.ts';
 import { TestComponent } from './support/component.ts';
 import type { Answer } from './support/sidecar.ts';
 
+/** A worker does not start a job whose lease has expired, so the lease must outlast any pause of this process. */
+const LEASE_MS = 20_000;
+
 t.test('a message outlives the right of the gateway that has taken it', async (t) => {
-  const holding = await HoldingNode.start(t);
+  let skippedMs = 0;
+  const holding = await HoldingNode.start(t, {
+    ...systemRuntime,
+    now: () => systemRuntime.now() + skippedMs,
+    wallNow: () => systemRuntime.wallNow() + skippedMs,
+  });
   const file = new AuthFile(t);
   const token = file.add('gateway', ['read', 'write']);
   file.write();
@@ -23,7 +32,7 @@ t.test('a message outlives the right of the gateway that has taken it', async (t
   const others = await TestComponent.startWith(t, Client.local(holding.real));
 
   const app = gateway.sidecar('pubsub');
-  const properties = { consumerID: 'app', leaseMs: '1000', backoffMs: '1' };
+  const properties = { consumerID: 'app', leaseMs: String(LEASE_MS), backoffMs: '1' };
   await app.call('PubSub/Init', { metadata: { properties } });
   const got: string[] = [];
   const stream = app.pull('orders');
@@ -58,6 +67,7 @@ t.test('a message outlives the right of the gateway that has taken it', async (t
   file.users['gateway']!.rights = ['read', 'write'];
   file.write();
   await server.reload();
+  skippedMs = LEASE_MS;
   await until('the message to be acknowledged', async () => (await left()) === 0);
   t.strictSame([...new Set(got)], ['first']);
 });

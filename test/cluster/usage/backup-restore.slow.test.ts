@@ -87,7 +87,8 @@ t.test('two backups to one file: the one that is turned away leaves the other al
   await begins;
   t.match(await cordwood(['backup', target, '--addr', addr]), { code: 3, stderr: /BUSY/ });
   goOn();
-  t.match(await first, { code: 0, stderr: '' });
+  // The first command reports its progress if the second one takes long to start.
+  t.match(await first, { code: 0, stderr: /^(receiving a backup from \S+ \d+ MiB\n)*$/ });
   t.strictSame(readdirSync(path.dirname(target)), ['stacks']);
   t.ok(readFileSync(target).equals(bytes));
   slow.close();

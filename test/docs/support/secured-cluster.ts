@@ -8,6 +8,8 @@ import { until } from '../../support/until.ts';
 import { Workplace } from './workplace.ts';
 
 const IDS = [1, 2, 3] as const;
+/** The test counts elections, so a node that is briefly starved of CPU must not start one. */
+const TIMING = '--election-timeout-ms 4000';
 
 /**
  * The three machines of docs/security.md: 10.0.0.N is 127.0.0.N here, and the files of each machine are in a directory
@@ -126,7 +128,7 @@ export class SecuredCluster {
       .replaceAll('/var/', `${machine}/var/`)
       .replace(/(tls) require\b/g, '$1 require-all');
     const nodes = IDS.map((one) => `10.0.0.${one}:12379`).join(',');
-    const line = `cordwood --id ${id} --cluster ${nodes} --host 10.0.0.${id} --port 12380 --data ${machine}/data ${own}`;
+    const line = `cordwood --id ${id} --cluster ${nodes} --host 10.0.0.${id} --port 12380 --data ${machine}/data ${TIMING} ${own}`;
     this.#nodes.set(id, this.place.start(this.#onThisMachine(line)));
     for (const key of this.#seen.keys()) if (key.startsWith(`${id} `)) this.#seen.delete(key);
   }

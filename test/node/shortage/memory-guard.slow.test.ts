@@ -15,6 +15,7 @@ import { until } from '../../support/until.ts';
 import { MemoryCluster } from '../support/memory-cluster.ts';
 import { Pretended, Unpaged } from '../support/pretended-memory.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { steadyClock } from '../support/steady-clock.ts';
 
 const MIB = 1 << 20;
 const FULL = { code: 'MEMORY_FULL', outcome: 'not_applied' };
@@ -25,6 +26,7 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
   const cluster = await MemoryCluster.start(t, 3, {
     ramOf: (id) => rams[id - 1],
     electionTimeoutMs: 400,
+    runtime: steadyClock,
     machineOf: () => new Unpaged(),
   });
   const leader = await cluster.leader();
@@ -62,6 +64,7 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
   const options = {
     ramOf: (id: number) => rams[id - 1],
     electionTimeoutMs: 400,
+    runtime: steadyClock,
     machineOf: () => new Unpaged(),
   };
   const cluster = await MemoryCluster.start(t, 3, options);
@@ -88,7 +91,12 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
 
 t.test('the last of the reserve is kept for short commands', async (t) => {
   const ram = new SimMemory();
-  const options = { ramOf: () => ram, electionTimeoutMs: 400, machineOf: builtInMachine };
+  const options = {
+    ramOf: () => ram,
+    electionTimeoutMs: 400,
+    runtime: steadyClock,
+    machineOf: builtInMachine,
+  };
   const node = await (await MemoryCluster.start(t, 1, options)).leader();
   await using client = Client.local(node);
   const queue = client.queue('reports');
@@ -133,6 +141,7 @@ t.test('the memory of the program around a small state counts only once', async 
   const cluster = await MemoryCluster.start(t, 1, {
     ramOf: () => ram,
     electionTimeoutMs: 400,
+    runtime: steadyClock,
     machineOf: () => inHeap(),
   });
   const node = await cluster.leader();
@@ -193,7 +202,12 @@ t.test(
   'the heap of the program around built-in data counts only once, however much data there is',
   async (t) => {
     const ram = new Pretended();
-    const options = { ramOf: () => ram, electionTimeoutMs: 400, machineOf: builtInMachine };
+    const options = {
+      ramOf: () => ram,
+      electionTimeoutMs: 400,
+      runtime: steadyClock,
+      machineOf: builtInMachine,
+    };
     const node = await (await MemoryCluster.start(t, 1, options)).leader();
     await using client = Client.local(node);
     for (let i = 0; i < 8; i++) await client.push('big', Buffer.alloc(MIB));

@@ -5,6 +5,7 @@ import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { ProcessMemory } from '../../../lib/node/shortage/memory-guard.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
+import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 import type { Transport, TransportEvents } from '../../../lib/transport/transport.ts';
 import { PeerKind, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
@@ -25,6 +26,7 @@ const sizes = { minSegmentBytes: 2048, maxSegmentBytes: 4096, fillBytes: 512 };
 export interface MemoryClusterOptions {
   readonly snapshotLogBytes?: number;
   readonly electionTimeoutMs?: number;
+  readonly runtime?: Runtime;
   /** What node `id` sends through, in place of its transport. */
   readonly through?: (id: number, transport: Transport) => Transport;
   /** The memory that node `id` takes for that of its process. Default: it has no limit. */
@@ -72,6 +74,7 @@ export class MemoryCluster {
     this.#options = {
       snapshotLogBytes: options.snapshotLogBytes ?? 64 << 20,
       electionTimeoutMs: options.electionTimeoutMs ?? 1000,
+      runtime: options.runtime ?? systemRuntime,
       through: options.through ?? ((_id, transport) => transport),
       ramOf: options.ramOf ?? (() => undefined),
       machineOf: options.machineOf ?? (() => new StackMachine()),
@@ -111,6 +114,7 @@ export class MemoryCluster {
         heartbeatMs: this.#options.electionTimeoutMs / 10,
         electionTimeoutMs: this.#options.electionTimeoutMs,
         snapshotLogBytes: this.#options.snapshotLogBytes,
+        runtime: this.#options.runtime,
         logger,
       },
       async (...given) => {

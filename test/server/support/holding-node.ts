@@ -4,6 +4,7 @@ import { frameKind } from '../../../protocol/client/client-codec.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import type { Requests } from '../../../lib/node/api/requests.ts';
 import type { Sink } from '../../../lib/node/loop/replies.ts';
+import type { Runtime } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 
@@ -15,8 +16,8 @@ export class HoldingNode {
   #held: { readonly commands: number; readonly submit: () => void }[] = [];
   #isHolding = false;
 
-  static async start(t: Test): Promise<HoldingNode> {
-    return new HoldingNode(await startOneNode(t));
+  static async start(t: Test, runtime?: Runtime): Promise<HoldingNode> {
+    return new HoldingNode(await startOneNode(t, runtime));
   }
 
   private constructor(real: Awaited<ReturnType<typeof startOneNode>>) {

@@ -1,0 +1,36 @@
+import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
+
+const TICK_MS = 10;
+/** Less than a quarter of the election timeouts in these tests, at which a node counts a stall. */
+const MAX_STEP_MS = 40;
+
+let steadyMs = 0;
+let readAtMs = systemRuntime.now();
+
+function now(): number {
+  const realMs = systemRuntime.now();
+  steadyMs += Math.min(realMs - readAtMs, MAX_STEP_MS);
+  readAtMs = realMs;
+  return steadyMs;
+}
+
+setInterval(now, TICK_MS).unref();
+
+/**
+ * Real time without the periods in which this process stood still. Use it for nodes that share a process if the test
+ * depends on who leads: on the system's clock, one long pause starts an election and marks every node as unhealthy.
+ */
+export const steadyClock: Runtime = {
+  ...systemRuntime,
+  now,
+  timer: (delayMs, callback, letsExit) => {
+    const dueMs = now() + delayMs;
+    const check = (): void => {
+      const leftMs = dueMs - now();
+      if (leftMs > 0) cancel = systemRuntime.timer(leftMs, check, letsExit);
+      else callback();
+    };
+    let cancel = systemRuntime.timer(delayMs, check, letsExit);
+    return () => cancel();
+  },
+};
