@@ -6,8 +6,10 @@ import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
 import type { AnswerRecord } from '../../log/directory/answer-files.ts';
+import { WORK } from '../../machine/abilities.ts';
 import type { MachinePart } from '../../machine/combined/combine.ts';
 import { CLUSTER_FEATURES, covers, supportedFeatures } from '../../machine/features.ts';
+import { endsOf } from '../../machine/router.ts';
 import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { VERSION } from '../../version.ts';
@@ -50,6 +52,12 @@ export async function importMachine(
   } catch (error) {
     throw new UsageError(`--machine ${file} cannot be used: ${messageOf(error)}`);
   }
+}
+
+/** Returns whether two machines contain the same instance of a part, so that restoring one would change the other. */
+export function sharesParts(first: StateMachine, second: StateMachine): boolean {
+  const parts = new Set(Array.from(endsOf(first, WORK), ({ machine }) => machine));
+  return [...endsOf(second, WORK)].some(({ machine }) => parts.has(machine));
 }
 
 /** Returns the names of the parts that `features` has, and the built-in machine has not. */

@@ -36,7 +36,7 @@ import {
 } from '../source/backup-source.ts';
 import { CopyProgress, type Origin } from '../copy/copy-progress.ts';
 import { type Item, WINDOW } from '../copy/copy-sender.ts';
-import { importMachine } from '../replay/past-machine.ts';
+import { importMachine, sharesParts } from '../replay/past-machine.ts';
 import { contentOf, type PastContent, PastState } from '../replay/past-state.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
@@ -126,8 +126,8 @@ async function restorePart(
     const past = new PastState();
     const replay = new JobReplay(from, async () => {
       const another = await newMachine();
-      // If the module always returns one instance, a second replay with it would overwrite the state to be restored.
-      return another === machine ? undefined : another;
+      // If the module reuses a machine or its parts, a second replay would overwrite the state to be restored.
+      return another !== undefined && sharesParts(another, machine!) ? undefined : another;
     });
     try {
       const origin = await withContent(given, options, { from, client }, (content) =>
