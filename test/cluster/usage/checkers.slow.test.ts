@@ -2,8 +2,10 @@
 import t from '../../support/tap.ts';
 import { checkFacts } from '../../support/cluster/check-facts.ts';
 import { checkLinearizable } from '../../support/cluster/check-linearizable.ts';
-import { EMPTY, History, type Op, type OpKind } from '../../support/cluster/history.ts';
+import { applyTo, EMPTY, History, type Op, type OpKind } from '../../support/cluster/history.ts';
+import { simulatedHistory } from '../../support/cluster/simulated-history.ts';
 import fc from '../../support/fast-check.ts';
+import { Random } from '../../support/random.ts';
 
 interface Sketch {
   readonly kind: OpKind;
@@ -28,7 +30,7 @@ function play(sketches: readonly Sketch[], at: readonly number[]): Op[] {
     const value = s.kind === 'push' ? `v${i}` : null;
     // A lost answer: half of these ran anyway.
     const runs = !s.lost || i % 2 === 0;
-    const result = runs ? apply(stack, s.kind, value) : EMPTY;
+    const result = runs ? applyTo(stack, s.kind, value) : EMPTY;
     const outcome = s.lost ? 'unknown' : 'ok';
     const endMs = s.lost ? Infinity : s.callMs + s.lengthMs;
     return {
@@ -44,22 +46,9 @@ function play(sketches: readonly Sketch[], at: readonly number[]): Op[] {
     };
   });
   for (let ms = 1000; ; ms++) {
-    const result = apply(stack, 'pop', null);
+    const result = applyTo(stack, 'pop', null);
     ops.push({ ...ops[0]!, kind: 'pop', value: null, callMs: ms, endMs: ms + 0.5, outcome: 'ok', result });
     if (result === EMPTY) return ops;
-  }
-}
-
-function apply(stack: string[], kind: OpKind, value: string | null): string | number | null {
-  switch (kind) {
-    case 'push':
-      return stack.push(value!);
-    case 'pop':
-      return stack.pop() ?? EMPTY;
-    case 'top':
-      return stack.at(-1) ?? EMPTY;
-    case 'size':
-      return stack.length;
   }
 }
 
@@ -71,7 +60,7 @@ function linearizable(left: readonly Op[], stack: readonly string[]): boolean {
   return left.some((op, i) => {
     if (op.callMs > end) return false;
     const after = [...stack];
-    const result = apply(after, op.kind, op.value);
+    const result = applyTo(after, op.kind, op.value);
     if (op.outcome === 'ok' && result !== op.result) return false;
     return linearizable([...left.slice(0, i), ...left.slice(i + 1)], after);
   });
@@ -125,6 +114,61 @@ t.test('a wrong answer is found exactly where no order explains it', (t) => {
     { numRuns: 1500 },
   );
   t.ok(wrong > 50, `${wrong} histories were wrong`);
+  t.end();
+});
+
+t.test('the verdict agrees with brute force when an operation is moved, refused or misreported', (t) => {
+  const disagreements: number[] = [];
+  let invalid = 0;
+  for (let seed = 1; seed <= 3000; seed++) {
+    const ops = simulatedHistory({
+      seed,
+      ops: 9,
+      concurrency: seed % 3,
+      unknown: 0.4,
+      executed: 0.8,
+      burst: 1,
+    });
+    const random = new Random(-seed);
+    const index = random.below(9);
+    const op = ops[index]!;
+    const shiftMs = random.below(9) - index;
+    ops[index] = random.pick<Op>([
+      { ...op, callMs: op.callMs + shiftMs, endMs: op.endMs + shiftMs },
+      { ...op, outcome: 'not_applied' },
+      { ...op, result: typeof op.result === 'number' ? random.below(4) : random.pick(ops).value },
+    ]);
+    const expected = linearizable(
+      ops.filter(({ outcome }) => outcome !== 'not_applied'),
+      [],
+    );
+    if (!expected) invalid++;
+    const verdict = checkLinearizable(ops);
+    if (verdict.undecided || verdict.linearizable !== expected) disagreements.push(seed);
+  }
+  t.strictSame(disagreements, []);
+  t.ok(invalid > 500 && invalid < 2500, `${invalid} histories were invalid`);
+  t.end();
+});
+
+const OUTAGES = { ops: 1000, concurrency: 5, unknown: 0.3, burst: 8 };
+
+t.test('a valid history with hundreds of unknown outcomes needs few states', (t) => {
+  for (const [seed, executed] of [0.1, 0.3, 0.5, 0.7].entries()) {
+    const verdict = checkLinearizable(simulatedHistory({ ...OUTAGES, seed, executed }), 200_000);
+    t.ok(verdict.linearizable, `seed ${seed}: ${verdict.states} states`);
+  }
+  t.end();
+});
+
+t.test('a search that reaches its limit stops, accepts nothing and shows where it was stuck', (t) => {
+  const ops = simulatedHistory({ ...OUTAGES, seed: 1, executed: 0.5 });
+  const index = ops.findLastIndex((op) => op.kind === 'size' && op.outcome === 'ok');
+  const impossible = { ...ops[index]!, result: ops.length };
+  const verdict = checkLinearizable(ops.with(index, impossible), 100_000);
+  t.match(verdict, { linearizable: false, undecided: true });
+  t.ok(verdict.states < 110_000, `${verdict.states} states`);
+  t.ok(verdict.stuckAt.includes(impossible));
   t.end();
 });
 

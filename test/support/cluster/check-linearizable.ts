@@ -1,237 +1,145 @@
-import { Random } from '../random.ts';
-import { EMPTY, type Op, type OpKind } from './history.ts';
+import assert from 'node:assert/strict';
+import { applyTo, EMPTY, type Op } from './history.ts';
+import { INITIAL, LazyStack, orderOf, sizeOf, type State } from './lazy-stack.ts';
 
-/** More states than any honest history of these tests needs. */
-const MAX_STATES = 3_000_000;
+/** The default limit for all passes of one search together is this, plus `STATES_PER_OP` for each operation. */
+const BASE_STATES = 3_000_000;
+const STATES_PER_OP = 100;
+/** A pass keeps at most this many times its width in prefixes of each length. */
+const PREFIXES_PER_WIDTH = 16;
 
 export interface Verdict {
   readonly linearizable: boolean;
-  /** The search was given up: nothing is said. */
+  /** The search reached its limit, so the history may or may not be valid. `linearizable` is false. */
   readonly undecided: boolean;
   readonly states: number;
-  /** The longest explicable beginning, and what could not follow it. */
+  /** The operations that could not follow the longest valid prefix that was found. */
   readonly stuckAt: readonly Op[];
 }
 
-interface Level {
-  readonly value: string;
-  readonly below: Level | null;
-  readonly size: number;
-  /** When the first of the pops that must take this value or one below has ended. */
-  readonly goneMs: number;
-  readonly hash1: number;
-  readonly hash2: number;
-}
-
-interface Step {
-  readonly candidates: readonly number[];
-  next: number;
-  /** Operation that led here, -1 at the root, and the stack before it. */
-  readonly by: number;
-  readonly before: Level | null;
-  readonly firstBefore: number;
+/** The beginning of an order. It contains the answered operations before index `next`, except those in `pending`. */
+interface Prefix {
+  readonly state: State;
+  /** Exactly the operations that can come next: those that were called by `nowMs`. */
+  readonly pending: readonly number[];
+  readonly next: number;
+  /** The earliest end of an answered operation that the prefix does not contain. */
+  readonly nowMs: number;
 }
 
 /**
- * Whether the operations on one stack can be put in an order that explains all answers and in which whatever ended
- * before another began comes first: a depth-first search that never visits the same set of done operations with the
- * same stack twice (Wing and Gong, with Lowe's memory). The sizes that pushes return keep the search narrow.
+ * Checks whether the operations on one stack have an order that explains all answers, and in which an operation that
+ * ended before another began comes first. Operations of unknown outcome may be placed anywhere after their call, or
+ * nowhere. Each value must be pushed only once, and the history must end with a pop that finds the stack empty.
  *
- * Operations of unknown outcome may be placed anywhere after their call, or nowhere. As each value is pushed once and
- * the stack is popped empty at the end, much is known about them anyway: a push whose value was seen took place
- * before that was; a pop without an answer can only have taken a value that no other pop returned.
+ * This is a beam search: it extends prefixes by one answered operation at a time and keeps only the most promising. If
+ * that fails, it retries with a wider beam. Neither verdict depends on that heuristic: an order is accepted only after
+ * a replay on a plain stack, and a violation is reported only by a pass that discarded nothing.
  */
-export function checkLinearizable(ops: readonly Op[]): Verdict {
-  // Most of what is unknown did not happen: an order with as few such operations as there must be (each acknowledged
-  // value that nobody got was taken by one) or little more is found much faster.
-  let states = 0;
-  let more = 0;
-  for (;;) {
-    const search = new Search(ops, more);
-    const verdict = search.run();
-    states += verdict.states;
-    if (verdict.linearizable || search.mostMaybe >= search.maybeCount) return { ...verdict, states };
-    more += more < 4 ? 1 : more;
-  }
-}
-
-class Search {
-  readonly #sure: readonly Op[];
-  readonly #maybe: readonly Op[];
-  readonly #ops: readonly Op[];
-  /** Values that pops returned, each with its pop. */
-  readonly #popped = new Map<string, Op>();
-  readonly #done: Uint8Array;
-  readonly #random1: Uint32Array;
-  readonly #random2: Uint32Array;
-  readonly #seen = new Set<number>();
-  #first = 0;
-  #hash1 = 0;
-  #hash2 = 0;
-  #stack: Level | null = null;
-  /** Operations of unknown outcome that may be placed. */
-  readonly mostMaybe: number;
-  #maybePlaced = 0;
-
-  constructor(ops: readonly Op[], moreMaybe: number) {
-    const seenMs = new Map<string, number>();
-    for (const op of ops) {
-      const { kind, outcome, result, endMs } = op;
-      if (outcome !== 'ok' || (kind !== 'pop' && kind !== 'top') || typeof result !== 'string') continue;
-      seenMs.set(result, Math.min(endMs, seenMs.get(result) ?? Infinity));
-      if (kind === 'pop') this.#popped.set(result, op);
-    }
-    const sure = ops.filter((op) => op.outcome === 'ok');
-    const lostPops = ops.filter((op) => op.outcome === 'unknown' && op.kind === 'pop');
-    const maybe = [...lostPops];
-    for (const op of ops) {
-      if (op.outcome !== 'unknown' || op.kind !== 'push') continue;
-      const endMs = seenMs.get(op.value!);
-      if (endMs !== undefined) sure.push({ ...op, endMs });
-      else if (lostPops.length > 0) maybe.push(op);
-    }
-    const byCall = (a: Op, b: Op): number => a.callMs - b.callMs;
-    const missing = sure.filter((op) => op.kind === 'push' && !this.#popped.has(op.value!)).length;
-    this.mostMaybe = missing + moreMaybe;
-    this.#sure = sure.sort(byCall);
-    this.#maybe = maybe.sort(byCall);
-    this.#ops = [...this.#sure, ...this.#maybe];
-    this.#done = new Uint8Array(this.#ops.length);
-    this.#random1 = randoms(this.#ops.length, 0x9e3779b9);
-    this.#random2 = randoms(this.#ops.length, 0x85ebca6b);
-  }
-
-  get maybeCount(): number {
-    return this.#maybe.length;
-  }
-
-  run(): Verdict {
-    let left = this.#sure.length;
-    let fewest = left;
-    let stuckAt: readonly Op[] = [];
-    const path: Step[] = [this.#step(-1, null, 0)];
-    while (left > 0) {
-      const step = path.at(-1)!;
-      const index = step.candidates[step.next++];
-      if (index === undefined) {
-        if (path.length === 1) return this.#verdict(false, false, stuckAt);
-        path.pop();
-        this.#undo(step);
-        if (step.by < this.#sure.length) left++;
-        continue;
+export function checkLinearizable(
+  ops: readonly Op[],
+  maxStates: number = BASE_STATES + STATES_PER_OP * ops.length,
+): Verdict {
+  const byCall = ops.toSorted((a, b) => a.callMs - b.callMs);
+  const answered = byCall.filter((op) => op.outcome === 'ok');
+  const stack = new LazyStack(byCall);
+  let longest = -1;
+  let stuckAt: readonly Op[] = [];
+  for (let width = 1; ; width *= 4) {
+    let prefixes = [prefixOf(answered, INITIAL, [], 0)];
+    let exhaustive = true;
+    for (let length = 0; length < answered.length && prefixes.length > 0; length++) {
+      if (length > longest) {
+        longest = length;
+        stuckAt = prefixes[0]!.pending.map((index) => answered[index]!);
       }
-      const before = this.#stack;
-      const firstBefore = this.#first;
-      if (!this.#apply(index)) continue;
-      if (this.#seen.size > MAX_STATES) return this.#verdict(false, true, stuckAt);
-      if (index < this.#sure.length) left--;
-      const next = this.#step(index, before, firstBefore);
-      path.push(next);
-      if (left < fewest) {
-        fewest = left;
-        stuckAt = next.candidates.map((i) => this.#ops[i]!);
+      const distinct = new Map<string, Prefix>();
+      for (const prefix of prefixes) {
+        for (const longer of extend(answered, stack, prefix)) distinct.set(keyOf(longer), longer);
+        if (stack.states > maxStates)
+          return { linearizable: false, undecided: true, states: stack.states, stuckAt };
       }
+      prefixes = mostPromising([...distinct.values()], width);
+      if (prefixes.length < distinct.size) exhaustive = false;
     }
-    return this.#verdict(true, false, []);
-  }
-
-  #verdict(linearizable: boolean, undecided: boolean, stuckAt: readonly Op[]): Verdict {
-    return { linearizable, undecided, states: this.#seen.size, stuckAt };
-  }
-
-  #step(by: number, before: Level | null, firstBefore: number): Step {
-    return { candidates: this.#candidates(), next: 0, by, before, firstBefore };
-  }
-
-  /** Operations that may come next: called before any that is not done has ended. Sure ones first. */
-  #candidates(): number[] {
-    const window: number[] = [];
-    let end = Infinity;
-    for (let i = this.#first; i < this.#sure.length && this.#sure[i]!.callMs <= end; i++) {
-      if (this.#done[i] === 1) continue;
-      window.push(i);
-      end = Math.min(end, this.#sure[i]!.endMs);
+    if (prefixes.length > 0) {
+      const { state } = prefixes[0]!;
+      assert(state.top === null, 'the history must end with an empty stack');
+      verify(orderOf(state), answered);
+      return { linearizable: true, undecided: false, states: stack.states, stuckAt: [] };
     }
-    const candidates = window.filter((i) => this.#sure[i]!.callMs <= end);
-    if (this.#maybePlaced === this.mostMaybe) return candidates;
-    // Pops without an answer are all alike, and so are pushes of values that nobody saw: the one called first can stand
-    // for any other.
-    const tried = new Set<OpKind>();
-    for (let i = 0; i < this.#maybe.length && this.#maybe[i]!.callMs <= end; i++) {
-      const { kind } = this.#maybe[i]!;
-      if (this.#done[this.#sure.length + i] === 1 || tried.has(kind)) continue;
-      tried.add(kind);
-      candidates.push(this.#sure.length + i);
-    }
-    return candidates;
-  }
-
-  /** Carries out an operation if its answer fits and what results is new. */
-  #apply(index: number): boolean {
-    const op = this.#ops[index]!;
-    const sure = op.outcome === 'ok';
-    const top = this.#stack;
-    const size = top?.size ?? 0;
-    let after = top;
-    switch (op.kind) {
-      case 'push':
-        if (sure && op.result !== size + 1) return false;
-        after = pushed(top, op.value!, this.#popped.get(op.value!)?.endMs ?? Infinity);
-        // It would lie above a value whose pop had ended before its own began.
-        if (top !== null && top.goneMs < (this.#popped.get(op.value!)?.callMs ?? op.callMs)) return false;
-        break;
-      case 'pop':
-        // One that took nothing changed nothing: it need not be placed.
-        if (!sure && (top === null || this.#popped.has(top.value))) return false;
-        if (sure && op.result !== (top === null ? EMPTY : top.value)) return false;
-        after = top === null ? null : top.below;
-        break;
-      case 'top':
-        if (op.result !== (top === null ? EMPTY : top.value)) return false;
-        break;
-      case 'size':
-        if (op.result !== size) return false;
-    }
-    const hash1 = (this.#hash1 ^ this.#random1[index]!) >>> 0;
-    const hash2 = (this.#hash2 ^ this.#random2[index]!) >>> 0;
-    const key1 = (hash1 ^ (after?.hash1 ?? 0)) >>> 0;
-    const key2 = (hash2 ^ (after?.hash2 ?? 0)) >>> 11;
-    const key = key1 * 0x200000 + key2;
-    if (this.#seen.has(key)) return false;
-    this.#seen.add(key);
-    this.#hash1 = hash1;
-    this.#hash2 = hash2;
-    this.#stack = after;
-    this.#done[index] = 1;
-    if (index >= this.#sure.length) this.#maybePlaced++;
-    while (this.#first < this.#sure.length && this.#done[this.#first] === 1) this.#first++;
-    return true;
-  }
-
-  #undo(step: Step): void {
-    this.#done[step.by] = 0;
-    if (step.by >= this.#sure.length) this.#maybePlaced--;
-    this.#hash1 = (this.#hash1 ^ this.#random1[step.by]!) >>> 0;
-    this.#hash2 = (this.#hash2 ^ this.#random2[step.by]!) >>> 0;
-    this.#stack = step.before;
-    this.#first = step.firstBefore;
+    if (exhaustive) return { linearizable: false, undecided: false, states: stack.states, stuckAt };
   }
 }
 
-function pushed(below: Level | null, value: string, poppedMs: number): Level {
-  let hash1 = below?.hash1 ?? 0x811c9dc5;
-  let hash2 = below?.hash2 ?? 0x1b873593;
-  for (let i = 0; i < value.length; i++) {
-    const code = value.charCodeAt(i);
-    hash1 = Math.imul(hash1 ^ code, 0x01000193) >>> 0;
-    hash2 = (Math.imul(hash2 ^ code, 0x5bd1e995) + 0x6b43a9b5) >>> 0;
+/** Adds the operations from index `from` that can come next to `pending`. */
+function prefixOf(answered: readonly Op[], state: State, pending: number[], from: number): Prefix {
+  let nowMs = Infinity;
+  for (const index of pending) nowMs = Math.min(nowMs, answered[index]!.endMs);
+  let next = from;
+  for (; next < answered.length && answered[next]!.callMs <= nowMs; next++) {
+    pending.push(next);
+    nowMs = Math.min(nowMs, answered[next]!.endMs);
   }
-  hash1 = Math.imul(hash1 ^ 0xff, 0x01000193) >>> 0;
-  const goneMs = Math.min(poppedMs, below?.goneMs ?? Infinity);
-  return { value, below, size: (below?.size ?? 0) + 1, goneMs, hash1, hash2 };
+  return { state, pending, next, nowMs };
 }
 
-function randoms(count: number, seed: number): Uint32Array {
-  const random = new Random(seed);
-  return Uint32Array.from({ length: count }, () => random.next() * 2 ** 32);
+function extend(answered: readonly Op[], stack: LazyStack, prefix: Prefix): Prefix[] {
+  const { state, pending, next, nowMs } = prefix;
+  // An operation that fits now and changes nothing can be moved to the front of any valid continuation.
+  const read = pending.find((index) => onlyObserves(answered[index]!, state));
+  const longer: Prefix[] = [];
+  for (const index of read === undefined ? pending : [read]) {
+    for (const after of stack.execute(state, answered[index]!, nowMs))
+      longer.push(prefixOf(answered, after, pending.toSpliced(pending.indexOf(index), 1), next));
+  }
+  return longer;
+}
+
+function onlyObserves(op: Op, state: State): boolean {
+  if (op.kind === 'size') return op.result === sizeOf(state);
+  if (op.result === EMPTY) return state.top === null;
+  return op.kind === 'top' && op.result === state.top?.value;
+}
+
+/** Prefixes of the same length and with the same key have the same continuations. */
+function keyOf({ pending, state }: Prefix): string {
+  return `${pending.join()} ${state.top?.id} ${state.pops} ${state.identified.toString(32)}`;
+}
+
+/**
+ * Prefers prefixes that leave more unknown operations for later. At most `width` of them have the same answered
+ * operations and stack size, so that variants of an old decision do not displace the alternatives of the current one.
+ */
+function mostPromising(prefixes: Prefix[], width: number): Prefix[] {
+  const counts = new Map<string, number>();
+  return prefixes
+    .sort(
+      ({ state: a }, { state: b }) => a.assumed - b.assumed || (b.top?.freedom ?? 0) - (a.top?.freedom ?? 0),
+    )
+    .filter(({ pending, state }) => {
+      const group = `${pending.join()} ${sizeOf(state)}`;
+      const count = (counts.get(group) ?? 0) + 1;
+      counts.set(group, count);
+      return count <= width;
+    })
+    .slice(0, width * PREFIXES_PER_WIDTH);
+}
+
+/** Checks an order against the definition of linearizability, so that a bug in the search cannot hide a violation. */
+function verify(order: readonly Op[], answered: readonly Op[]): void {
+  const placed = new Set(order);
+  assert(placed.size === order.length, 'the order repeats an operation');
+  for (const op of answered) assert(placed.has(op), 'the order omits an answered operation');
+  const stack: string[] = [];
+  let nowMs = -Infinity;
+  for (const op of order) {
+    nowMs = Math.max(nowMs, op.callMs);
+    assert(nowMs <= op.endMs, 'the order contradicts real time');
+    const result = applyTo(stack, op.kind, op.value);
+    assert(
+      op.outcome === 'unknown' || (op.outcome === 'ok' && op.result === result),
+      'the order contradicts an answer',
+    );
+  }
 }

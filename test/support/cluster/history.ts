@@ -58,3 +58,17 @@ export class History {
     return errors;
   }
 }
+
+/** Executes an operation on a plain stack and returns its answer. */
+export function applyTo(stack: string[], kind: OpKind, value: string | null): Op['result'] {
+  switch (kind) {
+    case 'push':
+      return stack.push(value!);
+    case 'pop':
+      return stack.pop() ?? EMPTY;
+    case 'top':
+      return stack.at(-1) ?? EMPTY;
+    case 'size':
+      return stack.length;
+  }
+}
