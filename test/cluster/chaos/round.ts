@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { nodeCertificates } from '../../../bench/support/node-certificates.ts';
@@ -97,6 +97,7 @@ export async function runRound(options: RoundOptions): Promise<Round> {
         }),
   });
   const wrong: string[] = [];
+  const file = path.join(tmpdir(), `cordwood-history-${seed}-${path.basename(cluster.dir)}.json`);
   try {
     const first = await cluster.leader();
     const firstTerm = (await first.status())?.term ?? 0;
@@ -119,10 +120,14 @@ export async function runRound(options: RoundOptions): Promise<Round> {
       await nemesis.rage(durationMs / 3, deeds);
     await operator?.finish();
     const history = await workload.finish();
+    // The history is saved before it is checked, so that it survives if this process is killed. In the file, an
+    // `endMs` of Infinity appears as null.
+    writeFileSync(file, JSON.stringify(history.ops));
     const statuses = await cluster.converged();
     // The search may take long, and this process, which carries what the nodes say to each other, does nothing else then.
     await Promise.all(cluster.nodes.map((node) => node.kill()));
-    wrong.push(...nemesis.crashes, ...checkFacts(history));
+    const violations = checkFacts(history);
+    wrong.push(...nemesis.crashes, ...violations);
     wrong.push(...workload.late.map((op) => `ended far too late: ${tell(op)}`));
     if (changesTls)
       wrong.push(
@@ -131,20 +136,18 @@ export async function runRound(options: RoundOptions): Promise<Round> {
           .map((op) => `failed: ${tell(op)}`),
       );
     let states = 0;
-    for (const stack of history.stacks) {
+    // The search is slowest when no order exists, and would only delay the report of a known violation.
+    for (const stack of violations.length === 0 ? history.stacks : []) {
       const verdict = checkLinearizable(history.of(stack));
       states += verdict.states;
-      if (verdict.undecided) wrong.push(`${stack}: the search was given up after ${verdict.states} states`);
+      const stuckAt = verdict.stuckAt.map(tell).join('; ');
+      if (verdict.undecided)
+        wrong.push(`${stack}: the search was given up after ${verdict.states} states, at: ${stuckAt}`);
       else if (!verdict.linearizable)
-        wrong.push(
-          `${stack}: not linearizable; nothing of this fits: ${verdict.stuckAt.map(tell).join('; ')}`,
-        );
+        wrong.push(`${stack}: not linearizable; nothing of this fits: ${stuckAt}`);
     }
-    if (wrong.length > 0) {
-      const file = path.join(tmpdir(), `cordwood-history-${seed}.json`);
-      writeFileSync(file, JSON.stringify(history.ops));
-      wrong.push(`the history is in ${file}`, cluster.logs());
-    }
+    if (wrong.length > 0) wrong.push(`the history is in ${file}`, cluster.logs());
+    else rmSync(file);
     const done = [...nemesis.done].map(([deed, count]) => `${deed} ${count}`).join(', ');
     const summary =
       `seed ${seed}: ${nodes} nodes${links ? ', links' : ''}${peerTls === undefined ? '' : ', TLS'}${leases ? ', leases' : ''}, ${history.ops.length} ops (${history.count('unknown')} unknown, ` +
@@ -166,7 +169,8 @@ export async function runRound(options: RoundOptions): Promise<Round> {
       summary: summary + quorums,
     };
   } catch (error) {
-    throw new Error(`seed ${seed}: ${(error as Error).message}\n${cluster.logs()}`, { cause: error });
+    const saved = existsSync(file) ? `; the history is in ${file}` : '';
+    throw new Error(`seed ${seed}: ${(error as Error).message}${saved}\n${cluster.logs()}`, { cause: error });
   } finally {
     await cluster.close();
   }
