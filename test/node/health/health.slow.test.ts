@@ -4,10 +4,9 @@ import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
-import { steadyClock } from '../support/steady-clock.ts';
 
 t.test('a leader with a blocked disk transfers leadership, and does not campaign again', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { runtime: steadyClock });
+  const cluster = await NodeCluster.start(t, 3);
   const leader = await cluster.leader();
   await cluster.meet();
   cluster.gate(leader.id).stall();

@@ -19,6 +19,9 @@ import { MemoryCluster } from '../support/memory-cluster.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 
+/** A node drops its lease and its bound when its monotonic clock falls behind the wall clock. */
+const REAL_TIME = { runtime: systemRuntime };
+
 function bounded(caller: Caller, maxStalenessMs: number): Promise<Answer> {
   return caller.send((out, id) => {
     encodeBoundedQuery(out, id, maxStalenessMs, encodeValue([StackOp.size, 's']));
@@ -26,7 +29,7 @@ function bounded(caller: Caller, maxStalenessMs: number): Promise<Answer> {
 }
 
 t.test('lease reads are answered without a round trip while the lease holds', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { leaseReads: true });
+  const cluster = await NodeCluster.start(t, 3, { ...REAL_TIME, leaseReads: true });
   const leader = await cluster.leader();
   await cluster.meet();
   const caller = new Caller(leader);
@@ -53,7 +56,7 @@ t.test('lease reads are answered without a round trip while the lease holds', as
 });
 
 t.test('without `leaseReads`, a lease read asks a quorum', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, REAL_TIME);
   const leader = await cluster.leader();
   const caller = new Caller(leader);
   await caller.command(StackOp.push, 's', 1);
@@ -65,7 +68,7 @@ t.test('without `leaseReads`, a lease read asks a quorum', async (t) => {
 });
 
 t.test('a leader without contact to its followers answers no lease reads', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { leaseReads: true });
+  const cluster = await NodeCluster.start(t, 3, { ...REAL_TIME, leaseReads: true });
   const leader = await cluster.leader();
   const caller = new Caller(leader);
   await caller.command(StackOp.push, 's', 1);
@@ -76,7 +79,7 @@ t.test('a leader without contact to its followers answers no lease reads', async
 });
 
 t.test('bounded reads are never older than allowed', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, REAL_TIME);
   const leader = await cluster.leader();
   const follower = cluster.nodes.find((n) => n.id !== leader.id)!;
   const caller = new Caller(follower);

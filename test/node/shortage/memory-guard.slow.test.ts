@@ -15,7 +15,6 @@ import { until } from '../../support/until.ts';
 import { MemoryCluster } from '../support/memory-cluster.ts';
 import { Pretended, Unpaged } from '../support/pretended-memory.ts';
 import { testDir } from '../../support/test-dir.ts';
-import { steadyClock } from '../support/steady-clock.ts';
 
 const MIB = 1 << 20;
 const FULL = { code: 'MEMORY_FULL', outcome: 'not_applied' };
@@ -26,7 +25,6 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
   const cluster = await MemoryCluster.start(t, 3, {
     ramOf: (id) => rams[id - 1],
     electionTimeoutMs: 400,
-    runtime: steadyClock,
     machineOf: () => new Unpaged(),
   });
   const leader = await cluster.leader();
@@ -64,7 +62,6 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
   const options = {
     ramOf: (id: number) => rams[id - 1],
     electionTimeoutMs: 400,
-    runtime: steadyClock,
     machineOf: () => new Unpaged(),
   };
   const cluster = await MemoryCluster.start(t, 3, options);
@@ -94,7 +91,6 @@ t.test('the last of the reserve is kept for short commands', async (t) => {
   const options = {
     ramOf: () => ram,
     electionTimeoutMs: 400,
-    runtime: steadyClock,
     machineOf: builtInMachine,
   };
   const node = await (await MemoryCluster.start(t, 1, options)).leader();
@@ -141,7 +137,6 @@ t.test('the memory of the program around a small state counts only once', async 
   const cluster = await MemoryCluster.start(t, 1, {
     ramOf: () => ram,
     electionTimeoutMs: 400,
-    runtime: steadyClock,
     machineOf: () => inHeap(),
   });
   const node = await cluster.leader();
@@ -205,7 +200,6 @@ t.test(
     const options = {
       ramOf: () => ram,
       electionTimeoutMs: 400,
-      runtime: steadyClock,
       machineOf: builtInMachine,
     };
     const node = await (await MemoryCluster.start(t, 1, options)).leader();

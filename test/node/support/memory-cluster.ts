@@ -15,6 +15,7 @@ import { decodeReport, type PeerReport } from '../../../protocol/peer/peer-repor
 import { until } from '../../support/until.ts';
 import { Caller } from './caller.ts';
 import { DiskGate, memoryEnvironment } from './memory-environment.ts';
+import { steadyClock } from './steady-clock.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import type { Ending } from '../../support/ending.ts';
 
@@ -26,6 +27,7 @@ const sizes = { minSegmentBytes: 2048, maxSegmentBytes: 4096, fillBytes: 512 };
 export interface MemoryClusterOptions {
   readonly snapshotLogBytes?: number;
   readonly electionTimeoutMs?: number;
+  /** Default: `steadyClock` if the election timeout is less than a second. */
   readonly runtime?: Runtime;
   /** What node `id` sends through, in place of its transport. */
   readonly through?: (id: number, transport: Transport) => Transport;
@@ -49,9 +51,6 @@ export function replacing<T extends object>(whole: T, own: Partial<T>): T {
 /**
  * Nodes in this process on disks in memory that outlive them, for tests that damage files, hold up frames or pretend to
  * be a node. `NodeCluster` is for tests that choose options or read logs.
- *
- * A leader whose process keeps standing still, each time for a quarter of the election timeout, hands over: on a busy
- * machine a process that has just started does that.
  */
 export class MemoryCluster {
   readonly disks: MemoryDisk[];
@@ -70,11 +69,12 @@ export class MemoryCluster {
   readonly #options: Required<MemoryClusterOptions>;
 
   private constructor(addresses: string[], options: MemoryClusterOptions) {
+    const { electionTimeoutMs = 1000 } = options;
     this.#addresses = addresses;
     this.#options = {
       snapshotLogBytes: options.snapshotLogBytes ?? 64 << 20,
-      electionTimeoutMs: options.electionTimeoutMs ?? 1000,
-      runtime: options.runtime ?? systemRuntime,
+      electionTimeoutMs,
+      runtime: options.runtime ?? (electionTimeoutMs < 1000 ? steadyClock : systemRuntime),
       through: options.through ?? ((_id, transport) => transport),
       ramOf: options.ramOf ?? (() => undefined),
       machineOf: options.machineOf ?? (() => new StackMachine()),

@@ -4,8 +4,10 @@ import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
-import { pause, until } from '../../support/until.ts';
+import { pause } from '../../../lib/util/runtime.ts';
+import { until } from '../../support/until.ts';
 import { DiskGate, memoryEnvironment } from './memory-environment.ts';
+import { steadyClock } from './steady-clock.ts';
 import { freePorts } from '../../support/free-ports.ts';
 
 export interface LogLine {
@@ -83,6 +85,7 @@ export class NodeCluster {
         cluster: options.join === true ? [...cluster, this.address(id)] : cluster,
         dataDir: 'in memory',
         machine: new StackMachine(),
+        runtime: steadyClock,
         heartbeatMs: HEARTBEAT_MS,
         electionTimeoutMs: ELECTION_TIMEOUT_MS,
         clientAddress: `127.0.0.1:${50_000 + id}`,
@@ -122,7 +125,7 @@ export class NodeCluster {
 
   /** Lets so many election timeouts go by, in which something must not happen. */
   elapse(timeouts: number): Promise<void> {
-    return pause(timeouts * ELECTION_TIMEOUT_MS);
+    return pause(steadyClock, timeouts * ELECTION_TIMEOUT_MS);
   }
 
   async close(): Promise<void> {

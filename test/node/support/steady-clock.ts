@@ -19,6 +19,7 @@ setInterval(now, TICK_MS).unref();
 /**
  * Real time without the periods in which this process stood still. Use it for nodes that share a process if the test
  * depends on who leads: on the system's clock, one long pause starts an election and marks every node as unhealthy.
+ * To a node, a pause looks like a suspended host, so tests of leases and bounded reads need the system's clock.
  */
 export const steadyClock: Runtime = {
   ...systemRuntime,

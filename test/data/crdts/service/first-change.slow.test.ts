@@ -7,7 +7,6 @@ import { peerFrameKind } from '../../../../protocol/peer/peer-frame.ts';
 import { until } from '../../../support/until.ts';
 import { MemoryCluster, replacing } from '../../../node/support/memory-cluster.ts';
 import { MergedCaller } from './support/merged-caller.ts';
-import { steadyClock } from '../../../node/support/steady-clock.ts';
 
 const ALL = [1, 2, 3];
 const DATA: readonly number[] = [PeerKind.mergedQuestion, PeerKind.mergedChanges];
@@ -16,7 +15,6 @@ const DATA: readonly number[] = [PeerKind.mergedQuestion, PeerKind.mergedChanges
 async function start(t: Test, isLost = (_kind: number): boolean => false): Promise<MemoryCluster> {
   const cluster = await MemoryCluster.start(t, 3, {
     electionTimeoutMs: 400,
-    runtime: steadyClock,
     through: (_id, transport) =>
       replacing(transport, {
         send: (peer, lane, parts) => isLost(peerFrameKind(parts[0]!, 0)) || transport.send(peer, lane, parts),
