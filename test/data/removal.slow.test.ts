@@ -14,6 +14,8 @@ const DELETED = [
   'test/client/owned-values.test.ts',
   // It checks every call that takes a long-lived signal.
   'test/client/long-lived-signal.test.ts',
+  // It follows native and BullMQ jobs through the same restores.
+  'test/bin/files/job-outcomes.slow.test.ts',
   // They check that a backup has every data type.
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
   ...['test/node/start/data-0.4.0.slow.test.ts', 'test/node/support/story-0.4.0.ts'],
