@@ -8,7 +8,7 @@ import type { CommandCheck, NodeHold, RequestRefusal } from '../holds/node-hold.
 const DIVERGED: RequestRefusal = {
   status: Status.unsupported,
   message:
-    'this state machine has diverged between nodes, so its commands are refused: run cordwood explain for the next step',
+    'the nodes disagree about this state machine, so its commands are refused: run cordwood explain for the next step',
 };
 
 export interface AnswersHoldDeps extends Pick<CommonDeps, 'core' | 'machine' | 'reports'> {

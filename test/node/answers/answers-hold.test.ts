@@ -62,7 +62,7 @@ t.test("divergence refuses only the commands of a user's machine", async (t) => 
   t.equal(holdsWith({}).commandCheck, null);
   t.match(refusalFor(false), {
     status: Status.unsupported,
-    message: /state machine has diverged between nodes/,
+    message: /nodes disagree about this state machine/,
   });
   t.equal(refusalFor(true), null);
 });
