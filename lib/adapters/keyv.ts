@@ -4,11 +4,12 @@
  * @module cordwood/keyv
  */
 import { EventEmitter } from 'node:events';
-import type { Client, ReplicatedMap } from '../client/index.ts';
-import { CacheWriter, MAX_BYTES } from '../data/web/cache-writer.ts';
-import { checkOptions, type Rules } from '../util/check-options.ts';
+import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
+import { NOT_CACHED } from '../data/maps/operations.ts';
+import { type CachePolicy, CacheWriter, isFull, MAX_BYTES } from '../data/web/cache-writer.ts';
+import { badOption, checkOptions, flag, type Rules } from '../util/check-options.ts';
 import { OwnWrites, STALENESS } from './own-writes.ts';
-import { CLIENT, lifetime, originalKey, putOrForget, type Stored, storedKey, storedName } from './shared.ts';
+import { CLIENT, lifetime, originalKey, type Stored, storedKey, storedName, withKey } from './shared.ts';
 
 /** Options of `KeyvCordwood`. */
 export interface KeyvCordwoodOptions {
@@ -22,9 +23,15 @@ export interface KeyvCordwoodOptions {
    * written longest ago. By default, nothing is evicted.
    */
   readonly maxBytes?: number | undefined;
+  /**
+   * Set this to false if the store holds data that cannot be recomputed. Its writes are then accepted for as long as other
+   * writes are, and a refused write never deletes the old value. Existing entries stay. Default true: when space is short,
+   * writes are refused before those of other data.
+   */
+  readonly cache?: boolean | undefined;
 }
 
-const RULES: Rules<KeyvCordwoodOptions> = { maxStalenessMs: STALENESS, maxBytes: MAX_BYTES };
+const RULES: Rules<KeyvCordwoodOptions> = { maxStalenessMs: STALENESS, maxBytes: MAX_BYTES, cache: flag };
 const CALLS_AT_ONCE = 1000;
 /** Keyv 6 puts this between the namespace and the key, unless the store handles namespaces itself. */
 const SEPARATOR = '::';
@@ -52,6 +59,7 @@ export class KeyvCordwood extends EventEmitter {
   opts: { dialect: string; url: string } = { dialect: 'redis', url: '' };
   readonly #client: Client;
   readonly #maxBytes: number | undefined;
+  readonly #disposable: CachePolicy['disposable'];
   readonly #own: OwnWrites;
   #lastTarget: Target | null = null;
   #isUnderKeyv6 = false;
@@ -60,6 +68,9 @@ export class KeyvCordwood extends EventEmitter {
     super();
     checkOptions({ client }, { client: CLIENT });
     checkOptions(options, RULES);
+    if (options.cache === false && options.maxBytes !== undefined)
+      throw badOption('maxBytes', 'evicts entries, so it cannot be combined with cache: false');
+    this.#disposable = options.cache === false ? 'none' : options.maxBytes === undefined ? 'expiring' : 'all';
     this.#client = client;
     this.#maxBytes = options.maxBytes;
     this.#own = new OwnWrites(options.maxStalenessMs);
@@ -87,7 +98,11 @@ export class KeyvCordwood extends EventEmitter {
     return (this.#lastTarget = {
       namespace,
       map: this.#client.map(name, { grace: false }),
-      writer: new CacheWriter(this.#client.partCalls, name, this.#maxBytes),
+      writer: new CacheWriter(this.#client.partCalls, name, {
+        maxBytes: this.#maxBytes,
+        disposable: this.#disposable,
+        isRefusal,
+      }),
     });
   }
 
@@ -102,7 +117,7 @@ export class KeyvCordwood extends EventEmitter {
       const stored = storedKey(key);
       const found = await this.#own.read(key, (options) =>
         writer.isOutdated(stored)
-          ? writer.invalidate(stored).then(() => undefined)
+          ? writer.invalidate(stored).then(() => (writer.isOutdated(stored) ? undefined : map.get(stored)))
           : map.get(stored, options),
       );
       return found?.[0] as Value | undefined;
@@ -113,13 +128,20 @@ export class KeyvCordwood extends EventEmitter {
     }
   }
 
-  /** Without `ttlMs`, or with 0, the entry does not expire. If there is no space for the value, the old one is deleted. */
+  /**
+   * Without `ttlMs`, or with 0, the entry does not expire. If the value is too large, or there is no space for it, the old
+   * value is deleted only if it is disposable: if it has a time to live, or the store has `maxBytes`.
+   */
   async set(key: string, value: unknown, ttlMs?: number): Promise<void> {
     const { map, writer } = this.#target;
     // As in Redis, half of a surrogate pair becomes U+FFFD. Keyv's own JSON has none.
     const stored = typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value;
     const options = { ttlMs: ttlMs ? lifetime(ttlMs) : undefined };
-    await this.#own.write(key, () => writer.complete(storedKey(key), putOrForget(map, key, stored, options)));
+    const entry: Stored<unknown> =
+      this.#disposable === 'none' ? [stored, JSON.stringify(String(key)), NOT_CACHED] : withKey(key, stored);
+    await this.#own.write(key, () =>
+      writer.complete(storedKey(key), map.put(storedKey(key), entry, options)),
+    );
   }
 
   delete(key: string): Promise<boolean> {
@@ -153,6 +175,10 @@ export class KeyvCordwood extends EventEmitter {
       yield [key, entry.value[0] as Awaited<Value>];
     }
   }
+}
+
+function isRefusal(error: unknown): boolean {
+  return isFull(error) || (CordwoodError.is(error) && error.code === 'TOO_LARGE');
 }
 
 async function clearUnprefixed(map: Target['map']): Promise<void> {

@@ -31,10 +31,10 @@ export function storedName(kind: string, name: string): string {
   return `${kind}:${storedKey(name, MAX_COUNTER_NAME_BYTES - kind.length - 1)}`;
 }
 
-/** What an entry holds: the value, and as JSON its key if that was hashed. */
-export type Stored<Value> = readonly [value: Value, key?: string];
+/** What an entry holds: the value, and as JSON its key if that was hashed or a mark follows. */
+export type Stored<Value> = readonly [value: Value, key?: string, mark?: string];
 
-function withKey<Value>(given: string | number, value: Value): Stored<Value> {
+export function withKey<Value>(given: string | number, value: Value): Stored<Value> {
   const key = String(given);
   return storedKey(key) === key ? [value] : [value, JSON.stringify(key)];
 }
@@ -59,7 +59,7 @@ interface Put {
 const pendingPuts = new WeakMap<object, Map<string, { count: number; last: Put }>>();
 
 /**
- * Stores a value. One that is too large is refused, and the key is deleted: the libraries hardly report a failed write, so
+ * Stores a value that expires. One that is too large is refused, and the key is deleted: the libraries hardly report a failed write, so
  * the program would go on reading the value that this one was to replace. The deletion is sent after the refusal, so it is
  * omitted if a later put through the same handle succeeds.
  */

@@ -90,8 +90,11 @@ export interface StorageAbilities {
    */
   [GROWTH]?(bytes: Uint8Array, start: number, end: number): number;
 
-  /** @internal Whether a command stores only cached data, and so is refused first. The bytes may be anything. */
-  [IS_DISPOSABLE]?(bytes: Uint8Array, start: number, end: number): boolean;
+  /**
+   * @internal If a command stores only cached data, and so is refused first, returns the sentences that tell the caller
+   * why it counts as a cache write; otherwise null. The bytes may be anything.
+   */
+  [IS_DISPOSABLE]?(bytes: Uint8Array, start: number, end: number): string | null;
 
   /** @internal Only for wrappers: whether their `makesRoom` knows nothing about this command. */
   [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;

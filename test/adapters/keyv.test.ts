@@ -66,3 +66,11 @@ t.test('the budget of the default namespace of Keyv 5 evicts nothing from those 
   for await (const [key] of limited.iterator()) left.push(key);
   t.strictSame(left, ['d', 'own::c']);
 });
+
+t.test('a value that is too large does not delete one that has no time to live', async (t) => {
+  const store = new KeyvCordwood(client);
+  await store.set('setting', 'old');
+  await t.rejects(store.set('setting', 'x'.repeat(5_000_000)), { code: 'TOO_LARGE' });
+  t.equal(await store.get('setting'), 'old');
+  t.throws(() => new KeyvCordwood(client, { cache: false, maxBytes: 1 }), { code: 'BAD_OPTION' });
+});

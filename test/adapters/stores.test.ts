@@ -137,7 +137,7 @@ t.test('a refund counts before the next request', async (t) => {
 
 t.test('a number is a key, and a value that is too large leaves no stale one', async (t) => {
   const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'large', useKeyPrefix: false });
-  await keyv.set(42 as never, 'old');
+  await keyv.set(42 as never, 'old', 600_000);
   t.equal(await keyv.get('42'), 'old');
   t.equal(await keyv.set('42', 'x'.repeat(5_000_000)), false);
   t.equal(await keyv.get('42'), undefined);
@@ -159,7 +159,7 @@ t.test('a value that is too large does not delete the value of a later write', a
   cache.namespace = 'overlap';
   const large = 'x'.repeat(5_000_000);
   const save = (text: string): Promise<void>[] => [
-    cache.set('k', text),
+    cache.set('k', text, 600_000),
     sessions.set('k', Object.assign(lasting(600_000), { text })),
   ];
   for (const texts of [

@@ -52,6 +52,11 @@ export const TOPIC_PREFIX = 'topic:';
  * and only they can be trimmed. The list affects replicated results, so a change needs a new level.
  */
 export const CACHE_PREFIXES: readonly string[] = ['cache:', 'keyv:'];
+/**
+ * A Keyv store that is not a cache stores `[value, key, NOT_CACHED]`, which exempts the write from the early refusal. The
+ * mark is part of the value, so that it needs no level, and clients of every version can read the entry.
+ */
+export const NOT_CACHED = 'not cached';
 /** Maximum number of keys that one `trim` indexes, and that it evicts. */
 export const MAX_TRIMMED_KEYS = 256;
 

@@ -16,29 +16,46 @@ const MAX_OUTDATED_KEYS = 10_000;
 /** The accompanying write reports these errors itself. */
 const CALLER_ERRORS: readonly string[] = ['CLOSED', 'ABORTED', 'BAD_OPTION', 'BAD_COMMAND'];
 
+/** What a `CacheWriter` may delete. */
+export interface CachePolicy {
+  readonly maxBytes: number | undefined;
+  /** The entries that the program has declared disposable. Only those are deleted when their replacement is refused. */
+  readonly disposable: 'all' | 'expiring' | 'none';
+  /** Whether an error is a refusal after which the old value is outdated. */
+  readonly isRefusal: (error: unknown) => boolean;
+}
+
+/** The pending writes to one key, and the one that was sent last. */
+interface PendingWrites {
+  readonly writes: Set<Promise<unknown>>;
+  last: Promise<unknown>;
+}
+
 /**
- * The write path that `client.cache` and the Keyv adapter share. It keeps a map within `maxBytes`, and invalidates a value
- * whose replacement was refused for lack of space.
+ * The write path that `client.cache` and the Keyv adapter share. It keeps a map within `maxBytes`, and invalidates a
+ * disposable value whose replacement was refused.
  */
 export class CacheWriter {
   readonly #calls: PartCalls;
   readonly #name: string;
-  readonly #maxBytes: number | undefined;
-  /** The keys for which both the last write and the deletion of the old value have failed, oldest first. */
-  readonly #outdated = new Set<string>();
-  /** For each key with pending writes: their number, and the one that was sent last. */
-  readonly #pending = new Map<string, { count: number; last: Promise<unknown> }>();
+  readonly #policy: CachePolicy;
+  /**
+   * The keys for which both the last write and the deletion of the old value have failed, oldest first. Unless all entries
+   * are disposable, each has the revision of that value.
+   */
+  readonly #outdated = new Map<string, number | undefined>();
+  readonly #pending = new Map<string, PendingWrites>();
   /** The running series of long trims, which concurrent writes share. */
   #catchingUp: Promise<void> | null = null;
 
   /** @param name the name of the map */
-  constructor(calls: PartCalls, name: string, maxBytes: number | undefined) {
+  constructor(calls: PartCalls, name: string, policy: CachePolicy) {
     this.#calls = calls;
     this.#name = name;
-    this.#maxBytes = maxBytes;
+    this.#policy = policy;
   }
 
-  /** Whether the stored value of a key must not be served. The reader should call `invalidate`, and report a miss. */
+  /** Whether the stored value of a key must not be served. The reader should call `invalidate`, and ask again. */
   isOutdated(key: string): boolean {
     return this.#outdated.has(key);
   }
@@ -46,31 +63,61 @@ export class CacheWriter {
   /** Completes a write of `key` that the caller has just sent, and rejects if that write does. */
   async complete(key: string, write: Promise<unknown>, options?: CallOptions): Promise<void> {
     const trimmed = this.trim(key, options);
-    const pending = this.#pending.get(key) ?? { count: 0, last: write };
+    const pending = this.#pending.get(key) ?? { writes: new Set(), last: write };
     this.#pending.set(key, pending);
-    pending.count++;
+    pending.writes.add(write);
     pending.last = write;
     try {
       await write;
       this.#outdated.delete(key);
     } catch (error) {
-      // The deletion must not undo a later write that was accepted.
-      if (isFull(error)) await pending.last.catch(() => this.invalidate(key, options));
+      if (this.#policy.isRefusal(error)) await this.#dropOldValue(key, pending, options);
       throw error;
     } finally {
-      if (--pending.count === 0) this.#pending.delete(key);
+      pending.writes.delete(write);
+      if (pending.writes.size === 0) this.#pending.delete(key);
       await trimmed;
     }
   }
 
-  /** Deletes an outdated value, and never rejects. A disk without any free space refuses even that. */
+  async #dropOldValue(key: string, pending: PendingWrites, options?: CallOptions): Promise<void> {
+    const { disposable } = this.#policy;
+    if (disposable === 'none') return;
+    // The deletion must not undo a later write that was accepted.
+    const { last } = pending;
+    if ((await Promise.allSettled([last]))[0].status === 'fulfilled') return;
+    if (disposable === 'all') return this.#delete(key, undefined, options);
+    // A read can overtake the writes that are in flight.
+    await Promise.allSettled(pending.writes);
+    // The stored entry decides: a time to live on the refused write declares nothing about the old value.
+    const entry = await call<{ revision: number; endMs?: number } | undefined>(
+      this.#calls,
+      Maps.get,
+      { name: this.#name, key },
+      { timeoutMs: options?.timeoutMs },
+    ).catch(() => undefined);
+    if (entry?.endMs !== undefined && pending.last === last) await this.#delete(key, entry.revision, options);
+  }
+
+  /** Retries the deletion of an outdated value, and never rejects. A disk without any free space refuses even that. */
   async invalidate(key: string, options?: CallOptions): Promise<void> {
+    if (this.#outdated.has(key)) await this.#delete(key, this.#outdated.get(key), options);
+  }
+
+  async #delete(key: string, ifRevision: number | undefined, options?: CallOptions): Promise<void> {
     const outdated = this.#outdated;
     try {
-      await call(this.#calls, Maps.delete, { name: this.#name, key }, { timeoutMs: options?.timeoutMs });
+      await call(
+        this.#calls,
+        Maps.delete,
+        { name: this.#name, key, ifRevision },
+        { timeoutMs: options?.timeoutMs },
+      );
       outdated.delete(key);
-    } catch {
-      if (outdated.add(key).size > MAX_OUTDATED_KEYS) outdated.delete(outdated.values().next().value!);
+    } catch (error) {
+      if (CordwoodError.is(error) && error.code === 'CONFLICT') outdated.delete(key);
+      else if (outdated.set(key, ifRevision).size > MAX_OUTDATED_KEYS)
+        outdated.delete(outdated.keys().next().value!);
     }
   }
 
@@ -79,7 +126,7 @@ export class CacheWriter {
    * commands share one commit. It never rejects, because a failure says nothing about the outcome of that write.
    */
   async trim(key: string, options?: CallOptions): Promise<void> {
-    if (this.#maxBytes === undefined) return;
+    if (this.#policy.maxBytes === undefined) return;
     const limits = { signal: options?.signal, timeoutMs: options?.timeoutMs };
     const levels = this.#calls.whenLevelsKnown(limits.timeoutMs);
     if (levels !== null) await levels;
@@ -108,7 +155,7 @@ export class CacheWriter {
 
   /** Resolves to whether another trim is needed. */
   async #trimOnce(limit: number, key: string | undefined, options: CallOptions): Promise<boolean> {
-    const fields = { name: this.#name, maxBytes: this.#maxBytes, limit, key };
+    const fields = { name: this.#name, maxBytes: this.#policy.maxBytes, limit, key };
     return (await call<{ more: boolean }>(this.#calls, Maps.trim, fields, options)).more;
   }
 

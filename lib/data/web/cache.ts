@@ -76,7 +76,11 @@ export class Cache<Value = unknown> {
     this.name = name;
     this.#map = new ReplicatedMap(calls, `cache:${name}`, { grace: false });
     this.#marks = new ReplicatedMap(calls, `cache:${name}/loading`);
-    this.#writer = new CacheWriter(calls, this.#map.name, options.maxBytes);
+    this.#writer = new CacheWriter(calls, this.#map.name, {
+      maxBytes: options.maxBytes,
+      disposable: 'all',
+      isRefusal: isFull,
+    });
     this.#hasBudget = options.maxBytes !== undefined;
     this.#ttlMs = options.ttlMs;
     const { maxStalenessMs = 0 } = options;

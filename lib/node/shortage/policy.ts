@@ -87,10 +87,11 @@ export function judge(shortage: Shortage, machine: Askable, write: Write): Short
 export function judgeCacheWrite(limit: CacheLimit, machine: Askable, write: Write): ShortageRefusal | null {
   const { bytes, start, end, inFlightBytes } = write;
   if (start < 0 || inFlightBytes + end - start <= limit.roomBytes) return null;
-  if (ask(machine, IS_DISPOSABLE, bytes, start, end) !== true) return null;
+  const cause = ask(machine, IS_DISPOSABLE, bytes, start, end);
+  if (typeof cause !== 'string') return null;
   if (end - start <= SHORT_BYTES && spaceUseOf(machine, bytes, start, end) !== 'adds') return null;
   const refusal = refusalFor(limit, 'cacheWrite');
-  return { ...refusal, message: `${refusal.message}. The option maxBytes limits the size of a cache` };
+  return { ...refusal, message: `${refusal.message}. ${cause}` };
 }
 
 function reasonToRefuse(shortage: Shortage, machine: Askable, write: Write): Reason | null {

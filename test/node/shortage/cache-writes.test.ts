@@ -1,4 +1,5 @@
 import t from '../../support/tap.ts';
+import { KeyvCordwood } from '../../../lib/adapters/keyv.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
@@ -76,4 +77,54 @@ t.test('an outdated value is not served even if its deletion is refused', async 
   await simulation.run(3000);
   t.equal(await outcome(cache.get('price')), undefined);
   t.equal(await outcome(client.map('cache:c').get('price')), undefined);
+});
+
+for (const [code, setShort] of Object.entries(SHORTAGES))
+  t.test(`after ${code}, Keyv deletes only a value that was declared disposable`, async (t) => {
+    const { simulation, client, outcome } = await start();
+    const [plain, limited, store] = [{}, { maxBytes: 1e6 }, { cache: false }].map(
+      (options) => new KeyvCordwood(client, options),
+    );
+    const cases = [
+      { name: 'no declaration', keyv: plain!, left: 'old' },
+      { name: 'only the new value expires', keyv: plain!, newTtlMs: 600_000, left: 'old' },
+      { name: 'both values expire', keyv: plain!, oldTtlMs: 600_000, newTtlMs: 600_000, left: undefined },
+      { name: 'maxBytes', keyv: limited!, left: undefined },
+    ];
+    for (const { name, keyv, oldTtlMs } of cases) await outcome(keyv.set(name, 'old', oldTtlMs));
+    for (const node of simulation.nodes) setShort(node, true);
+    await simulation.run(3000);
+    for (const { name, keyv, newTtlMs, left } of cases) {
+      t.equal(await outcome(keyv.set(name, PAGE, newTtlMs)), code);
+      t.equal(await outcome(keyv.get(name)), left, name);
+    }
+
+    const messageOf = (call: Promise<unknown>) => outcome(call.catch(({ message }: Error) => message));
+    t.match(await messageOf(plain!.set('k', PAGE)), /option \{ cache: false \}/);
+    t.match(await messageOf(client.map('cache:orders').put('k', PAGE)), /its name begins with "cache:"/);
+    t.equal(await outcome(store!.get('no declaration')), 'old', 'cache: false keeps the existing entries');
+    t.equal(await outcome(store!.set('no declaration', PAGE)), undefined, 'and its writes are accepted');
+    t.equal(await outcome(plain!.get('no declaration')), PAGE);
+  });
+
+t.test('on full disks, Keyv hides an outdated value only if it is disposable', async (t) => {
+  const { simulation, client, outcome } = await start();
+  const [keyv, store] = [new KeyvCordwood(client), new KeyvCordwood(client, { cache: false })];
+  await outcome(
+    Promise.all([keyv.set('lasting', 1), keyv.set('expiring', 1, 600_000), store.set('kept', 1, 600_000)]),
+  );
+  for (const node of simulation.nodes) setFree(node, MIB);
+  await simulation.run(3000);
+  for (const [one, key] of [
+    [keyv, 'lasting'],
+    [keyv, 'expiring'],
+    [store, 'kept'],
+  ] as const)
+    t.equal(await outcome(one.set(key, 2)), 'DISK_FULL');
+  const read = () => outcome(Promise.all([keyv.get('lasting'), keyv.get('expiring'), store.get('kept')]));
+  t.strictSame(await read(), [1, undefined, 1]);
+  for (const node of simulation.nodes) setFree(node, 50_000 * MIB);
+  await simulation.run(3000);
+  await outcome(store.set('expiring', 3));
+  t.strictSame(await read(), [1, 3, 1], 'the delayed deletion spares a newer value');
 });

@@ -45,11 +45,16 @@ export class EntryKey {
 
   /** Whether the map belongs to a cache. */
   get isInCache(): boolean {
+    return this.cachePrefix !== null;
+  }
+
+  /** The prefix of the map's name that makes it a cache, or null. */
+  get cachePrefix(): string | null {
     for (const prefix of CACHE_PREFIXES) {
       let i = 0;
       while (i < prefix.length && this.bytes[TIME_BYTES + i] === prefix.charCodeAt(i)) i++;
-      if (i === prefix.length) return true;
+      if (i === prefix.length) return prefix;
     }
-    return false;
+    return null;
   }
 }

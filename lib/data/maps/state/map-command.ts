@@ -9,11 +9,12 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
 import { MAX_LOCK_NAME_BYTES } from '../../locks/operations.ts';
-import { MapOp, Maps, MAX_TRANSACTION_STEPS, TRANSACTION_STEPS } from '../operations.ts';
+import { MapOp, Maps, MAX_TRANSACTION_STEPS, NOT_CACHED, TRANSACTION_STEPS } from '../operations.ts';
 import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
 import { rangeOf } from './map-entries.ts';
 import { rangeUpToLast } from './map-reads.ts';
 
+const NOT_CACHED_BYTES = Buffer.from(NOT_CACHED);
 const NO_CONDITION = 'A condition is [map, key, revision].';
 const NO_CHANGE = 'A change is [map, key, value, ttlMs], or [map, key] to delete.';
 /** The number of elements in the commands of that version that name a lock. */
@@ -111,13 +112,34 @@ export class MapCommand {
   }
 
   /** See `IS_DISPOSABLE`. A transaction is disposable only if all its changes concern caches. */
-  isCacheWrite(bytes: Uint8Array, start: number, end: number): boolean {
+  whyCacheWrite(bytes: Uint8Array, start: number, end: number): string | null {
     const op = this.reader.command(bytes, start, end);
-    if (op === MapOp.put) return this.completeKey(this.keyInMap) && this.key.isInCache;
+    const isCached = (isPut: boolean): boolean =>
+      this.key.isInCache && !(isPut && this.#isMarkedNotCached(bytes));
+    const isCacheWrite =
+      op === MapOp.put
+        ? this.completeKey(this.keyInMap) && isCached(true)
+        : op === MapOp.transact && this.putBytes(bytes) > 0 && this.eachStep(bytes, this.steps, isCached);
+    if (!isCacheWrite) return null;
+    const prefix = this.key.cachePrefix;
+    const ofKeyv =
+      prefix === 'keyv:'
+        ? 'If a Keyv store is not a cache, give KeyvCordwood the option { cache: false }. '
+        : '';
     return (
-      op === MapOp.transact &&
-      this.putBytes(bytes) > 0 &&
-      this.eachStep(bytes, this.steps, () => this.key.isInCache)
+      `The map counts as a cache because its name begins with "${prefix}", so use another name for other data. ` +
+      `${ofKeyv}The option maxBytes limits the size of a cache`
+    );
+  }
+
+  #isMarkedNotCached(bytes: Uint8Array): boolean {
+    const { start, end } = this.value;
+    const markAt = end - NOT_CACHED_BYTES.length;
+    return (
+      this.key.cachePrefix === 'keyv:' &&
+      arrayLength(bytes, start, end) === 3 &&
+      markAt > start &&
+      NOT_CACHED_BYTES.compare(bytes, markAt, end) === 0
     );
   }
 

@@ -172,8 +172,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [IS_DISPOSABLE](bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#command.isCacheWrite(bytes, start, end);
+  [IS_DISPOSABLE](bytes: Uint8Array, start: number, end: number): string | null {
+    return this.#command.whyCacheWrite(bytes, start, end);
   }
 
   /** The revision after which a watcher has missed nothing. Before a restore, it may have seen changes that are gone. */
