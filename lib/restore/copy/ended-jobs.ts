@@ -6,7 +6,8 @@ import { elementsOf, type LoggedCommand, opIn, readChange } from '../replay/logg
 
 /**
  * Reads the log after a state, and moves the jobs that have finished from `missing` to `JobChoice.spent`. A
- * report that the cluster has refused counts, too: the job's handler has run to its end.
+ * report that the cluster has refused counts, too: the job's handler has run to its end. That does not hold for a job that
+ * a transaction acknowledges, because a refused transaction has none of the job's effects. Only a replay can finish such a job.
  */
 export class EndedJobs {
   /** The queues in which jobs have ended that the state does not have, such as copies of its own. */
@@ -23,6 +24,7 @@ export class EndedJobs {
   readonly #byName: ReadonlyMap<string, Item>;
   /** Once a queue gives its ids again, a report can mean an old job only if a worker had that. */
   readonly #takenBeforeReuse = new Map<Item, ReadonlyMap<JobId, unknown>>();
+  readonly #inTransactions = new Set<string>();
 
   constructor(source: CopySource, namespace: string, missing: ReadonlyMap<Item, Set<JobId>>) {
     const items = [...missing.keys()];
@@ -35,7 +37,7 @@ export class EndedJobs {
     this.#byName = new Map(items.map((item) => [`${item.kind} ${item.name}`, item]));
   }
 
-  read({ changes, namespace }: LoggedCommand, entriesBefore: number): void {
+  read({ changes, conditions, namespace }: LoggedCommand, entriesBefore: number): void {
     for (const change of changes) {
       if (dropsNamespace(change, this.#namespace) && this.namespaceDrops++ === 0)
         for (const item of this.#missing.keys()) this.#takenBeforeReuse.set(item, this.#takenOf(item));
@@ -43,7 +45,16 @@ export class EndedJobs {
       const report =
         like && readChange(change, (elements) => like.copy.jobs!.finishedBy(elements, this.#source));
       const item = report && this.#byName.get(`${like.kind} ${report.name}`);
-      if (item) this.#mark(item, report, entriesBefore);
+      if (!item) continue;
+      const keyOf = ([id]: JobReport['jobs'][number]): string => `${id} ${item.kind} ${item.name}`;
+      if (conditions !== null && report.isCancel !== true)
+        for (const job of report.jobs)
+          if (this.#missing.get(item)!.has(job[0])) this.#inTransactions.add(keyOf(job));
+      // A handler may catch the refusal and return, and then its worker sends an `ack`.
+      const jobs = report.jobs.filter(
+        (job) => report.isCancel === true || !this.#inTransactions.has(keyOf(job)),
+      );
+      this.#mark(item, { ...report, jobs }, entriesBefore);
     }
   }
 

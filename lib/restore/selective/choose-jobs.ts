@@ -123,10 +123,10 @@ async function traceJobs(
       const runnable = new Map<Item, Set<JobId>>();
       for (const [item, ids] of traced) {
         const open = [...ids].filter((id) => !queues.get(item)!.failed.has(id));
-        if (open.length > 0 && item.copy.jobs!.failures?.canRestore(client) === true)
-          runnable.set(item, new Set(open));
+        if (open.length > 0 && item.copy.jobs!.failures !== undefined) runnable.set(item, new Set(open));
       }
-      if (runnable.size > 0) await replay.findFailures(log, source, runnable);
+      const withFailures = [...runnable.keys()].every(({ copy }) => copy.jobs!.failures!.canRestore(client));
+      if (runnable.size > 0) await replay.findOutcomes(log, source, runnable, withFailures);
     } catch (error) {
       // Only a transient error is worth a retry. Any other must not make an intact restore point unusable.
       if (CordwoodError.is(error) && error.code === 'BACKUP_UNAVAILABLE') throw error;

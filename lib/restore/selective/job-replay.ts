@@ -50,14 +50,20 @@ export class JobReplay {
   /**
    * Sets `JobChoice.failures` for those of `jobs` that were failed jobs when `log` last contained them. This requires a replay,
    * because a `fail` command does not show whether the attempt was the last one, and an expired lease has no command.
+   * Jobs whose acknowledgement was applied become spent.
    */
-  async findFailures(log: LaterLog, source: CopySource, jobs: JobsByQueue): Promise<void> {
+  async findOutcomes(
+    log: LaterLog,
+    source: CopySource,
+    jobs: JobsByQueue,
+    withFailures: boolean,
+  ): Promise<void> {
     const past = new PastState();
     const namespace = this.#namespace;
     const items = [...jobs.keys()];
     const examine = (state: CopySource, item: Item, id: JobId): void => {
       const tracking = item.copy.jobs!;
-      if (tracking.isSameIn(state, source, item.name, id))
+      if (withFailures && tracking.isSameIn(state, source, item.name, id))
         this.#record(item, id, tracking.failures!.read(state, item.name, id));
     };
     const examineAll = (queues: readonly Item[]): void => {
@@ -82,6 +88,18 @@ export class JobReplay {
       },
       onCommand(body, _, run) {
         const command = commandOf(body);
+        const acknowledged: [Item, JobId][] = [];
+        for (const item of command.namespace === namespace ? items : [])
+          for (const change of command.changes) {
+            const tracking = item.copy.jobs!;
+            if (!tracking.finishing.includes(opIn(change))) continue;
+            const report = readChange(change, (elements) => tracking.finishedBy(elements, source));
+            if (report?.name !== item.name || report.isCancel === true) continue;
+            for (const [id] of report.jobs) if (jobs.get(item)!.has(id)) acknowledged.push([item, id]);
+          }
+        const isThere = ([{ copy, name }, id]: [Item, JobId]): boolean =>
+          copy.jobs!.isSameIn(past.source(namespace, source.nowMs), source, name, id);
+        const held = command.conditions === null ? acknowledged.filter(isThere) : acknowledged;
         for (const change of command.changes)
           if (dropsNamespace(change, namespace)) {
             examineAll(items);
@@ -89,6 +107,8 @@ export class JobReplay {
             isDone = run().status === Status.ok;
           } else if (command.namespace === namespace && destructive.has(opIn(change)))
             examineAll(items.filter((item) => dropsQueue(change, item)));
+        if (held.length > 0 && run().status === Status.ok)
+          for (const [item, id] of held) if (!isThere([item, id])) item.jobs!.spent.add(id);
       },
       onEntry: () => this.#scratch?.state.caughtUp(),
     };

@@ -13,7 +13,7 @@ import { until } from '../../support/until.ts';
 import { mistakes } from './mistakes.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);
-const { address, clientOf, cordwood, deletions, kept, node, restore, url } = await mistakes(t);
+const { address, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
 const leaseMs = 600_000;
 
 /** Acts as a worker, one step at a time, and records the job ID of every call of the handler and of `onFailed`. */
@@ -69,6 +69,26 @@ for (const removal of ['discard', 'drop', 'namespace', 'retention'])
     await ledger.run(client);
     await ledger.report(client);
     t.strictSame(ledger.calls, { runs: ids, reports: ids.slice(0, 2) });
+  });
+
+for (const way of ['undo', 'merge'])
+  await t.test(`an ack in a refused transaction does not finish its job: ${way}`, async (t) => {
+    const client = clientOf(`refused-${way}`);
+    const queue = client.queue('pay');
+    const ids = await queue.pushMany(['booked', 'refused', 'caught']);
+    const to = node.status().commitIndex;
+    const [booked, refused, caught] = await queue.takeMany(3, { leaseMs });
+    const book = (job: typeof booked): Promise<unknown> => client.transaction((tx) => tx.ack(job!));
+    await book(booked);
+    await queue.drop();
+    for (const job of [refused, caught]) await t.rejects(book(job));
+    // That is what the worker sends if the handler catches the refusal.
+    await tryOn(client, Queues.ack, { name: 'pay', id: caught!.id, token: caught!.token });
+    await (way === 'undo' ? undo((await deletions('refused-undo'))[0]!) : merge(to, 'refused-merge'));
+    t.strictSame(
+      (await queue.takeMany(9)).map(({ id }) => id),
+      ids.slice(1),
+    );
   });
 
 await t.test('the last state of a job decides, with or without a command that failed it', async (t) => {
