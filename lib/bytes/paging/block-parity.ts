@@ -1,11 +1,12 @@
 import { copyOf, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { COPY_BYTES, MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
 import {
+  sealRecord,
+  writeRecordHeader,
   isIntact,
   type NamedPageFile,
   RECORD_HEADER_BYTES,
   recordBytes,
-  sealRecord,
   seedAt,
   UNIT_BYTES,
 } from './page-record.ts';
@@ -44,7 +45,12 @@ export function parityBytes(bytes: number): number {
 }
 
 /** Writes the parity record behind the block `memory[0, bytes)`, which begins at `position` of its file. */
-export function addParity(memory: Uint8Array, bytes: number, file: NamedPageFile, position: number): void {
+export function addParity(
+  memory: Uint8Array,
+  bytes: number,
+  file: Pick<NamedPageFile, 'seed'>,
+  position: number,
+): void {
   const [rowAt, end] = [bytes + RECORD_HEADER_BYTES, bytes + parityBytes(bytes)];
   memory.fill(0, rowAt + ROW_BYTES, end);
   row.fill(0);
@@ -54,7 +60,8 @@ export function addParity(memory: Uint8Array, bytes: number, file: NamedPageFile
   words.set(row, rowAt / 4);
   for (const [i, word] of [bytes, seedAt(file, position + end), VERSION].entries())
     writeU32(memory, end - FOOTER_BYTES + 4 * i, word);
-  sealRecord(memory, bytes, PARITY_POOL, 0, end - rowAt, seedAt(file, position + bytes));
+  writeRecordHeader(memory, bytes, PARITY_POOL, 0, end - rowAt);
+  sealRecord(memory, bytes, seedAt(file, position + bytes));
 }
 
 /** If a parity record ends at `memory[end]`, which is `position` of its file, returns the size of its block; otherwise 0. */

@@ -4,6 +4,15 @@ export interface PageJob {
   readonly position: number;
   /** Null: remove the file. */
   readonly bytes: Uint8Array | null;
+  /** Present if the bytes are a block that still lacks its checksums and parity. The device adds them to its copy. */
+  readonly seal?: BlockSeal | undefined;
+}
+
+export interface BlockSeal {
+  /** The seed of the file's checksums. */
+  readonly seed: number;
+  /** Where the block's records end, which is above 0. Any bytes that follow are reserved for the parity record. */
+  readonly parityAt: number;
 }
 
 /** `full`: the disk had no space, and the job can be repeated. */

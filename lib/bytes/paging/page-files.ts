@@ -1,12 +1,12 @@
-import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { RecordAges } from '../record-ages.ts';
-import { addParity, Corrector, parityBytes } from './block-parity.ts';
+import { Corrector, parityBytes } from './block-parity.ts';
 import { allocate } from './chunk.ts';
 import { MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
 import {
   type Address,
   addressOf,
+  writeRecordHeader,
   isIntact,
   MAX_FILE_BYTES,
   type NamedPageFile,
@@ -14,7 +14,6 @@ import {
   positionOf,
   RECORD_HEADER_BYTES,
   recordBytes,
-  sealRecord,
   seedAt,
   slotOf,
   SLOTS,
@@ -75,6 +74,8 @@ interface Block {
   readonly position: number;
   readonly memory: Uint8Array;
   bytes: number;
+  /** The end of the records. It equals `bytes` until the space for parity is reserved. */
+  parityAt: number;
 }
 
 /** Append-only files of checksummed slabs. A file is removed when none of its records is in use, and nothing pins it. */
@@ -208,10 +209,11 @@ export class PageFiles {
     const length = recordBytes(bytes);
     const block = this.#blockFor(length);
     const { file, memory, bytes: at } = block;
-    copyBytes(source, start, start + bytes, memory, at + RECORD_HEADER_BYTES);
-    sealRecord(memory, at, pool, slab, bytes, seedAt(file, file.bytes));
+    // `copyBytes` is made for unaligned shared memory, and would create two more views for each slab.
+    memory.set(source.subarray(start, start + bytes), at + RECORD_HEADER_BYTES);
+    writeRecordHeader(memory, at, pool, slab, bytes);
     const address = addressOf(file.slot, file.bytes);
-    block.bytes += length;
+    block.parityAt = block.bytes += length;
     file.bytes += length;
     this.bytes += length;
     this.claim(file, bytes, 1);
@@ -356,7 +358,7 @@ export class PageFiles {
     const open = this.#open;
     if (open === null) return;
     this.#open = null;
-    if (this.sizes.hasParity === true) this.#addParity(open);
+    if (this.sizes.hasParity === true) this.#reserveParity(open);
     this.#queue.push(open);
     this.queuedBytes += open.memory.length;
     this.advance(false);
@@ -384,10 +386,9 @@ export class PageFiles {
     this.#events.onJobEnd();
   }
 
-  #addParity(block: Block): void {
-    const { file, memory, position, bytes } = block;
-    const more = parityBytes(bytes);
-    addParity(memory, bytes, file, position);
+  #reserveParity(block: Block): void {
+    const { file } = block;
+    const more = parityBytes(block.bytes);
     block.bytes += more;
     file.bytes += more;
     file.parityBytes += more;
@@ -406,7 +407,13 @@ export class PageFiles {
     if (memory === this.#spare) this.#spare = null;
     if (this.#current === null || this.#current.bytes + memory.length > this.maxFileBytes)
       this.#current = this.#add(++this.#lastNumber, this.device.newSeed(), 0, 'live');
-    return (this.#open = { file: this.#current, position: this.#current.bytes, memory, bytes: 0 });
+    return (this.#open = {
+      file: this.#current,
+      position: this.#current.bytes,
+      memory,
+      bytes: 0,
+      parityAt: 0,
+    });
   }
 
   #add(number: number, seed: number, bytes: number, use: PageFile['use']): PageFile {
@@ -484,10 +491,14 @@ export class PageFiles {
       this.device.start({ file: removal, position: 0, bytes: null }, onJobEnd);
     } else if (block === undefined) this.isFull = false;
     else if (evenIfFull || !this.isFull) {
-      const { file, position, memory, bytes } = block;
+      const { file, position, memory, parityAt } = block;
+      const bytes = memory.subarray(0, block.bytes);
       this.#running = block;
       file.exists = true;
-      this.device.start({ file: file.number, position, bytes: memory.subarray(0, bytes) }, onJobEnd);
+      this.device.start(
+        { file: file.number, position, bytes, seal: { seed: file.seed, parityAt } },
+        onJobEnd,
+      );
     }
   }
 }

@@ -58,21 +58,26 @@ export function seedAt({ seed }: Pick<NamedPageFile, 'seed'>, position: number):
   return (seed ^ (position / UNIT_BYTES)) >>> 0;
 }
 
-/** Completes the record at `memory[at]`, whose slab is in place. */
-export function sealRecord(
+/** Writes the header of the record at `memory[at]`, except for the checksum. */
+export function writeRecordHeader(
   memory: Uint8Array,
   at: number,
   pool: number,
   slab: Slab,
   bytes: number,
-  seed: number,
 ): void {
-  // The memory has held other records.
-  memory.fill(0, at + RECORD_HEADER_BYTES + bytes, at + recordBytes(bytes));
   writeU32(memory, at + 4, pool);
   writeU32(memory, at + 8, slab);
   writeU32(memory, at + 12, bytes);
-  writeU32(memory, at, crcOf(memory, at + 4, at + RECORD_HEADER_BYTES + bytes, seed));
+}
+
+/** Completes the record at `memory[at]`, whose header and slab are in place. */
+export function sealRecord(memory: Uint8Array, at: number, seed: number): void {
+  const bytes = readU32(memory, at + 12);
+  const end = at + RECORD_HEADER_BYTES + bytes;
+  // The memory has held other records.
+  memory.fill(0, end, at + recordBytes(bytes));
+  writeU32(memory, at, crcOf(memory, at + 4, end, seed));
 }
 
 export function isIntact(memory: Uint8Array, at: number, bytes: number, seed: number): boolean {

@@ -40,8 +40,9 @@ export class DirectPageDevice implements PageDevice {
     return Promise.resolve();
   }
 
-  start({ file, position, bytes }: PageJob, onEnd: () => void): void {
-    const job = { file, position, bytes: bytes && new Uint8Array(bytes) };
+  start(given: PageJob, onEnd: () => void): void {
+    const { bytes } = given;
+    const job = { ...given, bytes: bytes && new Uint8Array(bytes) };
     this.#job = job;
     this.#waits = 0;
     this.#outcome = 'running';

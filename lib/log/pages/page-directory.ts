@@ -1,3 +1,4 @@
+import { sealBlock } from '../../bytes/paging/seal-block.ts';
 import {
   type Absence,
   COPY_BYTES,
@@ -147,10 +148,11 @@ export class PageDirectory {
    * `running` means that the job must be repeated after `RETRY_MS`. Unlike a sync, a write can be: its bytes are still
    * there, and a snapshot reads them back before it relies on them.
    */
-  perform({ file, position, bytes }: PageJob): JobState {
+  perform({ file, position, bytes, seal }: PageJob): JobState {
     const disk = this.#disk;
     try {
       if (bytes === null) return this.#remove(file) ? 'done' : 'full';
+      if (seal !== undefined) sealBlock(bytes, position, seal);
       const isNew = position === 0 && !disk.exists(this.#pathOf(file));
       if (isNew) disk.mkdir(`${this.#path}/${PAGE_DIRECTORY}`);
       writeFully(disk, this.#descriptorOf(file, isNew).fd, [bytes], position);

@@ -13,6 +13,9 @@ export const Word = {
   read: 4,
   /** How many ranges are to be read. */
   ranges: 5,
+  /** The `BlockSeal` of the job. If it has none, `parityAt` is 0. */
+  seed: 6,
+  parityAt: 7,
 } as const;
 
 /**

@@ -61,11 +61,13 @@ export class PageThread implements PageDevice {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  start({ file, position, bytes }: PageJob, onEnd: () => void): void {
+  start({ file, position, bytes, seal }: PageJob, onEnd: () => void): void {
     const channel = this.#channel();
     this.#onEnd = onEnd;
     if (bytes !== null) copyBytes(bytes, 0, bytes.length, channel.toWrite, 0);
     channel.setRange(JOB_RANGE, { file, position, length: bytes?.length ?? -1 });
+    channel.words[Word.seed] = seal?.seed ?? 0;
+    channel.words[Word.parityAt] = seal?.parityAt ?? 0;
     ask(channel, Word.job);
   }
 

@@ -41,7 +41,9 @@ export default async function servePages(task: PageThreadTask): Promise<void> {
   const perform = (): number => {
     const { file, position, length } = channel.range(JOB_RANGE);
     const bytes = length < 0 ? null : channel.toWrite.subarray(0, length);
-    const state = directory.perform({ file, position, bytes });
+    const [seed, parityAt] = [words[Word.seed]! >>> 0, words[Word.parityAt]!];
+    const seal = parityAt === 0 ? undefined : { seed, parityAt };
+    const state = directory.perform({ file, position, bytes, seal });
     retryMs = state === 'running' ? performance.now() + RETRY_MS : 0;
     return STAGES[state];
   };

@@ -6,6 +6,7 @@ import { readMap, writeMap } from '../../../lib/bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
 import type { PageDevice } from '../../../lib/bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../../lib/bytes/paging/page-record.ts';
+import { sealBlock } from '../../../lib/bytes/paging/seal-block.ts';
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import { decodePageList, encodePageList } from '../../../lib/log/pages/named-pages.ts';
 import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
@@ -23,9 +24,13 @@ function filled(mayBeMany: boolean): { files: Map<number, Uint8Array>; pager: Pa
     waitedMs: 0,
     newSeed: () => files.size,
     open: () => Promise.resolve(),
-    start({ file, bytes }, onEnd) {
-      if (bytes === null) files.delete(file);
-      else files.set(file, copyOf(bytes));
+    start(job, onEnd) {
+      if (job.bytes === null) files.delete(job.file);
+      else {
+        const bytes = copyOf(job.bytes);
+        sealBlock(bytes, job.position, job.seal!);
+        files.set(job.file, bytes);
+      }
       queueMicrotask(onEnd);
     },
     state: () => 'done',
