@@ -22,6 +22,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'this checkout against another revision, in turn',
     short: `${MOMENT} --conc=8 --heat=0 --log-ahead=0`,
   },
+  published: {
+    program: 'published',
+    measures: 'every comparison of docs/performance.md, one after the other',
+    short: '--only=footprint',
+  },
   peers: {
     program: 'peers',
     measures: 'pushes, beside etcd, Redis, ZooKeeper and a bare pipeline',
@@ -80,12 +85,12 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   transactions: {
     program: 'transactions',
     measures: 'transactions, beside PostgreSQL',
-    short: '--callers=4 --secs=0.1 --rounds=1 --log-ahead=0',
+    short: '--callers=4 --secs=0.1 --rounds=1 --heat=0 --log-ahead=0',
   },
   workflows: {
     program: 'workflows',
     measures: 'workflows, beside DBOS; long runs, and runs that wait',
-    short: '--parts=speed,waiting --runs=4 --secs=0.05 --rounds=1 --waiting=10 --log-ahead=0',
+    short: '--parts=speed,waiting --runs=4 --secs=0.05 --rounds=1 --heat=0 --waiting=10 --log-ahead=0',
   },
   namespaces: {
     program: 'apps/namespaces',
@@ -95,12 +100,12 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   resp: {
     program: 'resp',
     measures: '`redis-benchmark`, beside the binary protocol and Redis',
-    short: '--loads=1x8 --secs=0.1 --rounds=1 --nodes=1 --log-ahead=0',
+    short: '--loads=1x8 --secs=0.1 --rounds=1 --heat=0 --nodes=1 --log-ahead=0',
   },
   dapr: {
     program: 'dapr',
     measures: 'a state store of Dapr, beside Redis',
-    short: '--calls=4 --keys=10 --secs=0.1 --rounds=1 --log-ahead=0',
+    short: '--calls=4 --keys=10 --secs=0.1 --rounds=1 --heat=0 --log-ahead=0',
   },
   http: {
     program: 'http',
@@ -167,6 +172,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     program: 'pauses/snapshots',
     measures: 'calls during snapshots of a million values',
     short: '--items=1000 --conc=1 --warm=0 --secs=1 --nodes=1',
+  },
+  'pauses rewrite': {
+    program: 'pauses/rewrite',
+    measures: "the main thread's CPU time for a snapshot that rewrites 200 MB",
+    short: '--keys=100 --rounds=1',
   },
   'pauses overload': {
     program: 'pauses/overload',

@@ -23,9 +23,10 @@ import { startPostgres } from './peers/stores/postgres.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
 import { freePorts } from '../bin/bench/free-ports.ts';
-import { median } from './support/report/medians.ts';
+import { closedLoop, type LoopSample } from './support/method/closed-loop.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
 import { sumCpuMs, usageOf } from './support/probes/process-usage.ts';
-import { grouped, hardware } from './support/report/report.ts';
+import { comparisonTable, fixed } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -37,9 +38,7 @@ npm run bench -- bullmq [options]
   --bulk=500           jobs in each addBulk
   --value=100          bytes of a job's data
   --idle=0             other queues, each with a worker and a reader of events that have nothing to do
-  --secs=1             seconds for each figure
-  --rounds=5           turns; the tables show medians
-  --heat=3             turns before those, in which V8 compiles the code
+${METHOD_USAGE}
   --log-ahead=256      MiB of room that nodes of \`cordwood start\` make ready ahead of their logs
   --data=DIR           where all data goes
   --json               before the tables, a line of JSON for each figure
@@ -53,9 +52,7 @@ const args = new Arguments(USAGE, {
   bulk: '500',
   value: '100',
   idle: '0',
-  secs: '1',
-  rounds: '5',
-  heat: '3',
+  ...METHOD_OPTIONS,
   'log-ahead': '256',
   data: '',
   json: '',
@@ -73,18 +70,15 @@ interface Store {
 
 interface Figure {
   readonly perSecond: number;
-  /** Of the program and the servers together. */
+  readonly drift: number | undefined;
+  /** Of the program and the servers together; NaN if the processes of the servers are not known. */
   readonly cpuUs: number;
 }
 
 const CALLS = args.number('calls', 1);
-const COLUMNS = [
-  'add, 1',
-  'process, 1',
-  `add, ${CALLS}`,
-  `process, ${CALLS}`,
-  `addBulk of ${args.number('bulk', 1)}`,
-];
+const BULK = args.number('bulk', 1);
+/** A worker starts with this many times the jobs that it is expected to process in its window. */
+const BACKLOG_MARGIN = 1.5;
 const DATA = { text: '-'.repeat(args.number('value')) };
 const directory = scratchDirectory(args.text('data'));
 const STARTS: Readonly<Record<string, () => Promise<Store | Absent>>> = {
@@ -95,37 +89,59 @@ const STARTS: Readonly<Record<string, () => Promise<Store | Absent>>> = {
   three: () => cluster('Cordwood, three nodes', 3),
 };
 
-const rounds = new Map<Store, Figure[][]>();
+const LOADS: Readonly<Record<string, (store: Store, queue: Queue, seconds: number) => Promise<Figure>>> = {
+  ...Object.fromEntries(
+    [1, CALLS].flatMap((calls) => [
+      [
+        `add, ${calls}`,
+        (store: Store, queue: Queue, seconds: number) =>
+          measure(store, () => closedLoop(calls, seconds, () => queue.add('job', DATA))),
+      ],
+      [
+        `process, ${calls}`,
+        (store: Store, queue: Queue, seconds: number) => measureWorker(store, queue, calls, seconds),
+      ],
+    ]),
+  ),
+  [`addBulk of ${BULK}`]: (store, queue, seconds) =>
+    measure(store, () => closedLoop(1, seconds, () => addBulk(queue), BULK)),
+};
+
+const method = new SteadyState(args);
+const stores: Store[] = [];
+/** The latest rate of a worker, by store and concurrency. */
+const workerRates = new Map<string, number>();
 const idlers: { close(): Promise<void> }[] = [];
 try {
   for (const name of args.list('stores')) {
     if (!Object.hasOwn(STARTS, name)) throw new Error(`--stores has no "${name}"`);
     const store = present(await STARTS[name]!());
     if (store === null) continue;
-    rounds.set(store, []);
+    stores.push(store);
     for (let n = 0; n < args.number('idle'); n++) idlers.push(...(await openIdle(store, `idle-${n}`)));
   }
-  for (let round = -args.number('heat'); round < args.number('rounds', 1); round++) {
-    for (const [store, figures] of rounds) {
-      const measured = await measureAll(store);
-      if (round < 0) continue;
-      figures.push(measured);
-      if (args.flag('json'))
-        for (const [at, column] of COLUMNS.entries())
-          process.stdout.write(`${JSON.stringify({ store: store.name, column, ...measured[at] })}\n`);
-    }
+  for (const [column, load] of Object.entries(LOADS)) {
+    const samples = await method.compare({
+      load: column,
+      systems: stores,
+      measure: (store, seconds) => withQueue(store, (queue) => load(store, queue, seconds)),
+      speedOf: ({ perSecond }) => perSecond,
+      driftOf: ({ drift }) => drift,
+      onSample(figure, { name }) {
+        if (args.flag('json'))
+          process.stdout.write(`${JSON.stringify({ store: name, column, ...figure })}\n`);
+      },
+    });
+    const figures = comparisonTable(samples, [
+      { title: `${column}: jobs/s`, of: ({ perSecond }) => perSecond },
+      { title: 'CPU µs for a job', of: ({ cpuUs }) => cpuUs, format: fixed(1) },
+    ]);
+    process.stdout.write(`${figures}\n\n`);
   }
-  process.stdout.write(`${hardware()}\n\nJobs each second, and compared with the first store:\n\n`);
-  const [first] = rounds.keys();
-  printTable((store, column) => {
-    const perSecond = medianOf(store, column, 'perSecond');
-    return `${grouped(perSecond)} (${(perSecond / medianOf(first!, column, 'perSecond')).toFixed(2)}x)`;
-  });
-  process.stdout.write('\nMicroseconds of CPU for each job, in the program and the servers:\n\n');
-  printTable((store, column) => (store.pids === null ? '–' : medianOf(store, column, 'cpuUs').toFixed(1)));
+  process.stdout.write(`The CPU time includes the program and the servers.\n${method.summary()}\n`);
 } finally {
   await Promise.all(idlers.map((idler) => idler.close()));
-  for (const store of rounds.keys()) await store.stop();
+  for (const store of stores) await store.stop();
 }
 
 async function openIdle({ connection, factory }: Store, name: string): Promise<[Worker, QueueEvents]> {
@@ -136,81 +152,71 @@ async function openIdle({ connection, factory }: Store, name: string): Promise<[
   return [worker, events];
 }
 
-function medianOf(store: Store, column: number, name: keyof Figure): number {
-  return median(rounds.get(store)!.map((figures) => figures[column]![name]));
-}
-
-function printTable(cell: (store: Store, column: number) => string): void {
-  process.stdout.write(`| store | ${COLUMNS.join(' | ')} |\n|---|${'---|'.repeat(COLUMNS.length)}\n`);
-  for (const store of rounds.keys())
-    process.stdout.write(
-      `| ${store.name} | ${COLUMNS.map((_, column) => cell(store, column)).join(' | ')} |\n`,
-    );
-}
-
-/** Returns a figure for each of `COLUMNS`, and leaves the store empty. */
-async function measureAll(store: Store): Promise<Figure[]> {
+/** Measures on an empty queue, and leaves the store empty. */
+async function withQueue(store: Store, use: (queue: Queue) => Promise<Figure>): Promise<Figure> {
   const queue = new Queue(
     'bench',
     { connection: store.connection as never },
     store.factory as BackendFactory as never,
   );
   await queue.getVersion();
-  const figures: Figure[] = [];
-  for (const calls of [1, CALLS]) {
-    figures.push(
-      await measure(store, (endMs) => repeat(calls, endMs, () => queue.add('job', DATA).then(() => 1))),
-    );
-    figures.push(await measureWorker(store, calls, await queue.getWaitingCount()));
-  }
-  const bulk = Array.from({ length: args.number('bulk', 1) }, () => ({ name: 'job', data: DATA }));
-  figures.push(
-    await measure(store, (endMs) => repeat(1, endMs, async () => (await queue.addBulk(bulk)).length)),
-  );
+  const figure = await use(queue);
   await queue.obliterate({ force: true });
   await queue.close();
-  return figures;
-}
-
-/** Lets a worker run until the time is over or no job is left. */
-async function measureWorker(store: Store, concurrency: number, waiting: number): Promise<Figure> {
-  const options = { connection: store.connection as never, concurrency, autorun: false };
-  const worker = new Worker('bench', async () => 'done', options, store.factory as BackendFactory as never);
-  await worker.waitUntilReady();
-  const figure = await measure(store, (endMs) => {
-    return new Promise((resolve, reject) => {
-      let jobs = 0;
-      worker.on('completed', () => {
-        if (++jobs === waiting || performance.now() >= endMs) resolve(jobs);
-      });
-      worker.on('error', reject);
-      worker.run().catch(reject);
-    });
-  });
-  await worker.close();
   return figure;
 }
 
-/** `run` resolves to the number of jobs that it has handled by about `endMs`. */
-async function measure(store: Store, run: (endMs: number) => Promise<number>): Promise<Figure> {
-  const cpuUs = (): number => {
-    const { user, system } = process.cpuUsage();
-    return user + system + 1000 * sumCpuMs(usageOf(store.pids ?? []));
-  };
-  const startUs = cpuUs();
-  const startMs = performance.now();
-  const jobs = await run(startMs + args.number('secs', 0.01) * 1000);
-  return { perSecond: (jobs / (performance.now() - startMs)) * 1000, cpuUs: (cpuUs() - startUs) / jobs };
+function addBulk(queue: Queue): Promise<unknown> {
+  return queue.addBulk(Array.from({ length: BULK }, () => ({ name: 'job', data: DATA })));
 }
 
-async function repeat(callers: number, endMs: number, call: () => Promise<number>): Promise<number> {
-  let jobs = 0;
-  const caller = async (): Promise<void> => {
-    do jobs = (await call()) + jobs;
-    while (performance.now() < endMs);
+/** Lets a worker run for a whole window. If its backlog runs out, the window is repeated with a larger one. */
+async function measureWorker(
+  store: Store,
+  queue: Queue,
+  concurrency: number,
+  seconds: number,
+): Promise<Figure> {
+  const key = `${store.name} ${concurrency}`;
+  for (;;) {
+    const bulks = Math.ceil((BACKLOG_MARGIN * (workerRates.get(key) ?? 1) * seconds) / BULK);
+    for (let i = 0; i < bulks; i++) await addBulk(queue);
+    const options = { connection: store.connection as never, concurrency, autorun: false };
+    const worker = new Worker('bench', async () => 'done', options, store.factory as BackendFactory as never);
+    await worker.waitUntilReady();
+    let isWholeWindow = false;
+    const figure = await measure(store, () => {
+      const startMs = performance.now();
+      return new Promise((resolve, reject) => {
+        let operations = 0;
+        worker.on('completed', () => {
+          const elapsedS = (performance.now() - startMs) / 1000;
+          isWholeWindow = elapsedS >= seconds;
+          if (++operations === bulks * BULK || isWholeWindow)
+            resolve({ operations, ratePerS: operations / elapsedS });
+        });
+        worker.on('error', reject);
+        worker.run().catch(reject);
+      });
+    });
+    const isValid = isWholeWindow;
+    await worker.close();
+    workerRates.set(key, figure.perSecond);
+    if (isValid) return figure;
+  }
+}
+
+async function measure(
+  store: Store,
+  run: () => Promise<Pick<LoopSample, 'operations' | 'ratePerS'> & { readonly drift?: number }>,
+): Promise<Figure> {
+  const cpuUs = (): number => {
+    const { user, system } = process.cpuUsage();
+    return store.pids === null ? NaN : user + system + 1000 * sumCpuMs(usageOf(store.pids));
   };
-  await Promise.all(Array.from({ length: callers }, caller));
-  return jobs;
+  const startUs = cpuUs();
+  const { operations, ratePerS, drift } = await run();
+  return { perSecond: ratePerS, drift, cpuUs: (cpuUs() - startUs) / operations };
 }
 
 async function redis(): Promise<Store | Absent> {

@@ -15,10 +15,12 @@ import { Cluster, COMMAND } from './support/cluster.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
 import { type Operation, OPERATIONS } from './support/load/load-job.ts';
 import { Loaders } from './support/load/loaders.ts';
-import { heat, measure, type Point } from './support/load/measure.ts';
+import { measure, type Point } from './support/load/measure.ts';
 import { medians } from './support/report/medians.ts';
-import { Progress } from './support/report/progress.ts';
-import { hardware, ratioTable, throughputTable } from './support/report/report.ts';
+import { METHOD_OPTIONS, SteadyState } from './support/method/steady-state.ts';
+import { POINT_SPEED } from './support/method/point-speed.ts';
+import { type PairedPoints, verdictTable } from './support/method/verdict.ts';
+import { throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -26,10 +28,12 @@ npm run bench -- compare REV [options]
 
   REV                  a revision, or the directory of a checkout that is built
   --ops=push --conc=1,256,1000,10000 --conns=1 --values=64   the load, as in npm run bench
-  --secs=2 --warm=1    seconds measured, and before that
-  --heat=3             seconds of load before all that
-  --rounds=6           turns; the table shows medians
-  --clusters=3         pairs of clusters that share the rounds: one lasts, and two of the same code differ by 8 %
+  --rates=             calls a second, made whether or not earlier ones have ended; the verdict is then about p50
+  --secs=5 --warm=1    seconds of a measured window, and of the load before it
+  --heat=10            minimum seconds of warm-up for each cluster, which lasts until the rate stops rising; 0: none
+  --rounds=10          interleaved rounds
+  --clusters=10        pairs of clusters that share the rounds. Two clusters of the same code differ by 8 %,
+                       so the confidence interval narrows only with more pairs
   --log-ahead=256      MiB of room that the nodes make ready ahead of their logs
   --whole              REV's own benchmark and client library measure it
   --data=DIR           where the nodes' data goes
@@ -47,11 +51,11 @@ const args = new Arguments(USAGE, {
   conc: '1,256,1000,10000',
   conns: '1',
   values: '64',
-  secs: '2',
+  rates: '',
+  ...METHOD_OPTIONS,
   warm: '1',
-  heat: '3',
-  rounds: '6',
-  clusters: '3',
+  rounds: '10',
+  clusters: '10',
   'log-ahead': '256',
   whole: '',
   data: '',
@@ -65,7 +69,7 @@ if (unknown !== undefined) {
 }
 
 const OURS = 'now';
-const heatS = args.number('heat');
+const method = new SteadyState(args);
 /** The checkout in which this file was built: dist/bench is two directories below it. */
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const directory = scratchDirectory(args.text('data'));
@@ -82,28 +86,42 @@ const shapes = args.numbers('conc', 1).flatMap((outstanding) =>
       args.numbers('values', 12).map((valueBytes) => ({ outstanding, connections, valueBytes })),
     ),
 );
+const rates = args.text('rates') === '' ? [0] : args.numbers('rates', 1);
 const loads = (args.list('ops') as Operation[]).flatMap((operation) =>
-  shapes.map((shape) => ({ operation, ...shape })),
+  shapes.flatMap((shape) => rates.map((ratePerS) => ({ operation, ratePerS, ...shape }))),
 );
 const warmS = args.number('warm');
-const measureS = args.number('secs', 0.01);
 const logAheadMb = args.number('log-ahead');
-const rounds = args.number('rounds', 1);
+const { rounds } = method;
 const pairs = Math.min(rounds, args.number('clusters', 1));
-const progress = new Progress(30 + pairs * 2 * heatS + rounds * loads.length * 2 * (warmS + measureS));
 const points: Point[] = [];
+/** For each load, the results of each pair of clusters. */
+const results = loads.map((): PairedPoints[] => []);
 
 if (!isBuilt) {
-  progress.step(`building ${commit}`, 30);
+  process.stderr.write(`building ${commit}\n`);
   process.on('exit', removeTree);
   build();
 }
 if (args.flag('whole')) await runWhole();
 else await runNodes();
-progress.end();
-if (!args.flag('json')) {
-  const shown = medians(points);
-  process.stdout.write(`${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${hardware()}\n`);
+for (const [i, own] of results.entries())
+  for (const [name, side] of [
+    [commit, 'theirs'],
+    [OURS, 'ours'],
+  ] as const)
+    method.checkDrift(
+      { load: nameOf(loads[i]!), ...POINT_SPEED },
+      name,
+      own.flatMap((pair) => pair[side]),
+    );
+if (!args.flag('json'))
+  process.stdout.write(
+    `${throughputTable(medians(points))}\n\n${verdictTable(results)}\n\n${method.summary()}\n`,
+  );
+
+function nameOf({ operation, outstanding, ratePerS }: (typeof loads)[number]): string {
+  return `${operation}, ${ratePerS > 0 ? `${ratePerS}/s` : `${outstanding} outstanding`}`;
 }
 
 function build(): void {
@@ -131,7 +149,6 @@ async function runNodes(): Promise<void> {
  */
 async function runPair(name: string, loaders: Loaders, from: number, to: number): Promise<void> {
   const disk = new DiskCounters(directory);
-  progress.step(`${name}: starting and heating both`, 2 * heatS);
   await using theirs = await Cluster.start({
     nodes: 3,
     directory: path.join(directory, name, 'theirs'),
@@ -144,49 +161,57 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
     command: COMMAND,
     logAheadMb,
   });
-  for (const cluster of [theirs, ours]) {
-    await heat(cluster, loaders, heatS);
-    // Each operation has code of its own, which V8 would otherwise compile during the first round.
-    for (const [operation, load] of new Map(loads.map((one) => [one.operation, one])))
-      if (operation !== 'push')
-        await measure(cluster, loaders, disk, `heat-${operation}`, {
-          ...load,
-          ratePerS: 0,
-          warmS,
-          measureS: warmS,
-        });
-  }
-  const sides = [
-    [commit, theirs],
-    [OURS, ours],
+  const systems = [
+    { name: commit, cluster: theirs },
+    { name: OURS, cluster: ours },
   ] as const;
-  for (let round = from; round < to; round++) {
-    for (const [i, load] of loads.entries()) {
-      const spec = { ratePerS: 0, warmS, measureS, ...load } as const;
-      // The order changes from round to round.
-      for (const [peer, cluster] of round % 2 === 0 ? sides : sides.toReversed()) {
-        progress.step(`${peer}, ${load.outstanding} outstanding`, warmS + measureS);
-        await disk.settled();
-        add({ ...(await measure(cluster, loaders, disk, `compare-${round}-${i}`, spec)), peer });
-      }
-    }
+  let turn = 0;
+  for (const [i, load] of loads.entries()) {
+    const samples = await method.sample(
+      {
+        load: `${nameOf(load)}, ${name}`,
+        systems,
+        ...POINT_SPEED,
+        async measure({ name: peer, cluster }, measureS) {
+          await disk.settled();
+          const spec = { ...load, warmS, measureS };
+          return { ...(await measure(cluster, loaders, disk, `compare-${turn++}`, spec)), peer };
+        },
+        onSample: add,
+      },
+      from,
+      to,
+    );
+    results[i]!.push({ theirs: samples.get(systems[0])!, ours: samples.get(systems[1])! });
   }
 }
 
+/** Each round starts new clusters, so it is an independent observation. */
 async function runWhole(): Promise<void> {
-  const flags = (['ops', 'conc', 'conns', 'values', 'secs', 'warm'] as const).map(
+  const flags = (['ops', 'conc', 'conns', 'values', 'rates', 'secs', 'warm', 'heat'] as const).map(
     (name) => `--${name}=${args.text(name)}`,
   );
-  for (let i = 0; i < rounds; i++) {
-    for (const [peer, checkout] of [
-      [commit, tree],
-      [OURS, root],
-    ] as const) {
-      progress.step(peer, loads.length * (warmS + measureS));
-      const program = path.join(checkout, 'dist', 'bench', 'throughput.js');
-      for (const line of (await output(program, [...flags, '--json'])).split('\n')) {
-        if (line.startsWith('{')) add({ ...(JSON.parse(line) as Point), peer });
-      }
+  const runOnce = async (peer: string, checkout: string): Promise<Point[]> => {
+    process.stderr.write(`measuring ${peer}\n`);
+    const program = path.join(checkout, 'dist', 'bench', 'throughput.js');
+    const lines = (await output(program, [...flags, '--rounds=1', '--json'])).split('\n');
+    const found = lines
+      .filter((line) => line.startsWith('{'))
+      .map((line): Point => ({ ...(JSON.parse(line) as Point), peer }));
+    for (const point of found) add(point);
+    return found;
+  };
+  for (let round = 0; round < rounds; round++) {
+    const theirs = await runOnce(commit, tree);
+    const ours = await runOnce(OURS, root);
+    for (const [i, load] of loads.entries()) {
+      const matches = (point: Point): boolean =>
+        point.op === load.operation &&
+        point.concurrency === load.outstanding &&
+        point.connections === load.connections &&
+        point.value_bytes === load.valueBytes &&
+        (point.rate ?? 0) === load.ratePerS;
+      results[i]!.push({ theirs: theirs.filter(matches), ours: ours.filter(matches) });
     }
   }
 }
@@ -194,7 +219,8 @@ async function runWhole(): Promise<void> {
 function add(point: Point): void {
   points.push(point);
   if (args.flag('json')) process.stdout.write(`${JSON.stringify(point)}\n`);
-  for (const fault of point.faults) progress.say(`${point.peer}, ${point.concurrency} outstanding: ${fault}`);
+  for (const fault of point.faults)
+    process.stderr.write(`${point.peer}, ${point.concurrency} outstanding: ${fault}\n`);
   if (point.faults.length > 0) process.exitCode = 1;
 }
 

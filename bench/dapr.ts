@@ -12,8 +12,9 @@ import { PeerProcess } from './peers/peer-process.ts';
 import { startRedisState, type StateSystem } from './peers/stores/redis-state.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { median } from './support/report/medians.ts';
-import { grouped, hardware } from './support/report/report.ts';
+import { closedLoop, LOOP_SPEED } from './support/method/closed-loop.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
+import { comparisonTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 import { until } from './support/until.ts';
 
@@ -23,8 +24,7 @@ npm run bench -- dapr [options]
   --calls=1,64         calls under way at a time
   --value=100          bytes of a value
   --keys=10000         number of keys
-  --secs=3             seconds for each figure
-  --rounds=3           turns; the table shows medians
+${METHOD_USAGE}
   --log-ahead=512      MiB of room that the nodes make ready ahead of their logs
   --data=DIR           where all data goes
 `;
@@ -33,40 +33,37 @@ const args = new Arguments(USAGE, {
   calls: '1,64',
   value: '100',
   keys: '10000',
-  secs: '3',
-  rounds: '3',
+  ...METHOD_OPTIONS,
   'log-ahead': '512',
   data: '',
 });
 const COMMAND = path.resolve(import.meta.dirname, '../bin/cordwood.js');
 const directory = scratchDirectory(args.text('data'));
 const systems: StateSystem[] = [];
-const figures = new Map<string, { readonly set: number[]; readonly get: number[] }>();
+const method = new SteadyState(args);
 try {
   systems.push(await ours());
   const redis = present(await startRedisState(path.join(directory, 'redis')));
   if (redis !== null) systems.push(redis);
   const value = 'x'.repeat(args.number('value'));
-  for (let round = 0; round <= args.number('rounds', 1); round++) {
-    for (const calls of args.numbers('calls', 1)) {
-      for (const system of systems) {
-        const set = await rate(calls, (key) => system.set(key, value));
-        const get = await rate(calls, (key) => system.get(key));
-        // The first round is only a warm-up.
-        if (round === 0) continue;
-        const row = `| ${system.name} | ${calls} |`;
-        const own = figures.get(row) ?? { set: [], get: [] };
-        figures.set(row, own);
-        own.set.push(set);
-        own.get.push(get);
-      }
+  const keys = args.number('keys', 1);
+  const randomKey = (): string => `app||${Math.floor(Math.random() * keys)}`;
+  const operations = {
+    set: (system: StateSystem) => system.set(randomKey(), value),
+    get: (system: StateSystem) => system.get(randomKey()),
+  };
+  for (const calls of args.numbers('calls', 1))
+    for (const [name, call] of Object.entries(operations)) {
+      const load = `${name}/s, ${calls} at a time`;
+      const samples = await method.compare({
+        load,
+        systems,
+        measure: (system, seconds) => closedLoop(calls, seconds, () => call(system)),
+        ...LOOP_SPEED,
+      });
+      process.stdout.write(`${comparisonTable(samples, [{ title: load, of: LOOP_SPEED.speedOf }])}\n\n`);
     }
-  }
-  process.stdout.write(
-    `${hardware()}\n\n| state store | calls at a time | set/s | get/s |\n|---|---|---|---|\n`,
-  );
-  for (const [row, { set, get }] of figures)
-    process.stdout.write(`${row} ${grouped(median(set))} | ${grouped(median(get))} |\n`);
+  process.stdout.write(`${method.summary()}\n`);
 } finally {
   for (const system of systems) await system.stop();
 }
@@ -113,17 +110,4 @@ async function ours(): Promise<StateSystem> {
       await cluster.stop();
     },
   };
-}
-
-/** Measures calls per second, with a random key for each. */
-async function rate(atATime: number, call: (key: string) => Promise<unknown>): Promise<number> {
-  const startMs = performance.now();
-  const endMs = startMs + args.number('secs', 0.01) * 1000;
-  const keys = args.number('keys', 1);
-  let calls = 0;
-  const repeat = async (): Promise<void> => {
-    for (; performance.now() < endMs; calls++) await call(`app||${Math.floor(Math.random() * keys)}`);
-  };
-  await Promise.all(Array.from({ length: atATime }, repeat));
-  return (calls / (performance.now() - startMs)) * 1000;
 }

@@ -17,11 +17,12 @@ import type { Operation } from './support/load/load-job.ts';
 import { freePorts } from '../bin/bench/free-ports.ts';
 import { Histogram } from '../bin/bench/histogram.ts';
 import { LOAD_FLAGS } from './support/load/loaders.ts';
-import { type Point, round } from './support/load/measure.ts';
+import { type Point, type PointSpec, round } from './support/load/measure.ts';
 import { medians } from './support/report/medians.ts';
 import { resetPeak, sumCpuMs, usageOf } from './support/probes/process-usage.ts';
-import { Progress } from './support/report/progress.ts';
-import { hardware, ratioTable, throughputTable } from './support/report/report.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
+import { POINT_SPEED } from './support/method/point-speed.ts';
+import { ratioTable, throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 import { roomAhead } from './support/room-ahead.ts';
 import { until } from './support/until.ts';
@@ -33,10 +34,9 @@ npm run bench -- embedded [options]
   --ops=push,many          a call for each command, or one for up to 1,000 (\`pushMany\`, \`sendMany\`)
   --conc=1,256,1000,10000  pushes under way at any time
   --values=64              bytes of a value
-  --secs=3 --warm=1        seconds measured, and before that
-  --rounds=1               passes over all of it; the table shows medians
+${METHOD_USAGE}
+  --warm=1                 seconds of load before each window
   --nodes=3                processes
-  --heat=4                 seconds under load before that, as a node is judged by how it runs
   --log-ahead=512          MiB of room made ready ahead of each node's log before anything is measured
   --beside=libraft,hashicorp   who takes turns with it, as far as they are installed; none: nobody
   --data=DIR               where the nodes' data goes
@@ -48,11 +48,9 @@ const args = new Arguments(USAGE, {
   ops: 'push,many',
   conc: '1,256,1000,10000',
   values: '64',
-  secs: '3',
+  ...METHOD_OPTIONS,
   warm: '1',
-  rounds: '1',
   nodes: '3',
-  heat: '4',
   'log-ahead': '512',
   beside: 'libraft,hashicorp',
   data: '',
@@ -136,11 +134,9 @@ const loads = args
           .map((outstanding) => ({ operation: operation as Operation, valueBytes, outstanding })),
       ),
   );
-const seconds = args.number('warm') + args.number('secs', 0.01);
-const rounds = args.number('rounds', 1);
+const method = new SteadyState(args);
 const others = await beside();
 const aheadMb = args.number('log-ahead');
-const progress = new Progress(loads.length * rounds * seconds * (others.length + 1) + args.number('heat'));
 await Promise.all(
   members.map((member, i) =>
     member.ask('started', {
@@ -155,53 +151,35 @@ await Promise.all(
 );
 for (let id = 1; id <= nodes; id++) await roomAhead(path.join(directory, `node-${id}`), aheadMb);
 let worker = 0;
-await heat(args.number('heat'));
-for (let i = 0; i < loads.length * rounds; i++) {
-  const load = loads[i % loads.length]!;
-  const { operation, valueBytes, outstanding } = load;
-  progress.step(`${outstanding} outstanding`, seconds);
-  await disk.settled();
-  told(await measureOne(await leading(), operation, valueBytes, outstanding));
-  const [warmS, measureS] = [args.number('warm'), args.number('secs', 0.01)];
-  for (const other of others) {
-    progress.step(`${other.name}, ${outstanding} outstanding`, seconds);
-    await disk.settled();
-    told(await other.measure({ ...load, connections: 0, ratePerS: 0, warmS, measureS }));
-  }
-}
+const ours: Pick<Contestant, 'name' | 'measure'> = {
+  name: OURS,
+  measure: async (spec) => measureOne(await leading(), spec),
+};
+for (const load of loads)
+  await method.compare({
+    load: `${load.operation}, ${load.outstanding} outstanding`,
+    systems: [ours, ...others],
+    ...POINT_SPEED,
+    async measure(system, measureS) {
+      await disk.settled();
+      return system.measure({ ...load, connections: 0, ratePerS: 0, warmS: args.number('warm'), measureS });
+    },
+    onSample(point) {
+      points.push(point);
+      if (asJson) process.stdout.write(`${JSON.stringify(point)}\n`);
+    },
+  });
 await Promise.all(others.map((other) => other.stop()));
 await Promise.all(members.map((member) => member.end()));
-progress.end();
 if (!asJson) {
   const shown = medians(points);
   const terms = others.map(({ name, terms }) => `${name}: ${terms}\n`).join('');
   const ratios = others.length === 0 ? '' : `${ratioTable(shown, OURS)}\n\n${terms}\n`;
   process.stdout.write(
-    `${throughputTable(shown)}\n\n${ratios}The leader's CPU includes the load's. ${hardware()}\n`,
+    `${throughputTable(shown)}\n\n${ratios}The leader's CPU includes the load's.\n${method.summary()}\n`,
   );
 }
 if (points.some(({ faults }) => faults.length > 0)) process.exitCode = 1;
-
-/**
- * V8 compiles code that has run often, and uses all memory of its young generation only after a while with many calls
- * in flight. Code that runs once for each batch needs many small batches.
- */
-async function heat(seconds: number): Promise<void> {
-  if (seconds === 0) return;
-  for (const outstanding of [10_000, 1, 256]) {
-    progress.step(`warming up, ${outstanding} outstanding`, seconds / 3);
-    await measureOne(await leading(), loads[0]!.operation, 64, outstanding, {
-      warm: 0,
-      measured: seconds / 3,
-    });
-  }
-}
-
-function told(point: Point | null): void {
-  if (point === null) return;
-  points.push(point);
-  if (asJson) process.stdout.write(`${JSON.stringify(point)}\n`);
-}
 
 async function beside(): Promise<Contestant[]> {
   if (args.text('peer-name') !== '') return [];
@@ -220,13 +198,8 @@ function leading(): Promise<Member> {
   return until(() => members.find(({ leads }) => leads), START_TIMEOUT_MS, 'no leader');
 }
 
-async function measureOne(
-  leader: Member,
-  operation: Operation,
-  valueBytes: number,
-  outstanding: number,
-  seconds = { warm: args.number('warm'), measured: args.number('secs', 0.01) },
-): Promise<Point> {
+async function measureOne(leader: Member, spec: PointSpec): Promise<Point> {
+  const { operation, valueBytes, outstanding } = spec;
   const pids = members.map(({ pid }) => pid);
   const at = members.indexOf(leader);
   let before = usageOf(pids);
@@ -244,8 +217,8 @@ async function measureOne(
         outstanding,
         valueBytes,
         ratePerS: 0,
-        warmMs: seconds.warm * 1000,
-        measureMs: seconds.measured * 1000,
+        warmMs: spec.warmS * 1000,
+        measureMs: spec.measureS * 1000,
       },
     },
     (message) => {
@@ -272,6 +245,7 @@ async function measureOne(
     connections: 0,
     value_bytes: valueBytes,
     ops_per_s: Math.round((result.operations / result.elapsedMs) * 1000),
+    drift: round(result.drift, 3),
     p50_ms: round(latencies.percentile(0.5), 3),
     p99_ms: round(latencies.percentile(0.99), 3),
     p999_ms: round(latencies.percentile(0.999), 3),

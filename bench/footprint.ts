@@ -5,8 +5,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Arguments } from './support/arguments.ts';
-import { median } from './support/report/medians.ts';
-import { hardware, table } from './support/report/report.ts';
+import { hardware, spread, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -55,7 +54,7 @@ for (const [label, dist] of builds) {
 const rounds = Array.from({ length: args.number('rounds', 1) }, () => [...programs.values()].map(run));
 const rows = [...programs.keys()].map((name, row) => [
   name,
-  ...[0, 1, 2].map((column) => median(rounds.map((round) => round[row]![column]!)).toFixed(0)),
+  ...[0, 1, 2].map((column) => spread(rounds.map((round) => round[row]![column]!))),
 ]);
 process.stdout.write(`${table(['', 'CPU ms', 'elapsed ms', 'resident MB'], rows, 1)}\n\n${hardware()}\n`);
 

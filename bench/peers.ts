@@ -15,10 +15,11 @@ import { Cluster } from './support/cluster.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
 import type { Operation } from './support/load/load-job.ts';
 import { Loaders } from './support/load/loaders.ts';
-import { heat, measure, type Point, type PointSpec } from './support/load/measure.ts';
+import { measure, type Point, type PointSpec } from './support/load/measure.ts';
 import { medians } from './support/report/medians.ts';
-import { Progress } from './support/report/progress.ts';
-import { hardware, ratioTable, throughputTable } from './support/report/report.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
+import { POINT_SPEED } from './support/method/point-speed.ts';
+import { ratioTable, throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -31,10 +32,9 @@ npm run bench -- peers [options]
                        top (etcd: linearizable get; Redis: LINDEX);
                        beside etcd alone: put, get
   --values=64          bytes of a value
-  --secs=2 --warm=1    seconds measured, and before that
-  --heat=3             seconds under load before all that
+${METHOD_USAGE}
+  --warm=1             seconds of load before each window
   --log-ahead=512      MiB of room that Cordwood's nodes make ready ahead of their logs; 0: their default
-  --rounds=5           turns; the tables show medians
   --data=DIR           where all data goes
   --json               a line of JSON for each point in place of the tables
 `;
@@ -44,16 +44,15 @@ const args = new Arguments(USAGE, {
   loads: '1x1,256x1,256x16,256x256,1000x1,10000x1',
   ops: 'push',
   values: '64',
-  secs: '2',
+  ...METHOD_OPTIONS,
   warm: '1',
-  heat: '3',
   'log-ahead': '512',
-  rounds: '5',
   data: '',
   json: '',
 });
 const OURS = 'cordwood';
 
+const method = new SteadyState(args);
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
 const specs: PointSpec[] = args.list('ops').flatMap((operation) =>
@@ -67,7 +66,7 @@ const specs: PointSpec[] = args.list('ops').flatMap((operation) =>
         valueBytes,
         ratePerS: 0,
         warmS: args.number('warm'),
-        measureS: args.number('secs', 0.01),
+        measureS: method.seconds,
       };
     }),
   ),
@@ -80,26 +79,26 @@ try {
     if (contestant !== null) contestants.push(contestant);
   }
   contestants.push(await ours());
-  const rounds = args.number('rounds', 1);
-  const seconds = args.number('warm') + args.number('secs', 0.01);
-  const progress = new Progress(rounds * specs.length * contestants.length * seconds);
-  for (let round = 0; round < rounds; round++) {
-    for (const spec of specs) {
-      for (const contestant of contestants) {
-        progress.step(`${contestant.name}, ${spec.outstanding} outstanding on ${spec.connections}`, seconds);
+  for (const spec of specs)
+    await method.compare({
+      load: `${spec.operation}, ${spec.outstanding} outstanding on ${spec.connections}`,
+      systems: contestants,
+      ...POINT_SPEED,
+      async measure(contestant, measureS) {
         // The loads for the other systems always send everything together that is ready.
-        const isMany = spec.operation === 'many' && contestant.name !== OURS;
-        const found = await contestant.measure(isMany ? { ...spec, operation: 'push' } : spec);
-        if (found === null) continue;
-        const point = { ...found, op: spec.operation };
+        const operation = spec.operation === 'many' && contestant.name !== OURS ? 'push' : spec.operation;
+        const found = await contestant.measure({ ...spec, operation, measureS });
+        for (const fault of found?.faults ?? []) {
+          process.stderr.write(`${contestant.name}: ${fault}\n`);
+          process.exitCode = 1;
+        }
+        return found && { ...found, op: spec.operation };
+      },
+      onSample(point: Point) {
         points.push(point);
         if (args.flag('json')) process.stdout.write(`${JSON.stringify(point)}\n`);
-        for (const fault of point.faults) progress.say(`${point.peer}: ${fault}`);
-        if (point.faults.length > 0) process.exitCode = 1;
-      }
-    }
-  }
-  progress.end();
+      },
+    });
 } finally {
   await Promise.all(contestants.map((contestant) => contestant.stop()));
 }
@@ -107,7 +106,7 @@ if (!args.flag('json')) {
   const shown = medians(points);
   const terms = contestants.map(({ name, terms }) => `${name}: ${terms}`).join('\n');
   process.stdout.write(
-    `${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${terms}\n\n${hardware()}\n`,
+    `${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${terms}\n\n${method.summary()}\n`,
   );
 }
 
@@ -149,7 +148,6 @@ async function ours(): Promise<Contestant> {
     logAheadMb: args.number('log-ahead'),
   });
   const loaders = new Loaders(1);
-  await heat(cluster, loaders, args.number('heat'));
   let turn = 0;
   return {
     name: OURS,

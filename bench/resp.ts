@@ -8,17 +8,16 @@ import { Cluster } from './support/cluster.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
 import { freePorts } from '../bin/bench/free-ports.ts';
 import { Loaders } from './support/load/loaders.ts';
-import { heat, measure } from './support/load/measure.ts';
-import { median } from './support/report/medians.ts';
-import { hardware, table } from './support/report/report.ts';
+import { measure } from './support/load/measure.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
+import { comparisonTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
 npm run bench -- resp [options]
 
   --loads=1x1,1x256,16x64,4x1000   connections x pipelined commands of each
-  --secs=2               about how long each figure is measured
-  --rounds=5             turns; the table shows medians
+${METHOD_USAGE}
   --nodes=3              nodes of the cluster
   --profile=DIR          CPU profiles of the nodes
   --log-ahead=512        MiB that the nodes preallocate for their logs
@@ -27,14 +26,22 @@ npm run bench -- resp [options]
 
 const args = new Arguments(USAGE, {
   loads: '1x1,1x256,16x64,4x1000',
-  secs: '2',
-  rounds: '5',
+  ...METHOD_OPTIONS,
   nodes: '3',
   profile: '',
   'log-ahead': '512',
   data: '',
 });
 const VALUE_BYTES = 64;
+/** `redis-benchmark` takes a number of requests instead of a duration. Its first run assumes this rate. */
+const FIRST_GUESS_PER_S = 1000;
+const method = new SteadyState(args);
+
+interface System {
+  readonly name: string;
+  /** Resolves to the pushes per second in a window. */
+  rate(seconds: number): Promise<number>;
+}
 
 const [benchmark, redisServer] = [installed('redis-benchmark'), installed('redis-server')];
 if (benchmark === null || redisServer === null)
@@ -59,19 +66,15 @@ const redis = new PeerProcess(
 );
 try {
   await redis.listens(redisPort);
-  await heat(cluster, loaders, 3);
-  const rows: string[][] = [];
-  for (const load of args.list('loads')) rows.push([load, ...(await compare(load))]);
-  const heads = ['load', 'binary', 'RESP', 'Redis', 'RESP/binary', 'RESP/Redis'];
-  process.stdout.write(`${table(heads, rows)}\n\n${hardware()}\n`);
+  for (const load of args.list('loads')) process.stdout.write(`${await compare(load)}\n\n`);
+  process.stdout.write(`${method.summary()}\n`);
 } finally {
   await redis.kill();
 }
 
-async function compare(load: string): Promise<string[]> {
+async function compare(load: string): Promise<string> {
   const [connections, pipelined] = load.split('x').map(Number) as [number, number];
   const outstanding = connections * pipelined;
-  const measureS = args.number('secs');
   const spec = {
     operation: 'push',
     outstanding,
@@ -79,34 +82,44 @@ async function compare(load: string): Promise<string[]> {
     valueBytes: VALUE_BYTES,
     ratePerS: 0,
     warmS: 0.3,
-    measureS,
   } as const;
-  const figures: [number[], number[], number[]] = [[], [], []];
-  // The first round only warms up.
-  for (let round = 0; round <= args.number('rounds', 1); round++) {
-    const own = (await measure(cluster, loaders, disk, 'bench', spec)).ops_per_s;
-    const options = [
-      '-c',
-      connections,
-      '-P',
-      pipelined,
-      '-n',
-      Math.ceil(own * measureS),
-      '-d',
-      VALUE_BYTES,
-    ].map(String);
-    const resp = await pushesPerSecond((await cluster.leader()).address.split(':')[1]!, options);
-    await client.drop('mylist');
-    const ofRedis = await pushesPerSecond(String(redisPort), options);
-    await promisify(execFile)(benchmark!, ['-p', String(redisPort), '-c', '1', '-n', '1', 'del', 'mylist']);
-    if (round > 0) [own, resp, ofRedis].forEach((figure, i) => figures[i]!.push(figure));
-  }
-  const [own, resp, ofRedis] = figures.map(median) as [number, number, number];
-  return [
-    ...[own, resp, ofRedis].map((figure) => figure.toFixed(0)),
-    (resp / own).toFixed(2),
-    (resp / ofRedis).toFixed(2),
+  const overResp = (name: string, port: () => Promise<string>, clear: () => Promise<unknown>): System => {
+    let ratePerS = FIRST_GUESS_PER_S;
+    return {
+      name,
+      async rate(seconds) {
+        const requests = Math.max(outstanding, Math.ceil(ratePerS * seconds));
+        const options = ['-c', connections, '-P', pipelined, '-n', requests, '-d', VALUE_BYTES].map(String);
+        ratePerS = await pushesPerSecond(await port(), options);
+        await clear();
+        return ratePerS;
+      },
+    };
+  };
+  const systems: System[] = [
+    overResp(
+      'Redis',
+      () => Promise.resolve(String(redisPort)),
+      () => promisify(execFile)(benchmark!, ['-p', String(redisPort), '-c', '1', '-n', '1', 'del', 'mylist']),
+    ),
+    overResp(
+      'Cordwood, RESP',
+      async () => (await cluster.leader()).address.split(':')[1]!,
+      () => client.drop('mylist'),
+    ),
+    {
+      name: 'Cordwood, binary',
+      rate: async (measureS) =>
+        (await measure(cluster, loaders, disk, 'bench', { ...spec, measureS })).ops_per_s,
+    },
   ];
+  const samples = await method.compare<System, number>({
+    load,
+    systems,
+    measure: (system, seconds) => system.rate(seconds),
+    speedOf: (rate) => rate,
+  });
+  return comparisonTable(samples, [{ title: `pushes/s, ${load}`, of: (rate) => rate }]);
 }
 
 async function pushesPerSecond(port: string, options: readonly string[]): Promise<number> {

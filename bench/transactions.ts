@@ -10,8 +10,9 @@ import { NOT_INSTALLED, npmPeer } from './peers/npm-peer.ts';
 import { startPostgres } from './peers/stores/postgres.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { median } from './support/report/medians.ts';
-import { grouped, hardware } from './support/report/report.ts';
+import { closedLoop, LOOP_SPEED } from './support/method/closed-loop.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
+import { comparisonTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -19,8 +20,7 @@ npm run bench -- transactions [options]
 
   --callers=100        orders under way at a time
   --items=100          items that the callers share out; 1: all contend for one key
-  --secs=2             seconds for each figure
-  --rounds=5           turns after one for warming up; the table shows medians
+${METHOD_USAGE}
   --log-ahead=256      MiB that the nodes preallocate for their logs
   --data=DIR           where all data goes
 
@@ -30,8 +30,7 @@ PostgreSQL takes part if it is installed, and only after: npm ci --prefix bench/
 const args = new Arguments(USAGE, {
   callers: '100',
   items: '100',
-  secs: '2',
-  rounds: '5',
+  ...METHOD_OPTIONS,
   'log-ahead': '256',
   data: '',
 });
@@ -57,32 +56,33 @@ interface PgPool extends Pick<PgClient, 'query'> {
   end(): Promise<void>;
 }
 
-const shops = new Map<Shop, { orders: number; rates: number[] }>();
+const method = new SteadyState(args);
+const callers = args.number('callers', 1);
+/** The number of orders that each shop has taken. */
+const shops = new Map<Shop, number>();
 try {
   for (const start of [postgres, cordwood]) {
     const shop = present(await start());
-    if (shop !== null) shops.set(shop, { orders: 0, rates: [] });
+    if (shop !== null) shops.set(shop, 0);
   }
-  for (let round = 0; round <= args.number('rounds', 1); round++) {
-    for (const [shop, figures] of shops) {
-      const [before, startMs] = [figures.orders, performance.now()];
-      const caller = async (_: unknown, i: number): Promise<void> => {
-        while (performance.now() < startMs + args.number('secs', 0.01) * 1000)
-          await shop.order(i % ITEMS, figures.orders++);
-      };
-      await Promise.all(Array.from({ length: args.number('callers', 1) }, caller));
-      if (round > 0) figures.rates.push(((figures.orders - before) * 1000) / (performance.now() - startMs));
-    }
-  }
-  process.stdout.write(`${hardware()}\n\n| system | orders/s | compared with the first |\n|---|---|---|\n`);
-  let first: number | undefined;
-  for (const [shop, { orders, rates }] of shops) {
+  const order = (shop: Shop, caller: number): Promise<void> => {
+    const id = shops.get(shop)!;
+    shops.set(shop, id + 1);
+    return shop.order(caller % ITEMS, id);
+  };
+  const samples = await method.compare({
+    load: `${callers} callers`,
+    systems: [...shops.keys()],
+    measure: (shop, seconds) => closedLoop(callers, seconds, (caller) => order(shop, caller)),
+    ...LOOP_SPEED,
+  });
+  for (const [shop, orders] of shops) {
     const sold = await shop.sold();
     if (sold !== orders)
       throw new Error(`${shop.name} has taken ${orders} orders, and its stock fell by ${sold}`);
-    const rate = median(rates);
-    process.stdout.write(`| ${shop.name} | ${grouped(rate)} | ${(rate / (first ??= rate)).toFixed(2)} |\n`);
   }
+  const rates = comparisonTable(samples, [{ title: 'orders/s', of: ({ ratePerS }) => ratePerS }]);
+  process.stdout.write(`${rates}\n\n${method.summary()}\n`);
 } finally {
   for (const shop of shops.keys()) await shop.stop();
 }

@@ -1,15 +1,17 @@
 /** `npm run bench -- web`: an ordinary web app on three embedded nodes, beside the same app on one default Redis. */
 import path from 'node:path';
 import { NOT_INSTALLED, npmPeer } from './peers/npm-peer.ts';
-import { installed, PeerProcess } from './peers/peer-process.ts';
+import { installed, ON_ONE_HOST, PeerProcess } from './peers/peer-process.ts';
 import { Arguments } from './support/arguments.ts';
 import { freePorts } from '../bin/bench/free-ports.ts';
-import { median } from './support/report/medians.ts';
-import { grouped, hardware, table } from './support/report/report.ts';
+import { LOOP_SPEED } from './support/method/closed-loop.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
+import { comparisonTable, fixed } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 import { compareBroadcasts } from './web/broadcasts.ts';
-import type { Wiring } from './web/replica.ts';
-import { type LoadResult, WebApp } from './web/web-app.ts';
+import type { Location, Wiring } from './web/replica.ts';
+import { WebApp, type WebSample } from './web/web-app.ts';
+import { enterNamespace, makeZones, measureTripMs } from './zones/network.ts';
 
 const WIRINGS: readonly Wiring[] = ['redis', 'default', 'recommended', 'stale-sessions', 'memory'];
 const USAGE = `
@@ -18,9 +20,10 @@ npm run bench -- web [options]
   --parts=requests,broadcasts
   --wirings=${WIRINGS.join()}
                          the stores of the requests; "memory" is unshared, and shows the upper limit
-  --secs=0.7             how long each figure is measured
-  --rounds=5             interleaved rounds; the tables show medians, and ratios to Redis
-  --heat=10              seconds of warm-up for each wiring
+  --conc=48,1            requests in flight
+  --trip-ms=0            added to each round trip between two nodes, and between a replica and Redis. This needs
+                         what \`zones\` needs, and applies to the requests only
+${METHOD_USAGE}
   --profile=DIR          CPU profiles of the replicas
   --data=DIR             where the data goes
 `;
@@ -28,16 +31,23 @@ npm run bench -- web [options]
 const args = new Arguments(USAGE, {
   parts: 'requests,broadcasts',
   wirings: WIRINGS.join(),
-  secs: '0.7',
-  rounds: '5',
-  heat: '10',
+  conc: '48,1',
+  'trip-ms': '0',
+  ...METHOD_OPTIONS,
   profile: '',
   data: '',
 });
-const CONCURRENCY = 48;
+const method = new SteadyState(args);
+const tripMs = args.number('trip-ms');
 const parts = chosen('parts', ['requests', 'broadcasts']);
 const wirings = chosen('wirings', WIRINGS);
+if (tripMs > 0 && parts.includes('broadcasts')) {
+  process.stderr.write('--trip-ms needs --parts=requests\n');
+  process.exit(2);
+}
+if (tripMs > 0) await enterNamespace();
 const directory = scratchDirectory(args.text('data'));
+const { peerHost } = tripMs > 0 ? makeZones(directory, tripMs, 0) : ON_ONE_HOST;
 
 const redis = wirings.includes('redis') ? await startRedis() : undefined;
 try {
@@ -47,18 +57,17 @@ try {
       wirings,
       redisUrl: redis?.url,
       directory,
-      rounds: args.number('rounds', 1),
-      seconds: args.number('secs'),
-      // A broadcast runs far less code than a request.
-      warmUpSeconds: args.number('heat') / 3,
+      method,
       profile: args.text('profile'),
     });
     process.stdout.write(`${broadcasts}\n\n`);
   }
-  process.stdout.write(`${hardware()}\n`);
+  if (tripMs > 0) process.stdout.write(`A round trip took ${(await measureTripMs()).toFixed(2)} ms.\n`);
 } finally {
   await redis?.server.kill();
 }
+// The exit also ends the process that delays packets.
+process.stdout.write(`${method.summary()}\n`, () => process.exit());
 
 function chosen<Name extends string>(option: 'parts' | 'wirings', known: readonly Name[]): Name[] {
   const names = args.list(option) as Name[];
@@ -75,9 +84,17 @@ async function startRedis(): Promise<{ server: PeerProcess; url: string } | unde
     return undefined;
   }
   const [port] = (await freePorts(1)) as [number];
-  const server = new PeerProcess(program, ['--port', String(port), '--bind', '127.0.0.1'], directory);
+  // Delayed packets arrive from another loopback address, which protected mode would refuse.
+  const flags = [
+    '--port',
+    String(port),
+    '--bind',
+    '127.0.0.1',
+    ...(tripMs > 0 ? ['--protected-mode', 'no'] : []),
+  ];
+  const server = new PeerProcess(program, flags, directory);
   await server.listens(port);
-  return { server, url: `redis://127.0.0.1:${port}` };
+  return { server, url: `redis://${peerHost}:${port}` };
 }
 
 async function compareRequests(): Promise<string> {
@@ -85,43 +102,47 @@ async function compareRequests(): Promise<string> {
   const apps: WebApp[] = [];
   try {
     for (const wiring of wirings) {
-      const location = wiring === 'redis' ? redis?.url : path.join(directory, wiring);
-      if (location === undefined) continue;
+      if (wiring === 'redis' && redis === undefined) continue;
       const flags = profile === '' ? [] : ['--cpu-prof', `--cpu-prof-dir=${path.join(profile, wiring)}`];
-      const app = new WebApp(wiring, location, flags);
+      const app = new WebApp(
+        wiring,
+        await locationsOf(wiring),
+        flags,
+        wiring === 'redis' ? [redis!.server.pid] : [],
+      );
       apps.push(app);
       await app.logIn();
-      await app.load(16, args.number('heat'));
     }
-    const rates = await measure(apps, CONCURRENCY, 'requestsPerS');
-    const latencies = await measure(apps, 1, 'p50Ms');
-    return table(
-      ['wiring', `requests/s, ${CONCURRENCY} at once`, 'ratio', 'p50 ms, one at a time', 'ratio'],
-      apps.map(({ wiring }) => [
-        wiring,
-        grouped(rates.get(wiring)!),
-        ratioOf(rates, wiring),
-        latencies.get(wiring)!.toFixed(2),
-        ratioOf(latencies, wiring),
-      ]),
-    );
+    const tables: string[] = [];
+    for (const concurrency of args.numbers('conc', 1)) {
+      const samples = await method.compare<WebApp, WebSample>({
+        load: `${concurrency} in flight`,
+        systems: apps,
+        measure: (app, seconds) => app.load(concurrency, seconds),
+        ...LOOP_SPEED,
+      });
+      tables.push(
+        comparisonTable(samples, [
+          { title: `requests/s, ${concurrency} in flight`, of: ({ ratePerS }) => ratePerS },
+          { title: 'p50 ms', of: ({ p50Ms }) => p50Ms, format: fixed(2) },
+          { title: "servers' CPU µs", of: ({ cpuUs }) => cpuUs },
+        ]),
+      );
+    }
+    return tables.join('\n\n');
   } finally {
     await Promise.all(apps.map((app) => app.stop()));
   }
 }
 
-async function measure(
-  apps: readonly WebApp[],
-  concurrency: number,
-  figure: keyof LoadResult,
-): Promise<Map<string, number>> {
-  const rounds = apps.map((): number[] => []);
-  for (let round = 0; round < args.number('rounds', 1); round++)
-    for (const [i, app] of apps.entries())
-      rounds[i]!.push((await app.load(concurrency, args.number('secs')))[figure]);
-  return new Map(apps.map(({ wiring }, i) => [wiring, median(rounds[i]!)]));
-}
-
-function ratioOf(figures: ReadonlyMap<string, number>, wiring: string): string {
-  return figures.has('redis') ? (figures.get(wiring)! / figures.get('redis')!).toFixed(2) : '';
+/** Returns where each of the three replicas keeps its data. */
+async function locationsOf(wiring: Wiring): Promise<Location[]> {
+  const ports = await freePorts(3);
+  const dataDir = path.join(directory, wiring);
+  if (wiring === 'redis') return ports.map(() => ({ url: redis!.url }));
+  if (tripMs === 0) return ports.map(() => ({ node: { autopilot: true, voters: 3, dataDir } }));
+  const cluster = ports.map((port) => `${peerHost}:${port}`);
+  return ports.map((port, i) => ({
+    node: { id: i + 1, cluster, peerListen: `127.0.0.1:${port}`, dataDir: `${dataDir}-${i + 1}` },
+  }));
 }

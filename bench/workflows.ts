@@ -11,8 +11,10 @@ import { startPostgres } from './peers/stores/postgres.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
 import { sumCpuMs, treeCpuMs, usageOf } from './support/probes/process-usage.ts';
+import { closedLoop, LOOP_SPEED, type LoopSample } from './support/method/closed-loop.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
 import { median } from './support/report/medians.ts';
-import { grouped, hardware } from './support/report/report.ts';
+import { comparisonTable, fixed, grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -20,8 +22,7 @@ npm run bench -- workflows [options]
 
   --parts=speed        speed: beside DBOS; long: the steps of one long run; waiting: the memory of waiting runs
   --runs=100           runs at a time, for the steps a second
-  --secs=2             seconds for each figure
-  --rounds=5           turns after one for warming up; the table shows medians
+${METHOD_USAGE}
   --steps=10000        steps of the long run
   --waiting=1000000    runs that wait, on one node
   --memory=512         MiB that this node may use
@@ -34,8 +35,7 @@ DBOS takes part if PostgreSQL is installed, and only after: npm ci --prefix benc
 const args = new Arguments(USAGE, {
   parts: 'speed',
   runs: '100',
-  secs: '2',
-  rounds: '5',
+  ...METHOD_OPTIONS,
   steps: '10000',
   waiting: '1000000',
   memory: '512',
@@ -56,6 +56,11 @@ interface Engine {
   stop(): Promise<void>;
 }
 
+interface RunSample extends LoopSample {
+  /** For one step. */
+  readonly cpuMs: number;
+}
+
 interface Dbos {
   setConfig(config: object): void;
   registerWorkflow(code: () => Promise<number>, config: object): () => Promise<number>;
@@ -67,68 +72,49 @@ interface Dbos {
 let lastId = 0;
 
 const PARTS: Readonly<Record<string, () => Promise<void>>> = { speed, long, waiting };
-process.stdout.write(`${hardware()}\n`);
+if (args.text('parts') !== 'speed') process.stdout.write(`${hardware()}\n`);
 for (const part of args.text('parts').split(',')) {
   if (!Object.hasOwn(PARTS, part)) throw new Error(`there is no part "${part}"`);
   await PARTS[part]!();
 }
 
 async function speed(): Promise<void> {
-  const engines = new Map<Engine, Record<'rate' | 'cpuMs' | 'runMs', number[]>>();
+  const method = new SteadyState(args);
+  const engines: Engine[] = [];
   try {
     for (const start of [dbos, cordwood]) {
       const engine = present(await start());
-      if (engine !== null) engines.set(engine, { rate: [], cpuMs: [], runMs: [] });
+      if (engine !== null) engines.push(engine);
     }
-    for (let round = 0; round <= args.number('rounds', 1); round++)
-      for (const [engine, figures] of engines) {
-        const [many, one] = [await measure(engine, RUNS), await measure(engine, 1)];
-        if (round === 0) continue;
-        figures.rate.push(many.rate);
-        figures.cpuMs.push(many.cpuMs);
-        figures.runMs.push(one.runMs);
-      }
-    const columns = [
-      `steps/s, ${RUNS} runs at once`,
-      'ratio',
-      'CPU ms for a step',
-      'ms for a run by itself',
-      'ratio',
-    ];
-    process.stdout.write(`\n| system | ${columns.join(' | ')} |\n|---|---|---|---|---|---|\n`);
-    let first: readonly [rate: number, runMs: number] | undefined;
-    for (const [{ name }, figures] of engines) {
-      const [rate, runMs] = [median(figures.rate), median(figures.runMs)];
-      first ??= [rate, runMs];
-      const cells = [grouped(rate), (rate / first[0]).toFixed(1), median(figures.cpuMs).toFixed(3)];
-      process.stdout.write(
-        `| ${name} | ${cells.join(' | ')} | ${runMs.toFixed(1)} | ${(runMs / first[1]).toFixed(2)} |\n`,
-      );
-    }
+    const compare = (callers: number): Promise<Map<Engine, RunSample[]>> =>
+      method.compare<Engine, RunSample>({
+        load: `${callers} at once`,
+        systems: engines,
+        measure: (engine, seconds) => measure(engine, callers, seconds),
+        ...LOOP_SPEED,
+      });
+    const many = comparisonTable(await compare(RUNS), [
+      { title: `steps/s, ${RUNS} runs at once`, of: ({ ratePerS }) => ratePerS },
+      { title: 'CPU ms for a step', of: ({ cpuMs }) => cpuMs, format: fixed(3) },
+    ]);
+    const one = comparisonTable(await compare(1), [
+      { title: 'ms for a run by itself', of: ({ p50Ms }) => p50Ms, format: fixed(1) },
+    ]);
+    process.stdout.write(`${many}\n\n${one}\n\n${method.summary()}\n`);
   } finally {
-    for (const engine of engines.keys()) await engine.stop();
+    for (const engine of engines) await engine.stop();
   }
 }
 
-async function measure(engine: Engine, callers: number): Promise<Record<'rate' | 'cpuMs' | 'runMs', number>> {
+async function measure(engine: Engine, callers: number, seconds: number): Promise<RunSample> {
   const cpuMs = (): number => engine.cpuMs() + ownCpuMs();
-  const [cpuBefore, startMs] = [cpuMs(), performance.now()];
-  const times: number[] = [];
-  const caller = async (): Promise<void> => {
-    do {
-      const beganMs = performance.now();
-      if ((await engine.run(String(++lastId))) !== STEPS.length)
-        throw new Error(`${engine.name} has lost a step`);
-      times.push(performance.now() - beganMs);
-    } while (performance.now() < startMs + args.number('secs', 0.01) * 1000);
+  const cpuBefore = cpuMs();
+  const run = async (): Promise<void> => {
+    if ((await engine.run(String(++lastId))) !== STEPS.length)
+      throw new Error(`${engine.name} has lost a step`);
   };
-  await Promise.all(Array.from({ length: callers }, caller));
-  const steps = times.length * STEPS.length;
-  return {
-    rate: (steps * 1000) / (performance.now() - startMs),
-    cpuMs: (cpuMs() - cpuBefore) / steps,
-    runMs: median(times),
-  };
+  const sample = await closedLoop(callers, seconds, run, STEPS.length);
+  return { ...sample, cpuMs: (cpuMs() - cpuBefore) / sample.operations };
 }
 
 function ownCpuMs(): number {

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ByteWriter, Client, SnapshotView, StateMachine } from '../../lib/engine.ts';
 import { Status } from '../../protocol/constants.ts';
+import { driftDuring } from '../support/method/drift.ts';
 import { Histogram } from '../../bin/bench/histogram.ts';
 import { type LoadJob, type LoadResult, MANY } from '../support/load/load-job.ts';
 import type { LoadEvents } from '../support/load/load.ts';
@@ -59,7 +60,7 @@ export async function runCounting(client: Client, job: LoadJob, events: LoadEven
   events.begin();
   const beganMs = performance.now();
   load.isMeasured = true;
-  await delay(job.measureMs);
+  const drift = await driftDuring(job.measureMs, () => load.operations);
   load.isMeasured = false;
   const elapsedMs = performance.now() - beganMs;
   events.end();
@@ -68,7 +69,7 @@ export async function runCounting(client: Client, job: LoadJob, events: LoadEven
   const pushed = { bits: new Uint32Array(0), size: load.sent };
   return {
     ...{ operations: load.operations, elapsedMs, latencies: latencies.counts, maxMs: latencies.maxMs },
-    ...{ cpuMs: 0, peakRssBytes: 0, missed: 0, error: '' },
+    ...{ drift, cpuMs: 0, peakRssBytes: 0, missed: 0, error: '' },
     ledger: {
       worker: 0,
       made: load.sent,

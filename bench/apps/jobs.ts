@@ -14,8 +14,10 @@ import { loadCheckout, nameOfCheckout } from '../support/checkout.ts';
 import { Cluster } from '../support/cluster.ts';
 import { DiskCounters } from '../support/probes/disk-counters.ts';
 import type { Point } from '../support/load/measure.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from '../support/method/steady-state.ts';
+import { POINT_SPEED } from '../support/method/point-speed.ts';
 import { medians } from '../support/report/medians.ts';
-import { hardware, ratioTable, throughputTable } from '../support/report/report.ts';
+import { ratioTable, throughputTable } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
 import { NumberSet } from '../support/load/values.ts';
@@ -29,9 +31,8 @@ npm run bench -- jobs [options]
   --conns=1            1: producer and worker share a client; 2: each has its own, as with RabbitMQ
   --value=200          bytes of a job
   --groups=0           Cordwood's jobs belong to this many groups
-  --secs=2 --warm=0.5  seconds measured, and before that
-  --heat=5             seconds under load before all that
-  --rounds=5           turns; the table shows medians
+${METHOD_USAGE}
+  --warm=0.5           seconds of load before each window
   --beside=rabbitmq    who takes turns with it: rabbitmq, bullmq, the directory of a built checkout, or none
   --log-ahead=512      MiB of room that the nodes make ready ahead of their logs
   --chart=FILE         draw throughput and latency as SVG
@@ -50,10 +51,8 @@ const args = new Arguments(USAGE, {
   rates: '200',
   conns: '1',
   value: '200',
-  secs: '2',
+  ...METHOD_OPTIONS,
   warm: '0.5',
-  heat: '5',
-  rounds: '5',
   beside: 'rabbitmq',
   'log-ahead': '512',
   chart: '',
@@ -75,6 +74,7 @@ interface Load {
   readonly ratePerS: number;
 }
 
+const method = new SteadyState(args);
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
 const valueBytes = args.number('value', 12);
@@ -97,21 +97,26 @@ try {
         : present(await start(path.join(directory, name)));
     if (other !== null) brokers.push(other);
   }
-  for (const broker of brokers)
-    for (const load of loads) await measure(broker, load, 0, args.number('heat') / loads.length);
-  for (let round = 0; round < args.number('rounds', 1); round++)
-    for (const load of loads)
-      for (const broker of round % 2 === 0 ? brokers : brokers.toReversed()) {
+  for (const load of loads)
+    await method.compare({
+      load: load.ratePerS > 0 ? `${load.ratePerS} jobs/s` : `${load.outstanding} in flight`,
+      systems: brokers,
+      ...POINT_SPEED,
+      async measure(broker, seconds) {
         await disk.settled();
-        points.push(await measure(broker, load, args.number('warm'), args.number('secs', 0.01)));
-        if (args.flag('json')) process.stdout.write(`${JSON.stringify(points.at(-1))}\n`);
-      }
+        return measure(broker, load, args.number('warm'), seconds);
+      },
+      onSample(point) {
+        points.push(point);
+        if (args.flag('json')) process.stdout.write(`${JSON.stringify(point)}\n`);
+      },
+    });
 } finally {
   for (const broker of brokers) await broker.stop();
 }
 const shown = medians(points);
 if (!args.flag('json'))
-  process.stdout.write(`${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${hardware()}\n`);
+  process.stdout.write(`${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${method.summary()}\n`);
 if (args.text('chart') !== '') writeFileSync(args.text('chart'), throughputChart(shown));
 for (const { peer, faults } of shown) for (const fault of faults) process.stderr.write(`${peer}: ${fault}\n`);
 if (shown.some(({ faults }) => faults.length > 0)) process.exitCode = 1;

@@ -14,8 +14,8 @@ import { Cluster } from '../support/cluster.ts';
 import { DiskCounters } from '../support/probes/disk-counters.ts';
 import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
 import { Histogram } from '../../bin/bench/histogram.ts';
-import { median } from '../support/report/medians.ts';
-import { grouped, hardware, table } from '../support/report/report.ts';
+import { METHOD_OPTIONS, SteadyState } from '../support/method/steady-state.ts';
+import { fixed, grouped, spread, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
 import { atRandom, paced } from './paced.ts';
@@ -27,9 +27,9 @@ npm run bench -- latency [options]
   --random             they arrive at random, and are timed from the call; otherwise evenly, and from when they were due
   --keys=200000        keys that they go round; all are written once before
   --value=1000         bytes of a value
-  --secs=45            seconds of a turn
-  --heat=2             seconds of load before the first turn
-  --rounds=5           turns; the table shows medians, and the range of the 99th percentile
+  --secs=45            seconds of a window, which should contain a snapshot; fewer than 5 make the run a smoke test
+  --heat=10            minimum seconds of warm-up, which lasts until the latency stops falling; 0: none
+  --rounds=5           interleaved rounds; fewer make the run a smoke test
   --systems=cordwood,no-snapshots,redis   who takes part; also the directory of a built checkout
   --data=DIR           where all data goes
   --json               a line of JSON for each turn, with the servers' CPU for a put, and the longest latency of each second
@@ -42,9 +42,8 @@ const args = new Arguments(USAGE, {
   random: '',
   keys: '200000',
   value: '1000',
+  ...METHOD_OPTIONS,
   secs: '45',
-  heat: '2',
-  rounds: '5',
   systems: 'cordwood,no-snapshots,redis',
   data: '',
   json: '',
@@ -71,6 +70,7 @@ type Redis = new (
   options: object,
 ) => { set(key: string, value: Buffer): Promise<unknown>; disconnect(): void };
 
+const method = new SteadyState(args);
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
 const rates = args.numbers('rate', 1);
@@ -92,37 +92,41 @@ try {
     stores.push(store);
     for (let done = 0; done < keys; done += FILL_AT_ONCE)
       await Promise.all(Array.from({ length: FILL_AT_ONCE }, () => put(store)));
-    await measure(store, Math.max(...rates), args.number('heat'));
   }
   for (const rate of rates) await compare(rate);
 } finally {
   for (const store of stores) await store.stop();
 }
-if (!args.flag('json')) process.stdout.write(`${hardware()}\n`);
+if (!args.flag('json')) process.stdout.write(`${method.summary()}\n`);
 
 async function compare(rate: number): Promise<void> {
-  /** For each system and turn, the latencies at `SHARES`. */
-  const turns = new Map(stores.map((store): [Store, number[][]] => [store, []]));
-  for (let round = 0; round < args.number('rounds', 1); round++)
-    for (const [store, own] of round % 2 === 0 ? turns : [...turns].toReversed()) {
+  const load = `${grouped(rate)} puts/s`;
+  const turns = await method.compare({
+    load,
+    systems: stores,
+    async measure(store, seconds) {
       await disk.settled();
       const before = { puts, cpuMs: sumCpuMs(usageOf(store.pids)) };
-      const { figures, longestMs } = await measure(store, rate, args.number('secs', 0.01));
+      const { figures, longestMs } = await measure(store, rate, seconds);
       const cpuUs = (1000 * (sumCpuMs(usageOf(store.pids)) - before.cpuMs)) / (puts - before.puts);
-      own.push(figures);
-      if (args.flag('json'))
-        process.stdout.write(`${JSON.stringify({ peer: store.name, rate, figures, cpuUs, longestMs })}\n`);
-    }
-  if (args.flag('json')) return;
-  const rows = [...turns].map(([{ name }, own]) => {
-    const p99 = own.map((figures) => figures[1]!);
-    return [
-      name,
-      ...SHARES.map((_, i) => median(own.map((figures) => figures[i]!)).toFixed(2)),
-      `${Math.min(...p99).toFixed(1)} to ${Math.max(...p99).toFixed(1)}`,
-    ];
+      return { peer: store.name, rate, figures, cpuUs, longestMs };
+    },
+    speedOf: ({ figures }) => 1 / figures[0]!,
+    onSample(turn) {
+      if (args.flag('json')) process.stdout.write(`${JSON.stringify(turn)}\n`);
+    },
   });
-  const head = [`${grouped(rate)} puts/s`, 'p50 ms', 'p99', 'p99.9', 'longest', 'range of p99'];
+  if (args.flag('json')) return;
+  const rows = [...turns].map(([{ name }, own]) => [
+    name,
+    ...SHARES.map((_, i) =>
+      spread(
+        own.map(({ figures }) => figures[i]!),
+        fixed(2),
+      ),
+    ),
+  ]);
+  const head = [load, 'p50 ms', 'p99', 'p99.9', 'longest'];
   process.stdout.write(`${table(head, rows)}\n\n`);
 }
 

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DiskCounters } from '../support/probes/disk-counters.ts';
 import { type Point, type PointSpec, round } from '../support/load/measure.ts';
+import { driftDuring } from '../support/method/drift.ts';
 import { resetPeak, sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
 import { Histogram } from '../../bin/bench/histogram.ts';
 
@@ -30,6 +31,8 @@ export function present<T extends object>(invited: T | Absent): T | null {
 export interface LoadFigures {
   readonly operations: number;
   readonly elapsedMs: number;
+  /** See `Point`. */
+  readonly drift?: number;
   readonly cpuMs: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -53,13 +56,14 @@ export class LoadTimer {
     meter.begin();
     const [cpu, beganMs] = [process.cpuUsage(), performance.now()];
     this.#isMeasuring = true;
-    await delay(measureS * 1000);
+    const drift = await driftDuring(measureS * 1000, () => latencies.count);
     this.#isMeasuring = false;
     const [{ user, system }, elapsedMs] = [process.cpuUsage(cpu), performance.now() - beganMs];
     meter.end();
     return {
       operations: latencies.count,
       elapsedMs,
+      drift,
       cpuMs: (user + system) / 1000,
       p50Ms: latencies.percentile(0.5),
       p99Ms: latencies.percentile(0.99),
@@ -112,6 +116,7 @@ export class Meter {
       connections: spec.connections,
       value_bytes: spec.valueBytes,
       ops_per_s: Math.round((load.operations / load.elapsedMs) * 1000),
+      ...(load.drift !== undefined && { drift: round(load.drift, 3) }),
       p50_ms: round(load.p50Ms, 3),
       p99_ms: round(load.p99Ms, 3),
       p999_ms: round(load.p999Ms, 3),

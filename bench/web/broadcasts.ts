@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { io, type Socket } from 'socket.io-client';
-import { median } from '../support/report/medians.ts';
-import { grouped, table } from '../support/report/report.ts';
+import type { SteadyState } from '../support/method/steady-state.ts';
+import { comparisonTable } from '../support/report/report.ts';
 import type { BroadcastRequest, CpuTimes, SocketWiring } from './socket-server.ts';
 
 const SERVER = path.join(import.meta.dirname, `socket-server${path.extname(import.meta.filename)}`);
@@ -15,16 +15,13 @@ const LOADS = [
   { name: 'single, 300/s', size: 1, pauseMs: 10 },
   { name: 'bursts of 10, 3,000/s', size: 10, pauseMs: 10 },
 ] as const;
-const WARM_UP = { size: 1, pauseMs: 1 };
 
 export interface BroadcastOptions {
   /** Wirings without a Socket.IO adapter of their own are skipped. */
   readonly wirings: readonly string[];
   readonly redisUrl: string | undefined;
   readonly directory: string;
-  readonly rounds: number;
-  readonly seconds: number;
-  readonly warmUpSeconds: number;
+  readonly method: SteadyState;
   /** Where the servers write CPU profiles; empty for none. */
   readonly profile: string;
 }
@@ -42,18 +39,20 @@ export async function compareBroadcasts(options: BroadcastOptions): Promise<stri
       const app = new SocketApp(wiring, location, flags);
       apps.push(app);
       await app.connect();
-      await app.measure(WARM_UP, options.warmUpSeconds);
     }
-    const rows = apps.map(({ wiring }): string[] => [wiring]);
+    const tables: string[] = [];
     for (const load of LOADS) {
-      const rounds = apps.map((): number[] => []);
-      for (let round = 0; round < options.rounds; round++)
-        for (const [i, app] of apps.entries()) rounds[i]!.push(await app.measure(load, options.seconds));
-      const medians = rounds.map((figures) => median(figures));
-      for (const [i, us] of medians.entries())
-        rows[i]!.push(grouped(us), apps[0]!.wiring === 'redis' ? (us / medians[0]!).toFixed(2) : '');
+      const samples = await options.method.compare<SocketApp, number>({
+        load: load.name,
+        systems: apps,
+        measure: (app, seconds) => app.measure(load, seconds),
+        speedOf: (cpuUs) => 1 / cpuUs,
+      });
+      tables.push(
+        comparisonTable(samples, [{ title: `CPU µs per broadcast, ${load.name}`, of: (cpuUs) => cpuUs }]),
+      );
     }
-    return table(['CPU µs per broadcast', ...LOADS.flatMap(({ name }) => [name, 'ratio'])], rows);
+    return tables.join('\n\n');
   } finally {
     await Promise.all(apps.map((app) => app.stop()));
   }
@@ -61,13 +60,13 @@ export async function compareBroadcasts(options: BroadcastOptions): Promise<stri
 
 /** Three servers with one adapter, and one WebSocket client of each, whose CPU time does not count. */
 class SocketApp {
-  readonly wiring: SocketWiring;
+  readonly name: SocketWiring;
   readonly #servers: readonly ChildProcess[];
   #sockets: Socket[] = [];
   #received = 0;
 
   constructor(wiring: SocketWiring, location: string, execArgv: string[]) {
-    this.wiring = wiring;
+    this.name = wiring;
     this.#servers = Array.from({ length: SERVERS }, () => fork(SERVER, [wiring, location], { execArgv }));
   }
 
@@ -114,7 +113,7 @@ class SocketApp {
     const startMs = performance.now();
     while (!isDone()) {
       if (performance.now() - startMs > DELIVERY_TIMEOUT_MS)
-        throw new Error(`${this.wiring}: the clients have not ${what}`);
+        throw new Error(`${this.name}: the clients have not ${what}`);
       await sleep(2);
     }
   }

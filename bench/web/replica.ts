@@ -7,10 +7,16 @@ import { Keyv, type KeyvStoreAdapter } from 'keyv';
 import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { SessionStore } from '../../lib/adapters/express-session.ts';
 import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
-import { Client, RaftNode } from '../../lib/index.ts';
+import { Client, type NodeOptions, RaftNode, type ReplicaOptions } from '../../lib/index.ts';
 import { requirePeer } from '../peers/npm-peer.ts';
 
 export type Wiring = 'redis' | 'default' | 'recommended' | 'stale-sessions' | 'memory';
+
+/** The URL of Redis, or the options of the embedded node. */
+export interface Location {
+  readonly url?: string;
+  readonly node?: ReplicaOptions | Omit<NodeOptions, 'machine'>;
+}
 
 interface Stores {
   readonly hits?: Store;
@@ -20,8 +26,8 @@ interface Stores {
 
 const KEYS = ['user', 'settings', 'prices'];
 const VALUE = 'x'.repeat(500);
-/** `location` is the URL of Redis, or the data directory. */
-const [wiring, location] = process.argv.slice(2) as [Wiring, string];
+const wiring = process.argv[2] as Wiring;
+const location = JSON.parse(process.argv[3]!) as Location;
 
 async function onRedis(): Promise<Stores> {
   type Connection = { connect(): Promise<void>; sendCommand(words: string[]): Promise<unknown> };
@@ -30,17 +36,17 @@ async function onRedis(): Promise<Stores> {
   const Hits = (requirePeer('rate-limit-redis') as { RedisStore: Class<Store> }).RedisStore;
   const Sessions = (requirePeer('connect-redis') as { RedisStore: Class<session.Store> }).RedisStore;
   const Cache = (requirePeer('@keyv/redis') as { default: Class<KeyvStoreAdapter> }).default;
-  const client = redis.createClient({ url: location });
+  const client = redis.createClient({ url: location.url });
   await client.connect();
   return {
     hits: new Hits({ sendCommand: (...words: string[]) => client.sendCommand(words) }),
     sessions: new Sessions({ client }),
-    cache: new Cache(location),
+    cache: new Cache(location.url),
   };
 }
 
 async function onCordwood(): Promise<Stores> {
-  const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: location });
+  const node = await RaftNode.start(location.node as ReplicaOptions);
   await node.ready();
   const client = Client.local(node);
   const isDefault = wiring === 'default';

@@ -2,8 +2,9 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import http from 'node:http';
 import path from 'node:path';
-import { median } from '../support/report/medians.ts';
-import type { Wiring } from './replica.ts';
+import { closedLoop, type LoopSample } from '../support/method/closed-loop.ts';
+import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
+import type { Location, Wiring } from './replica.ts';
 
 const REPLICA = path.join(import.meta.dirname, `replica${path.extname(import.meta.filename)}`);
 const USERS = 300;
@@ -13,21 +14,30 @@ interface User {
   readonly headers: Record<string, string>;
 }
 
-export interface LoadResult {
-  readonly requestsPerS: number;
-  readonly p50Ms: number;
+export interface WebSample extends LoopSample {
+  /** The CPU time of the replicas and the store for one request. */
+  readonly cpuUs: number;
 }
 
 /** Three replicas of the app with one wiring, and the users who are logged in to them. */
 export class WebApp {
-  readonly wiring: Wiring;
+  readonly name: Wiring;
+  readonly #pids: readonly number[];
   readonly #replicas: readonly ChildProcess[];
   readonly #agent = new http.Agent({ keepAlive: true });
   readonly #users: User[] = [];
 
-  constructor(wiring: Wiring, location: string, execArgv: string[]) {
-    this.wiring = wiring;
-    this.#replicas = [1, 2, 3].map(() => fork(REPLICA, [wiring, location], { execArgv }));
+  constructor(
+    wiring: Wiring,
+    locations: readonly Location[],
+    execArgv: string[],
+    storePids: readonly number[],
+  ) {
+    this.name = wiring;
+    this.#replicas = locations.map((location) =>
+      fork(REPLICA, [wiring, JSON.stringify(location)], { execArgv }),
+    );
+    this.#pids = [...this.#replicas.map(({ pid }) => pid!), ...storePids];
   }
 
   /** Waits for the replicas to listen, and logs the users in. Call it immediately after the constructor. */
@@ -42,22 +52,11 @@ export class WebApp {
     );
   }
 
-  async load(concurrency: number, seconds: number): Promise<LoadResult> {
-    const latenciesMs: number[] = [];
-    const startMs = performance.now();
+  async load(concurrency: number, seconds: number): Promise<WebSample> {
+    const beforeMs = sumCpuMs(usageOf(this.#pids));
     let next = 0;
-    const loop = async (): Promise<void> => {
-      do {
-        const sentMs = performance.now();
-        await this.#get(this.#users[next++ % USERS]!, '/');
-        latenciesMs.push(performance.now() - sentMs);
-      } while (performance.now() < startMs + seconds * 1000);
-    };
-    await Promise.all(Array.from({ length: concurrency }, loop));
-    return {
-      requestsPerS: (1000 * latenciesMs.length) / (performance.now() - startMs),
-      p50Ms: median(latenciesMs),
-    };
+    const sample = await closedLoop(concurrency, seconds, () => this.#get(this.#users[next++ % USERS]!, '/'));
+    return { ...sample, cpuUs: (1000 * (sumCpuMs(usageOf(this.#pids)) - beforeMs)) / sample.operations };
   }
 
   async stop(): Promise<void> {
@@ -72,7 +71,7 @@ export class WebApp {
       const options = { host: '127.0.0.1', port, path: target, headers, agent: this.#agent };
       http
         .get(options, (response) => {
-          if (response.statusCode !== 200) reject(new Error(`${this.wiring}: status ${response.statusCode}`));
+          if (response.statusCode !== 200) reject(new Error(`${this.name}: status ${response.statusCode}`));
           response.resume().on('end', () => resolve(response));
         })
         .on('error', reject);

@@ -8,8 +8,9 @@ import { startRabbitMq } from '../peers/queues/rabbitmq.ts';
 import { EtcdCluster } from '../peers/stores/etcd-cluster.ts';
 import { Arguments } from '../support/arguments.ts';
 import { freePorts } from '../../bin/bench/free-ports.ts';
+import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from '../support/method/steady-state.ts';
 import { median } from '../support/report/medians.ts';
-import { grouped, hardware, table } from '../support/report/report.ts';
+import { fixed, grouped, spread, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
 import type { Calls } from './app.ts';
@@ -22,9 +23,7 @@ npm run bench -- zones [options]
   --sync-ms=1              added to each sync
   --rates=200              calls a second of all replicas together; they arrive at random
   --beside=rabbitmq,etcd   RabbitMQ takes part with jobs, and etcd with puts
-  --secs=3                 seconds of a turn
-  --heat=5                 seconds of load before the first turn, for each row
-  --rounds=5               turns; the table shows medians
+${METHOD_USAGE}
   --data=DIR               where all data goes
 
 Each replica of the app makes calls and has a worker. It embeds its node of Cordwood, and reaches the node of another
@@ -39,9 +38,7 @@ const args = new Arguments(USAGE, {
   'sync-ms': '1',
   rates: '200',
   beside: 'rabbitmq,etcd',
-  secs: '3',
-  heat: '5',
-  rounds: '5',
+  ...METHOD_OPTIONS,
   data: '',
 });
 const ZONES = 3;
@@ -64,6 +61,7 @@ const starters: Readonly<Record<string, () => Promise<Contender[]>>> = {
 const unknown = args.list('beside').find((name) => !Object.hasOwn(starters, name));
 if (unknown !== undefined) throw new RangeError(`--beside names ${unknown}, which is unknown`);
 
+const method = new SteadyState(args);
 await enterNamespace();
 const directory = scratchDirectory(args.text('data'));
 const placement = makeZones(directory, args.number('trip-ms'), args.number('sync-ms'));
@@ -71,6 +69,7 @@ const tripMs = await measureTripMs();
 const all = (
   await Promise.all([startEmbedded(), ...args.list('beside').map((name) => starters[name]!())])
 ).flat();
+// At the measured rates, V8 would take minutes to compile the code.
 for (const contender of all) await measure(contender, HEAT_RATE, args.number('heat'));
 const rows: string[][] = [];
 for (const op of ['job', 'put'])
@@ -82,22 +81,30 @@ for (const op of ['job', 'put'])
       )),
     );
 const head = ['', '', 'a second', 'p50 ms', 'p99', "Cordwood's p50 against it"];
-const report = `${table(head, rows, 2)}\n\nA round trip took ${tripMs.toFixed(2)} ms. ${hardware()}\n`;
+const report = `${table(head, rows, 2)}\n\nA round trip took ${tripMs.toFixed(2)} ms.\n${method.summary()}\n`;
 // The exit ends all servers.
 process.stdout.write(report, () => process.exit());
 
 /** Returns a row for each contender. The first is Cordwood. */
 async function compare(contenders: readonly Contender[], rate: number): Promise<string[][]> {
-  const turns = new Map(contenders.map((contender): [Contender, number[][]] => [contender, []]));
-  for (let round = 0; round < args.number('rounds', 1); round++)
-    for (const contender of round % 2 === 0 ? contenders : contenders.toReversed())
-      turns.get(contender)!.push(await measure(contender, rate, args.number('secs', 0.01)));
-  const figure = (contender: Contender, share: number): number =>
-    median(turns.get(contender)!.map((sorted) => sorted[Math.floor(sorted.length * share)]!));
-  return contenders.map((one) => {
-    const figures = [figure(one, 0.5), figure(one, 0.99), figure(contenders[0]!, 0.5) / figure(one, 0.5)];
-    return [one.op, one.name, grouped(rate), ...figures.map((value) => value.toFixed(2))];
+  const at =
+    (share: number) =>
+    (sorted: number[]): number =>
+      sorted[Math.floor(sorted.length * share)]!;
+  const turns = await method.compare({
+    load: `${contenders[0]!.op}, ${rate}/s`,
+    systems: contenders,
+    measure: (contender, seconds) => measure(contender, rate, seconds),
+    speedOf: (sorted) => 1 / at(0.5)(sorted),
   });
+  const figures = (contender: Contender, share: number): number[] => turns.get(contender)!.map(at(share));
+  return contenders.map((one) => [
+    one.op,
+    one.name,
+    grouped(rate),
+    ...[0.5, 0.99].map((share) => spread(figures(one, share), fixed(2))),
+    (median(figures(contenders[0]!, 0.5)) / median(figures(one, 0.5))).toFixed(2),
+  ]);
 }
 
 /** Resolves to the latencies of all calls, sorted. */

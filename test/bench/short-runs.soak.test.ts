@@ -21,6 +21,7 @@ const LACKS: Record<string, string | false> = {
   resp: spawnSync('redis-benchmark', ['--version']).status !== 0 && 'it needs redis-benchmark',
   zones: lackForZones() !== null && `it needs ${lackForZones()}`,
   dapr: process.platform === 'win32' && 'it needs Unix sockets',
+  'pauses rewrite': process.platform !== 'linux' && 'it needs Linux',
   'large-state': process.platform !== 'linux' && 'it needs Linux',
 };
 /** What shows that it has measured something, where a row that ends in a number would not. */

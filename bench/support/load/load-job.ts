@@ -69,6 +69,8 @@ export interface LoadResult {
   /** Number of calls that ended successfully within the measured time. */
   readonly operations: number;
   readonly elapsedMs: number;
+  /** The rate in the second half of that time divided by the rate in the first. */
+  readonly drift: number;
   readonly latencies: Float64Array;
   readonly maxMs: number;
   /** CPU time of this process in the measured time. */

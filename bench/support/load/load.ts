@@ -1,5 +1,6 @@
 import { type Client, CordwoodError } from '../../../lib/client/index.ts';
 import { LoadGenerator, type LoadTarget } from '../../../bin/bench/load-generator.ts';
+import { driftDuring } from '../method/drift.ts';
 import { LoadCalls } from './load-calls.ts';
 import { type Ledger, type LoadJob, type LoadResult, MANY } from './load-job.ts';
 import { NumberSet, numberOf, ValueMaker, workerOf } from './values.ts';
@@ -39,7 +40,7 @@ export async function runLoad(
   const cpu = process.cpuUsage();
   const startedMs = performance.now();
   generator.isMeasuring = true;
-  await delay(job.measureMs);
+  const drift = await driftDuring(job.measureMs, () => generator.operations);
   // On a slow host, no call may end within a short measurement, which would then have neither a rate nor a latency.
   while (generator.operations === 0 && load.error === '' && performance.now() - startedMs < FIRST_RESULT_MS)
     await delay(POLL_MS);
@@ -54,6 +55,7 @@ export async function runLoad(
   return {
     operations: generator.operations,
     elapsedMs,
+    drift,
     latencies: generator.latencies.counts,
     maxMs: generator.latencies.maxMs,
     cpuMs: (user + system) / 1000,

@@ -18,6 +18,7 @@ export const LOAD_FLAGS: readonly string[] = ['--max-semi-space-size=64'];
 export interface CombinedResult {
   readonly operationsPerS: number;
   readonly operations: number;
+  readonly drift: number;
   readonly latencies: Histogram;
   readonly cpuMs: number;
   readonly peakRssBytes: number;
@@ -153,6 +154,7 @@ function combine(results: readonly LoadResult[]): CombinedResult {
   return {
     operationsPerS: sum(({ operations, elapsedMs }) => (operations / elapsedMs) * 1000),
     operations: sum(({ operations }) => operations),
+    drift: sum(({ drift }) => drift) / results.length,
     latencies,
     cpuMs: sum(({ cpuMs }) => cpuMs),
     peakRssBytes: Math.max(...results.map(({ peakRssBytes }) => peakRssBytes)),

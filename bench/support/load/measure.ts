@@ -36,6 +36,10 @@ export interface Point {
   /** Calls per second that were due; absent in a closed loop. */
   readonly rate?: number;
   readonly ops_per_s: number;
+  /** The rate in the second half of the window divided by the rate in the first; absent if the load does not report it. */
+  readonly drift?: number;
+  /** The lowest and highest figures of the rounds; only in the results of `medians`. */
+  readonly ranges?: Readonly<Record<'ops_per_s' | 'p50_ms', readonly [number, number]>>;
   readonly p50_ms: number;
   readonly p99_ms: number;
   readonly p999_ms: number;
@@ -181,6 +185,7 @@ function point(
     value_bytes: spec.valueBytes,
     ...(spec.ratePerS > 0 ? { rate: spec.ratePerS } : {}),
     ops_per_s: Math.round(result.operationsPerS),
+    drift: round(result.drift, 3),
     p50_ms: round(latencies.percentile(0.5), 3),
     p99_ms: round(latencies.percentile(0.99), 3),
     p999_ms: round(latencies.percentile(0.999), 3),

@@ -6,6 +6,10 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
+export function rangeOf(values: readonly number[]): [number, number] {
+  return [Math.min(...values), Math.max(...values)];
+}
+
 /** Points with equal keys are repetitions of each other. */
 function keyOf(point: Point): string {
   const { peer, op, nodes, concurrency, connections, value_bytes, rate } = point;
@@ -32,6 +36,12 @@ export function medians(points: readonly Point[]): Point[] {
     return {
       ...first,
       ops_per_s: of((p) => p.ops_per_s),
+      ...(group.length > 1 && {
+        ranges: {
+          ops_per_s: rangeOf(group.map((p) => p.ops_per_s)),
+          p50_ms: rangeOf(group.map((p) => p.p50_ms)),
+        },
+      }),
       p50_ms: of((p) => p.p50_ms),
       p99_ms: of((p) => p.p99_ms),
       p999_ms: of((p) => p.p999_ms),

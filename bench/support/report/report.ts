@@ -2,6 +2,7 @@ import { cpus, totalmem } from 'node:os';
 import Table from 'cli-table3';
 import { counted } from '../../../lib/util/text.ts';
 import type { Point } from '../load/measure.ts';
+import { median, rangeOf } from './medians.ts';
 
 const plain = {
   ...Object.fromEntries(
@@ -79,8 +80,8 @@ export function throughputTable(points: readonly Point[]): string {
       grouped(p.concurrency),
       grouped(p.connections),
       grouped(p.value_bytes),
-      grouped(p.ops_per_s),
-      p.p50_ms.toFixed(3),
+      withRange(p.ops_per_s, p.ranges?.ops_per_s, grouped),
+      withRange(p.p50_ms, p.ranges?.p50_ms, fixed(3)),
       p.p99_ms.toFixed(2),
       p.p999_ms.toFixed(2),
       p.servers_cpu_us_per_op.toFixed(2),
@@ -127,6 +128,49 @@ export function hardware(): string {
   const model = all[0]?.model.trim() ?? 'unknown CPU';
   const memory = `${Math.round(totalmem() / 2 ** 30)} GiB`;
   return `${all.length} x ${model}, ${memory}, Node ${process.versions.node}, ${process.platform}`;
+}
+
+/** Formats the median of the rounds, and their range. */
+export function spread(values: readonly number[], format: (value: number) => string = grouped): string {
+  return withRange(median(values), values.length > 1 ? rangeOf(values) : undefined, format);
+}
+
+function withRange(
+  value: number,
+  range: readonly [number, number] | undefined,
+  format: (value: number) => string,
+): string {
+  return range === undefined
+    ? format(value)
+    : `${format(value)} (${format(range[0])} to ${format(range[1])})`;
+}
+
+export function fixed(digits: number): (value: number) => string {
+  return (value) => value.toFixed(digits);
+}
+
+/** One figure of a comparison. */
+export interface Column<Sample> {
+  readonly title: string;
+  readonly of: (sample: Sample) => number;
+  readonly format?: (value: number) => string;
+}
+
+/** Formats a row for each system. Ratios are those of the medians, relative to the first system. */
+export function comparisonTable<Sample>(
+  samples: ReadonlyMap<{ readonly name: string }, readonly Sample[]>,
+  columns: readonly Column<Sample>[],
+): string {
+  const [baseline] = samples.values();
+  const rows = [...samples].map(([{ name }, own]) => [
+    name,
+    ...columns.flatMap(({ of, format }) => {
+      const ratio = median(own.map(of)) / median(baseline!.map(of));
+      const figure = own.map(of).every(Number.isFinite) ? spread(own.map(of), format) : '-';
+      return [figure, Number.isFinite(ratio) ? ratio.toFixed(2) : '-'];
+    }),
+  ]);
+  return table(['', ...columns.flatMap(({ title }) => [title, 'ratio'])], rows);
 }
 
 export function grouped(value: number): string {

@@ -1,0 +1,47 @@
+/** `npm run bench -- published`: measures every comparison of docs/performance.md, and prints the tables. */
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { Arguments } from './support/arguments.ts';
+
+/** The arguments of `npm run bench` for each comparison. None of them changes the method's defaults. */
+const COMPARISONS: Readonly<Record<string, string>> = {
+  jobs: 'jobs --log-ahead=256',
+  pushes: 'peers --peers=etcd,redis --loads=1x1,1000x1 --log-ahead=256',
+  puts: 'peers --peers=etcd --ops=put --loads=1000x1 --log-ahead=256',
+  embedded: 'embedded --machine=count --ops=many --conc=1000,10000 --beside=libraft --log-ahead=256',
+  random: 'latency --random --rate=100,1000,3000 --value=200 --keys=5000 --secs=5 --systems=cordwood,redis',
+  snapshots: 'latency --rate=4000 --systems=cordwood,redis',
+  zones: 'zones',
+  web: 'web --parts=requests',
+  'web-delay': 'web --parts=requests --wirings=redis,recommended --conc=1 --trip-ms=1',
+  broadcasts: 'web --parts=broadcasts',
+  bullmq: 'bullmq --stores=redis,postgres,three',
+  transactions: 'transactions',
+  workflows: 'workflows',
+  footprint: 'footprint --idle=0',
+};
+
+const USAGE = `
+npm run bench -- published [options]
+
+  --only=NAME,...      any of: ${Object.keys(COMPARISONS).join(', ')}
+  --data=DIR           where all data goes
+
+All comparisons together take about an hour, and need an otherwise idle machine. A system that is not installed is left
+out, with a line that says so.
+`;
+
+const args = new Arguments(USAGE, { only: Object.keys(COMPARISONS).join(), data: '' });
+const unknown = args.list('only').find((name) => !Object.hasOwn(COMPARISONS, name));
+if (unknown !== undefined) {
+  process.stderr.write(`--only: no comparison "${unknown}"\n`);
+  process.exit(2);
+}
+const main = fileURLToPath(new URL('main.js', import.meta.url));
+for (const name of args.list('only')) {
+  process.stdout.write(`\n== ${name}: npm run bench -- ${COMPARISONS[name]}\n\n`);
+  const words = [main, ...COMPARISONS[name]!.split(' '), `--data=${args.text('data')}`];
+  const { status, signal } = spawnSync(process.execPath, words, { stdio: 'inherit' });
+  if (status !== 0) process.exitCode = 1;
+  if (signal !== null) break;
+}
