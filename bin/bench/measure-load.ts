@@ -29,6 +29,8 @@ export interface LoadProgress {
 export interface Measurement {
   readonly generator: LoadGenerator;
   readonly elapsedMs: number;
+  /** The throughput in the last third of the run divided by that in the first; null if the run is too short. */
+  readonly drift: number | null;
   /** Includes the warm-up. */
   readonly errors: ErrorCounts;
   /** The error that ended the load early, if any. */
@@ -73,6 +75,8 @@ export async function measureLoad(
   const stop = (): void => generator.stop();
   const timers: NodeJS.Timeout[] = [];
   let startMs = 0;
+  /** The throughput of each progress interval. */
+  const rates: number[] = [];
   const beginMeasuring = (): void => {
     generator.isMeasuring = true;
     startMs = performance.now();
@@ -84,6 +88,7 @@ export async function measureLoad(
       const operationsPerSecond =
         (1000 * (operations - previous.operations)) / (elapsedMs - previous.elapsedMs);
       previous = { elapsedMs, operations };
+      if (elapsedMs < plan.durationMs + PROGRESS_INTERVAL_MS / 2) rates.push(operationsPerSecond);
       onProgress({ elapsedMs, operationsPerSecond, latencies, errors: errors.total });
     };
     timers.push(setInterval(report, PROGRESS_INTERVAL_MS), setTimeout(stop, plan.durationMs));
@@ -98,5 +103,14 @@ export async function measureLoad(
   );
   signal.removeEventListener('abort', stop);
   for (const timer of timers) clearTimeout(timer);
-  return { generator, elapsedMs: generator.isMeasuring ? performance.now() - startMs : 0, errors, failure };
+  const elapsedMs = generator.isMeasuring ? performance.now() - startMs : 0;
+  return { generator, elapsedMs, drift: driftOf(rates), errors, failure };
+}
+
+/** Compares the last third of these rates with the first. Returns null if there is nothing to compare. */
+export function driftOf(rates: readonly number[]): number | null {
+  const third = Math.ceil(rates.length / 3);
+  const sum = (some: readonly number[]): number => some.reduce((total, rate) => total + rate, 0);
+  const first = sum(rates.slice(0, third));
+  return rates.length < 2 || first === 0 ? null : sum(rates.slice(-third)) / first;
 }

@@ -15,6 +15,8 @@ export interface LoadSummary {
   readonly elapsedMs: number;
   readonly operations: number;
   readonly operationsPerSecond: number;
+  /** The throughput in the last third of the run divided by that in the first; null if the run is too short. */
+  readonly drift: number | null;
   /** Operations that were due at the fixed rate, but had not been sent by the end. */
   readonly unsent: number;
   /** Null if no operation was measured. */
@@ -35,6 +37,8 @@ export interface BenchReport extends BenchPlan, LoadSummary {
 }
 
 const BAR_WIDTH = 40;
+/** A larger change of the throughput during the run is reported. */
+const MAX_DRIFT = 0.15;
 /** Bucket limits from 0.1 ms to 500 s, which is above the range of `Histogram`. */
 const BUCKETS_MS = [0.1, 1, 10, 100, 1e3, 1e4, 1e5].flatMap((decade) => [decade, 2 * decade, 5 * decade]);
 
@@ -43,13 +47,14 @@ const grouped = (value: number): string =>
   value.toLocaleString('en-US', { maximumFractionDigits: value < 100 ? 1 : 0 });
 const milliseconds = (ms: number): string => `${ms < 10 ? ms.toFixed(2) : grouped(ms)} ms`;
 
-export function summarize({ generator, elapsedMs, errors }: Measurement): LoadSummary {
+export function summarize({ generator, elapsedMs, drift, errors }: Measurement): LoadSummary {
   const { operations, latencies } = generator;
   const at = (share: number): number => rounded(latencies.percentile(share));
   return {
     elapsedMs: rounded(elapsedMs),
     operations,
     operationsPerSecond: operations === 0 ? 0 : rounded((1000 * operations) / elapsedMs),
+    drift: drift === null ? null : rounded(drift),
     unsent: generator.missed,
     latencyMs:
       operations === 0
@@ -97,6 +102,8 @@ export function formatReport(report: BenchReport): string {
     'Throughput',
     `${grouped(report.operationsPerSecond)} operations/s (${grouped(report.operations)} in ${grouped(report.elapsedMs / 1000)} s${report.interrupted ? ', stopped early' : ''})`,
   );
+  if (rate === null && report.drift !== null && Math.abs(report.drift - 1) > MAX_DRIFT)
+    add('Not steady', formatDrift(report.drift));
   if (rate !== null)
     add('Target rate', `${grouped(rate)} operations/s; latency counts from the intended send time`);
   if (unsent > 0) add('Not sent', `${grouped(unsent)} operations; lower --rate or raise --concurrency`);
@@ -118,6 +125,13 @@ export function formatReport(report: BenchReport): string {
   add('Verification', formatVerification(report.verification));
   add('Cleanup', report.cleanedUp ? `removed ${report.name}` : `FAILED: ${report.name} may still exist`);
   return [...lines, ...formatHistogram(report)].join('\n');
+}
+
+function formatDrift(drift: number): string {
+  const change = `${grouped(Math.round(100 * Math.abs(drift - 1)))} %`;
+  return drift > 1
+    ? `the throughput was still rising, by ${change} during the run; use a longer --warm-up`
+    : `the throughput fell by ${change} during the run`;
 }
 
 function formatVerification({

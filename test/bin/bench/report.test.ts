@@ -1,6 +1,8 @@
 // @shares-process
 import { Histogram } from '../../../bin/bench/histogram.ts';
-import { formatProgress } from '../../../bin/bench/report.ts';
+import { LoadGenerator } from '../../../bin/bench/load-generator.ts';
+import { driftOf } from '../../../bin/bench/measure-load.ts';
+import { formatProgress, formatReport, summarize } from '../../../bin/bench/report.ts';
 import t from '../../support/tap.ts';
 
 t.test('the progress line does not exceed the duration while the last operations complete', async (t) => {
@@ -15,4 +17,27 @@ t.test('the progress line does not exceed the duration while the last operations
     [shown(999, 5000), shown(6001, 5000), shown(2000, 1500), shown(1_200_000, 3_600_000)],
     ['1/5', '5/5', '1.5/1.5', '1,200/3,600'],
   );
+});
+
+function reportOf(rates: number[], rate: number | null = null): string {
+  const generator = new LoadGenerator(
+    { send: async () => {}, onSuccess: () => 1, onFailure: () => {} },
+    1,
+    0,
+  );
+  const errors = { total: 0, unknownOutcome: 0, byCode: {} };
+  return formatReport({
+    ...{ workload: 'put', name: 'bench', connections: 1, valueBytes: 64, concurrency: 1, rate },
+    ...{ warmUpMs: 0, durationMs: 6000, leaderChanges: 0, interrupted: false, cleanedUp: true },
+    verification: { result: 'passed', verified: 0, lost: 0, unexpected: 0, unverifiable: 0 },
+    ...summarize({ generator, elapsedMs: 6000, drift: driftOf(rates), errors, failure: null }),
+  });
+}
+
+t.test('the report says if the throughput was not steady', async (t) => {
+  t.match(reportOf([17, 23, 30, 40, 49, 51]), /^Not steady +the throughput was still rising, by 150 %/m);
+  t.match(reportOf([50, 50, 50, 40, 25, 25]), /^Not steady +the throughput fell by 50 %/m);
+  for (const rates of [[50, 48, 20, 51, 52, 49], [50], [0, 50], []])
+    t.notMatch(reportOf(rates), /Not steady/);
+  t.notMatch(reportOf([17, 51], 100), /Not steady/, 'a fixed rate does not depend on the warm-up');
 });
