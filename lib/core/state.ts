@@ -142,6 +142,9 @@ export class CoreState {
   /** Quick campaigns made since the leader was lost. */
   quickAttempts = 0;
   votes: Map<NodeId, boolean> = new Map();
+  /** The nodes that granted the pre-vote for this node's latest candidacy, and until when it waits for their votes. */
+  supporters: Set<NodeId> = new Set();
+  votesDueMs: number = -Infinity;
   /** When this node last granted a vote to another, and when it last asked for votes itself. */
   votedAtMs: number = -Infinity;
   campaignedAtMs: number = -Infinity;

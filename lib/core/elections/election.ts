@@ -106,6 +106,8 @@ export function startElection(s: CoreState, byTransfer: boolean): void {
   armCampaignTimer(s);
   s.role = 'candidate';
   s.campaignedAtMs = s.nowMs;
+  s.votesDueMs = s.nowMs + s.options.electionTimeoutMs;
+  s.supporters = new Set([...s.votes.keys()].filter((id) => s.votes.get(id)));
   failReads(s);
   s.leader = 0;
   s.term++;
@@ -232,6 +234,8 @@ export function refuse(s: CoreState, to: NodeId, pre: boolean): void {
 export function handleVoteResponse(s: CoreState, from: NodeId, m: VoteResponse): void {
   if (m.pre) {
     if (m.granted) {
+      // A candidacy begins with the first quorum of pre-votes, so the others arrive during it.
+      if (m.term === s.term) s.supporters.add(from);
       if (s.role !== 'preCandidate' || m.term !== s.term + 1) return;
     } else {
       if (m.term > s.term) {
@@ -269,9 +273,23 @@ function mayStillWin(s: CoreState): boolean {
   return canElect(s.config, (id) => s.votes.get(id) ?? id !== s.missedLeader);
 }
 
+/**
+ * Whether this candidate is winning, and waits only for disks: the nodes that granted its pre-vote and have not refused
+ * since are enough to elect it. Each vote is synced before it is sent, which can take longer than the pause between two
+ * quick campaigns. Another campaign would discard those votes, and need the same syncs again.
+ */
+export function awaitsVotes(s: CoreState): boolean {
+  if (s.role !== 'candidate' || s.nowMs >= s.votesDueMs) return false;
+  return canElect(s.config, (id) => s.votes.get(id) ?? s.supporters.has(id));
+}
+
 /** Counts this node's own vote once its term and vote are durable. */
 export function ownVoteDurable(s: CoreState): void {
   if (s.role !== 'candidate' || !s.hardStateDurable || s.vote !== s.id) return;
+  // The requests leave only now. A voter may have to finish another sync before it begins that of its vote.
+  const { electionTimeoutMs, heartbeatMs } = s.options;
+  const syncMs = s.nowMs - s.campaignedAtMs;
+  s.votesDueMs = s.nowMs + Math.min(heartbeatMs + 2 * syncMs, electionTimeoutMs);
   s.votes.set(s.id, true);
   countVotes(s);
 }

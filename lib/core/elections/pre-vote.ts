@@ -4,6 +4,7 @@
  */
 import {
   armCampaignTimer,
+  awaitsVotes,
   campaignWithin,
   leaderAlive,
   mayVote,
@@ -53,7 +54,7 @@ export function justVoted(s: CoreState): boolean {
  * to try again is no longer a candidate, and grants the other's pre-vote.
  */
 function justCampaigned(s: CoreState): boolean {
-  return s.role === 'candidate' && s.nowMs - s.campaignedAtMs < s.options.heartbeatMs;
+  return awaitsVotes(s) || (s.role === 'candidate' && s.nowMs - s.campaignedAtMs < s.options.heartbeatMs);
 }
 
 /**

@@ -3,7 +3,7 @@
  * the other nodes notice a missing leader. The deadlines are set where their reasons are (election.ts, replication.ts,
  * quiescence.ts).
  */
-import { checkQuorum, mayCampaign, renewQuorum, forgetLeader } from './election.ts';
+import { awaitsVotes, checkQuorum, mayCampaign, renewQuorum, forgetLeader } from './election.ts';
 import { boundByPromise, dropLease } from './lease.ts';
 import { startPreVote } from './pre-vote.ts';
 import { sendHeartbeats } from '../replication.ts';
@@ -20,15 +20,23 @@ export function runTimeouts(s: CoreState): void {
       sendHeartbeats(s);
       renewQuorum(s);
     }
-  } else if (s.nowMs >= s.electionDeadlineMs) {
+  } else if (s.nowMs >= campaignDueMs(s)) {
     if (mayCampaign(s) && !boundByPromise(s)) startPreVote(s);
     else forgetLeader(s);
   }
 }
 
+/** Returns when a node that does not lead gives up waiting for a leader, or for its own election. */
+function campaignDueMs(s: CoreState): number {
+  // A quick campaign waits until the new term is synced. The candidate of that term needs as long for its own vote, and
+  // asks for others only then.
+  if (s.leaderLost && s.leader === 0 && !s.hardStateDurable) return Infinity;
+  return awaitsVotes(s) ? Math.max(s.electionDeadlineMs, s.votesDueMs) : s.electionDeadlineMs;
+}
+
 /** Returns when something is due next. */
 export function nextDeadlineMs(s: CoreState): number {
-  if (s.role !== 'leader') return s.electionDeadlineMs;
+  if (s.role !== 'leader') return campaignDueMs(s);
   return Math.min(s.heartbeatDeadlineMs, s.quorumDeadlineMs, spareDeadlineMs(s));
 }
 

@@ -45,6 +45,7 @@ t.test(
 
 t.test('candidates that have split the votes grant each other’s pre-vote', async (t) => {
   const { trio, helps } = candidate();
+  trio.core(1).receive(2, { kind: 'voteResponse', term: 1, pre: false, granted: false });
   trio.now += 50;
   trio.turn(1);
   t.equal(trio.core(1).role, 'preCandidate', 'it tries again itself');
