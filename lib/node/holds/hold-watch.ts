@@ -7,9 +7,10 @@ export interface HoldWatchDeps {
   readonly holds: Pick<Holds, 'all'>;
   readonly core: { readonly commitIndex: Index };
   readonly applier: { readonly applied: Index };
+  readonly pipeline: { readonly batcher: { readonly queuedCommands: number } };
 }
 
-/** Tells `explain` which holds have delayed entries, reads or snapshots for longer than usual. */
+/** Tells `explain` which holds have delayed entries, writes, reads or snapshots for longer than usual. */
 export class HoldWatch {
   readonly #deps: HoldWatchDeps;
   /** The holds that were in force at the last sweep. */
@@ -43,6 +44,8 @@ export class HoldWatch {
     const stops: string[] = [];
     if (applied < this.#deps.core.commitIndex && (hold.applyLimit?.() ?? Infinity) <= applied)
       stops.push('entries');
+    if (this.#deps.pipeline.batcher.queuedCommands > 0 && hold.stopsProposals?.() === true)
+      stops.push('writes');
     if (hold.stopsReads?.() === true) stops.push('reads');
     if (hold.stopsSnapshots?.() === true) stops.push('snapshots');
     return stops;

@@ -56,6 +56,10 @@ export class Holds {
     return lowestIndex(this.#answers.applyLimit);
   }
 
+  get stopsProposals(): boolean {
+    return isAnyTrue(this.#answers.stopsProposals);
+  }
+
   get stopsReads(): boolean {
     return isAnyTrue(this.#answers.stopsReads);
   }
@@ -138,6 +142,7 @@ function answersOf(holds: readonly Partial<HoldQuestions>[]): Answers {
     holds.map((hold) => hold[name]).filter((answer) => answer !== undefined);
   return {
     applyLimit: to('applyLimit'),
+    stopsProposals: to('stopsProposals'),
     stopsReads: to('stopsReads'),
     stopsSnapshots: to('stopsSnapshots'),
     readRefusal: to('readRefusal'),

@@ -41,6 +41,8 @@ interface Delays {
   readonly why: () => string;
   /** Returns the last entry that may be applied, or `Infinity`. */
   readonly applyLimit?: () => Index;
+  /** Whether commands that the leader has accepted must wait before they enter the log. */
+  readonly stopsProposals?: () => boolean;
   /** Whether reads that the node has accepted must wait. */
   readonly stopsReads?: () => boolean;
   readonly stopsSnapshots?: () => boolean;

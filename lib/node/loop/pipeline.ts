@@ -3,6 +3,7 @@ import { recordBytes } from '../../../protocol/record.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index } from '../../core/types.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { Holds } from '../holds/holds.ts';
 import { type Batch, Batcher, type BatchSize, type Run } from './batcher.ts';
 import type { CommandCosts } from './command-costs.ts';
 import { Latency } from './latency.ts';
@@ -10,7 +11,7 @@ import type { RecordBuffer } from './record-buffer.ts';
 import type { Replies, Sink } from './replies.ts';
 import { ReturningClients } from './returning-clients.ts';
 
-/** Most batches in flight. A second one starts only when the first is late, see `hasRoom`. */
+/** Most batches in flight. A second one starts only when the first is late, see `nextSeal`. */
 const MAX_PIPELINE = 8;
 const LATE_MS = 1;
 /** On a full thread, batches are late because of all other work, and another batch makes them later. */
@@ -22,8 +23,28 @@ export interface PipelineDeps {
   readonly runtime: Runtime;
   readonly records: RecordBuffer;
   readonly batchSize: BatchSize;
-  readonly reclaimer: { readonly isHolding: boolean };
+  readonly holds: Pick<Holds, 'stopsProposals'>;
   readonly opened: { readonly commandCosts: Pick<CommandCosts, 'entryEnd'> };
+}
+
+/** What the next batch waits for. `Pipeline.nextSeal` explains each reason. */
+export type SealDelay =
+  | 'commands'
+  | 'leadership transfer'
+  | 'full pipeline'
+  | 'node hold'
+  | 'deferred commands'
+  | 'early calls'
+  | 'returning clients'
+  | 'batch in flight'
+  | 'busy thread';
+
+/** When the next batch may be sealed, and why not earlier. */
+export interface NextSeal {
+  /** Null if the batch may be sealed now. */
+  waitsFor: SealDelay | null;
+  /** When that wait ends unless an event ends it earlier. `Infinity` if only an event can end it. */
+  atMs: number;
 }
 
 /** Passes on a run of frames that no longer has a place in this pipeline. */
@@ -45,6 +66,7 @@ export class Pipeline {
   /** How many of the waiting commands need no batch of their own, and until when. */
   #deferred = 0;
   #deferredUntilMs = 0;
+  readonly #nextSeal: NextSeal = { waitsFor: 'commands', atMs: Infinity };
 
   constructor(deps: PipelineDeps) {
     this.#deps = deps;
@@ -65,9 +87,41 @@ export class Pipeline {
     return this.batcher.queuedBytes + underWay;
   }
 
+  /**
+   * Decides when the next batch may be sealed. Every rule that delays a queued command is here. The result is valid
+   * until the next call: the object is reused, because a leader asks several times in each turn.
+   */
+  nextSeal(now: number): Readonly<NextSeal> {
+    const { batcher, proposals } = this;
+    if (batcher.queuedBytes === 0) return this.#sealAt(Infinity, 'commands');
+    // The core refuses proposals during a transfer, so waking up for one would keep the loop spinning.
+    if (this.#deps.core.transferring) return this.#sealAt(Infinity, 'leadership transfer');
+    if (proposals.inFlight >= MAX_PIPELINE) return this.#sealAt(Infinity, 'full pipeline');
+    if (this.#deps.holds.stopsProposals) return this.#sealAt(Infinity, 'node hold');
+
+    // The remaining rules only make batches larger.
+    if (this.isExiting) return this.#sealAt(now, null);
+    if (!batcher.hasFull) {
+      if (this.#deferred === batcher.queuedCommands && now < this.#deferredUntilMs)
+        return this.#sealAt(this.#deferredUntilMs, 'deferred commands');
+      if (now < this.holdUntilMs) return this.#sealAt(this.holdUntilMs, 'early calls');
+    }
+    if (proposals.inFlight === 0) {
+      if (this.#returning.areAwaited(now)) return this.#sealAt(this.#returning.untilMs, 'returning clients');
+    } else if (!batcher.hasFull) {
+      // A batch grows until the one in flight is committed or late. On a fast disk and network, one large batch at a
+      // time costs least; on slow ones, several keep both busy. On a full thread, large batches always cost least.
+      const { oldestMs } = proposals;
+      if (now < oldestMs + LATE_MS) return this.#sealAt(oldestMs + LATE_MS, 'batch in flight');
+      if (now < oldestMs + LATE_ON_FULL_MS && this.#load.isFull(now))
+        return this.#sealAt(oldestMs + LATE_ON_FULL_MS, 'busy thread');
+    }
+    return this.#sealAt(now, null);
+  }
+
   /** Whether a batch is waiting that could be proposed now. */
   isReady(now: number): boolean {
-    return this.batcher.queuedBytes > 0 && this.#hasRoom(now);
+    return this.nextSeal(now).waitsFor === null;
   }
 
   /** Lets the command that was added last wait for one that cannot, but no longer than until `untilMs`. */
@@ -106,16 +160,14 @@ export class Pipeline {
     if (this.proposals.inFlight === 0) this.#returning.committed(commands, this.lastCommitMs, now);
   }
 
-  /** When a waiting batch is proposed if nothing happens before. */
+  /** When a waiting batch needs a timer. `Turn` wakes the loop for a batch that is ready. */
   nextTurnMs(now: number): number {
-    if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
-    if (this.#deps.reclaimer.isHolding) return Infinity;
-    if (this.#areAllDeferred(now)) return this.#deferredUntilMs;
-    if (now < this.holdUntilMs) return this.holdUntilMs;
-    // Where commits are slow, a write that has just missed a batch would otherwise wait for two of them.
-    const lateMs = this.proposals.oldestMs + LATE_MS;
-    const isWorthTimer = now < lateMs && this.lastCommitMs > 2 * LATE_MS;
-    return Math.min(this.#returning.untilMs, isWorthTimer ? lateMs : Infinity);
+    const { waitsFor, atMs } = this.nextSeal(now);
+    // A full thread has turns anyway.
+    if (waitsFor === null || waitsFor === 'busy thread') return Infinity;
+    // A fast commit comes before the timer. Where commits are slow, a write that has just missed a batch would otherwise
+    // wait for two of them.
+    return waitsFor === 'batch in flight' && this.lastCommitMs <= 2 * LATE_MS ? Infinity : atMs;
   }
 
   /** Proposes an entry without commands. Returns its index, or 0 if this node cannot propose now. */
@@ -150,29 +202,11 @@ export class Pipeline {
     }
   }
 
-  /**
-   * Whether another batch may be proposed now. If nothing is in flight, it is proposed at once, or waits for
-   * `ReturningClients`. After another batch it waits and grows, unless it is full or the other one is late: on a fast
-   * disk and network, one large batch at a time costs least; on slow ones, several keep both busy. On a thread that is
-   * full anyway, large batches always cost least.
-   */
-  #hasRoom(now: number): boolean {
-    const { inFlight } = this.proposals;
-    // Propose nothing during a leadership transfer: waking up for it would keep the loop spinning until the transfer
-    // ends.
-    if (this.#deps.core.transferring || inFlight >= MAX_PIPELINE) return false;
-    // The log would take the space that is being reclaimed.
-    if (this.#deps.reclaimer.isHolding) return false;
-    if (this.isExiting) return true;
-    if ((now < this.holdUntilMs || this.#areAllDeferred(now)) && !this.batcher.hasFull) return false;
-    if (inFlight === 0) return !this.#returning.areAwaited(now);
-    if (this.batcher.hasFull) return true;
-    const { oldestMs } = this.proposals;
-    return now >= oldestMs + LATE_MS && (now >= oldestMs + LATE_ON_FULL_MS || !this.#load.isFull(now));
-  }
-
-  #areAllDeferred(now: number): boolean {
-    return this.#deferred === this.batcher.queuedCommands && now < this.#deferredUntilMs;
+  #sealAt(atMs: number, waitsFor: SealDelay | null): NextSeal {
+    const next = this.#nextSeal;
+    next.atMs = atMs;
+    next.waitsFor = waitsFor;
+    return next;
   }
 
   /** Gives all runs of the record at `offset` the same answer. */

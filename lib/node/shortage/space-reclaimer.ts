@@ -60,9 +60,9 @@ export interface SpaceReclaimerDeps extends Pick<
  * entries wait whenever they would use up the room that these two need.
  */
 export class SpaceReclaimer {
-  /** Whether entries wait for space that is on its way. */
-  isHolding = false;
   readonly #deps: SpaceReclaimerDeps;
+  /** Whether entries wait for space that is on its way. */
+  #isHolding = false;
   #limit: Index = Infinity;
   /** The applied entry at the last turn. */
   #applied: Index = -1;
@@ -89,6 +89,8 @@ export class SpaceReclaimer {
       name: 'disk space',
       why: () => 'the disk is nearly full; the hold ends when a snapshot or an operator has freed space',
       applyLimit: () => this.limit,
+      // The log would take the space that is being reclaimed.
+      stopsProposals: () => this.#isHolding,
     });
   }
 
@@ -98,7 +100,7 @@ export class SpaceReclaimer {
   }
 
   nextTurnMs(now: number): number {
-    return this.isHolding ? now + this.#deps.options.heartbeatMs : Infinity;
+    return this.#isHolding ? now + this.#deps.options.heartbeatMs : Infinity;
   }
 
   /** Called when the log has reported the free space. */
@@ -111,7 +113,7 @@ export class SpaceReclaimer {
   turn(now: number): void {
     const { applier, core, pageRepair, space, state, wake } = this.#deps;
     const { room } = state.pager;
-    const [isHolding, limit] = [this.isHolding, this.#limit];
+    const [isHolding, limit] = [this.#isHolding, this.#limit];
     if (applier.applied < this.#applied) {
       this.#settledMs = now + this.#deps.options.electionTimeoutMs;
       wake();
@@ -123,22 +125,22 @@ export class SpaceReclaimer {
     if (!isPaged || space.spareBytes >= CAREFUL * space.markBytes) {
       if (limit === Infinity) return;
       this.#limit = this.#awaitedSinceMs = Infinity;
-      this.isHolding = space.isBacklogged = room.isUrgent = false;
+      this.#isHolding = space.isBacklogged = room.isUrgent = false;
       space.returningBytes = room.keptBytes = 0;
     } else {
       const floorBytes = this.#floorBytes;
       const isShort = space.spareBytes < floorBytes;
       const isReclaiming = this.#reclaim(now, floorBytes + URGENT * space.markBytes);
-      this.isHolding =
+      this.#isHolding =
         this.#awaitsSnapshot(now, isShort) || (isShort && (isReclaiming || now < this.#settledMs));
       // The snapshot waits for the repair, and the repair for these entries.
-      const waits = this.isHolding && !(pageRepair.holdsSnapshots && pageRepair.awaitsEntries);
+      const waits = this.#isHolding && !(pageRepair.holdsSnapshots && pageRepair.awaitsEntries);
       this.#limit = applier.applied + (waits ? 0 : 1);
       space.isBacklogged = waits && core.commitIndex > applier.applied + MAX_BACKLOG;
-      this.#overdraft.turn(now, this.isHolding);
-      if (space.low && !this.isHolding) this.#pack();
+      this.#overdraft.turn(now, this.#isHolding);
+      if (space.low && !this.#isHolding) this.#pack();
     }
-    if ((isHolding && !this.isHolding) || (this.#limit > limit && limit < core.commitIndex)) wake();
+    if ((isHolding && !this.#isHolding) || (this.#limit > limit && limit < core.commitIndex)) wake();
   }
 
   /** The spare space that the next entry should find. */

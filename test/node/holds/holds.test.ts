@@ -18,6 +18,7 @@ function holdsOf(...all: Partial<NodeHold>[]): Holds {
 
 t.test('one hold is enough to stop something, and it stops nothing else', async (t) => {
   const questions = [
+    'stopsProposals',
     'stopsReads',
     'stopsSnapshots',
     'isOutOfService',
@@ -99,15 +100,22 @@ t.test('a hold is reported after two sweeps, for as long as it delays something'
     { applyLimit: () => 5 },
     { applyLimit: () => 6 },
     { stopsReads: () => true, stopsSnapshots: () => true },
+    { stopsProposals: () => true },
   );
-  const watch = new HoldWatch({ holds, core, applier: { applied: 5 } });
+  const batcher = { queuedCommands: 1 };
+  const watch = new HoldWatch({ holds, core, applier: { applied: 5 }, pipeline: { batcher } });
   const messages = (): string[] => watch.findings().map(({ message }) => message);
   const ofReads = 'on hold at entry 6 (suspended: reads, snapshots): a reason';
   watch.sweep();
   t.strictSame(messages(), []);
   watch.sweep();
-  t.strictSame(messages(), ['on hold at entry 6 (suspended: entries): a reason', ofReads]);
+  t.strictSame(messages(), [
+    'on hold at entry 6 (suspended: entries): a reason',
+    ofReads,
+    'on hold at entry 6 (suspended: writes): a reason',
+  ]);
   core.commitIndex = 5;
+  batcher.queuedCommands = 0;
   t.strictSame(messages(), [ofReads]);
 });
 

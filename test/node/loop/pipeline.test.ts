@@ -17,22 +17,40 @@ function pipelineAt(busyShare: number) {
   runtime.busyMs = () => busyShare * runtime.now();
   const core = { role: 'leader', transferring: false, term: 1, takeCreated: () => [], lastIndex: 0 };
   const propose = (): number => ++core.lastIndex;
+  const holds = { stopsProposals: false };
   const records = new RecordBuffer(1, new ClusterClock(runtime, 0));
   const pipeline = new Pipeline({
-    core: { ...core, propose } as unknown as RaftCore,
+    core: Object.assign(core, { propose }) as unknown as RaftCore,
     records,
     replies: new Replies(1),
     runtime,
-    reclaimer: { isHolding: false },
+    holds,
     batchSize: new BatchSize(MAX_BATCH_BYTES),
     opened: { commandCosts: { entryEnd: (_bytes, _start, end) => end } },
   });
   const sink = { out: new ByteWriter(64), flush: () => undefined };
+  /** Queues one frame of so many bytes. */
+  const add = (bytes = 10): void => {
+    const frame = Buffer.alloc(bytes);
+    frame.writeUInt32LE(bytes - 4);
+    pipeline.batcher.add(frame, 0, bytes, sink);
+  };
   return {
+    add,
+    core,
+    holds,
+    pipeline,
+    runtime,
+    /** What the next batch waits for, for how long, and in how long the timer fires. */
+    wait: (): unknown[] => {
+      const now = runtime.now();
+      const { waitsFor, atMs } = pipeline.nextSeal(now);
+      return [waitsFor, atMs - now, pipeline.nextTurnMs(now) - now];
+    },
     /** Batches under way after a command of so many bytes has come, `afterMs` later than what came before. */
     inFlightAfter: (afterMs: number, bytes = 10): number => {
       runtime.advance(afterMs);
-      pipeline.batcher.add(new Uint8Array(bytes), 0, bytes, sink);
+      add(bytes);
       pipeline.propose(runtime.now());
       return pipeline.proposals.inFlight;
     },
@@ -62,4 +80,76 @@ t.test('a full batch does not wait, however busy the thread is', (t) => {
   t.equal(inFlightAfter(0, MAX_BATCH_BYTES), 1);
   t.equal(inFlightAfter(0, MAX_BATCH_BYTES), 2);
   t.end();
+});
+
+const READY = [null, 0, Infinity];
+
+t.test('only an event ends a wait for commands, a transfer, a hold or a full pipeline', async (t) => {
+  const { add, core, holds, inFlightAfter, pipeline, runtime, wait } = pipelineAt(0);
+  pipeline.isExiting = true;
+  t.strictSame(wait(), ['commands', Infinity, Infinity]);
+  add();
+  core.transferring = holds.stopsProposals = true;
+  t.strictSame(wait(), ['leadership transfer', Infinity, Infinity]);
+  core.transferring = false;
+  t.strictSame(wait(), ['node hold', Infinity, Infinity]);
+  t.equal(inFlightAfter(100), 0);
+  holds.stopsProposals = false;
+  t.strictSame(wait(), READY);
+  for (let i = 0; i < 9; i++) inFlightAfter(0);
+  t.strictSame(wait(), ['full pipeline', Infinity, Infinity]);
+  pipeline.committed(1, runtime.now());
+  t.strictSame(wait(), READY);
+});
+
+t.test('deferred commands and early calls delay a batch until their deadlines', async (t) => {
+  const waiting = (): ReturnType<typeof pipelineAt> => {
+    const subject = pipelineAt(0);
+    subject.add();
+    subject.pipeline.defer(subject.runtime.now() + 10);
+    subject.pipeline.holdUntilMs = subject.runtime.now() + 12;
+    return subject;
+  };
+  const { runtime, wait } = waiting();
+  t.strictSame(wait(), ['deferred commands', 10, 10]);
+  runtime.advance(10);
+  t.strictSame(wait(), ['early calls', 2, 2]);
+  runtime.advance(2);
+  t.strictSame(wait(), READY);
+
+  const [joined, full, exiting] = [waiting(), waiting(), waiting()];
+  joined.add();
+  t.strictSame(
+    joined.wait(),
+    ['early calls', 12, 12],
+    'a command that is not deferred takes the others along',
+  );
+  full.add(MAX_BATCH_BYTES);
+  t.strictSame(full.wait(), READY);
+  exiting.pipeline.isExiting = true;
+  t.strictSame(exiting.wait(), READY);
+});
+
+t.test('the wait for a batch in flight gets a timer only where commits are slow', async (t) => {
+  const { inFlightAfter, pipeline, runtime, wait } = pipelineAt(0.9);
+  inFlightAfter(100);
+  inFlightAfter(0);
+  t.strictSame(wait(), ['batch in flight', 1, Infinity]);
+  pipeline.lastCommitMs = 3;
+  t.strictSame(wait(), ['batch in flight', 1, 1]);
+  runtime.advance(1);
+  t.strictSame(wait(), ['busy thread', 3, Infinity]);
+});
+
+t.test('a batch waits for the clients that were just answered', async (t) => {
+  const { add, core, inFlightAfter, pipeline, runtime, wait } = pipelineAt(0);
+  for (let i = 0; i < 4; i++) {
+    inFlightAfter(0);
+    add();
+    runtime.advance(0.5);
+    pipeline.committed(core.lastIndex, runtime.now());
+  }
+  t.strictSame(wait(), ['returning clients', 0.5, 0.5]);
+  runtime.advance(0.5);
+  t.strictSame(wait(), READY);
 });
