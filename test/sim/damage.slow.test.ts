@@ -28,8 +28,7 @@ t.test(
     const cluster = await new DamagedCluster(3).withValues(30);
     const [first, ...others] = cluster.nodes;
     const { slabBytes } = first!.raft!.state.pager;
-    // Damage to all the empty tables as well can end in a rewind, which replaces the state whose size is checked below.
-    t.ok(rot(first!, ({ span, owner }) => span === null && owner < 5) > 0);
+    t.ok(rot(first!, ({ span }) => span === null) > 0);
     for (const [i, node] of others.entries())
       rot(node, (place) => upTo(15).some((n) => isValueOf(place, keyOf(2 * n + i))));
     // The others have only each other.
@@ -40,6 +39,19 @@ t.test(
     t.ok(first!.raft!.state.pager.slabBytes < slabBytes + 20_000);
   },
 );
+
+t.test('the old values of a repaired leaf do not return with a restart', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(30);
+  const node = cluster.nodes[0]!;
+  const { slabBytes } = node.raft!.state.pager;
+  t.ok(rot(node, ({ span }, { part }) => span === null && part.machine.name === 'map') > 0);
+  await cluster.healed();
+  await cluster.simulation.run(500);
+  node.crash(true);
+  await cluster.put(1);
+  await cluster.verify();
+  t.ok(node.raft!.state.pager.slabBytes < slabBytes + 20_000);
+});
 
 t.test('inner pages, values of several slabs and stacks are repaired', async (t) => {
   const cluster = new DamagedCluster(3);

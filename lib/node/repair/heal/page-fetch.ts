@@ -53,7 +53,9 @@ interface Replacement {
 
 interface Search {
   readonly steps: Generator<void, boolean, undefined>;
+  /** Empty for a sweep. */
   readonly jobs: readonly PageJob[];
+  readonly store: Store;
 }
 
 /** Replaces the bad pages of this node with what its peers have, and finds out which of them none has. */
@@ -421,15 +423,18 @@ export class PageFetch {
       if (bySlab.get(slab)!.place === null) bySlab.get(slab)!.locate(place, index);
       this.#dueMs = 0;
     };
-    if (jobs.length === 0) this.#unswept.delete(store.pool);
-    this.#search = { steps: store.content.search(new Set(bySlab.keys()), found, jobs.length === 0), jobs };
+    this.#search = {
+      steps: store.content.search(new Set(bySlab.keys()), found, jobs.length === 0),
+      jobs,
+      store,
+    };
     // Its first step must see the state at `index`.
     this.#stepSearch(this.#search);
     wake();
   }
 
-  #stepSearch({ steps, jobs }: Search): void {
-    const { state, wake } = this.#deps;
+  #stepSearch({ steps, jobs, store }: Search): void {
+    const { snapshots, state, wake } = this.#deps;
     const { bad } = state.pager;
     const isNeeded = jobs.length === 0 || jobs.some(({ page, place }) => place === null && bad.has(page));
     const step = isNeeded ? steps.next() : steps.return(false);
@@ -437,6 +442,11 @@ export class PageFetch {
     if (step.done !== true) return;
     this.#search = null;
     this.#dueMs = 0;
+    if (jobs.length === 0) {
+      this.#unswept.delete(store.pool);
+      // The snapshot of the repair does not wait for the sweep. A state that is loaded from it would keep the old slabs.
+      if (step.value) snapshots.renewPages();
+    }
     for (const job of jobs)
       if (job.place !== null) continue;
       // Only a view still refers to it.
