@@ -152,6 +152,9 @@ export class QueueForecast {
     if (!this.#isTaken(command.id.number, command.token.number) || op === QueueOp.progress) return;
     if (op === QueueOp.extend && extras.isCancelled) return;
     this.#leave();
+    // These record the attempt or its lease, and look for the take even if the table is empty.
+    const isRecorded = op === QueueOp.ack ? command.value.isGiven : command.unstarted.number !== 1;
+    if (isRecorded) jobs.takes.find(job.token);
     if (op === QueueOp.extend) {
       if (extras.deadlineMs === 0)
         jobs.timers.readNew(key, this.#runTime, command.leaseMs.number || job.leaseMs);
@@ -246,7 +249,8 @@ export class QueueForecast {
   }
 
   #leave(): void {
-    if (this.#job.state === State.taken) this.#jobs.takes.find(this.#job.token);
+    const { tables, takes } = this.#jobs;
+    if (this.#job.state === State.taken && tables.takes.count > 0) takes.find(this.#job.token);
     this.#readTimer();
   }
 
