@@ -3,7 +3,6 @@ import type { ConfigAt } from './config-stack.ts';
 import { hasLost } from './elections/election.ts';
 import { isActive } from './quiescence.ts';
 import type { Progress } from './progress.ts';
-import { isHealed } from './quarantine.ts';
 import { isSettled } from './replication.ts';
 import type { CoreState } from './state.ts';
 import type { Config, Index, NodeId, Role, SnapshotMeta, Term } from './types.ts';
@@ -109,17 +108,6 @@ export class CoreView {
    */
   get quarantined(): boolean {
     return hasLost(this.state);
-  }
-  /** Whether the node is in quarantine and everything that was lost is durable again: `leaveQuarantine` is due. */
-  get healed(): boolean {
-    return isHealed(this.state);
-  }
-  /**
-   * Index of an acknowledged entry that the leader found missing here; 0 if there is none. The driver marks the loss on
-   * disk, then calls `enterQuarantine`.
-   */
-  get lossNoticed(): Index {
-    return this.state.lossNoticed;
   }
 
   /**

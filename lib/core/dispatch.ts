@@ -1,5 +1,5 @@
 import { becomeFollower, handleVoteRequest, handleVoteResponse } from './elections/election.ts';
-import { handleLostLog, handleRefetch } from './quarantine.ts';
+import { handleLostLog, handleRefetch } from './recovery/quarantine.ts';
 import { handleReadRequest, handleReadResponse } from './reads.ts';
 import { handleAppend, handleAppendAck, handleHeartbeat, handleHeartbeatAck } from './replication.ts';
 import { handleWake } from './quiescence.ts';

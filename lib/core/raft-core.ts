@@ -1,12 +1,7 @@
 import { CoreView } from './core-view.ts';
 import { receive } from './dispatch.ts';
 import type { CreatedEntry, Effects } from './effects.ts';
-import {
-  becomeFollower,
-  leaderConnectionRefused,
-  suspectLeader,
-  resetElectionTimer,
-} from './elections/election.ts';
+import { leaderConnectionRefused, suspectLeader, resetElectionTimer } from './elections/election.ts';
 import {
   proposeAmendment,
   proposeConfig,
@@ -17,17 +12,18 @@ import {
 } from './membership.ts';
 import { durable, markUnwritten, releaseMessages, takePersist } from './persistence.ts';
 import { justVoted, settlePreVotes } from './elections/pre-vote.ts';
-import { dropDamagedLog, enterQuarantine, keepDamagedLog, regainLog } from './quarantine.ts';
-import { answersLost, askingLost, readIndex, readLost, startReadRound } from './reads.ts';
+import { adopt, mayAdopt } from './recovery/adoption.ts';
+import { endReported, type EndReport } from './recovery/log-ends.ts';
 import {
-  adopt,
-  mayAdopt,
-  peerLost,
-  sendAllAppends,
-  sendDueAck,
-  sendHeartbeat,
-  snapshotFinished,
-} from './replication.ts';
+  abandonRepair,
+  dropDamagedLog,
+  enterQuarantine,
+  keepDamagedLog,
+  type Loss,
+} from './recovery/quarantine.ts';
+import { logRebuilt, markCleared, recover, type RecoveryStep } from './recovery/steps.ts';
+import { answersLost, askingLost, readIndex, readLost, startReadRound } from './reads.ts';
+import { peerLost, sendAllAppends, sendDueAck, sendHeartbeat, snapshotFinished } from './replication.ts';
 import { endQuiescence, endUnlessIdle, wakeLeader } from './quiescence.ts';
 import { dropLease, leaseUntil } from './elections/lease.ts';
 import { beginInstall, compact, snapshotInstalled, snapshotTraffic } from './snapshot.ts';
@@ -224,29 +220,38 @@ export class RaftCore extends CoreView {
   }
 
   /**
-   * Called when the log has lost something that this node acknowledged, and the loss is recorded on disk. From now on,
-   * this node asks the leader to forget those acks. `mustRestart`: the disk accepts no entries until the log has been
-   * restarted after the part that is left, with which the core was started. `lostEnd`: the last entry of the log before
-   * the loss, if that is certain. `reachedTerm`: a term in which this node has been, if its log may have forgotten that.
+   * Called when the log has lost something that this node acknowledged, and the disk shows the loss to any later start. From
+   * now on, this node asks the leader to forget those acks.
    */
-  enterQuarantine(
-    nonce: number,
-    mustRestart: boolean,
-    lostEnd: EntryId | null = null,
-    reachedTerm: Term = 0,
-  ): void {
-    this.state.lossNoticed = 0;
-    enterQuarantine(this.state, nonce, mustRestart, lostEnd, reachedTerm);
+  enterQuarantine(loss: Loss): void {
+    enterQuarantine(this.state, loss);
   }
 
-  /** Called in quarantine, when the log that ends with `end` is known to have all committed entries that are left. */
-  boundLoss(end: EntryId): void {
-    if (this.state.quarantine !== null) this.state.quarantine.lostEnd = end;
+  /**
+   * Returns what the driver must do about the quarantine, or null if the node waits for a leader or for its disk. A step is
+   * returned again until the input that completes it. Call this in each turn, before `drain`, because it may raise the term.
+   * `members`: all other nodes that may have an entry which this node has lost.
+   */
+  recover(members: readonly NodeId[]): RecoveryStep | null {
+    return recover(this.state, members);
   }
 
-  /** Sets whether a leader must wait before it replaces the damaged log. Returns false if one has begun to. */
-  keepDamagedLog(keeps: boolean): boolean {
-    return keepDamagedLog(this.state, keeps);
+  /** Called with a member's answer to a question that this process has asked. An earlier answer may be out of date. */
+  endReported(from: NodeId, report: EndReport): void {
+    endReported(this.state, from, report);
+  }
+
+  /**
+   * Decides whether a leader must wait before it replaces the damaged log. Returns false if the log can no longer be rebuilt.
+   * `leaderMaySupply`: the leader may still send the missing entries. Must not be called while the disk rebuilds the log.
+   */
+  keepDamagedLog(leaderMaySupply: boolean): boolean {
+    return keepDamagedLog(this.state, leaderMaySupply);
+  }
+
+  /** Called when the damaged log cannot be rebuilt, so that only a leader can replace it. */
+  abandonRepair(): void {
+    abandonRepair(this.state);
   }
 
   /** @internal Gives up a damaged log early, because there is no space for what the leader of `leaderTerm` offers in its place. */
@@ -254,9 +259,14 @@ export class RaftCore extends CoreView {
     dropDamagedLog(this.state, leaderTerm);
   }
 
-  /** Called when the damaged log, which was kept, is whole again on disk. `leaveQuarantine` is due then. */
-  regainLog(log: StoredLog): void {
-    regainLog(this.state, log);
+  /** Completes the step `rebuild`, and ends the quarantine. */
+  logRebuilt(log: StoredLog): void {
+    logRebuilt(this.state, log);
+  }
+
+  /** Completes the step `unmark`, and ends the quarantine. */
+  markCleared(): void {
+    markCleared(this.state);
   }
 
   /** Whether this node has no leader, and may take the log that ends with `end` from other nodes. */
@@ -267,17 +277,6 @@ export class RaftCore extends CoreView {
   /** Takes these entries without a leader. Returns the first index whose record the driver must take over, else 0. */
   adopt(entries: Append): Index {
     return adopt(this.state, entries);
-  }
-
-  /** Called when another node is known to have reached `term`. */
-  learnTerm(term: Term): void {
-    if (term > this.state.term) becomeFollower(this.state, term, 0);
-  }
-
-  /** Called once the node is `healed` and that is recorded on disk. */
-  leaveQuarantine(): void {
-    this.state.quarantine = null;
-    resetElectionTimer(this.state);
   }
 
   /** Called when the follower `id` has passed on writes of its clients. */

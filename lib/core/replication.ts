@@ -4,7 +4,7 @@ import { becomeFollower, hasLost, heardFromLeader, syncProgress } from './electi
 import { invariant } from './invariant.ts';
 import { markUnwritten, voidFrom } from './persistence.ts';
 import type { Progress } from './progress.ts';
-import { agreesWithLeader, reportLoss, restartLog } from './quarantine.ts';
+import { agreesWithLeader, reportLoss, restartLog } from './recovery/quarantine.ts';
 import { askAgain, failReads, maybeConfirmReads } from './reads.ts';
 import { beginRound, quiesceOnceAnswered, wakeLeader } from './quiescence.ts';
 import { reviewSpares } from './spare-followers.ts';
@@ -15,7 +15,6 @@ import type {
   Append,
   AppendAck,
   Config,
-  EntryId,
   EntryKind,
   Heartbeat,
   HeartbeatAck,
@@ -215,7 +214,8 @@ export function handleAppend(s: CoreState, from: NodeId, m: Append): Index {
   return first;
 }
 
-function takeEntries(s: CoreState, m: Append, first: Index): void {
+/** Takes the entries of `m` from `first` on, in place of those that the log has there. */
+export function takeEntries(s: CoreState, m: Append, first: Index): void {
   const { log } = s;
   if (first <= log.lastIndex) {
     log.truncateFrom(first);
@@ -230,33 +230,11 @@ function takeEntries(s: CoreState, m: Append, first: Index): void {
   markUnwritten(s, first);
 }
 
-/** Whether this node may take the log that ends with `end` from nodes that do not lead. */
-export function mayAdopt(s: CoreState, { index, term }: EntryId): boolean {
-  const isIdle = s.leader === 0 && s.role !== 'candidate' && s.installing === null && !hasLost(s);
-  return isIdle && s.log.isUpToDate(index, term) && s.log.termAt(index) !== term;
-}
-
-/**
- * Takes the end of a log that is more up to date than this one, as `handleAppend` would, but commits and acknowledges nothing.
- * The result is a log that a leader once had. It has all committed entries of this one, or the election restriction would
- * not hold either (Raft 5.4.1). Returns the first new index, or 0.
- */
-export function adopt(s: CoreState, m: Append): Index {
-  const end = { index: m.last, term: m.entries.at(-1)?.term ?? 0 };
-  if (!mayAdopt(s, end) || s.log.termAt(m.prevIndex) !== m.prevTerm) return 0;
-  const first = firstNew(s, m);
-  if (end.term > s.term) becomeFollower(s, end.term, 0);
-  // The leader of this term may count on what it has verified.
-  if (first <= s.verifiedIndex) return 0;
-  takeEntries(s, m, first);
-  return first;
-}
-
 /**
  * Returns the index of the first entry of `m` that is missing here or differs, or 0. Entries are dropped only for a
  * real conflict of terms: a short append that was delayed proves nothing about the entries after it.
  */
-function firstNew(s: CoreState, m: Append): Index {
+export function firstNew(s: CoreState, m: Append): Index {
   const { log } = s;
   for (let index = Math.max(m.prevIndex, log.prevIndex) + 1; index <= m.last; index++) {
     if (index > log.lastIndex) return index;

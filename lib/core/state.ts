@@ -3,7 +3,7 @@ import type { AckOffer, CreatedEntry, ConfirmedRead, Outgoing } from './effects.
 import { invariant } from './invariant.ts';
 import { LogView, type TermRun } from './log-view.ts';
 import type { Progress } from './progress.ts';
-import type { Quarantine } from './quarantine.ts';
+import type { Quarantine } from './recovery/quarantine.ts';
 import { Random } from './random.ts';
 import { isVoter } from './quorum.ts';
 import type { CommitPace } from './spare-followers.ts';
@@ -108,8 +108,8 @@ export interface Transfer {
 
 /**
  * Everything that one core knows. The rules are functions on this state, in one file each: `election.ts`,
- * `pre-vote.ts`, `timeouts.ts`, `replication.ts`, `commit.ts`, `lease.ts`, `reads.ts`, `hibernation.ts`, `transfer.ts`,
- * `snapshot.ts`, `membership.ts`, `quarantine.ts`, `persistence.ts`.
+ * `pre-vote.ts`, `timeouts.ts`, `replication.ts`, `commit.ts`, `lease.ts`, `reads.ts`, `quiescence.ts`, `transfer.ts`,
+ * `snapshot.ts`, `membership.ts`, `persistence.ts`, and those in `recovery/`.
  */
 export class CoreState {
   readonly options: CoreOptions;

@@ -2,6 +2,7 @@ import type { SpaceNeeds } from '../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../bytes/paging/page-record.ts';
 import type { DiskSpace } from './disk/disk.ts';
 import type { EntriesOffer, EntryRange, OfferedCopy } from '../../protocol/peer/peer-log-repair.ts';
+import type { DamagedEnd } from '../core/recovery/log-ends.ts';
 import type { Config, EntryId, HardState, Index, NodeId, SnapshotMeta, Term } from '../core/types.ts';
 
 /**
@@ -68,7 +69,10 @@ export interface LogStore {
    */
   checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles>;
 
-  /** Returns what the files have of these entries, for the repair of a log. It also works while this one is damaged. */
+  /**
+   * Returns what the files have of these entries, for the repair of a log. It also works while this one is damaged. The answer
+   * includes all writes that were appended before the call: other nodes rely on that (`endToReport`).
+   */
   offer(range: EntryRange): Promise<EntriesOffer>;
 
   /** Adds to what is left of a damaged log. Once that is complete, it becomes the log, which takes writes again. */
@@ -236,11 +240,7 @@ export interface MendingProgress {
 }
 
 /** The entry with which a damaged log ended. */
-export interface LogEnding extends EntryId {
-  /** Otherwise the log reached at least this far: a power cut may have lost the note of later blocks. */
-  readonly isExact: boolean;
-  /** Whether the last block is whole and nothing suggests a later one. A start without damage knows no more than that. */
-  readonly isSeen: boolean;
+export interface LogEnding extends DamagedEnd {
   /** All members and former members that what is left of the log names. */
   readonly members: readonly NodeId[];
   readonly retired: readonly NodeId[];

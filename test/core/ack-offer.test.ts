@@ -76,7 +76,7 @@ t.test('an ack sent in an earlier term does not count in a later one', async (t)
 t.test('writes of a node in quarantine carry no ack', async (t) => {
   const { leader, follower } = pair();
   const { term, lastIndex } = leader;
-  follower.enterQuarantine(7, false);
+  follower.enterQuarantine({ nonce: 7 });
   follower.receive(leader.state.id, { kind: 'refetch', term, nonce: 7, index: lastIndex + 1 });
   const { persist } = append(follower, leader.state.id, term, lastIndex);
   t.equal(persist!.ack, null);

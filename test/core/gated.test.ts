@@ -72,7 +72,7 @@ t.test('a follower keeps only one answer to repeated probes', async (t) => {
 
 t.test('a node in quarantine queues only one report of its loss', async (t) => {
   const { follower, heartbeat } = waiting();
-  follower.enterQuarantine(5, false);
+  follower.enterQuarantine({ nonce: 5 });
   for (let i = 0; i < 100; i++) heartbeat();
   t.strictSame(kinds(follower.state.gated), ['lostLog', 'heartbeatAck']);
 });

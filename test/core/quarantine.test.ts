@@ -5,6 +5,8 @@ import { EntryKind } from '../../lib/core/types.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { Trio } from './support/trio.ts';
 
+const isHealed = (core: RaftCore): boolean => core.recover([2, 3])?.kind === 'unmark';
+
 /** A core that has lost its log and was never in a term: all it has ever heard of was lost with the log. */
 function startedInTerm0(): RaftCore {
   return new RaftCore(
@@ -37,8 +39,8 @@ function startedInTerm0(): RaftCore {
 t.test('no node is healed before a leader has said what it needs, not even in term 0', async (t) => {
   // A node whose first segment had rotted left its quarantine at once, and stopped at its first write, again and again.
   const core = startedInTerm0();
-  core.enterQuarantine(7, true);
-  t.notOk(core.healed);
+  core.enterQuarantine({ nonce: 7, isDamaged: true });
+  t.notOk(isHealed(core));
 
   core.receive(2, {
     kind: 'append',
@@ -50,7 +52,7 @@ t.test('no node is healed before a leader has said what it needs, not even in te
     entries: [],
   });
   core.tick();
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   const { persist, messages } = core.drain();
   core.durable(persist!.ticket);
   const told = [...messages, ...core.drain().messages].find(({ message }) => message.kind === 'lostLog');
@@ -59,9 +61,9 @@ t.test('no node is healed before a leader has said what it needs, not even in te
   core.receive(2, { kind: 'refetch', term: 1, nonce: 7, index: 0 });
   const { persist: restart } = core.drain();
   t.match(restart, { resetTo: { index: 0, term: 0 } }, 'the log is restarted first');
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   core.durable(restart!.ticket);
-  t.ok(core.healed);
+  t.ok(isHealed(core));
 });
 
 t.test('a loss counts as soon as it is noticed, before the quarantine begins', async (t) => {
@@ -71,7 +73,7 @@ t.test('a loss counts as soon as it is noticed, before the quarantine begins', a
   const leader = trio.lead();
   const follower = trio.core(2);
   follower.receive(1, { kind: 'refetch', term: leader.term, nonce: 0, index: leader.lastIndex + 1 });
-  t.equal(follower.lossNoticed, leader.lastIndex + 1);
+  t.strictSame(follower.recover([1, 3]), { kind: 'mark', index: leader.lastIndex + 1 });
   follower.receive(1, { kind: 'timeoutNow', term: leader.term });
   t.equal(follower.role, 'follower');
 
@@ -87,7 +89,7 @@ t.test('a loss counts as soon as it is noticed, before the quarantine begins', a
   const answer = messages.find(({ to }) => to === 3);
   t.match(answer, { message: { kind: 'voteResponse', granted: false } });
 
-  follower.enterQuarantine(7, false);
+  follower.enterQuarantine({ nonce: 7 });
   t.equal(follower.role, 'follower');
 });
 
@@ -100,7 +102,7 @@ t.test('a candidate that enters quarantine is not elected by votes that were in 
     trio.turn(1);
     one.receive(2, { kind: 'voteResponse', term: 1, pre: true, granted: true });
     trio.turn(1);
-    if (loses) one.enterQuarantine(7, false);
+    if (loses) one.enterQuarantine({ nonce: 7 });
     one.receive(3, { kind: 'voteResponse', term: 1, pre: false, granted: true });
     trio.turn(1);
     return one.role;
@@ -126,7 +128,7 @@ t.test('a node reports its loss to the leader only after recording it on disk', 
   };
   t.strictSame(heard(), ['heartbeatAck']);
   t.equal(follower.lastIndex, lastIndex, 'and nothing is taken from it');
-  follower.enterQuarantine(7, false);
+  follower.enterQuarantine({ nonce: 7 });
   t.strictSame(heard(), ['lostLog', 'lostLog', 'heartbeatAck']);
 });
 
@@ -136,7 +138,7 @@ function shortened(): RaftCore {
   trio.terms.set(2, { term: 2, vote: 0 });
   const termRuns = [{ first: 1, term: 1 }];
   const core = trio.start(2, false, { lastIndex: 5, termRuns, sizes: [40, 40, 40, 40, 40] });
-  core.enterQuarantine(7, false);
+  core.enterQuarantine({ nonce: 7 });
   core.receive(1, { kind: 'heartbeat', term: 2, commit: 0, readSeq: 0, sentAtMs: 0, restMs: 0 });
   return core;
 }
@@ -146,12 +148,12 @@ t.test('a node’s own entries do not heal it, because the leader may have other
   core.receive(1, { kind: 'refetch', term: 2, nonce: 7, index: 5 });
   core.drain();
   t.equal(core.durableIndex, 5);
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   const entries = Array.from({ length: 5 }, () => ({ term: 1, kind: EntryKind.batch, sizeBytes: 40 }));
   const logs = { prevIndex: 0, prevTerm: 0, last: 5, commit: 5, entries };
   core.receive(1, { kind: 'append', term: 2, ...logs });
   core.drain();
-  t.ok(core.healed);
+  t.ok(isHealed(core));
 });
 
 t.test('the answer to an earlier loss does not count for a later one', async (t) => {
@@ -159,7 +161,7 @@ t.test('the answer to an earlier loss does not count for a later one', async (t)
   const core = shortened();
   core.drain();
   core.receive(1, { kind: 'refetch', term: 2, nonce: 6, index: 0 });
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   core.receive(1, { kind: 'heartbeat', term: 2, commit: 0, readSeq: 0, sentAtMs: 0, restMs: 0 });
   t.match(
     core.drain().messages.find(({ message }) => message.kind === 'lostLog'),
@@ -195,7 +197,7 @@ function emptied(): RaftCore {
   const trio = new Trio(false);
   trio.terms.set(2, { term: 2, vote: 0 });
   const core = trio.start(2, false);
-  core.enterQuarantine(7, true);
+  core.enterQuarantine({ nonce: 7, isDamaged: true });
   return core;
 }
 
@@ -210,7 +212,7 @@ t.test('a quarantine can end while clients write', async (t) => {
     append(1);
     tickets.push(core.drain().persist!.ticket);
     if (tickets.length > 2) core.durable(tickets.shift()!);
-    if (core.healed) healedAt = core.durableIndex;
+    if (isHealed(core)) healedAt = core.durableIndex;
   }
   t.equal(healedAt, 5);
   t.ok(core.state.pendingPersists.length > 0);
@@ -221,12 +223,12 @@ t.test('a quarantine does not end before the needed entries are durable', async 
   const append = refetching(core, 5);
   t.equal(core.drain().persist, null, 'the damaged log stays until entries replace it');
   append(8);
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   const { persist } = core.drain();
   t.match(persist, { resetTo: { index: 0 }, first: 1, last: 8 });
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   core.durable(persist!.ticket);
-  t.ok(core.healed);
+  t.ok(isHealed(core));
 });
 
 t.test('a quarantine does not end while the log is being restarted', async (t) => {
@@ -238,9 +240,9 @@ t.test('a quarantine does not end while the log is being restarted', async (t) =
   append(3);
   const { persist: next } = core.drain();
   t.equal(core.durableIndex, 0);
-  t.notOk(core.healed, 'a crash now would find the damage again');
+  t.notOk(isHealed(core), 'a crash now would find the damage again');
   core.durable(persist!.ticket);
-  t.ok(core.healed);
+  t.ok(isHealed(core));
   t.equal(next!.last, 6);
 });
 
@@ -253,15 +255,19 @@ t.test('a quarantine does not end before the term in which the leader answered i
   const { persist } = core.drain();
   t.match(persist, { hardState: { term: 3 }, first: 6 });
   t.equal(core.durableIndex, 5);
-  t.notOk(core.healed);
+  t.notOk(isHealed(core));
   core.durable(persist!.ticket);
-  t.ok(core.healed);
+  t.ok(isHealed(core));
 });
 
 t.test('a node that knows where its log ended votes as that log would', async (t) => {
   const grants = (lastIndex: number, lastTerm: number): boolean => {
     const core = startedInTerm0();
-    core.enterQuarantine(7, true, { index: 5, term: 2 });
+    core.enterQuarantine({
+      nonce: 7,
+      isDamaged: true,
+      ending: { index: 5, term: 2, isExact: true, isSeen: true },
+    });
     core.receive(2, { kind: 'voteRequest', term: 4, lastIndex, lastTerm, pre: false, transfer: false });
     return core.vote === 2;
   };
@@ -270,13 +276,17 @@ t.test('a node that knows where its log ended votes as that log would', async (t
 
 t.test('no leader replaces a log that is being repaired', async (t) => {
   const core = startedInTerm0();
-  core.enterQuarantine(7, true);
+  core.enterQuarantine({
+    nonce: 7,
+    isDamaged: true,
+    ending: { index: 2, term: 1, isExact: true, isSeen: true },
+  });
   t.ok(core.keepDamagedLog(true));
   core.receive(2, { kind: 'heartbeat', term: 1, commit: 0, readSeq: 0, sentAtMs: 0, restMs: 0 });
   core.receive(2, { kind: 'refetch', term: 1, nonce: 7, index: 0 });
   t.notOk(core.beginInstall({ index: 9, term: 1, config: core.config, configIndex: 0 }));
   t.equal(core.drain().persist!.resetTo, null);
   const termRuns = [{ first: 1, term: 1 }];
-  core.regainLog({ prevIndex: 0, prevTerm: 0, lastIndex: 2, termRuns, sizes: [40, 40], configs: [] });
+  core.logRebuilt({ prevIndex: 0, prevTerm: 0, lastIndex: 2, termRuns, sizes: [40, 40], configs: [] });
   t.strictSame([core.lastIndex, core.durableIndex, core.keepDamagedLog(true)], [2, 2, false]);
 });

@@ -1,6 +1,7 @@
 import { randomFillSync } from 'node:crypto';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
+import { endToReport, laterOf } from '../../core/recovery/log-ends.ts';
 import type { EntryId } from '../../core/types.ts';
 import { isDiskFull } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
@@ -8,7 +9,7 @@ import type { LogHelp, MendingProgress, Recovery } from '../log-store.ts';
 import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
 import { isLossOfVotes } from '../recovery/vote-file.ts';
 import { copyOfOffer } from '../repair/entry-copies.ts';
-import { laterOf, LogAssembly } from '../repair/log-assembly.ts';
+import { LogAssembly } from '../repair/log-assembly.ts';
 import type { LogRemains } from '../repair/log-remains.ts';
 import { offerOfImage, offerOfRemains } from '../repair/offer-copies.ts';
 import { rewriteLog } from '../repair/rewrite-log.ts';
@@ -49,22 +50,18 @@ export class LogMender {
   }
 
   offer(range: EntryRange): EntriesOffer {
-    const { disk, engine } = this.#deps;
+    const { base, disk, engine } = this.#deps;
     const { image, quarantine } = engine;
-    const isQuarantined = quarantine !== null && !isLossOfVotes(quarantine);
-    if (engine.damage === null) {
-      const end = isQuarantined ? null : { index: image.lastIndex, term: image.lastTerm };
-      return { end, isExact: quarantine === null, copies: offerOfImage(disk, image, range) };
-    }
     const remains = this.#remains;
-    const ending = isQuarantined ? null : (remains?.ending ?? null);
-    // The snapshot may have been installed after the log's last entry.
-    const end = ending && laterOf(ending, this.#deps.base);
-    return {
-      end,
-      isExact: ending?.isExact === true,
-      copies: remains?.isUnderstood === true ? offerOfRemains(remains.copies, range) : [],
-    };
+    const isDamaged = engine.damage !== null;
+    const report = endToReport({
+      mark: quarantine === null ? 'none' : isLossOfVotes(quarantine) ? 'votes' : 'entries',
+      isDamaged,
+      last: isDamaged ? base : { index: image.lastIndex, term: image.lastTerm },
+      ending: remains?.ending ?? null,
+    });
+    if (!isDamaged) return { ...report, copies: offerOfImage(disk, image, range) };
+    return { ...report, copies: remains?.isUnderstood === true ? offerOfRemains(remains.copies, range) : [] };
   }
 
   /** Adds `help` to what is known, and replaces the log if that completes it. An error leaves the log unusable. */

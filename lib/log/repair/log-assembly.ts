@@ -98,9 +98,3 @@ export class LogAssembly {
     return first;
   }
 }
-
-/** Returns the end of the log that would win an election (Raft 5.4.1). */
-export function laterOf(a: EntryId, b: EntryId): EntryId {
-  const { index, term } = a.term > b.term || (a.term === b.term && a.index >= b.index) ? a : b;
-  return { index, term };
-}

@@ -59,7 +59,7 @@ import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../answers/effects-exchange.ts';
 import { Amendments } from '../repair/loss/amendments.ts';
-import { DoubtCheck } from '../repair/log/doubt-check.ts';
+import { EndPoll } from '../repair/log/end-poll.ts';
 import { EntryFetch } from '../repair/log/entry-fetch.ts';
 import { EntryQuestions } from '../repair/log/entry-questions.ts';
 import { LogAdoption } from '../repair/log/log-adoption.ts';
@@ -225,7 +225,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly logRepair: LogRepair = new LogRepair(this);
   readonly entryFetch: EntryFetch = new EntryFetch(this);
   readonly logAdoption: LogAdoption = new LogAdoption(this);
-  readonly doubtCheck: DoubtCheck = new DoubtCheck(this);
+  readonly endPoll: EndPoll = new EndPoll(this);
 
   // Requests of clients, and those that the machine makes by itself.
   readonly forwarder: Forwarder = new Forwarder(this);

@@ -38,7 +38,7 @@ export const GUARD_TURNS: readonly string[] = [
   'roleWatcher',
   'levelWatch',
   'logRepair',
-  'doubtCheck',
+  'endPoll',
   'quarantine',
   'fileWatch',
   'wallTimer',

@@ -11,7 +11,7 @@ import {
   FORWARD_HEADER_BYTES,
   moreReplies,
 } from '../../../protocol/peer/peer-transfer.ts';
-import { hasDamagedLog } from '../../core/quarantine.ts';
+import { hasDamagedLog } from '../../core/recovery/quarantine.ts';
 import type { AppendAck, Message, NodeId } from '../../core/types.ts';
 import { isReceipt } from '../../machine/sessions/receipt.ts';
 import type { TransportEvents } from '../../transport/transport.ts';

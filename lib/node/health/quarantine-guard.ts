@@ -3,12 +3,14 @@ import { Status } from '../../../protocol/constants.ts';
 import { parseSnapshotName } from '../../log/snapshots/snapshot-format.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
+import type { RecoveryStep } from '../../core/recovery/steps.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import type { LogDamage, LogEnding, Recovery } from '../../log/log-store.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
+import { describeDoubt } from './quarantine-obstacles.ts';
 
 /** After this many election timeouts without a leader, the log explains to the operator what that may mean. */
 const LONELY_TIMEOUTS = 10;
@@ -111,8 +113,9 @@ export function newestConfig(recovery: Recovery, fallback: Config): Config {
 
 export interface QuarantineDeps extends Pick<
   CommonDeps,
-  'core' | 'holds' | 'log' | 'options' | 'wake' | 'failed'
+  'core' | 'holds' | 'log' | 'options' | 'registry' | 'wake' | 'failed'
 > {
+  readonly entryQuestions: { readonly members: readonly NodeId[] };
   readonly environment: { readonly memory: Pick<PeerMemory, 'damage'> };
 }
 
@@ -120,42 +123,42 @@ export interface QuarantineDeps extends Pick<
  * Returns where the damaged log ended, if the node may take part again with that log. One that has forgotten whom it has
  * met may not: it might vote with a node that came back empty.
  */
-export function endingOf({
-  environment,
-  log,
-}: Pick<QuarantineDeps, 'environment' | 'log'>): LogEnding | null {
+function endingOf({ environment, log }: Pick<QuarantineDeps, 'environment' | 'log'>): LogEnding | null {
   return (environment.memory.damage ?? null) === null ? (log.recovery.ending ?? null) : null;
 }
 
 /**
- * The quarantine of a node that has lost something it had acknowledged. The core does not campaign, and requests are
- * refused. Unless `LogRepair` gets the missing entries, the whole log is fetched from the leader. The quarantine ends by
- * itself, first on disk and then in the core.
+ * The driver's side of a quarantine: refuses requests, stores and clears the mark on the disk when the core says so
+ * (lib/core/recovery), and tells the operator why the node waits.
  */
 export class QuarantineGuard {
   readonly #deps: QuarantineDeps;
   #reason: string | null;
   #leaving = false;
   #sinceMs: number;
-  #toldLonely = false;
+  /** What the log has last told the operator about the lack of a leader. */
+  #told: 'nothing' | 'no leader' | 'doubt' = 'nothing';
   /** What the repair of the log waits for, and what to do about it; null if there is no such repair. */
   obstacle: string | null = null;
 
   /** `reason` says why the node starts in quarantine; null if it does not. */
   constructor(deps: QuarantineDeps, reason: string | null) {
-    const { core, log, options } = deps;
+    const { core, environment, log, options, registry } = deps;
     const ending = endingOf(deps);
     this.#deps = deps;
     this.#reason = reason;
     this.#sinceMs = options.runtime.now();
     this.#registerHolds();
     if (reason === null) return;
-    core.enterQuarantine(
-      this.#nonce(),
-      log.recovery.damage !== null,
-      ending?.isExact === true ? ending : null,
-      log.recovery.reachedTerm,
-    );
+    const mayAsk = (environment.memory.damage ?? null) === null && registry.eviction === null;
+    core.enterQuarantine({
+      nonce: this.#nonce(),
+      isDamaged: log.recovery.damage !== null,
+      ending,
+      lacksOnlyVotes: log.recovery.lacksOnlyVotes === true && mayAsk,
+      reachedTerm: log.recovery.reachedTerm,
+      config: registry.config,
+    });
     options.logger.error(
       { code: 'QUARANTINED', reason },
       `the node is in quarantine until it has fetched ${ending === null ? 'its data from the leader' : 'the missing entries from other nodes'}`,
@@ -186,29 +189,30 @@ export class QuarantineGuard {
     return `${this.#reason}. ${this.obstacle}`;
   }
 
-  /** Ends a quarantine of which the disk has no mark, as after a repair of the log. */
-  end(): void {
+  /** Called when the core has left the quarantine. */
+  ended(): void {
     this.#reason = this.obstacle = null;
-    this.#toldLonely = false;
-    this.#deps.core.leaveQuarantine();
+    this.#told = 'nothing';
   }
 
   /** Called once in each turn. */
   turn(nowMs: number): void {
-    const { core } = this.#deps;
-    if (core.lossNoticed > 0 && this.#reason === null) void this.#lossNoticed(core.lossNoticed);
+    const { core, entryQuestions } = this.#deps;
+    if (!core.quarantined) return;
+    const step = core.recover(entryQuestions.members);
+    if (step?.kind === 'mark' && this.#reason === null) void this.#mark(step.index);
     if (this.#reason === null) return;
     if (core.leader !== 0) this.#sinceMs = nowMs;
-    else this.#tellLonely(nowMs);
-    if (core.healed) void this.leave();
+    else this.#tellLonely(nowMs, step);
+    if (step?.kind === 'unmark') void this.#unmark();
   }
 
   /**
    * Begins a quarantine after the leader has noticed a loss. The log is undamaged but shorter than it was, because the
    * files come from an earlier time. Later starts cannot see that in the files, so the mark must be durable before the
-   * leader is told to forget the acks that revealed the loss. Until then, `lossNoticed` keeps the core quiet.
+   * leader is told to forget the acks that revealed the loss. Until then, the core keeps quiet.
    */
-  async #lossNoticed(index: number): Promise<void> {
+  async #mark(index: number): Promise<void> {
     const { core, failed, log, options } = this.#deps;
     this.#reason = `entry ${index}, which this node has acknowledged, is not in its log: the files are older than that entry`;
     this.#sinceMs = options.runtime.now();
@@ -219,14 +223,14 @@ export class QuarantineGuard {
       failed(error as Error);
       return;
     }
-    core.enterQuarantine(this.#nonce(), false);
+    core.enterQuarantine({ nonce: this.#nonce() });
   }
 
   /**
    * Ends the quarantine, first on disk. After a crash before that is durable, the node starts in quarantine once more,
    * and leaves it when its log is complete.
    */
-  async leave(): Promise<void> {
+  async #unmark(): Promise<void> {
     const { core, failed, log, options, wake } = this.#deps;
     if (this.#leaving) return;
     this.#leaving = true;
@@ -237,7 +241,9 @@ export class QuarantineGuard {
       return;
     }
     this.#leaving = false;
-    this.end();
+    core.markCleared();
+    if (core.quarantined) return;
+    this.ended();
     options.logger.info(
       { index: core.durableIndex },
       'all data has been fetched again: the quarantine is over',
@@ -245,13 +251,17 @@ export class QuarantineGuard {
     wake();
   }
 
-  #tellLonely(nowMs: number): void {
+  #tellLonely(nowMs: number, step: RecoveryStep | null): void {
     const { options } = this.#deps;
-    if (this.#toldLonely || nowMs - this.#sinceMs < LONELY_TIMEOUTS * options.electionTimeoutMs) return;
-    this.#toldLonely = true;
+    const news = step?.kind === 'inDoubt' ? 'doubt' : 'no leader';
+    if (this.#told === news || this.#told === 'doubt') return;
+    if (nowMs - this.#sinceMs < LONELY_TIMEOUTS * options.electionTimeoutMs) return;
+    this.#told = news;
     const text =
-      'no leader is known, and this node has not been repaired: start the members that are down. ' +
-      'If they are permanently lost, or all are running, see "Quorum lost" in docs/recovery.md';
+      step?.kind === 'inDoubt'
+        ? `no leader is known, and this node waits for an operator. ${describeDoubt(step.others)}`
+        : 'no leader is known, and this node has not been repaired: start the members that are down. ' +
+          'If they are permanently lost, or all are running, see "Quorum lost" in docs/recovery.md';
     options.logger.error({ reason: this.reason }, text);
   }
 

@@ -250,7 +250,7 @@ async function assemble(
       onEvicted: () => {
         core.stepDown();
         // This quarantine is permanent, because no leader ever ends it.
-        core.enterQuarantine(runtime.random() + 1, false);
+        core.enterQuarantine({ nonce: runtime.random() + 1 });
       },
     },
     quarantine === null ? core.config : known,

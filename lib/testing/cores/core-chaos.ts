@@ -1,5 +1,5 @@
 import type { CoreOptions } from '../../core/state.ts';
-import { areSafeCopies, isMember, isVoter, memberIds } from '../../core/quorum.ts';
+import { areSafeCopies, canElect, isMember, isVoter, memberIds } from '../../core/quorum.ts';
 import { Random } from '../../core/random.ts';
 import type { Config } from '../../core/types.ts';
 import { CoreCluster, describeNode } from './core-cluster.ts';
@@ -34,6 +34,8 @@ export interface CoreChaosResult {
   readonly rests: number;
   /** How often the quorum settings were changed. */
   readonly quorums: number;
+  /** 1 if the run ended without a leader, because nodes that have lost data are needed for an election; otherwise 0. */
+  readonly waits: number;
 }
 
 /**
@@ -63,6 +65,7 @@ class Scenario {
   readonly cluster: CoreCluster;
   readonly plan: FaultPlan;
   readonly #nemesis: CoreNemesis;
+  readonly #repairs: CoreRepairs | null;
   readonly #seed: number;
   /** Random numbers for the load. Faults and the durations in the cluster have their own. */
   readonly #rng: Random;
@@ -117,7 +120,7 @@ class Scenario {
       maxDiskMs,
     });
     this.plan = new FaultPlan(this.cluster.events, seed, options.faults);
-    const repairs = hasRepairs ? new CoreRepairs(this.cluster) : null;
+    const repairs = (this.#repairs = hasRepairs ? new CoreRepairs(this.cluster) : null);
     if (repairs !== null) this.#repairLater(repairs);
     this.#nemesis = new CoreNemesis(this.cluster, this.plan, { seed, changes, maxDiskMs, repairs });
   }
@@ -128,12 +131,24 @@ class Scenario {
     this.#nemesis.start();
     cluster.events.runUntil(this.#chaosMs);
     this.#nemesis.heal();
-    this.#settle();
+    const waits = this.#settle() ? 0 : 1;
     const terms = Math.max(...cluster.nodes.map((n) => n.core.term));
     const { committedIndex: committed, leasesHeld } = cluster.checker;
     const { nowMs: virtualMs, logAcks, rests } = cluster;
-    const { damages, quorums } = this.#nemesis;
-    return { seed: this.#seed, virtualMs, committed, terms, damages, leasesHeld, logAcks, rests, quorums };
+    const { quorums } = this.#nemesis;
+    const damages = this.#nemesis.damages + (this.#repairs?.losses ?? 0);
+    return {
+      seed: this.#seed,
+      virtualMs,
+      committed,
+      terms,
+      damages,
+      leasesHeld,
+      logAcks,
+      rests,
+      quorums,
+      waits,
+    };
   }
 
   // --- load ---------------------------------------------------------------------------------------------------------
@@ -174,7 +189,8 @@ class Scenario {
 
   // --- after faults -------------------------------------------------------------------------------------------------
 
-  #settle(): void {
+  /** Returns false if the cluster rightly waits for an operator. */
+  #settle(): boolean {
     const { cluster } = this;
     const { events } = cluster;
     const until = (what: string, done: () => boolean, limitMs: number): void => {
@@ -184,7 +200,10 @@ class Scenario {
         events.runUntil(events.nowMs + 20);
       }
     };
-    until('one leader that all members follow', () => this.#leader() !== undefined, 10_000);
+    const patienceEndMs = events.nowMs + 9000;
+    const waits = (): boolean => events.nowMs > patienceEndMs && this.#needsOperator();
+    until('one leader that all members follow', () => this.#leader() !== undefined || waits(), 10_000);
+    if (this.#leader() === undefined) return false;
     // With the smallest window, a follower gets one entry per round trip.
     const entries = Math.max(...cluster.nodes.map((n) => n.core.lastIndex));
     until('equal logs', () => this.#equal(), 10_000 + 20 * entries);
@@ -209,6 +228,16 @@ class Scenario {
       node.act(() => node.read());
     }
     until('reads settled', () => cluster.checker.unsettledReads.length === 0, 5000);
+    return true;
+  }
+
+  /** Whether a node has lost data, and an election needs nodes that can do nothing more about their quarantine. */
+  #needsOperator(): boolean {
+    const { cluster } = this;
+    const { nodes } = cluster;
+    if (this.#repairs === null || !nodes.some(({ disk }) => disk.hasLostData)) return false;
+    if (nodes.some(({ recovery }) => recovery.fetchedLog() !== null)) return false;
+    return nodes.some(({ core }) => !canElect(core.config, (id) => !cluster.node(id)!.core.quarantined));
   }
 
   /** Returns the leader once all members follow it. */

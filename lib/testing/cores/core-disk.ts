@@ -1,8 +1,9 @@
 import type { ConfigAt } from '../../core/config-stack.ts';
 import type { AckOffer } from '../../core/effects.ts';
 import type { Random } from '../../core/random.ts';
+import { type DamagedEnd, type EndReport, endToReport } from '../../core/recovery/log-ends.ts';
 import type { CoreInit, StoredLog } from '../../core/state.ts';
-import type { Config, EntryId, Index, SnapshotMeta, Term } from '../../core/types.ts';
+import type { Config, EntryId, Index, NodeId, SnapshotMeta, Term } from '../../core/types.ts';
 import { ModelDisk, type ModelLog, type ModelWrite } from '../checks/model-log.ts';
 import { below } from '../scenario.ts';
 
@@ -17,14 +18,17 @@ export interface CoreWrite extends ModelWrite {
 export class CoreDisk extends ModelDisk {
   /**
    * Set if a part of the log was lost from outside and has not been restored. `hole`: the log accepts nothing except a
-   * restart after the snapshot; `short`: the log is consistent but incomplete.
+   * restart after the snapshot; `short`: the log is consistent but incomplete; `votes`: the vote file was lost, and
+   * perhaps the end of the log with it.
    */
-  damage: 'hole' | 'short' | null = null;
+  damage: 'hole' | 'short' | 'votes' | null = null;
   /** The entry with which the log ended before a `hole`, if the node can tell. */
-  lostEnd: EntryId | null = null;
-  /** The log before a `hole` that can be repaired. */
+  ending: DamagedEnd | null = null;
+  /** What is left of the log after a `hole` that can be repaired. */
   hiddenLog: ModelLog | null = null;
   #writes: CoreWrite[] = [];
+  /** What waits for a pending write. */
+  #waiting: { readonly write: CoreWrite; readonly action: () => void }[] = [];
 
   submit(write: CoreWrite): void {
     this.#writes.push(write);
@@ -38,10 +42,37 @@ export class CoreDisk extends ModelDisk {
   complete(): CoreWrite {
     const write = this.#writes.shift()!;
     this.store(write);
+    while (this.#waiting[0]?.write === write) this.#waiting.shift()!.action();
     return write;
   }
 
+  /** Runs `action` when the writes that are pending now are complete. */
+  afterWrites(action: () => void): void {
+    const write = this.#writes.at(-1);
+    if (write === undefined) action();
+    else this.#waiting.push({ write, action });
+  }
+
+  get reportedEnd(): Omit<EndReport, 'term'> {
+    const { damage, ending, snapshot } = this;
+    const isDamaged = damage === 'hole';
+    const mark = damage === 'short' ? 'entries' : damage === 'votes' ? 'votes' : 'none';
+    const last = isDamaged ? (snapshot ?? { index: 0, term: 0 }) : endOf(this.log);
+    return endToReport({ mark, isDamaged, last, ending });
+  }
+
+  /** Whether the damage may have destroyed something, as opposed to hiding it. */
+  get hasLostData(): boolean {
+    return this.damage !== null && (this.hiddenLog === null || !this.ending!.isSeen);
+  }
+
+  get newestConfig(): Config | undefined {
+    const { entries } = this.hiddenLog ?? this.log;
+    return entries.findLast(({ config }) => config !== null)?.config ?? this.snapshot?.config;
+  }
+
   crash(random: Random): void {
+    this.#waiting = [];
     for (let kept = below(random, this.pending + 1); kept > 0; kept--) this.complete();
     const [torn] = this.#writes;
     // If the reset of the interrupted write was lost, nothing after it may count.
@@ -61,26 +92,48 @@ export class CoreDisk extends ModelDisk {
     const keep = below(random, log.entries.length + 1);
     const knowsEnd = this.damage === null && keep % 2 === 0;
     this.damage = random.next() < 0.5 ? 'hole' : 'short';
-    this.lostEnd = knowsEnd && this.damage === 'hole' ? { index: log.lastIndex, term: log.lastTerm } : null;
+    this.ending = knowsEnd && this.damage === 'hole' ? { ...endOf(log), isExact: true, isSeen: true } : null;
     if (this.damage === 'short') log.truncateFrom(log.prevIndex + keep + 1);
     else log.reset(this.snapshot?.index ?? 0, this.snapshot?.term ?? 0);
   }
 
-  /** Makes the log unreadable until `mend`. The node must be down. */
-  hideLog(): void {
+  /** Makes the log unreadable until `replaceLog`. The node must be down. */
+  hideLog(knowledge: Pick<DamagedEnd, 'isExact' | 'isSeen'>): void {
     const { log } = this;
     this.#fitToSnapshot(log);
     this.damage = 'hole';
     this.hiddenLog = log.clone();
-    this.lostEnd = { index: log.lastIndex, term: log.lastTerm };
+    this.ending = { ...endOf(log), ...knowledge };
     log.reset(this.snapshot?.index ?? 0, this.snapshot?.term ?? 0);
   }
 
-  /** Brings the hidden log back. */
-  mend(): StoredLog {
-    Object.assign(this.log, this.hiddenLog);
-    this.damage = this.hiddenLog = this.lostEnd = null;
+  /**
+   * Destroys up to `count` of the last entries without a trace. An entry that made node `id` the only voter is spared,
+   * because nothing could tell the node that it has committed alone (docs/internals/consensus.md).
+   */
+  loseTail(count: number, id: NodeId): void {
+    const { log } = this;
+    this.#fitToSnapshot(log);
+    const alone = log.entries.findLast(
+      ({ config }) => config?.voters.length === 1 && config.voters[0] === id,
+    );
+    log.truncateFrom(1 + Math.max(log.lastIndex - count, alone?.index ?? 0, this.snapshot?.index ?? 0));
+  }
+
+  /** Destroys the vote file, and the log's own record of the last vote. */
+  loseVotes(): void {
+    this.damage = 'votes';
+    this.hardState = { term: this.hardState.term, vote: 0 };
+  }
+
+  replaceLog(log: ModelLog): StoredLog {
+    Object.assign(this.log, log.clone());
+    this.clearDamage();
     return this.#storedLog();
+  }
+
+  clearDamage(): void {
+    this.damage = this.hiddenLog = this.ending = null;
   }
 
   storeSnapshot(snapshot: SnapshotMeta): void {
@@ -122,6 +175,10 @@ export class CoreDisk extends ModelDisk {
     super.store(write);
     if (!write.resetTo || this.damage !== 'hole') return;
     this.damage = 'short';
-    this.lostEnd = null;
+    this.ending = this.hiddenLog = null;
   }
+}
+
+function endOf(log: ModelLog): EntryId {
+  return { index: log.lastIndex, term: log.lastTerm };
 }

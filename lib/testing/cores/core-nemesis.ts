@@ -20,7 +20,7 @@ export interface CoreNemesisOptions {
   readonly repairs: CoreRepairs | null;
 }
 
-/** Injects every kind of fault that Raft survives into a cluster of cores, and never more than that. */
+/** Injects every kind of fault that Raft survives into a cluster of cores. Only `repairs` injects more than that. */
 export class CoreNemesis {
   /** Number of nodes that have lost a part of their log. */
   damages = 0;
@@ -64,7 +64,8 @@ export class CoreNemesis {
     const { repairs } = this.#options;
     if (repairs !== null && rng.next() < 0.2) {
       if (roll < 40) repairs.damage(rng);
-      else this.#rot(node, rng);
+      else if (roll < 70) this.#rot(node, rng);
+      else repairs.destroy(rng);
     } else if (roll < 18) this.#crash(node, rng);
     else if (roll < 26) this.#pause(node, rng);
     else if (roll < 42) this.#partition(rng);
@@ -148,9 +149,13 @@ export class CoreNemesis {
     this.#plan.later(rng.between(50, 500), () => (conditions.maxDiskMs = this.#options.maxDiskMs));
   }
 
+  /** A node that does not vote until its log is complete must not be needed for a majority, unless the run may end waiting. */
+  #mayChange(): boolean {
+    return this.#options.repairs !== null || !this.#cluster.nodes.some((n) => n.tainted);
+  }
+
   #changeConfig(leader: CoreNode, rng: Random): void {
-    // A node that must not vote until its log is complete must not be needed for a majority.
-    if (this.#cluster.nodes.some((n) => n.tainted)) return;
+    if (!this.#mayChange()) return;
     const { seed } = this.#options;
     const ids = this.#cluster.nodes.map((n) => n.id);
     // In runs about quorums, often only the quorum settings are changed.
@@ -181,8 +186,7 @@ export class CoreNemesis {
     if (typeof result === 'number' && rng.next() < 0.9) this.#interrupt(leader, rng);
     const { term } = leader.core;
     const repeatAt = (next: CoreNode): void => {
-      if (!cluster.nodes.some((n) => n.tainted))
-        next.act(() => this.#propose(next, target, rng, repeats - 1));
+      if (this.#mayChange()) next.act(() => this.#propose(next, target, rng, repeats - 1));
     };
     this.#when(() => this.#leaderAfter(term), repeatAt);
   }

@@ -1,3 +1,4 @@
+import { resetElectionTimer } from '../../core/elections/election.ts';
 import { RaftCore } from '../../core/raft-core.ts';
 import type { CoreOptions } from '../../core/state.ts';
 import {
@@ -12,9 +13,9 @@ import {
 import { fail } from '../checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
 import { CoreDisk } from './core-disk.ts';
+import { CoreRecovery } from './core-recovery.ts';
 import { metasOf, type Packet } from './packet.ts';
 import { ReadWitnesses } from './read-witnesses.ts';
-import { below } from '../scenario.ts';
 import type { AckOffer, Effects } from '../../core/effects.ts';
 import { SimClock } from '../sim-clock.ts';
 import type { World } from '../world.ts';
@@ -38,6 +39,7 @@ export class CoreNode {
   readonly #cluster: CoreWorld;
   readonly #bootstrap: Config;
   core!: RaftCore;
+  recovery!: CoreRecovery;
   log: ModelLog = new ModelLog();
   up = false;
   paused = false;
@@ -55,12 +57,12 @@ export class CoreNode {
   #tickAtMs = Infinity;
   #lastTerm: Term = 0;
   #lastCommit: Index = 0;
+  #wasLeader = false;
   /** The end of the log after the last turn. A message of this turn may be older than the entries after it. */
   #drainedIndex: Index = 0;
   #lastConfig!: Config;
   #reads = new Set<number>();
   readonly #witnesses = new ReadWitnesses();
-  #leavesQuarantine = false;
 
   constructor(cluster: CoreWorld, id: NodeId, bootstrap: Config) {
     this.#cluster = cluster;
@@ -88,10 +90,8 @@ export class CoreNode {
     this.log = disk.log.clone();
     const before = this.incarnation === 0 ? 0 : disk.hardState.term;
     this.core = new RaftCore({ ...options, id: this.id, seed: random.next() * 2 ** 32 }, init);
-    if (disk.damage !== null)
-      this.core.enterQuarantine(below(random, 2 ** 32) + 1, disk.damage === 'hole', disk.lostEnd);
-    this.#leavesQuarantine = false;
     this.incarnation++;
+    this.recovery = new CoreRecovery(this, this.#cluster, this.#bootstrap);
     this.up = true;
     this.paused = false;
     this.inbox = [];
@@ -105,25 +105,11 @@ export class CoreNode {
       fail(this, `started in term ${this.core.term}, but the durable term was ${before}`);
     this.#lastTerm = this.core.term;
     this.#lastCommit = this.core.commitIndex;
+    this.#wasLeader = false;
     this.#lastConfig = this.core.config;
     this.applied = disk.snapshot?.index ?? 0;
     this.#cluster.checker.checkLog(this);
-    if (disk.hiddenLog !== null) this.#repairLog();
     this.planTurn(0);
-  }
-
-  /** Keeps the damaged log for as long as it takes to fetch what it lacks. */
-  #repairLog(): void {
-    const { core, disk } = this;
-    const regain = (): void => {
-      if (!core.keepDamagedLog(true)) fail(this, 'has given up a log that is being repaired');
-      core.regainLog(disk.mend());
-      Object.assign(this.log, disk.log.clone());
-      core.leaveQuarantine();
-      this.#cluster.trace(`${this.id} has its log back`);
-    };
-    core.keepDamagedLog(true);
-    this.after(this.#cluster.random.between(0, 1000), () => this.act(regain));
   }
 
   /** Offers the core the entries of `source` after `prevIndex`, which no leader has sent. */
@@ -145,7 +131,7 @@ export class CoreNode {
     const meta = this.disk.snapshot;
     if (meta === null || meta.index > this.applied || !core.beginInstall(meta, true)) return;
     this.#cluster.trace(`${this.id} rewinds to ${meta.index}`);
-    this.#afterDiskWork(() => {
+    this.afterDiskWork(() => {
       core.snapshotInstalled(true);
       this.applied = meta.index;
     });
@@ -228,7 +214,7 @@ export class CoreNode {
     if (core.installing || index > core.durableIndex || index <= (disk.snapshot?.index ?? 0)) return;
     const meta = core.snapshotMetaAt(index);
     this.#cluster.checker.snapshotTaken(this, meta);
-    this.#afterDiskWork(() => {
+    this.afterDiskWork(() => {
       disk.storeSnapshot(meta);
       // A rewind needs the entries after the older snapshot, until it has applied them again. See `LogCompaction.compact`.
       const to = Math.min(index - trailing, this.applied);
@@ -243,13 +229,13 @@ export class CoreNode {
   #installSnapshot(from: NodeId, meta: SnapshotMeta): void {
     const { core, disk, log } = this;
     const cluster = this.#cluster;
-    this.#afterDiskWork(() => {
+    this.afterDiskWork(() => {
       disk.storeSnapshot(meta);
       if (!core.beginInstall(meta)) {
         cluster.snapshotDone(this, from);
         return;
       }
-      this.#afterDiskWork(() => {
+      this.afterDiskWork(() => {
         core.snapshotInstalled();
         this.applied = meta.index;
         if (log.termAt(meta.index) === meta.term) log.compactTo(meta.index);
@@ -282,7 +268,7 @@ export class CoreNode {
   }
 
   /** Runs `action` after some disk work outside the log's lane. */
-  #afterDiskWork(action: () => void): void {
+  afterDiskWork(action: () => void): void {
     this.after(this.#diskMs() * 4, () => this.act(action));
   }
 
@@ -319,7 +305,7 @@ export class CoreNode {
     this.#cluster.checker.checkFollower(this);
     this.#cluster.checker.checkLease(this, this.#clock.now());
     this.#clearFalseAlarm();
-    this.#heal();
+    this.recovery.turn();
   }
 
   /**
@@ -329,20 +315,9 @@ export class CoreNode {
    */
   #clearFalseAlarm(): void {
     const { core, disk } = this;
-    if (core.lossNoticed === 0 || disk.damage !== null) return;
-    core.enterQuarantine(1, false);
-    core.leaveQuarantine();
-  }
-
-  /** Ends the quarantine once everything that was lost has been restored and is durable. */
-  #heal(): void {
-    const { core, disk } = this;
-    if (!core.quarantined || !core.healed || this.#leavesQuarantine) return;
-    this.#leavesQuarantine = true;
-    this.#afterDiskWork(() => {
-      disk.damage = null;
-      core.leaveQuarantine();
-    });
+    if (core.state.lossNoticed === 0 || disk.damage !== null) return;
+    core.state.lossNoticed = 0;
+    resetElectionTimer(core.state);
   }
 
   #handleDurable(): void {
@@ -354,6 +329,14 @@ export class CoreNode {
 
   #deliver(from: NodeId, packet: Packet): void {
     const { core } = this;
+    if (packet.kind === 'endQuestion') {
+      this.recovery.answer(from, packet.life);
+      return;
+    }
+    if (packet.kind === 'endAnswer') {
+      if (packet.life === this.incarnation) core.endReported(from, packet.report);
+      return;
+    }
     if (packet.kind === 'chunk') {
       core.snapshotTraffic(from, packet.term);
       return;
@@ -470,6 +453,9 @@ export class CoreNode {
   #check(): void {
     const { core } = this;
     if (core.term < this.#lastTerm) fail(this, `term went back from ${this.#lastTerm} to ${core.term}`);
+    // A leader that commits its own removal steps down in the same step if it has no successor.
+    const hasLed = this.#wasLeader && core.term === this.#lastTerm;
+    this.#wasLeader = core.role === 'leader';
     this.#lastTerm = core.term;
     // Commitment is checked with the configuration from before the event, because the next one may have been appended
     // in the same step.
@@ -478,9 +464,9 @@ export class CoreNode {
     this.#witnesses.configs.add(core.config);
     if (core.commitIndex !== this.#lastCommit) {
       this.#recordCreated();
-      this.#cluster.checker.commitMoved(this, this.#lastCommit, core.commitIndex, [config]);
+      this.#cluster.checker.commitMoved(this, this.#lastCommit, core.commitIndex, [config], hasLed);
       const { commitIndex, state } = core;
-      if (core.role !== 'leader' && commitIndex > state.verifiedIndex)
+      if (core.role !== 'leader' && !hasLed && commitIndex > state.verifiedIndex)
         fail(this, `the commit index is ${commitIndex}, but the verified index is ${state.verifiedIndex}`);
       this.#lastCommit = core.commitIndex;
     }

@@ -24,6 +24,8 @@ const HINTS: readonly ((core: RaftCore, peer: NodeId) => void)[] = [
  * driver checks much before it calls them. This one checks only what the core cannot know, so the core's guards must hold.
  */
 export class CoreRepairs {
+  /** Number of nodes that have lost data permanently. */
+  losses = 0;
   readonly #cluster: CoreCluster;
 
   constructor(cluster: CoreCluster) {
@@ -36,9 +38,40 @@ export class CoreRepairs {
     for (const node of cluster.nodes) {
       if (node.tainted || rng.next() < 0.5) continue;
       cluster.crash(node);
-      node.disk.hideLog();
+      // After a power cut, the end is not exact. It is needed from all members then, and a node that has lost its log has none.
+      const isExact = rng.next() < 0.7 || cluster.nodes.some(({ disk }) => disk.hasLostData);
+      node.disk.hideLog({ isExact, isSeen: true });
       cluster.trace(`the log of ${node.id} is damaged, and can be repaired`);
       cluster.events.after(rng.between(0, 100), () => cluster.restart(node));
+    }
+  }
+
+  /**
+   * Destroys data permanently, whatever the members are or are about to become. Sometimes two nodes lose it together. The
+   * cluster may then have to wait for an operator, but it must not continue without a committed entry.
+   */
+  destroy(rng: Random): void {
+    const cluster = this.#cluster;
+    const { nodes } = cluster;
+    if (nodes.length < 2 || (nodes.some(({ disk }) => disk.hasLostData) && rng.next() < 0.9)) return;
+    const victims = new Set(Array.from({ length: rng.next() < 0.15 ? 2 : 1 }, () => pick(rng, nodes)));
+    // A leader would repair the loss before the members are asked.
+    const stopsAll = rng.next() < 0.6;
+    for (const node of stopsAll ? nodes : victims) {
+      cluster.crash(node);
+      cluster.events.after(rng.between(0, 200), () => cluster.restart(node));
+    }
+    for (const { disk, id, tainted } of victims) {
+      if (tainted) continue;
+      const roll = rng.next();
+      if (roll < 0.2) disk.rot(rng);
+      else {
+        disk.loseTail(pick(rng, [0, 1, 3, 20]), id);
+        if (roll < 0.6) disk.loseVotes();
+        else disk.hideLog({ isExact: false, isSeen: false });
+      }
+      this.losses++;
+      cluster.trace(`${id} loses data (${disk.damage}), and reports ${JSON.stringify(disk.reportedEnd)}`);
     }
   }
 
@@ -49,12 +82,10 @@ export class CoreRepairs {
     if (!node.running) return;
     const { core } = node;
     const roll = rng.next() * 100;
-    if (roll < 45) this.#offerLog(node, wholeLogOf(peer).clone(), rng);
-    else if (roll < 55) node.act(() => this.#boundLoss(node));
+    if (roll < 55) this.#offerLog(node, wholeLogOf(peer).clone(), rng);
     else if (roll < 59) node.act(() => node.rewind());
     else if (roll < 66) node.act(() => changeSettings(core, rng));
-    else if (roll < 68) node.act(() => core.learnTerm(peer.disk.hardState.term));
-    else if (roll < 69) stallDisk(node, rng);
+    else if (roll < 67) stallDisk(node, rng);
     else if (peer !== node) node.act(() => pick(rng, HINTS)(core, peer.id));
   }
 
@@ -63,18 +94,6 @@ export class CoreRepairs {
     if (log.entries.length === 0) return;
     const prevIndex = log.prevIndex + below(rng, log.entries.length);
     node.after(pick(rng, [0, 0, 50, 500]), () => node.act(() => node.adopt(log, prevIndex)));
-  }
-
-  /** Tells a node that does not know where its log ended where the furthest of all logs ends. */
-  #boundLoss({ core, disk }: CoreNode): void {
-    if (disk.lostEnd !== null) return;
-    const ends = this.#cluster.nodes.flatMap((node) => {
-      const log = wholeLogOf(node);
-      return [{ index: log.lastIndex, term: log.lastTerm }, node.disk.snapshot ?? { index: 0, term: 0 }];
-    });
-    const furthest = ends.sort((a, b) => b.term - a.term || b.index - a.index)[0]!;
-    if (core.quarantined) core.learnTerm(furthest.term);
-    core.boundLoss(furthest);
   }
 }
 

@@ -1,9 +1,13 @@
+import type { EndReport } from '../../core/recovery/log-ends.ts';
 import type { EntryMeta, Message, SnapshotMeta, Term } from '../../core/types.ts';
 import type { ModelEntry } from '../checks/model-log.ts';
 
-/** Data sent between cores: a message with the entries that the driver attached, or a snapshot. */
+/** Data sent between cores: a message with the entries that the driver attached, a snapshot, or where a log ends. */
 export type Packet =
   | { readonly kind: 'message'; readonly message: Message; readonly entries: readonly ModelEntry[] }
+  /** `life`: the incarnation that asks. */
+  | { readonly kind: 'endQuestion'; readonly life: number }
+  | { readonly kind: 'endAnswer'; readonly life: number; readonly report: EndReport }
   | { readonly kind: 'chunk'; readonly term: Term }
   | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: SnapshotMeta };
 
@@ -11,6 +15,7 @@ const dataKinds = new Set(['append', 'appendAck', 'lostLog']);
 
 /** Returns which connection to the other node the packet uses. */
 export function laneOf(packet: Packet): string {
+  if (packet.kind === 'endQuestion' || packet.kind === 'endAnswer') return 'data';
   if (packet.kind !== 'message') return 'bulk';
   return dataKinds.has(packet.message.kind) ? 'data' : 'control';
 }
@@ -32,6 +37,11 @@ export function metasOf(entries: readonly ModelEntry[]): EntryMeta[] {
 
 export function describePacket(packet: Packet): string {
   if (packet.kind === 'chunk') return `snapshot chunk term ${packet.term}`;
+  if (packet.kind === 'endQuestion') return 'end?';
+  if (packet.kind === 'endAnswer') {
+    const { end, isExact, term } = packet.report;
+    return `end ${end === null ? 'unknown' : `${isExact ? '' : 'at least '}${end.index}/${end.term}`} term ${term}`;
+  }
   if (packet.kind === 'message') return formatMessage(packet.message);
   return `snapshot ${packet.snapshot.index}/${packet.snapshot.term} term ${packet.term}`;
 }

@@ -348,7 +348,7 @@ t.test('a node that may not campaign forgets a silent leader until it returns', 
   const stalled = new Trio(false).core(3);
   stalled.diskStalled = true;
   const sick = new Trio(false).core(3);
-  sick.enterQuarantine(7, false);
+  sick.enterQuarantine({ nonce: 7 });
   for (const [name, core] of Object.entries({ learner, stalled, sick })) {
     const hear = (): void => {
       core.receive(1, { kind: 'heartbeat', term: 1, commit: 0, readSeq: 0, sentAtMs: 0, restMs: 0 });

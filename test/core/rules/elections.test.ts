@@ -16,11 +16,7 @@ function movesDeadline(n: LoneCore, action: () => unknown): boolean {
 rule('a node votes', {
   yes: {
     'for an equal log': (n) => n.grants(),
-    'once a later term has ended that of its leader': (n) =>
-      n
-        .follow()
-        .do((core) => core.learnTerm(2))
-        .grants(),
+    'once a later term has ended that of its leader': (n) => n.follow().hearOfTerm(2).grants(),
     'again for the node that has become its leader': (n) =>
       n.ask({}, 1).heartbeat().flush().ask({ term: 2 }, 1).sends({ granted: true }),
     'in a transfer, although it has promised a lease': () =>
@@ -28,7 +24,7 @@ rule('a node votes', {
   },
   no: {
     'for a shorter log': (n) => n.grants({ lastIndex: 1 }),
-    'in an earlier term': (n) => n.do((core) => core.learnTerm(3)).grants({ term: 2 }),
+    'in an earlier term': (n) => n.hearOfTerm(3).grants({ term: 2 }),
   },
 });
 
@@ -47,14 +43,14 @@ rule('with leases, a node that has just started votes', {
 rule('a node grants a pre-vote for its present term', {
   holds: (n) => n.grants({ pre: true, term: 2 }),
   yes: {
-    'if it has not voted': (n) => n.do((core) => core.learnTerm(2)),
+    'if it has not voted': (n) => n.hearOfTerm(2),
     'if it has voted for the same node': (n) => n.ask(),
   },
   no: {
     'if it has voted for another': (n) => n.ask({}, 1).wait(T),
     'if the term has had a leader': (n) => n.heartbeat(2).wait(T),
-    'once that term is over': (n) => n.do((core) => core.learnTerm(3)),
-    'in quarantine': (n) => n.do((core) => core.learnTerm(2)).quarantine(),
+    'once that term is over': (n) => n.hearOfTerm(3),
+    'in quarantine': (n) => n.hearOfTerm(2).quarantine(),
   },
 });
 
@@ -63,13 +59,9 @@ rule('a node that asks for pre-votes gives way to a rival with a higher id', {
   yes: {
     'that is in a later term': (n) => n.grants({ pre: true, term: 3 }),
     'that has a longer log': (n) => n.grants({ pre: true, lastIndex: 3 }),
-    'that has a newer log': () =>
-      new LoneCore()
-        .do((core) => core.learnTerm(2))
-        .timeOut()
-        .grants({ pre: true, lastTerm: 2 }),
+    'that has a newer log': () => new LoneCore().hearOfTerm(2).timeOut().grants({ pre: true, lastTerm: 2 }),
     'after a while': (n) => n.wait(50).grants({ pre: true }),
-    'once it has given up': (n) => n.do((core) => core.learnTerm(2)).grants({ pre: true }),
+    'once it has given up': (n) => n.hearOfTerm(2).grants({ pre: true }),
     'once its own election is overdue': (n) => n.campaign().wait(200).grants({ pre: true }),
   },
   no: {
@@ -117,8 +109,8 @@ rule('a node campaigns soon', {
 
 rule('the election timer changes', {
   yes: {
-    'when the leader is deposed': (n) => movesDeadline(n.follow(), () => n.core.learnTerm(2)),
-    'when a candidacy ends': (n) => movesDeadline(n.campaign(), () => n.core.learnTerm(3)),
+    'when the leader is deposed': (n) => movesDeadline(n.follow(), () => n.hearOfTerm(2)),
+    'when a candidacy ends': (n) => movesDeadline(n.campaign(), () => n.hearOfTerm(3)),
   },
   no: {
     'for further refused connections': (n) => {
@@ -126,7 +118,7 @@ rule('the election timer changes', {
       n.follow();
       return movesDeadline(refuse(), () => Array.from({ length: 100 }, refuse));
     },
-    'for a later term alone': (n) => movesDeadline(n, () => n.core.learnTerm(2)),
+    'for a later term alone': (n) => movesDeadline(n, () => n.hearOfTerm(2)),
     'for a refusal from a later term': (n) => movesDeadline(n, () => n.vote(1, false, true, 2)),
   },
 });

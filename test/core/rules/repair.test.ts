@@ -1,7 +1,9 @@
 import { appendOf, LoneCore, snapshotAt, THREE } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';
 
-const emptied = (): LoneCore => new LoneCore({}, { termRuns: [], lastIndex: 0, sizes: [] }).quarantine(true);
+const EXACT = { index: 2, term: 1, isExact: true, isSeen: true };
+const emptied = (ending: typeof EXACT | null = null): LoneCore =>
+  new LoneCore({}, { termRuns: [], lastIndex: 0, sizes: [] }).quarantine({ isDamaged: true, ending });
 
 rule('a node adopts a longer log', {
   holds: (n) => n.core.adopt(appendOf(2, 1, [1])) === 3,
@@ -47,9 +49,12 @@ rule('a node adopts entries in place of its own', {
 rule('a node whose loss is bounded votes', {
   given: () =>
     new LoneCore()
-      .quarantine()
-      .do((core) => core.learnTerm(3))
-      .do((core) => core.boundLoss({ index: 5, term: 2 })),
+      .quarantine({ lacksOnlyVotes: true })
+      .report(1, { end: { index: 5, term: 2 }, term: 2 })
+      .report(3)
+      .do((core) => core.recover([1, 3]))
+      .flush()
+      .do((core) => core.recover([1, 3])),
   yes: {
     'for a log that reaches the bound': (n) => n.grants({ lastIndex: 5, lastTerm: 2 }),
     'for a newer log': (n) => n.grants({ lastIndex: 3, lastTerm: 3 }),
@@ -60,34 +65,45 @@ rule('a node whose loss is bounded votes', {
   },
 });
 
+/** The node lets its leader replace the log. */
+const offered = (n: LoneCore): LoneCore => n.heartbeat().do((core) => core.keepDamagedLog(false));
+
 rule('a damaged log can be kept', {
-  given: () => emptied(),
+  given: () => emptied(EXACT),
   holds: (n) => n.core.keepDamagedLog(true),
   yes: {
     'until the leader has answered': (n) => n.heartbeat(),
   },
   no: {
-    'after that': (n) => n.heartbeat().refetch(5),
-    'while a snapshot replaces it': (n) => n.install(),
-    'after a snapshot has replaced it': (n) => n.install().installed(),
-    'without a quarantine': () => new LoneCore(),
+    'after that': (n) => offered(n).refetch(5),
+    'while a snapshot replaces it': (n) => offered(n).install(),
+    'after a snapshot has replaced it': (n) => offered(n).install().installed(),
+    'after the repair has failed': (n) => n.do((core) => core.abandonRepair()),
+    'if its end is not known': () => emptied(),
+    'without a quarantine': () => new LoneCore().do((core) => core.abandonRepair()),
   },
 });
 
 rule('a damaged node reports its loss to the leader', {
-  given: () => emptied(),
+  given: () => emptied(EXACT),
   holds: (n) => n.heartbeat().sends({ kind: 'lostLog' }),
   yes: {
-    'once it gives up the repair': (n) =>
-      n.do((core) => core.keepDamagedLog(true)).do((core) => core.keepDamagedLog(false)),
+    'once it gives up the repair': (n) => n.do((core) => core.abandonRepair()),
+    'if the leader cannot supply the entries': (n) => offered(n),
+    'if its end is not exact': () =>
+      emptied({ ...EXACT, isExact: false })
+        .heartbeat()
+        .do((core) => core.keepDamagedLog(true)),
     'if there is no log left to repair': (n) =>
-      n
+      offered(n)
         .install()
         .installed()
         .do((core) => core.keepDamagedLog(true)),
   },
   no: {
-    'during the repair': (n) => n.do((core) => core.keepDamagedLog(true)),
+    'during the repair': (n) => n,
+    'while the leader may supply the entries': (n) => n.heartbeat().do((core) => core.keepDamagedLog(true)),
+    'if it had no leader when it last decided': (n) => n.do((core) => core.keepDamagedLog(false)),
   },
 });
 
@@ -100,7 +116,13 @@ rule("a node's ack confirms a read round and a lease", {
   },
   yes: {
     'with a whole log': (n) => n,
-    'after its quarantine': (n) => n.quarantine().do((core) => core.leaveQuarantine()),
+    'after its quarantine': (n) =>
+      n
+        .quarantine()
+        .refetch(2)
+        .follow()
+        .do(() => n.step())
+        .do((core) => core.markCleared()),
   },
   no: {
     'in quarantine': (n) => n.quarantine(),
@@ -108,7 +130,7 @@ rule("a node's ack confirms a read round and a lease", {
   },
 });
 
-const replacedByOlder = (): LoneCore => new LoneCore().do((core) => core.enterQuarantine(7, true, null, 3));
+const replacedByOlder = (): LoneCore => new LoneCore().quarantine({ isDamaged: true, reachedTerm: 3 });
 
 rule('a node whose files have forgotten term 3 fetches its log', {
   given: replacedByOlder,
@@ -145,7 +167,7 @@ rule('a damaged log is dropped to make room', {
 
 rule('a node is healed', {
   given: () => new LoneCore().quarantine().heartbeat(),
-  holds: (n) => n.core.healed,
+  holds: (n) => n.step()?.kind === 'unmark',
   yes: {
     'with what the leader has named': (n) => n.refetch(2).follow(),
     'with what the leader has named first': (n) => n.refetch(2).refetch(9).follow(),

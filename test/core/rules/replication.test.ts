@@ -17,7 +17,7 @@ rule('a node must hear of the end of its write', {
 rule('a node awaits its disk before the next drain', {
   holds: (n) => n.core.awaitsDisk,
   yes: {
-    'with a new term': (n) => n.do((core) => core.learnTerm(2)),
+    'with a new term': (n) => n.hearOfTerm(2),
     'with a message that a write has held back': (n) =>
       n
         .ask()
@@ -40,7 +40,7 @@ rule('term and vote are durable', {
     'after their write': (n) => n.ask().flush(),
   },
   no: {
-    'while a term is being written': (n) => n.do((core) => core.learnTerm(2)).do((core) => core.drain()),
+    'while a term is being written': (n) => n.hearOfTerm(2).do((core) => core.drain()),
     'while a vote is being written': (n) => n.ask({ term: 1 }).do((core) => core.drain()),
   },
 });
@@ -120,7 +120,7 @@ rule('a node enters the term of a snapshot', {
 });
 
 rule('a message leaves while a new term is being written', {
-  given: () => new LoneCore().do((core) => core.learnTerm(2)),
+  given: () => new LoneCore().hearOfTerm(2),
   holds: (n) => n.tick().core.drain().messages.length > 0,
   yes: {
     'if it asks for a pre-vote': (n) => n.timeOut(),
@@ -132,7 +132,7 @@ rule('a message leaves while a new term is being written', {
 });
 
 rule('two answers both wait for a slow disk', {
-  given: () => new LoneCore().do((core) => core.learnTerm(2)),
+  given: () => new LoneCore().hearOfTerm(2),
   holds: (n) => n.do((core) => core.drain()).state.gated.length === 2,
   yes: {
     'an ack and a rejection': (n) =>

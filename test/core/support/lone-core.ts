@@ -1,4 +1,7 @@
 import type { RaftCore } from '../../../lib/core/raft-core.ts';
+import type { EndReport } from '../../../lib/core/recovery/log-ends.ts';
+import type { Loss } from '../../../lib/core/recovery/quarantine.ts';
+import type { RecoveryStep } from '../../../lib/core/recovery/steps.ts';
 import type { CoreInit, CoreOptions } from '../../../lib/core/state.ts';
 import {
   ackOf,
@@ -98,6 +101,11 @@ export class LoneCore {
     return this.hear(from, { kind: 'voteResponse', term, pre, granted });
   }
 
+  /** Learns of a later term, and of no leader. */
+  hearOfTerm(term: Term): this {
+    return this.vote(3, false, false, term);
+  }
+
   lostLog(from: NodeId): this {
     return this.hear(from, { kind: 'lostLog', term: this.core.term, nonce: 7 });
   }
@@ -174,8 +182,20 @@ export class LoneCore {
     return this.do((core) => core.snapshotInstalled());
   }
 
-  quarantine(mustRestart = false): this {
-    return this.do((core) => core.enterQuarantine(7, mustRestart));
+  quarantine(loss: Partial<Loss> = {}): this {
+    return this.do((core) => core.enterQuarantine({ nonce: 7, ...loss }));
+  }
+
+  /** Returns what the core wants done about its quarantine, without completing any write. */
+  step(): RecoveryStep | null {
+    return this.core.recover([1, 3]);
+  }
+
+  /** A member says where its log ends, by default where the log of this node ended at its start. */
+  report(from: NodeId, fields: Partial<EndReport> = {}): this {
+    return this.do((core) =>
+      core.endReported(from, { end: { index: 2, term: 1 }, isExact: true, term: 1, ...fields }),
+    );
   }
 }
 

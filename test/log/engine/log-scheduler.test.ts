@@ -431,3 +431,19 @@ t.test('finished writes are released from memory even if others are always waiti
   run();
   t.equal(durable.at(-1), 100);
 });
+
+t.test('the end of the log is reported only after the writes that were queued before', async (t) => {
+  // A leader sends entries while it writes them. A node that has lost such an entry would take a shorter log for complete.
+  const { durable, run, store } = rig();
+  run();
+  store.append(writeOf(1, [entry(1, 1, 1)]));
+  run(1);
+  store.append(writeOf(2, [entry(2, 1, 2)]));
+  let answer: unknown = null;
+  void store.offer({ first: 1, last: 0 }).then(({ end }) => (answer = [end, durable.at(-1)]));
+  for (let steps = 0; answer === null && steps < 100; steps++) {
+    run(1);
+    await new Promise(setImmediate);
+  }
+  t.strictSame(answer, [{ index: 2, term: 1 }, 2]);
+});

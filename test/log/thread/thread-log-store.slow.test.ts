@@ -367,3 +367,10 @@ t.test(
     t.equal(elements, 0);
   },
 );
+
+t.test('the end of the log is reported only after the writes that were queued before', async (t) => {
+  const opened = await openAt(testDir(t));
+  for (let index = 1; index <= 20; index++) opened.log.append(writeOf(index, [entry(index, 1, index)]));
+  t.match(await opened.log.offer({ first: 1, last: 0 }), { end: { index: 20, term: 1 } });
+  await opened.close();
+});

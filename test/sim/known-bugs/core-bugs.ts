@@ -256,7 +256,7 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
   {
     name: 'the leader does not forget what a damaged node acknowledged',
     seenIn: 'here; Protocol-Aware Recovery (FAST 2018)',
-    file: 'quarantine',
+    file: 'recovery/quarantine',
     change: [['pr.forget(m.nonce, s.log.lastIndex);', 'pr.lostNonce = m.nonce;']],
     within: 5000,
   },
@@ -308,7 +308,7 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
   {
     name: 'a log is adopted where the terms do not match',
     seenIn: 'a plausible mistake',
-    file: 'replication',
+    file: 'recovery/adoption',
     change: [
       [
         ' || s.log.termAt(m.prevIndex) !== m.prevTerm) return 0',
@@ -321,7 +321,7 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
   {
     name: 'a log is adopted that is not up to date',
     seenIn: 'a plausible mistake',
-    file: 'replication',
+    file: 'recovery/adoption',
     change: [['s.log.isUpToDate(index, term) && ', '']],
     needsRepairs: true,
     within: 5000,
@@ -329,7 +329,7 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
   {
     name: 'a log is adopted without its term',
     seenIn: 'a plausible mistake',
-    file: 'replication',
+    file: 'recovery/adoption',
     change: [['if (end.term > s.term) becomeFollower(s, end.term, 0);', '']],
     needsRepairs: true,
     within: 5000,
@@ -337,7 +337,7 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
   {
     name: 'a damaged node adopts a log',
     seenIn: 'a plausible mistake',
-    file: 'replication',
+    file: 'recovery/adoption',
     change: [[' && !hasLost(s);', ';']],
     needsRepairs: true,
     within: 5000,
@@ -353,8 +353,39 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
   {
     name: 'the bound of a loss is ignored but lets the node vote',
     seenIn: 'a plausible mistake',
-    file: 'raft-core',
-    change: [['quarantine.lostEnd = end;', 'quarantine.lostEnd = { index: 0, term: 0 };']],
+    file: 'recovery/steps',
+    change: [
+      ['q.lostEnd = verdict.end;\n  return reaches', 'q.lostEnd = { index: 0, term: 0 };\n  return reaches'],
+    ],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a node that has lost its vote file takes part again although another log is further',
+    seenIn: 'a plausible mistake',
+    file: 'recovery/steps',
+    change: [['reaches(own, verdict.end) ?', 'true ?']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'the ends of a majority of the logs bound a loss',
+    seenIn: 'a plausible mistake',
+    file: 'recovery/log-ends',
+    change: [
+      [
+        "if (silent.length > 0) return { kind: 'ask', silent };",
+        "if (2 * silent.length > members.length) return { kind: 'ask', silent };\n  members = [...q.reports.keys()];",
+      ],
+    ],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'nodes that may have lost every copy of an entry continue',
+    seenIn: 'a plausible mistake',
+    file: 'recovery/log-ends',
+    change: [['others.length > 0 || ', '']],
     needsRepairs: true,
     within: 5000,
   },

@@ -3,6 +3,9 @@
 import assert from 'node:assert/strict';
 import t from '../../support/tap.ts';
 import type { RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
+import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
+import { BLOCK_HEADER_BYTES } from '../../../lib/log/segments/segment-format.ts';
+import { combineLogs, planRecovery } from '../../../lib/node/members/recovery-plan.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import {
@@ -213,15 +216,103 @@ t.test(
   },
 );
 
-t.test('nodes that have all lost their vote files go on once all have answered', async (t) => {
-  const cluster = await filled(3);
+const eraseVotes = (node: SimNode): void => changeBytes(node, 'data/vote', 0, Infinity, () => 0);
+
+/** Commits one more value on two of three nodes. Resolves to those two, and to the third, which is down. */
+async function onTwo(cluster: DamagedCluster): Promise<{ holders: [SimNode, SimNode]; away: SimNode }> {
   const away = cluster.nodes.find((node) => node !== cluster.leader)!;
   away.crash(false);
-  await cluster.put(1, false);
-  harm(cluster, (node) => changeBytes(node, 'data/vote', 0, Infinity, () => 0));
-  await start(cluster, [away, cluster.nodes[away.id % 3]!]);
+  await cluster.one(cluster.client.map('v').put(keyOf(VALUES), valueOf(VALUES)));
+  return { holders: cluster.nodes.filter((node) => node !== away) as [SimNode, SimNode], away };
+}
+
+/** Erases the block of a record and all later blocks, as if they had never been written. */
+function eraseFrom(node: SimNode, { file, offset }: RecordReport): void {
+  changeBytes(node, file, offset - BLOCK_HEADER_BYTES, Infinity, () => 0);
+}
+
+/** Returns a function that puts back what the vote file has now. */
+function keepVotes(node: SimNode): () => void {
+  const content = Uint8Array.from(node.storage.disk.content('data/vote'));
+  return () => {
+    let at = 0;
+    changeBytes(node, 'data/vote', 0, Infinity, () => content[at++]!);
+  };
+}
+
+t.test('a node that has lost its vote file and the last entry waits for the other copy', async (t) => {
+  const cluster = await filled(3);
+  const { holders, away } = await onTwo(cluster);
+  const [hurt, other] = holders;
+  harm(cluster, (node, values) => {
+    if (node === hurt) eraseFrom(node, values.at(-1)!);
+    if (node === hurt) eraseVotes(node);
+    // This node has the entry, but cannot be elected before it has fetched another.
+    if (node === other) wipeEntry(node, values[3]!);
+  });
+  await start(cluster, [away, hurt]);
   t.equal(cluster.simulation.leader, undefined);
+  t.match(hurt.raft!.status().quarantine, `This node is waiting for node ${other.id}`);
+  await healed(cluster);
+  t.strictSame(await cluster.unread(VALUES + 1), []);
+});
+
+t.test('one of two voters that has lost its vote file continues with the other', async (t) => {
+  const cluster = await filled(2);
+  harm(cluster, (node) => node.id === 1 && eraseVotes(node));
   await t.resolves(healed(cluster));
+});
+
+for (const loses of ['their vote files', 'the notes of it in a power cut'])
+  t.test(`the cluster waits if both holders of the last entry lose it, and ${loses}`, async (t) => {
+    const cluster = await filled(3);
+    const staleVotes = new Map(cluster.nodes.map((node) => [node, keepVotes(node)]));
+    const { holders } = await onTwo(cluster);
+    harm(cluster, (node, values) => {
+      if (!holders.includes(node)) return;
+      eraseFrom(node, values.at(loses === 'their vote files' ? -1 : -2)!);
+      if (loses === 'their vote files') eraseVotes(node);
+      else staleVotes.get(node)!();
+    });
+    await start(cluster);
+    await cluster.simulation.run(20_000);
+    t.equal(cluster.simulation.leader, undefined);
+    for (const [i, { raft }] of holders.entries()) {
+      const advice = new RegExp(`and node ${holders[1 - i]!.id} cannot tell.*run cordwood recover`);
+      t.match(raft!.status().quarantine, advice);
+      t.match(JSON.stringify(raft!.explain()), advice);
+    }
+    for (const node of cluster.nodes) node.crash(false);
+    const logs = cluster.nodes.map(({ storage }) => new SalvagedLog(storage.disk, 'data'));
+    combineLogs(logs);
+    t.match(
+      planRecovery(logs),
+      { quorumLeft: false, healsItself: false, mayLose: true },
+      'recover accepts the loss',
+    );
+  });
+
+t.test('nodes that have all lost their vote files continue once the files are back', async (t) => {
+  const cluster = await filled(3);
+  for (const node of cluster.nodes) node.crash(false);
+  const putBack = cluster.nodes.map(keepVotes);
+  harm(cluster, eraseVotes);
+  await start(cluster);
+  await cluster.simulation.run(5000);
+  t.equal(cluster.simulation.leader, undefined);
+  harm(cluster, (node) => putBack[node.id - 1]!());
+  await t.resolves(healed(cluster));
+});
+
+t.test('after a power cut that leaves old notes, damaged logs need no operator', async (t) => {
+  const cluster = await filled(3);
+  const staleVotes = cluster.nodes.map(keepVotes);
+  for (let i = 0; i < 3; i++) await cluster.put(1, false);
+  harm(cluster, (node, values) => {
+    staleVotes[node.id - 1]!();
+    wipeEntry(node, values[2 * node.id]!);
+  });
+  t.strictSame(await healed(cluster), [1, 1, 1]);
 });
 
 t.test('no node guesses a bit in a long entry that no other has', async (t) => {

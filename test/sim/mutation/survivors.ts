@@ -4,7 +4,7 @@ export type Survivors = Readonly<Record<string, readonly string[]>>;
 export const coreSurvivors: Survivors = {
   'Only a leader has progress, and the guard beside this one asks for that.': [
     "elections/transfer startTransfer: s.role !== 'leader'",
-    "quarantine handleLostLog: s.role !== 'leader'",
+    "recovery/quarantine handleLostLog: s.role !== 'leader'",
     "raft-core peerReached: s.role !== 'leader'",
     "replication handleAppendAck: s.role !== 'leader'",
     "replication handleHeartbeatAck: s.role !== 'leader'",
@@ -19,7 +19,7 @@ export const coreSurvivors: Survivors = {
       "elections/election becomeFollower: s.role === 'leader'",
       "elections/election leaderConnectionRefused: s.role === 'leader'",
       "elections/election handleVoteRequest: s.role === 'leader'",
-      "quarantine handleRefetch: s.role !== 'follower'",
+      "recovery/quarantine handleRefetch: s.role !== 'follower'",
       "raft-core campaignSoon: s.role === 'leader'",
       "reads askingLost: s.role !== 'leader'",
       "replication followLeader: s.role !== 'follower'",

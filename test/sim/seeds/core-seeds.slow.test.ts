@@ -45,6 +45,8 @@ t.test('logs are repaired and adopted without a leader, and every input of the c
       return (original.value as (...args: unknown[]) => unknown).apply(this, args);
     });
   }
-  for (let i = 0; i < 200; i++) coreRepairChaos((i % 5) * 1e9 + i);
+  let waits = 0;
+  for (let i = 0; i < 200; i++) waits += coreRepairChaos((i % 5) * 1e9 + i).waits;
   t.strictSame([...unused], []);
+  t.ok(waits > 0 && waits < 200 / 3, `${waits} clusters wait for an operator`);
 });

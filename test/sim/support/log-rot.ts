@@ -54,6 +54,7 @@ export function spoilBody(node: SimNode, { file, offset, bodyBytes }: RecordRepo
 /**
  * Damages the logs of nodes that are all down, in several places each: bits, bytes, sectors and whole files. Each entry stays
  * whole on one node, together with the one before it. After a power cut the last entry is spared, because its note may be lost.
+ * Otherwise only one node may lose it: a start cannot tell whether the power was cut, and two such nodes wait for an operator.
  */
 export function rotAllLogs(nodes: readonly SimNode[], random: Random, afterPowerCut: boolean): void {
   const logs = nodes.map((node) => ({ node, entries: entriesOnDisk(node), hit: new Set<string>() }));
@@ -63,6 +64,7 @@ export function rotAllLogs(nodes: readonly SimNode[], random: Random, afterPower
       const [entry, before] = [entries.get(index), entries.get(index - 1)];
       return entry?.term === term && [entry, before ?? entry].every((one) => !hit.has(blockOf(one)));
     });
+  let withoutEnd: SimNode | null = null;
   for (let round = 0; round < 6; round++) {
     for (const log of logs) {
       const all = [...log.entries.values()];
@@ -89,8 +91,13 @@ export function rotAllLogs(nodes: readonly SimNode[], random: Random, afterPower
       const needs = logs.flatMap(({ entries }) =>
         [...entries.values()].filter((one) => isNeeded(one) || isNeeded(entries.get(one.index - 1) ?? one)),
       );
-      if ((afterPowerCut && hitsEnd) || !needs.every(isSafe)) log.hit = before;
-      else if (bytes === 0) flipBit(log.node, file, at, below(random, 8));
+      const mayHitEnd = !afterPowerCut && (withoutEnd ?? log.node) === log.node;
+      if ((hitsEnd && !mayHitEnd) || !needs.every(isSafe)) {
+        log.hit = before;
+        continue;
+      }
+      if (hitsEnd) withoutEnd = log.node;
+      if (bytes === 0) flipBit(log.node, file, at, below(random, 8));
       else changeBytes(log.node, file, start, end, random.next() < 0.5 ? () => 0 : () => below(random, 256));
     }
   }

@@ -86,7 +86,9 @@ export class EntryQuestions {
     else {
       const answer = decodeEntriesAnswer(bytes, start, end);
       const asked = this.#asked.get(answer.token);
-      if (asked?.peer === from) asked.settle(answer);
+      if (asked?.peer !== from) return;
+      this.#deps.core.endReported(from, answer);
+      asked.settle(answer);
     }
   }
 
@@ -99,7 +101,7 @@ export class EntryQuestions {
     const open = this.#answering.get(peer) ?? 0;
     if (open === MAX_QUESTIONS) return;
     this.#answering.set(peer, open + 1);
-    // A log that has failed reports that by itself.
+    // The log answers after the writes that it has queued, as `endToReport` requires. If it has failed, it reports that itself.
     const offer = await this.#deps.log.offer(range).catch(() => null);
     if (offer !== null)
       await this.#sendSoon(peer, encodeEntriesAnswer({ ...offer, token, term: this.#deps.core.term }));

@@ -1,5 +1,5 @@
 import { CordwoodError, messageOf } from '../../../../protocol/errors.ts';
-import { hasDamagedLog } from '../../../core/quarantine.ts';
+import { hasDamagedLog } from '../../../core/recovery/quarantine.ts';
 import type { EntryId, Index } from '../../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import type { SavedStates } from '../../../log/directory/saved-states.ts';

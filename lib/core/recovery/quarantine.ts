@@ -27,14 +27,32 @@
  * That needs a leader, and there is none if most logs are damaged. But a node often knows with which entry its log ended
  * (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage"), and that names all entries before it.
  * - It then votes as the whole log would have. Such a vote is not one "with the shorter log".
- * - Its driver can fetch the missing entries from any nodes, and give the log back (`regainLog`). The node then is what
+ * - Its driver can fetch the missing entries from any nodes, and give the log back (steps.ts). The node then is what
  *   it would be after a restart without damage. A leader that has forgotten its acks merely asks for them again.
+ *
+ * If the node does not know that entry, log-ends.ts finds a substitute. docs/internals/consensus.md lists all rules.
  */
-import { becomeFollower } from './elections/election.ts';
-import { invariant } from './invariant.ts';
-import type { CoreState, PendingPersist, StoredLog } from './state.ts';
-import { loseTarget } from './elections/transfer.ts';
-import type { EntryId, Index, LostLog, NodeId, Refetch, Term } from './types.ts';
+import { becomeFollower } from '../elections/election.ts';
+import { loseTarget } from '../elections/transfer.ts';
+import type { CoreState, PendingPersist } from '../state.ts';
+import type { Config, EntryId, Index, LostLog, NodeId, Refetch, Term } from '../types.ts';
+import type { DamagedEnd, EndReport } from './log-ends.ts';
+
+/** What the driver has found on the disk. */
+export interface Loss {
+  /** Random number that distinguishes this loss from an earlier one; never 0. */
+  readonly nonce: number;
+  /** The core was started with the snapshot alone, and the disk accepts no entries until its log is restarted or rebuilt. */
+  readonly isDamaged?: boolean;
+  /** Where the damaged log ended, if it can be rebuilt. */
+  readonly ending?: DamagedEnd | null;
+  /** The log is whole, and the vote file was lost. */
+  readonly lacksOnlyVotes?: boolean;
+  /** A term in which this node has been, if its log may have forgotten that. */
+  readonly reachedTerm?: Term | undefined;
+  /** The newest configuration that is left on the disk, if the core may not have it. */
+  readonly config?: Config;
+}
 
 export interface Quarantine {
   /** Random number that distinguishes this loss from an earlier one. */
@@ -49,30 +67,42 @@ export interface Quarantine {
   needed: Index;
   /** The entry with which the log ended before the loss, or the end of a log that has all it had; null: not known. */
   lostEnd: EntryId | null;
-  /** The driver is repairing the damaged log, so nothing may replace it. */
+  /** Where the damaged log ended; null if it cannot be rebuilt, or no longer. */
+  ending: DamagedEnd | null;
+  /** The driver is rebuilding the damaged log, so nothing may replace it. Implies an `ending`. */
   keepsLog: boolean;
   /** A term in which the node is known to have been, although its log and its vote file may be older. */
   readonly reachedTerm: Term;
+  readonly lacksOnlyVotes: boolean;
+  readonly config: Config;
+  /** The latest report of each member that could tell where its log ends. */
+  readonly reports: Map<NodeId, EndReport & { readonly end: EntryId }>;
+  /** The term from which a node that has lost its vote file votes again; null until all members have reported. */
+  unusedTerm: Term | null;
+  /** Nothing is missing any more, and the driver is clearing the mark. */
+  isOver: boolean;
 }
 
 /** Begins the quarantine: from now on this node does not campaign, and asks each leader again. */
-export function enterQuarantine(
-  s: CoreState,
-  nonce: number,
-  mustRestart: boolean,
-  lostEnd: EntryId | null,
-  reachedTerm: Term,
-): void {
+export function enterQuarantine(s: CoreState, loss: Loss): void {
+  const { ending = null } = loss;
   s.quarantine = {
-    nonce,
-    mustRestart,
+    nonce: loss.nonce,
+    mustRestart: loss.isDamaged ?? false,
     base: s.log.prevIndex,
     agreedTerm: 0,
     needed: 0,
-    lostEnd,
-    keepsLog: false,
-    reachedTerm,
+    lostEnd: ending?.isExact === true ? { index: ending.index, term: ending.term } : null,
+    ending,
+    keepsLog: ending !== null,
+    reachedTerm: loss.reachedTerm ?? 0,
+    lacksOnlyVotes: loss.lacksOnlyVotes ?? false,
+    config: loss.config ?? s.config,
+    reports: new Map(),
+    unusedTerm: null,
+    isOver: false,
   };
+  s.lossNoticed = 0;
   s.ackDue = false;
 }
 
@@ -82,20 +112,23 @@ export function hasDamagedLog({ log, quarantine }: CoreState): boolean {
 }
 
 /** See `RaftCore.keepDamagedLog`. */
-export function keepDamagedLog(s: CoreState, keeps: boolean): boolean {
+export function keepDamagedLog(s: CoreState, leaderMaySupply: boolean): boolean {
   const q = s.quarantine;
-  if (q === null) return false;
-  const isThere = hasDamagedLog(s) && q.agreedTerm === 0 && s.installing === null;
-  q.keepsLog = keeps && isThere;
-  return isThere;
+  if (q === null || q.ending === null) return false;
+  if (!hasDamagedLog(s) || q.agreedTerm !== 0 || s.installing !== null) {
+    abandonRepair(s);
+    return false;
+  }
+  // Without a leader there is no other way. With one, an end that is not exact is not worth waiting for all members.
+  q.keepsLog = s.leader === 0 || (q.ending.isExact && leaderMaySupply);
+  return true;
 }
 
-/** Takes the repaired log in place of the snapshot alone, with which the core was started. */
-export function regainLog(s: CoreState, log: StoredLog): void {
-  const q = s.quarantine;
-  invariant(q?.keepsLog === true, 'LOG_RANGE', 'the damaged log was not kept');
-  s.loadLog(log);
-  q.mustRestart = q.keepsLog = false;
+/** See `RaftCore.abandonRepair`. */
+export function abandonRepair({ quarantine: q }: CoreState): void {
+  if (q === null) return;
+  q.ending = null;
+  q.keepsLog = false;
 }
 
 /**

@@ -1,0 +1,58 @@
+import type { RecoveryStep } from '../../../core/recovery/steps.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import type { QuarantineGuard } from '../../health/quarantine-guard.ts';
+import { describeDoubt, describeSilence } from '../../health/quarantine-obstacles.ts';
+import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
+
+export interface EndPollDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'> {
+  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
+  readonly quarantine: Pick<QuarantineGuard, 'obstacle'>;
+}
+
+/**
+ * Asks the members where their logs end, for a node whose log is whole but whose vote file was lost. `EntryQuestions` passes
+ * the answers to the core. A node with a damaged log gets the same answers when it asks for entries (`LogRepair`).
+ */
+export class EndPoll {
+  readonly #deps: EndPollDeps;
+  #isOver: boolean;
+  /** `Infinity` while the members are being asked. */
+  #dueMs: number;
+
+  constructor(deps: EndPollDeps) {
+    const { log, options } = deps;
+    this.#deps = deps;
+    this.#isOver = log.recovery.lacksOnlyVotes !== true;
+    // The answers may raise the term, so a leader gets the time to be heard first.
+    this.#dueMs = options.runtime.now() + options.electionTimeoutMs;
+  }
+
+  nextTurnMs(): number {
+    return this.#isOver ? Infinity : this.#dueMs;
+  }
+
+  turn(now: number): void {
+    if (this.#isOver) return;
+    const { core, entryQuestions, options, quarantine, wake } = this.#deps;
+    this.#isOver = !core.quarantined;
+    const { members, peers } = entryQuestions;
+    const obstacle = obstacleOf(core.recover(members));
+    quarantine.obstacle = obstacle;
+    if (now < this.#dueMs) return;
+    this.#dueMs = Infinity;
+    const asked = obstacle === null ? [] : members.filter((id) => peers.includes(id));
+    void Promise.all(asked.map((id) => entryQuestions.ask(id, NO_ENTRIES))).then(() => {
+      this.#dueMs = options.runtime.now() + options.electionTimeoutMs;
+      wake();
+    });
+  }
+}
+
+/** Returns null unless the core waits for answers, or for different ones. */
+function obstacleOf(step: RecoveryStep | null): string | null {
+  if (step?.kind === 'ask') return describeSilence(step.silent);
+  if (step?.kind === 'inDoubt') return describeDoubt(step.others);
+  return step?.kind === 'behind'
+    ? "Another node's log has later entries. If no leader is elected, stop all nodes and run cordwood recover"
+    : null;
+}
