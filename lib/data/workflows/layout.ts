@@ -213,6 +213,8 @@ export interface Held extends RunHold {
   readonly isDivergence?: true | undefined;
   /** The run was not woken for the hold, so its job is still due when its waits end. */
   readonly isAsleep?: true | undefined;
+  /** Set if the run is held because it is newer than the workers: their `version`, and the hold that this one has replaced. */
+  readonly rollback?: { readonly version: number; readonly earlier?: Held | undefined } | undefined;
 }
 
 /** Steps and events leave it alone, so it can be a condition of both without making them conflict. */
@@ -260,6 +262,8 @@ export interface Head extends Routing {
   readonly isResumed?: true | undefined;
   /** With `isResumed`: a worker whose code parts from the journal at this step waives the records that it does not come to. */
   readonly resumedAt?: string | undefined;
+  /** An operator has let this older version of the code continue the run. Cleared when another version works on it. */
+  readonly acceptedVersion?: number | undefined;
   /** An operator has let its undoing go on. */
   readonly isUndoResumed?: true | undefined;
   /** Code with `undoOnCancel` has worked on it. */

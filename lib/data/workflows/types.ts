@@ -22,7 +22,8 @@ export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEve
   readonly keepMs?: number | undefined;
   /**
    * The version of the code. Raise it if older code must not continue runs that this code has worked on. Workers
-   * with a lower version skip such runs while a worker with the higher version is alive. Default 0.
+   * with a lower version skip such runs while a worker with the higher version is alive. After that, they hold
+   * such runs if `strict` is `'declared'`, and otherwise continue those whose journal they fit. Default 0.
    */
   readonly version?: number | undefined;
 }
@@ -322,6 +323,8 @@ export interface RunMismatch extends Omit<RunHold, 'sinceMs'> {
   readonly uncertain?: true;
   /** Only with `strict: true`: the run would not be held, but would execute an added step, sleep or wait that lacks `added: true`. */
   readonly undeclared?: true;
+  /** Only with `strict: true`: the run would not be held, although it has a higher `version` than this code. */
+  readonly newer?: true;
 }
 
 /** An attempt of a step that is under way. */

@@ -5,9 +5,9 @@ import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/cl
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { until } from '../../support/until.ts';
-import { DAY_MS, parked, working } from './support/rig.ts';
+import { DAY_MS, gate, parked, working } from './support/rig.ts';
 
-const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
 /** `effect` is what a step does to the world, whatever its name is. */
 interface Line {
@@ -58,10 +58,19 @@ const ADDITIONS: typeof CHANGES = {
   'add a wait': (old, at) => old.toSpliced(at, 0, line('poll', 'new')),
 };
 
-async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[]): Promise<void> {
+/** A step ends only after what `afterEffect` returns. */
+async function follow(
+  run: WorkflowRun,
+  lines: readonly Line[],
+  effects: string[],
+  afterEffect?: (name: string) => Promise<void> | undefined,
+): Promise<void> {
   for (const { kind, name, effect, formerly, added, isUnread } of lines) {
     const step = async (part: string): Promise<number> => {
-      const work = () => ({ receipt: { number: effects.push(`${run.id} ${effect}${part}`) } });
+      const work = () => {
+        const result = { receipt: { number: effects.push(`${run.id} ${effect}${part}`) } };
+        return afterEffect?.(name)?.then(() => result) ?? result;
+      };
       const options = { formerly: formerly && formerly + part, added };
       const result = await run[kind === 'transaction' ? kind : 'step'](name + part, work, options);
       return isUnread ? 0 : result.receipt.number;
@@ -87,6 +96,15 @@ function picker(seed: number): <Item>(items: readonly Item[]) => Item {
   return (items) => items[Math.floor(rng.next() * items.length)]!;
 }
 
+function randomLines(pick: ReturnType<typeof picker>): Line[] {
+  const kinds = ['step', 'transaction', 'pair', 'race'] as const;
+  return WAITS.flatMap((wait, i) => [
+    line(pick(kinds), `s${i}`),
+    line(pick(kinds), `t${i}`),
+    line('wait', wait),
+  ]);
+}
+
 async function deployAndRollBack(
   t: Test,
   seed: number,
@@ -95,12 +113,7 @@ async function deployAndRollBack(
   strict: true | 'declared',
 ): Promise<void> {
   const pick = picker(seed);
-  const kinds = ['step', 'transaction', 'pair', 'race'] as const;
-  const lines = WAITS.flatMap((wait, i) => [
-    line(pick(kinds), `s${i}`),
-    line(pick(kinds), `t${i}`),
-    line('wait', wait),
-  ]);
+  const lines = randomLines(pick);
   const steps = lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i));
   const isMove = change === 'move before a wait';
   const place = pick(isMove ? steps.slice(2) : steps);
@@ -223,6 +236,95 @@ for (const strict of [true, 'declared'] as const) {
     );
   }
 }
+
+/** Version 2 moves the effect of a step to a new, later step. It is rolled back while one run stands at each of its lines. */
+async function rollBackAtEveryStep(t: Test, seed: number): Promise<void> {
+  const pick = picker(seed);
+  const lines = randomLines(pick);
+  const at = pick(lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i)));
+  const split = lines
+    .with(at, { ...lines[at]!, effect: 'rest' })
+    .toSpliced(1 + pick([...lines.keys()].slice(at)), 0, { ...lines[at]!, name: 'new' });
+  const effects: string[] = [];
+  const [stopped, standing] = [gate(), new Set<string>()];
+  const define = (version: number, strict: true | 'declared' = 'declared') =>
+    client.workflow(`versioned ${seed}`, { strict, version }, (run) =>
+      follow(run, version >= 2 && run.lowestVersion >= 2 ? split : lines, effects, (name) =>
+        name === run.id ? (standing.add(name), stopped.opened) : undefined,
+      ),
+    );
+  const [old, next] = [define(1), define(2)];
+  const unsent = new Map<string, string[]>();
+  const send = async (id: string, count = WAITS.length): Promise<void> => {
+    if (!unsent.has(id)) unsent.set(id, [...WAITS]);
+    for (const event of unsent.get(id)!.splice(0, count)) await old.send(id, event);
+  };
+
+  const first = working(t, old);
+  for (const id of ['untouched', 'touched']) await old.start(null, { id });
+  await parked(old);
+  await first.stop();
+  const second = working(t, next);
+  await send('touched', 1);
+  await parked(next);
+  // Each run is named after the line at which it stands. A run that stands in the last step would end.
+  const stops = split.at(-1)!.kind === 'wait' ? split : split.slice(0, -1);
+  for (const [i, { name }] of stops.entries()) {
+    await next.start(null, { id: name });
+    await send(name, split.slice(0, i).filter(({ kind }) => kind === 'wait').length);
+  }
+  await until('each run is at its line', async () => {
+    const { waiting, taken } = (await next.queue.status())!;
+    return waiting === 0 && taken === standing.size && standing.size === stops.length - WAITS.length;
+  });
+  const stopping = second.stop();
+  stopped.open();
+  await stopping;
+  await next.start(null, { id: 'unstarted' });
+
+  const newer = [...stops.map(({ name }) => name), 'touched', 'unstarted'].sort();
+  for (const strict of [true, 'declared'] as const)
+    t.strictSame(
+      (await define(1, strict).check()).map(({ id }) => id).sort(),
+      newer,
+      `listed with ${strict}`,
+    );
+  const before = effects.length;
+  // The old worker starts either while version 2 still counts as alive, or afterwards.
+  if (pick([false, true])) await clock.advance(25_000);
+  const rolledBack = working(t, old);
+  // The other runs must be held although nothing wakes them.
+  for (const id of [...newer.filter(() => pick([false, true])), 'untouched']) await send(id);
+  await old.result('untouched');
+  await clock.advance(25_000);
+  for (const id of newer) {
+    const { reason } = await until(`${id} is held`, async () => (await old.get(id))!.held);
+    t.match(reason, /has version 2.*older version 1.*Deploy version 2 again/);
+    t.notMatch(reason, /Roll the code back|raise version/i);
+  }
+  await rolledBack.stop();
+  t.strictSame(
+    effects.slice(before).filter((effect) => !effect.startsWith('untouched')),
+    [],
+    'the old code has executed no step of a newer run',
+  );
+
+  const last = working(t, define(pick([2, 3])));
+  for (const id of newer) await send(id);
+  for (const id of newer) await next.result(id, { timeoutMs: 60_000 });
+  await last.stop();
+  const effectsOf = (id: string): string[] =>
+    effects.flatMap((one) => (one.startsWith(`${id} `) ? one.slice(id.length + 1) : [])).sort();
+  for (const id of newer)
+    t.strictSame(
+      effectsOf(id).filter((effect) => !effect.startsWith('rest')),
+      effectsOf('untouched'),
+      `${id} has had each effect once`,
+    );
+}
+
+for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 4); seed++)
+  t.test(`seed ${seed}: a declared split is rolled back at every step`, (t) => rollBackAtEveryStep(t, seed));
 
 /** The code has refunded by itself, and gone on, when it is cancelled. Its `onCancel` has another name for the refund. */
 async function cancelAfterRefund(t: Test, seed: number): Promise<void> {

@@ -112,6 +112,99 @@ t.test('a split step is declared with a version, and old runs keep their path', 
   t.strictSame(effects, ['charge', 'charge', 'receipt later']);
 });
 
+/** Starts a run under version 2. `rollBack` deploys version 1, and resolves to the reason for which it holds the run. */
+async function startedByNewer(t: Test, code: Code) {
+  const rig = await started(t);
+  const first = await rig.deploy(code, { version: 2 });
+  const rollBack = async (old: Code, options?: WorkflowOptions) => {
+    await rig.stop();
+    await clock.advance(25_000);
+    return rig.deploy(old, { version: 1, ...options });
+  };
+  return { ...rig, first, rollBack };
+}
+
+t.test('one resume lets older code continue a newer run, until newer code works on it again', async (t) => {
+  const newer: Code = async (run, step) => {
+    if (run.lowestVersion >= 2) await step('audit');
+    return original(run, step);
+  };
+  const { flow, effects, deploy, rollBack } = await startedByNewer(t, newer);
+  t.match(
+    await rollBack(original),
+    /older version 1, and the journal has the step "audit".*Deploy version 2/,
+  );
+  await flow.resume('r');
+  await parked(flow);
+  t.equal(await deploy(original, { version: 1 }), undefined);
+  t.equal(await deploy(newer, { version: 2 }), undefined);
+  t.match(await rollBack(original), /older version 1/);
+  t.strictSame(effects, ['audit', 'charge']);
+});
+
+const paying: Code = (run) => run.step('pay', () => Promise.reject(new TypeError('a bug')), { maxTries: 1 });
+
+t.test('a rollback replaces the reason of a hold, which returns with the newer code', async (t) => {
+  const { flow, first, define, deploy, rollBack, stop } = await startedByNewer(t, paying);
+  t.match(first, /has a bug.*a higher version/);
+  t.match(await rollBack(paying), /Deploy version 2 again/);
+  t.equal(await deploy(paying, { version: 2 }), first);
+  // The same holds for a run that nothing wakes.
+  for (const [version, reason] of [
+    [1, /Deploy version 2 again/],
+    [2, /has a bug/],
+  ] as const) {
+    await stop();
+    await clock.advance(25_000);
+    const worker = working(t, define(paying, { version }));
+    await until('the reason changes', async () => reason.test((await flow.get('r'))!.held!.reason));
+    await worker.stop();
+  }
+});
+
+t.test('a resume of another hold does not hand a newer run to older code', async (t) => {
+  const { flow, effects, rollBack, stop } = await startedByNewer(t, paying);
+  await stop();
+  await flow.resume('r');
+  t.match(await rollBack((_, step) => step('pay')), /older version 1/);
+  t.strictSame(effects, []);
+});
+
+t.test('older code neither retries nor undoes a newer run', async (t) => {
+  const saga =
+    (isBroken: boolean): Code =>
+    async (run, step) => {
+      run.onCancel(() => step('refund'));
+      await run.step('ship', () => isBroken && Promise.reject(new UnrecoverableError('no van')));
+      return original(run, step);
+    };
+  const options = { version: 2, undoOnCancel: true };
+  const { flow, effects, define, deploy, rollBack, stop } = await startedByNewer(t, saga(true));
+  await stop();
+  await flow.retry('r');
+  t.match(await rollBack(saga(false)), /older version 1/);
+  t.equal(await deploy(saga(false), options), undefined);
+  await stop();
+  await flow.cancel('r');
+  await clock.advance(25_000);
+  const older = working(t, define(saga(false), { ...options, version: 1 }));
+  t.match((await until('the hold', async () => (await flow.get('r'))!.held)).reason, /older version 1/);
+  await older.stop();
+  t.strictSame(effects, ['charge']);
+  working(t, define(saga(false), options));
+  await t.rejects(flow.result('r'), { code: 'RUN_CANCELLED' });
+  t.strictSame(effects, ['charge', 'refund']);
+});
+
+t.test('with strict: true, a newer run is listed, and held only if the code differs from it', async (t) => {
+  const { define, rollBack } = await startedByNewer(t, original);
+  t.match(await define(original, { strict: true, version: 1 }).check(), [{ id: 'r', newer: true }]);
+  const reason = await rollBack((run) => run.waitFor('end'), { strict: true });
+  t.match(reason, /"charge".*Deploy version 2 again/);
+  t.notMatch(reason, /Roll the code back/);
+  t.equal(await rollBack(original, { strict: true }), undefined);
+});
+
 t.test('a timeout that is added to a pending wait holds the run until it is resumed', async (t) => {
   const { flow, deploy } = await started(t);
   await deploy((run) => run.waitFor('paid'));

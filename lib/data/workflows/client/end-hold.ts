@@ -24,13 +24,14 @@ export async function endHold(
       const head = await edit.readHead();
       if (head === undefined) throw noRun(store.workflow, id);
       if (head.state !== 'running' || head.held === undefined) return false;
-      const { reason: message, stack, retryFrom, step, isDivergence } = head.held;
+      const { reason: message, stack, retryFrom, step, isDivergence, rollback } = head.held;
       if (decision === 'resume')
         edit.replaceHead(head, {
           ...head,
           held: undefined,
           isResumed: true,
           resumedAt: isDivergence && step,
+          acceptedVersion: rollback?.version ?? head.acceptedVersion,
           isUndoResumed: head.isCancelling,
           retryFrom,
         });

@@ -2,7 +2,8 @@ import { hasCode } from '../../../queues/client/insist.ts';
 import { HELD, heldId, heldKey, RunKeys } from '../../layout.ts';
 import type { WorkerContext } from '../context.ts';
 import { hasNewerWorkers } from './deployments.ts';
-import { mustWait } from './holding.ts';
+import { mustWait, reportHold, withHold } from './holding.ts';
+import { endsRollback, isNewerRun, isTooOldFor } from './rollback.ts';
 import { passOver } from '../upkeep/lost-runs.ts';
 import { repeatedly } from '../repeatedly.ts';
 import { verdictOn } from './verdict.ts';
@@ -39,19 +40,39 @@ export function watchHeldRuns(context: WorkerContext): () => void {
 }
 
 async function review(context: WorkerContext, id: string): Promise<void> {
-  const { store } = context;
+  const { store, definition } = context;
   const { head } = await store.head(id, new RunKeys(id), LOCAL);
   if (head?.state !== 'running' || head.held === undefined)
     return store.edit(id, async (edit) => {
       const present = await edit.readHead();
       if (present?.state !== 'running' || present.held === undefined) edit.map.delete(heldKey(id));
     });
-  if (mustWait(context, head)) return;
-  if ((head.version ?? 0) > context.definition.version && (await hasNewerWorkers(context))) return;
+  if (endsRollback(definition, head))
+    return store.edit(id, async (edit) => {
+      const present = await edit.readHead();
+      if (present === undefined || !endsRollback(definition, present)) return;
+      edit.replaceHead(present, { ...present, held: present.held!.rollback!.earlier });
+      edit.wake(present);
+    });
+  const staysHeld = isTooOldFor(definition, head)
+    ? head.held.rollback?.version === definition.version
+    : mustWait(context, head);
+  if (staysHeld || (isNewerRun(definition, head) && (await hasNewerWorkers(context)))) return;
   const verdict = await verdictOn(context, id, LOCAL);
-  if (verdict === undefined || verdict.hold !== undefined) return;
+  if (verdict === undefined) return;
+  const { hold } = verdict;
   const { head: judged, headRevision } = verdict.stored;
   if (judged?.held === undefined) return;
+  if (hold !== undefined) {
+    if (hold.olderVersion === undefined) return;
+    // The advice of the earlier hold was meant for the newer code.
+    await store.edit(id, (edit) => {
+      edit.requireHead(headRevision);
+      edit.replaceHead(judged, withHold(context, judged, hold, judged.held!.isAsleep));
+    });
+    reportHold(context, id, judged, hold);
+    return;
+  }
   // Only the worker that takes the job knows whether it may make the attempt.
   if (judged.held.awaits !== undefined) return store.edit(id, (edit) => edit.wake(judged));
   const sleepsOn = judged.held.isAsleep === true && verdict.isAtRest === true;

@@ -26,7 +26,7 @@ export function withHold(
   isAsleep?: true,
 ): Head {
   const { held, tried } = head;
-  const { step, awaits } = hold;
+  const { step, awaits, olderVersion } = hold;
   const atMs = store.wallNow();
   const count = tried !== undefined && tried.step === step ? tried.count + 1 : 1;
   return {
@@ -40,6 +40,10 @@ export function withHold(
       beforeError: held?.beforeError ?? hold.beforeError,
       isDivergence: hold.missed && true,
       isAsleep,
+      rollback:
+        olderVersion === undefined
+          ? undefined
+          : { version: olderVersion, earlier: held?.rollback === undefined ? held : held.rollback.earlier },
     },
   };
 }

@@ -12,20 +12,39 @@ import { parallelAdditions } from '../replay/parallel-additions.ts';
 import { opaque } from '../replay/placeholders.ts';
 import { StoredRun } from '../replay/stored-run.ts';
 import { describeHold } from './holding.ts';
-import { type Code, verdictOn } from './verdict.ts';
+import { isNewerRun } from './rollback.ts';
+import { type Code, type Verdict, verdictOn } from './verdict.ts';
 
 /** Passes every new step, so that a report can name them all. It never decides whether a step runs. */
 const PAST_ALL: LookAhead = { placeholder: () => opaque(() => undefined), passes: () => () => true };
 
-/** For `check`. A worker stops at the first new step and decides about the next one later, so this must look past such steps. */
+/** For `check`. */
 export async function mismatchOf(
   code: Code,
   id: string,
   query: QueryOptions,
 ): Promise<RunMismatch | undefined> {
-  const { definition, store } = code;
+  const { definition } = code;
   const verdict = await verdictOn(code, id, query);
   if (verdict === undefined) return undefined;
+  const head = verdict.stored.head!;
+  if (!isNewerRun(definition, head)) return differenceOf(code, id, verdict, query);
+  if (verdict.hold !== undefined) return { id, ...describeHold(verdict.hold) };
+  const mismatch = await differenceOf(code, id, verdict, query);
+  if (mismatch !== undefined || !definition.isStrict || definition.requiresDeclarations) return mismatch;
+  const reason =
+    `the run has version ${head.version}, and this code would continue it with the older version ${definition.version}, ` +
+    `which skips any work that only the newer code does. Keep version ${head.version} deployed, or use strict: 'declared' to hold such runs`;
+  return { id, reason, newer: true };
+}
+
+/** A worker stops at the first new step and decides about the next one later, so this must look past such steps. */
+async function differenceOf(
+  { definition, store }: Code,
+  id: string,
+  verdict: Verdict,
+  query: QueryOptions,
+): Promise<RunMismatch | undefined> {
   const hold = verdict.hold ?? (await misfitIn(definition, verdict.stored));
   if (hold !== undefined && hold.missed === undefined) return { id, ...describeHold(hold) };
   if (hold === undefined && !verdict.added?.size && verdict.undeclared === undefined) return undefined;

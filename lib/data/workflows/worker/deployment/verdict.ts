@@ -9,6 +9,7 @@ import { storable } from '../replay/ending.ts';
 import { type Hold, mayBeUndone, undeclaredAdditions } from '../replay/hold.ts';
 import { parallelAdditions } from '../replay/parallel-additions.ts';
 import { StoredRun } from '../replay/stored-run.ts';
+import { isTooOldFor, rollbackHold, withRollbackAdvice } from './rollback.ts';
 
 /** What some code would do with a run. */
 export interface Verdict {
@@ -35,7 +36,19 @@ export async function verdictOn(
   query?: QueryOptions,
 ): Promise<Verdict | undefined> {
   const stored = await StoredRun.read(store, id, query);
-  if (stored === undefined) return undefined;
+  const verdict = stored && (await verdictOfReplay({ store, definition }, stored, query));
+  if (verdict === undefined) return undefined;
+  const head = verdict.stored.head!;
+  if (isTooOldFor(definition, head))
+    return { stored: verdict.stored, hold: rollbackHold(definition, head, verdict.hold) };
+  return { ...verdict, hold: verdict.hold && withRollbackAdvice(definition, head, verdict.hold) };
+}
+
+async function verdictOfReplay(
+  { store, definition }: Code,
+  stored: StoredRun,
+  query: QueryOptions | undefined,
+): Promise<Verdict | undefined> {
   // The code must not get an input that its schema has not seen.
   if (stored.steps === 0 && definition.schema !== undefined && stored.head!.isChecked !== true)
     return { stored };

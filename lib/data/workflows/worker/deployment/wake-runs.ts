@@ -15,6 +15,7 @@ import {
 import type { WorkerContext } from '../context.ts';
 import { hasNewerWorkers } from './deployments.ts';
 import { reportHold, withHold } from './holding.ts';
+import { isNewerRun } from './rollback.ts';
 import { passOver } from '../upkeep/lost-runs.ts';
 import { verdictOn } from './verdict.ts';
 
@@ -30,7 +31,12 @@ export async function wakeRuns(context: WorkerContext, job: Job, from: string | 
   let [after, more] = [from, true];
   let delayMs = PAUSE_MS;
   // Only a worker with the new code can tell. If none is left, the roll call starts this task afresh.
-  if (deployed !== undefined && deployed.hash !== definition.hash)
+  // And while a higher version is alive, declared code would wake all of its runs, only to leave them to it.
+  if (
+    deployed !== undefined &&
+    (deployed.hash !== definition.hash ||
+      (definition.requiresDeclarations && (await hasNewerWorkers(context))))
+  )
     delayMs = Math.max(PAUSE_MS / 10, Math.ceil((store.wallNow() - deployed.sinceMs) / 10));
   else
     for (let tried = 0; more && tried < PAGE_LENGTH && !job.workerStopped!.aborted; tried += AT_ONCE) {
@@ -64,7 +70,7 @@ async function tryCode(context: WorkerContext, id: string): Promise<void> {
   const { stored, hold, isAtRest = false } = verdict;
   const head = stored.head!;
   if (head.held !== undefined || (isAtRest && (head.canUndo === true || !definition.undoesOnCancel))) return;
-  const isOurs = (head.version ?? 0) <= definition.version || !(await hasNewerWorkers(context));
+  const isOurs = !isNewerRun(definition, head) || !(await hasNewerWorkers(context));
   // If the head has changed, an operator may have resumed or retried the run, which only the job's worker can honor.
   if (hold === undefined || !isOurs || stored.headRevision > first.revision)
     return store.edit(id, (edit) => edit.wake({ ...head, priority: -MAX_PRIORITY }));

@@ -9,6 +9,7 @@ import type { WorkerContext } from '../context.ts';
 import { wakeTime } from '../deployment/deployments.ts';
 import type { Ending } from '../replay/ending.ts';
 import { reportHold, withHold } from '../deployment/holding.ts';
+import { withRollbackAdvice } from '../deployment/rollback.ts';
 import { Journal, RunLost } from '../execution/journal.ts';
 import { endUnlessEventCame } from './last-events.ts';
 
@@ -31,11 +32,12 @@ export async function conclude(
       throw ending.error;
     case 'held': {
       const runAt = await wakeTime(context, journal, Infinity);
+      const hold = withRollbackAdvice(context.definition, head, ending);
       await journal.changeHead((edit) => {
-        edit.replaceHead(head, withHold(context, head, ending));
+        edit.replaceHead(head, withHold(context, head, hold));
         edit.park(job, head, runAt);
       });
-      reportHold(context, id, head, ending);
+      reportHold(context, id, head, hold);
       return;
     }
     case 'undone':

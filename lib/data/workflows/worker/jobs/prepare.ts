@@ -16,6 +16,7 @@ import type { WorkerContext } from '../context.ts';
 import { Journal } from '../execution/journal.ts';
 import type { Hold } from '../replay/hold.ts';
 import { nextPlace } from '../steps/empty-waits.ts';
+import { isNewerRun } from '../deployment/rollback.ts';
 import { verdictOn } from '../deployment/verdict.ts';
 
 const RESET_AT_ONCE = 500;
@@ -41,7 +42,7 @@ export async function prepare(
       await journal.insist(() => clearInPieces(store, id, each, (edit) => edit.requireJob(job)));
     return 'changed';
   }
-  const isGuarded = definition.isStrict || (head.version ?? 0) > definition.version;
+  const isGuarded = definition.isStrict || isNewerRun(definition, head);
   const findHold = async (): Promise<Hold | undefined> =>
     (await journal.insist(() => verdictOn(context, id)))?.hold;
   if (head.retryFrom !== undefined || head.retrySteps !== undefined) {
@@ -66,7 +67,11 @@ export async function prepare(
   const highest = Math.max(head.version ?? 0, definition.version);
   // Not the first version: after a rollback, the older code takes its own course with the run.
   const lowest = lowestVersionWith(head, journal.steps, definition.version);
-  const hasVersions = highest === (head.version ?? 0) && lowest === lowestVersionOf(head);
+  const acceptedVersion = head.acceptedVersion === definition.version ? definition.version : undefined;
+  const hasVersions =
+    highest === (head.version ?? 0) &&
+    lowest === lowestVersionOf(head) &&
+    acceptedVersion === head.acceptedVersion;
   // Code that does not fit must leave the versions alone: the right code would branch on them when it comes back.
   const hold =
     head.held !== undefined || (isGuarded && !hasVersions && journal.steps > 0)
@@ -79,7 +84,14 @@ export async function prepare(
   if (hasVersions && traceparent === head.traceparent && canUndo === head.canUndo && head.held === undefined)
     return 'ready';
   const lowestVersion = lowest === highest ? undefined : lowest;
-  return change({ traceparent, canUndo, held: undefined, version: highest || undefined, lowestVersion });
+  return change({
+    traceparent,
+    canUndo,
+    held: undefined,
+    version: highest || undefined,
+    lowestVersion,
+    acceptedVersion,
+  });
 }
 
 function isNamed(names: readonly string[], place: string, record: StepRecord): boolean {

@@ -19,6 +19,7 @@ import { checkContinuation } from '../inference/early-continuation.ts';
 import { type Ending, NO_STEP, storable } from '../replay/ending.ts';
 import { Execution } from '../execution/execution.ts';
 import { mustWait } from '../deployment/holding.ts';
+import { endsRollback, isNewerRun, isTooOldFor, rollbackHold } from '../deployment/rollback.ts';
 import { Journal, RunLost } from '../execution/journal.ts';
 import { postpone } from './postpone.ts';
 import { prepare } from './prepare.ts';
@@ -77,11 +78,15 @@ async function advanceRun(context: WorkerContext, journal: Journal): Promise<voi
       return bury(job, head);
     } else if (head?.state !== 'running') return job.ack();
     else if (journal.missing !== undefined) return stopLost(context, journal);
-    else if (
-      (head.version ?? 0) > context.definition.version &&
-      (await journal.insist(() => hasNewerWorkers(context)))
-    )
+    else if (isNewerRun(context.definition, head) && (await journal.insist(() => hasNewerWorkers(context))))
       return job.giveBack(NEWER_CODE_MS);
+    else if (isTooOldFor(context.definition, head)) {
+      const found = (await journal.insist(() => verdictOn(context, id)))?.hold;
+      return conclude(context, journal, found ?? rollbackHold(context.definition, head, undefined));
+    } else if (endsRollback(context.definition, head))
+      await journal.changeHead((edit) =>
+        edit.replaceHead(head, { ...head, held: head.held!.rollback!.earlier }),
+      );
     else if (mustWait(context, head)) return journal.commit((edit) => edit.park(job, head, Infinity));
     else {
       const outcome = await prepare(context, journal, head);

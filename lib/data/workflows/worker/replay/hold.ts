@@ -7,10 +7,14 @@ import { describePlace } from './course.ts';
 export interface Hold {
   readonly kind: 'held';
   readonly reason: string;
+  /** If the code differs from the journal: `reason` without its advice, which assumes that the code is the newer of the two. */
+  readonly difference?: string | undefined;
+  /** Set if the run is held for its higher version: the version of the code. */
+  readonly olderVersion?: number | undefined;
   readonly step?: string | undefined;
   readonly error?: unknown;
   /** The places that `resume` waives. */
-  readonly missed?: readonly string[];
+  readonly missed?: readonly string[] | undefined;
   readonly retryFrom?: number | undefined;
   /** Set if a replay does not show the cause, but only another attempt: what that attempt waits for. */
   readonly awaits?: Held['awaits'];
@@ -46,13 +50,18 @@ function isPlainBug(error: unknown): boolean {
   return cause === undefined || BUG_CODES.includes(cause?.code);
 }
 
+function differing(difference: string, advice: string): Pick<Hold, 'kind' | 'reason' | 'difference'> {
+  return { kind: 'held', reason: `${difference}. ${advice}`, difference };
+}
+
 /** `action`: what the code does instead of coming to the first of the `missed` places. */
 export function divergence(action: string, missed: readonly string[]): Hold {
-  const reason =
-    `the journal has ${describePlace(missed[0]!)}, but the code skips it and ${action}. Roll the code back, or declare the ` +
-    'change: raise version and keep the old path for old runs, use formerly for a renamed step, or use added: true for a new ' +
-    'step that old runs should execute too. Read clocks and random numbers only inside steps';
-  return { kind: 'held', reason, step: parsePlace(missed[0]!).name, missed };
+  const hold = differing(
+    `the journal has ${describePlace(missed[0]!)}, but the code skips it and ${action}`,
+    'Roll the code back, or declare the change: raise version and keep the old path for old runs, use formerly for a renamed ' +
+      'step, or use added: true for a new step that old runs should execute too. Read clocks and random numbers only inside steps',
+  );
+  return { ...hold, step: parsePlace(missed[0]!).name, missed };
 }
 
 /** `next`: a place that the run had come to, and the code has not. `last`: the place of the last result that the code has got. */
@@ -73,25 +82,37 @@ export function describePlaces(places: readonly string[]): string {
 }
 
 export function describeUndeclared(places: readonly string[]): string {
-  return `the code adds ${describePlaces(places)} at a point that the run has already passed. ${HOW_TO_DECLARE}`;
+  return undeclared(places).reason;
+}
+
+function undeclared(places: readonly string[]): Hold {
+  return differing(
+    `the code adds ${describePlaces(places)} at a point that the run has already passed`,
+    HOW_TO_DECLARE,
+  );
 }
 
 export function undeclaredAdditions(places: readonly string[]): Hold {
-  const reason = `${describeUndeclared(places)}. If nothing was added, look for a missing await`;
-  return { kind: 'held', reason, step: parsePlace(places[0]!).name };
+  const hold = undeclared(places);
+  const reason = `${hold.reason}. If nothing was added, look for a missing await`;
+  return { ...hold, reason, step: parsePlace(places[0]!).name };
 }
 
 /** It has no `missed` places, so `resume` does not release it. */
 export function hidesUndoing(step: string): Hold {
-  const reason =
-    `the run is cancelled, so its code stops at the new step ${JSON.stringify(step)}, and would miss any onCancel after that step. ` +
-    'Roll the code back, or raise version and keep the old path for old runs. To end the run without undoing anything, cancel it with force';
-  return { kind: 'held', reason, step };
+  const hold = differing(
+    `the run is cancelled, so its code stops at the new step ${JSON.stringify(step)}, and would miss any onCancel after that step`,
+    'Roll the code back, or raise version and keep the old path for old runs. To end the run without undoing anything, cancel it with force',
+  );
+  return { ...hold, step };
 }
 
 export function changedWait(place: string): Hold {
-  const reason = `the code changes the events of ${describePlace(place)}, or adds or removes its timeout, while the run is waiting there. ${HOW_TO_DECLARE}`;
-  return { kind: 'held', reason, step: parsePlace(place).name };
+  const hold = differing(
+    `the code changes the events of ${describePlace(place)}, or adds or removes its timeout, while the run is waiting there`,
+    HOW_TO_DECLARE,
+  );
+  return { ...hold, step: parsePlace(place).name };
 }
 
 export function mayBeUndone(place: string): Hold {
@@ -102,10 +123,11 @@ export function mayBeUndone(place: string): Hold {
 }
 
 export function reordered(place: string, follower: string): Hold {
-  const reason =
-    `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them in the ` +
-    'opposite order. Roll the code back, or raise version and keep the old order for old runs';
-  return { kind: 'held', reason, step: parsePlace(place).name, missed: [place] };
+  const hold = differing(
+    `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them in the opposite order`,
+    'Roll the code back, or raise version and keep the old order for old runs',
+  );
+  return { ...hold, step: parsePlace(place).name, missed: [place] };
 }
 
 export function overtaken(wait: string, place: string): Hold {

@@ -402,8 +402,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected divergenceAt(deferred: readonly Deferred[]): Hold {
     const fresh = deferred.filter((one) => one.step.record === undefined);
     const { step } = fresh.find(({ call }) => call.added !== true) ?? fresh[0] ?? deferred[0]!;
-    const version = this.isRollback ? `(as the older version ${this.definition.version}) ` : '';
-    return divergence(`${version}continues with ${describePlace(step.place)}`, this.course.missed);
+    return divergence(`continues with ${describePlace(step.place)}`, this.course.missed);
   }
 
   protected close(ending: Ending): void {
