@@ -375,17 +375,40 @@ t.test('a step that is postponed repeatedly is a finding until it ends', async (
   await until('the finding clears', () => finding() === undefined);
 });
 
-t.test('a worker whose steps keep using a closed client leaves the other runs alone', async (t) => {
-  const closed = Client.local(node);
-  await closed.close();
-  const flow = client.workflow(t.name, { strict: 'declared' }, (run) =>
-    run.step('count', () => closed.counter('n').add(), { maxTries: 1 }),
+for (const kind of ['step', 'transaction'] as const)
+  t.test(
+    `a ${kind} that uses a closed client delays only its run, and fails after the longest shutdown`,
+    async (t) => {
+      const closed = Client.local(node);
+      await closed.close();
+      const flow = client.workflow(t.name, { strict: 'declared' }, (run, isBroken: boolean) =>
+        run[kind]('count', () => (isBroken ? closed.counter('n').add() : 0), { maxTries: 1 }),
+      );
+      await Promise.all(Array.from({ length: 15 }, () => flow.start(true)));
+      const sound = await flow.start(false);
+      working(t, flow, { concurrency: 1 });
+      await flow.result(sound, { timeoutMs: 60_000 });
+      await clock.advance(60_000);
+      t.equal((await all(flow.list({ state: 'failed' }))).length, 2);
+      await clock.advance(600_000);
+      t.equal((await all(flow.list({ state: 'failed' }))).length, 15);
+    },
   );
-  await Promise.all(Array.from({ length: 30 }, () => flow.start(null)));
-  const worker = working(t, flow, { concurrency: 1 });
-  await until('two runs fail', () => worker.errors.length >= 2);
-  // Without a backoff, the worker would fail all runs within these round trips.
-  for (let i = 0; i < 200; i++) await client.counter('n').add();
-  await worker.stop();
-  t.ok((await all(flow.list({ state: 'running' }))).length >= 15);
-});
+
+t.test(
+  'a worker whose steps use a closed client in their last run leaves the other runs alone',
+  async (t) => {
+    const closed = Client.local(node);
+    await closed.close();
+    const flow = client.workflow(t.name, { strict: 'declared' }, (run) =>
+      run.step('count', () => closed.counter('n').add(), { maxRuns: 1 }),
+    );
+    await Promise.all(Array.from({ length: 30 }, () => flow.start(null)));
+    const worker = working(t, flow, { concurrency: 1 });
+    await until('three runs fail', () => worker.errors.length >= 3);
+    // Without a rest, the worker would fail all runs within these round trips.
+    for (let i = 0; i < 200; i++) await client.counter('n').add();
+    await worker.stop();
+    t.ok((await all(flow.list({ state: 'running' }))).length >= 15);
+  },
+);

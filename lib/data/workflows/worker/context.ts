@@ -1,5 +1,5 @@
 import type { ReplayCheck } from '../../../util/replay-checks.ts';
-import type { ClosedClientBackoff } from '../../queues/client/worker/closed-client-backoff.ts';
+import type { ClosedClientGrace } from '../../queues/client/worker/closed-client-grace.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
@@ -18,7 +18,7 @@ export interface WorkerContext {
   readonly definition: Definition;
   readonly transact: Transact;
   readonly startedMs: number;
-  readonly closedClients: ClosedClientBackoff;
+  readonly closedClients: ClosedClientGrace;
   readonly failures: FailureCount;
   /** Only for `strict: true`. */
   readonly knownNames: KnownNames | undefined;

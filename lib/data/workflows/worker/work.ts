@@ -14,7 +14,7 @@ import { describeFailure } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Job } from '../../queues/client/job.ts';
-import { ClosedClientBackoff } from '../../queues/client/worker/closed-client-backoff.ts';
+import { ClosedClientGrace } from '../../queues/client/worker/closed-client-grace.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
 import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
@@ -73,7 +73,7 @@ export async function workOnRuns(
     transact,
     onFailed,
     startedMs: store.wallNow(),
-    closedClients: new ClosedClientBackoff(),
+    closedClients: new ClosedClientGrace(store.calls),
     failures: new FailureCount(store),
     knownNames: definition.stamp === undefined ? undefined : new KnownNames(store, definition),
     replayCheck: () =>

@@ -6,7 +6,7 @@ import { MAX_LEASE_MS } from '../../limits.ts';
 import { isThenable } from './batch-results.ts';
 import { describeFailure, isOfWholeCluster, isUnclear, timeLimitError } from '../failure.ts';
 import { hasCode } from '../insist.ts';
-import { ClosedClientBackoff } from './closed-client-backoff.ts';
+import { ClosedClientGrace, LAST_RUN_REST_MS } from './closed-client-grace.ts';
 import { Interruptions } from './interruptions.ts';
 import { JobFeed, WORKER_CLOSED } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
@@ -53,12 +53,13 @@ export class Worker<Value> {
   #pending: number;
   /** What ends this worker, once the other handlers have finished their jobs. */
   #failure: { readonly error: unknown } | null = null;
-  readonly #closedClients = new ClosedClientBackoff();
+  readonly #closedClients: ClosedClientGrace;
   readonly #interruptions = new Interruptions();
 
   constructor(source: JobSource<Value>, options: JobsOptions, routine: Routine<Value>) {
     this.#source = source;
     this.#routine = routine;
+    this.#closedClients = new ClosedClientGrace(source.calls);
     this.#feed = new JobFeed(source, options, {
       batchSize: routine.batchSize,
       taker: { name: suspectsOf(source.calls).workerName, byHand: false },
@@ -220,7 +221,6 @@ export class Worker<Value> {
       void this.#reportOthers(others, ending, error, hold).then(() => this.#feed.fill(1));
     else {
       this.#interruptions.noteSuccess();
-      this.#closedClients.noteSuccess();
       if (!acksLater) this.#feed.fill(1);
     }
   }
@@ -252,7 +252,7 @@ export class Worker<Value> {
 
   /** Resolves when the slot may take its next job. */
   async #reportOthers(
-    all: readonly [Job<Value>, Report][],
+    all: [Job<Value>, Report][],
     ending: Ending,
     error: unknown,
     hold?: Promise<void>,
@@ -260,13 +260,22 @@ export class Worker<Value> {
     const reporter = this.#reporter;
     // The error may also be that of a job which was cancelled meanwhile, or which the handler has failed before it threw.
     const together = all.length;
+    let lastRunRestMs = 0;
+    for (const one of ending === 'threw' ? all : []) {
+      const [job, report] = one;
+      // A batch that is retried in parts costs no attempt anyway.
+      if (reporter.sharesBlame(together) && !job.isLastRun) continue;
+      if (report !== 'fail' || job.end === 'timedOut' || !this.#closedClients.excuses(job.id, error))
+        continue;
+      if (job.isLastRun) lastRunRestMs = LAST_RUN_REST_MS;
+      else one[1] = 'postpone';
+    }
     const [postponed] = all.find(([, report]) => report === 'postpone') ?? [];
     const { delayMs, restMs: outageRestMs } =
       postponed === undefined
         ? NO_PAUSE
         : this.#interruptions.postpone(postponed.id, error, this.#source.level);
-    const restMs =
-      ending === 'threw' ? Math.max(outageRestMs, this.#closedClients.restMsAfter(error)) : outageRestMs;
+    const restMs = Math.max(outageRestMs, lastRunRestMs);
     // One job that needs a full queue would otherwise take its whole batch along, time after time.
     const splits = ending === 'outage' && !isOfWholeCluster(error) && !isUnclear(error);
     const isHeld = (job: Job<Value>): boolean => hold !== undefined && job.hasKey;

@@ -12,6 +12,7 @@ import {
   jobTimeout,
   UnrecoverableError,
 } from '../../../queues/client/failure.ts';
+import { LAST_RUN_REST_MS } from '../../../queues/client/worker/closed-client-grace.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
 import { DEFAULT_BACKOFF, postponedMs } from '../../../queues/pauses.ts';
 import { stepKeys } from '../../client/workflow-in-transaction.ts';
@@ -303,13 +304,11 @@ export class Attempts {
   }
 
   #noteOutcome(record: StepRecord): void {
-    if (record.state === 'done') this.#context.closedClients.noteSuccess();
     indexPostponement(this.#execution.journal, this.#step.place, this.#step.record, record);
   }
 
   #report(error: unknown): void {
     const { journal } = this.#execution;
-    journal.restMs = Math.max(journal.restMs, this.#context.closedClients.restMsAfter(error));
     if (this.#counts(error)) this.#context.failures.add();
     this.#context.onError(error, { id: journal.id, step: this.#step.name });
   }
@@ -343,10 +342,12 @@ export class Attempts {
 
   /** Whether the attempt that has thrown this counts. */
   #counts(thrown: unknown): boolean {
-    return (
-      !isOutage(thrown, this.#execution.journal.job.workerStopped!.aborted) ||
-      (isUnclear(thrown) && this.#lapses >= FREE_LAPSES)
-    );
+    if (!isOutage(thrown, this.#execution.journal.job.workerStopped!.aborted)) return !this.#hasGrace(thrown);
+    return isUnclear(thrown) && this.#lapses >= FREE_LAPSES;
+  }
+
+  #hasGrace(thrown: unknown): boolean {
+    return this.#context.closedClients.excuses(this.#execution.journal.keys.steps + this.#step.place, thrown);
   }
 
   /** Returns the record after a failed attempt. */
@@ -355,6 +356,7 @@ export class Attempts {
     const { maxBackoffMs = Math.max(DEFAULTS.maxBackoffMs, backoffMs) } = this.#options;
     const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
     const counts = this.#counts(thrown);
+    if (!this.#hasRunsLeft && this.#hasGrace(thrown)) this.#execution.journal.restMs = LAST_RUN_REST_MS;
     const tries = this.#tries - Number(!counts);
     // A loser of a race is never held, so its bugs count.
     const isExcused = counts && this.#context.definition.isStrict && isBug(thrown) && !hasLost(this.#step);

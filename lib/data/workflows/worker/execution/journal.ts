@@ -44,7 +44,7 @@ export class Journal extends StoredRun {
   reachedMs = 0;
   /** See `Head`, where it is cleared before the code runs. */
   checksCourse = false;
-  /** How long the worker's slot rests after this job, because a step has used a closed client. */
+  /** How long the worker's slot rests after this job, because a step has used a closed client in the last of its `maxRuns`. */
   restMs = 0;
   readonly #onError: WorkerContext['onError'];
   #offsetMs = 0;
