@@ -14,10 +14,10 @@ export function warnProcess(code: string, message: string): void {
   emit(code, message);
 }
 
-/** Emits a process warning, unless this function has emitted one with the same code before. */
-export function warnOnce(code: string, message: string): void {
-  if (warned.has(code)) return;
-  warned.add(code);
+/** Emits a process warning, unless this function has emitted one with the same `topic` before. A program must have few topics. */
+export function warnOnce(code: string, message: string, topic: string = code): void {
+  if (warned.has(topic)) return;
+  warned.add(topic);
   emit(code, message);
 }
 

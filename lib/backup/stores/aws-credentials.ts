@@ -26,6 +26,16 @@ export function awsCredentials(variables: Variables): CredentialSource {
   };
 }
 
+/** The SDK prefers `AWS_PROFILE` to the keys. Another identity might not reach an existing backup, so the keys stay in use. */
+export function credentialWarnings(variables: Variables): string[] {
+  if (!['PROFILE', 'ACCESS_KEY_ID', 'SECRET_ACCESS_KEY'].every((name) => variables[`AWS_${name}`]?.trim()))
+    return [];
+  return [
+    'the backup uses AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, whereas the AWS SDK would use the credentials of AWS_PROFILE. ' +
+      'Unset either the keys or AWS_PROFILE',
+  ];
+}
+
 function loadCredentials(variables: Variables): CredentialSource {
   const [accessKeyId, secretAccessKey, sessionToken] = [
     'ACCESS_KEY_ID',

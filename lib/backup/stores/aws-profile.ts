@@ -4,19 +4,40 @@ import path from 'node:path';
 
 export type Variables = Readonly<Record<string, string | undefined>>;
 
+/** The settings of one section. A nested setting has a name such as `s3.endpoint_url`. */
+type Section = Readonly<Record<string, string | undefined>>;
+
+/** What the selected profile in AWS's shared files says. */
+export interface AwsProfile {
+  readonly name: string;
+  readonly region: string | undefined;
+  /** The `endpoint_url` for S3 in its `services` section, or else its own. */
+  readonly endpoint: string | undefined;
+  readonly settings: Section;
+}
+
 /**
- * Returns the region of the selected profile in AWS's shared files. As in the SDK, the credentials file takes precedence.
- * The SDK's own reader cannot be used, because that package is optional.
+ * As in the SDK, the credentials file takes precedence for the region, and the config file for the rest. The SDK's own
+ * reader cannot be used, because that package is optional.
  */
-export function profileRegion(variables: Variables): string | undefined {
-  const profile = variables['AWS_PROFILE'] || 'default';
+export function readProfile(variables: Variables): AwsProfile {
+  const name = variables['AWS_PROFILE'] || 'default';
   const credentials = readShared(variables['AWS_SHARED_CREDENTIALS_FILE'] || '~/.aws/credentials', variables);
   const config = readShared(variables['AWS_CONFIG_FILE'] || '~/.aws/config', variables);
-  return (
-    regionIn(credentials, profile) ??
-    regionIn(config, `profile ${profile}`) ??
-    (profile === 'default' ? regionIn(config, profile) : undefined)
-  );
+  const ofCredentials = sectionIn(credentials, name);
+  const ofConfig = {
+    ...(name === 'default' && sectionIn(config, name)),
+    ...sectionIn(config, `profile ${name}`),
+  };
+  const settings = { ...ofCredentials, ...ofConfig };
+  const services =
+    settings['services'] === undefined ? {} : sectionIn(config, `services ${settings['services']}`);
+  return {
+    name,
+    region: ofCredentials['region'] ?? ofConfig['region'],
+    endpoint: services['s3.endpoint_url'] ?? settings['endpoint_url'],
+    settings,
+  };
 }
 
 /** The SDK treats a file that cannot be read as empty. */
@@ -30,18 +51,19 @@ function readShared(file: string, variables: Variables): string {
   }
 }
 
-function regionIn(text: string, wantedSection: string): string | undefined {
+function sectionIn(text: string, wantedSection: string): Section {
+  const settings: Record<string, string> = {};
   let section: string | undefined;
-  let region: string | undefined;
   // Indented lines after a setting without a value belong to that setting.
-  let isNested = false;
+  let parent: string | undefined;
   for (const line of text.split(/\r?\n/).map((each) => each.replace(/(^|\s)[#;].*/, '').trimEnd())) {
     const [, header] = /^\s*\[(.*)\]$/.exec(line) ?? [];
-    const [, indent, name, value] = /^(\s*)([\w-]+)\s*=\s*(.*)$/.exec(line) ?? [];
-    if (header !== undefined) [section, isNested] = [header.replace(/["']/g, '').trim(), false];
-    if (name === undefined || (isNested && indent !== '')) continue;
-    isNested = value === '';
-    if (section === wantedSection && name === 'region' && !isNested) region = value;
+    const [, indent, name, value = ''] = /^(\s*)([\w-]+)\s*=\s*(.*)$/.exec(line) ?? [];
+    if (header !== undefined) [section, parent] = [header.replace(/["']/g, '').trim(), undefined];
+    if (name === undefined) continue;
+    if (indent === '') parent = undefined;
+    if (value === '') parent = name;
+    else if (section === wantedSection) settings[parent === undefined ? name : `${parent}.${name}`] = value;
   }
-  return region;
+  return settings;
 }

@@ -1,11 +1,12 @@
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { warnOnce } from '../../util/warn-once.ts';
 import type { BackupStore } from './backup-store.ts';
 import { DirectoryStore } from './directory-store.ts';
 import { s3AddressOf } from './s3-address.ts';
 import { type S3Credentials, S3Store } from './s3-store.ts';
-import { awsCredentials } from './aws-credentials.ts';
+import { awsCredentials, credentialWarnings } from './aws-credentials.ts';
 import type { Variables } from './aws-profile.ts';
 
 export interface OpenStore {
@@ -35,6 +36,8 @@ export function openStore(
 ): OpenStore {
   if (/^s3:/i.test(url)) {
     const address = s3AddressOf(url, variables);
+    for (const message of [...address.warnings, ...(credentials ? [] : credentialWarnings(variables))])
+      warnOnce('CORDWOOD_S3_SETTING', message, message);
     return {
       store: new S3Store(address, credentials ?? awsCredentials(variables)),
       shown: address.shown,

@@ -1,5 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { profileRegion, type Variables } from './aws-profile.ts';
+import { AwsEndpoint } from './aws-endpoint.ts';
+import { readProfile, type Variables } from './aws-profile.ts';
 
 /** Where the objects of `s3://bucket/path` are. */
 export interface S3Address {
@@ -17,6 +18,8 @@ export interface S3Address {
   readonly uploadHeaders: Readonly<Record<string, string>>;
   /** For messages. */
   readonly shown: string;
+  /** A message for each setting of the AWS SDK that this address does not follow. */
+  readonly warnings: readonly string[];
 }
 
 const DEFAULT_REGION = 'us-east-1';
@@ -43,28 +46,32 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
     [settings.get(setting), ...names.map((name) => variables[name])].find((value) => value) ?? undefined;
 
   const explicitRegion = given('region', 'AWS_REGION', 'AWS_DEFAULT_REGION');
-  const region = explicitRegion ?? profileRegion(variables) ?? DEFAULT_REGION;
+  const profile = readProfile(variables);
+  const region = explicitRegion ?? profile.region ?? DEFAULT_REGION;
   if (!/^[\w-]+$/.test(region)) throw bad('needs a region such as eu-west-1');
-  const own = given('endpoint', 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL');
-  const endpoint = endpointOf(
-    own ?? `https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`,
-  );
+  const service = new AwsEndpoint(given('endpoint'), region, variables, profile);
   // A certificate for *.s3.… does not cover a bucket with a dot.
-  const style = given('style') ?? (own === undefined && /^[a-z0-9-]+$/.test(bucket) ? 'host' : 'path');
+  const style =
+    given('style') ?? (service.custom === undefined && /^[a-z0-9-]+$/.test(bucket) ? 'host' : 'path');
   if (style !== 'host' && style !== 'path') throw bad('needs style=path or style=host');
-  const base = endpoint.pathname.replace(/\/$/, '');
+  const addressIn = (name: string): S3Address => {
+    const endpoint = endpointOf(service.urlIn(name, style === 'path'));
+    const base = endpoint.pathname.replace(/\/$/, '');
+    return {
+      bucketUrl:
+        style === 'host'
+          ? `${endpoint.protocol}//${bucket}.${endpoint.host}${base}`
+          : `${endpoint.origin}${base}/${bucket}`,
+      keyPrefix: folders.map((folder) => `${folder}/`).join(''),
+      region: name,
+      uploadHeaders: encryptionHeaders(given('sse'), given('sse-kms-key-id')),
+      shown: ['s3:/', bucket, ...folders].join('/'),
+      warnings: [...service.warnings],
+    };
+  };
   return {
-    bucketUrl:
-      style === 'host'
-        ? `${endpoint.protocol}//${bucket}.${endpoint.host}${base}`
-        : `${endpoint.origin}${base}/${bucket}`,
-    keyPrefix: folders.map((folder) => `${folder}/`).join(''),
-    region,
-    ...(region !== (explicitRegion ?? DEFAULT_REGION) && {
-      fallback: s3AddressOf(url, { ...variables, AWS_REGION: DEFAULT_REGION }),
-    }),
-    uploadHeaders: encryptionHeaders(given('sse'), given('sse-kms-key-id')),
-    shown: ['s3:/', bucket, ...folders].join('/'),
+    ...addressIn(region),
+    ...(region !== (explicitRegion ?? DEFAULT_REGION) && { fallback: addressIn(DEFAULT_REGION) }),
   };
 }
 
