@@ -254,7 +254,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} runs of the workflow {{ $labels.workflow }} in {{ or $labels.exported_namespace $labels.namespace }} are held'
-          description: The workflow code has a bug, or does not match the journals of these runs. Fix the code or roll it back. "cordwood workflow held" lists the reasons.
+          description: The workflow code has a bug, does not match the journals of these runs, or is older than these runs. "cordwood workflow held" lists the reasons and the next steps.
       - alert: CordwoodScheduleFailing
         expr: >-
           max by (job, namespace, exported_namespace, type, queue, schedule) (cordwood_schedule_failures

@@ -194,7 +194,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   QUEUE_FAILED_JOBS: () => ['Check why the jobs failed, then retry or discard them.'],
   RUNS_HELD: () => [
-    'List the held runs to see why they are held. Then fix the workflow code or roll it back.',
+    'List the held runs to see why they are held. Then fix the workflow code, or deploy the version that these runs need.',
   ],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk that holds the audit log of node ${node}.`],
