@@ -138,7 +138,7 @@ export class KeyvCordwood extends EventEmitter {
     const stored = typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value;
     const options = { ttlMs: ttlMs ? lifetime(ttlMs) : undefined };
     const entry: Stored<unknown> =
-      this.#disposable === 'none' ? [stored, JSON.stringify(String(key)), NOT_CACHED] : withKey(key, stored);
+      this.#disposable === 'none' ? [stored, JSON.stringify(textOf(key)), NOT_CACHED] : withKey(key, stored);
     await this.#own.write(key, () =>
       writer.complete(storedKey(key), map.put(storedKey(key), entry, options)),
     );
@@ -175,6 +175,11 @@ export class KeyvCordwood extends EventEmitter {
       yield [key, entry.value[0] as Awaited<Value>];
     }
   }
+}
+
+/** Keyv passes on a numeric key if it adds no prefix. */
+function textOf(key: string | number): string {
+  return String(key);
 }
 
 function isRefusal(error: unknown): boolean {

@@ -150,17 +150,22 @@ export const RECENT: unique symbol = Symbol.for('cordwood.recent');
 
 /** Recent changes that a part keeps in memory for its clients. They are not replicated, and no snapshot contains them. */
 export interface RecentHistory {
-  /** Encodes the changes after `revision` in pieces that are valid until the next change. Empty if there are none. */
-  save(revision: number): readonly Uint8Array[];
+  /** Returns an object that is replaced whenever the history stops being a continuation of what was saved before. */
+  epoch(): object;
   /**
-   * Receives the concatenated pieces directly after `restore`. They were saved from the restored state or a later one, so
-   * the part must omit the changes that the node will replay.
+   * Encodes the changes after `revision` in pieces that are valid until the next change. Empty if there are none. The
+   * changes up to `savedRevision` are left out, because an earlier result of the same epoch contains them.
    */
-  load(saved: Uint8Array): void;
+  save(revision: number, savedRevision?: number): readonly Uint8Array[];
+  /**
+   * Receives one or more results of `save`, oldest first and each concatenated, directly after `restore`. The last one was
+   * saved from the restored state or a later one, so the part must omit the changes that the node will replay.
+   */
+  load(saved: readonly Uint8Array[]): void;
 }
 
 export interface RestartAbilities {
-  /** @internal Saved at a clean shutdown if possible. The part must also work if `load` is not called. */
+  /** @internal Saved with each snapshot and at a clean shutdown, if possible. The part must also work if `load` is not called. */
   readonly [RECENT]?: RecentHistory;
 }
 

@@ -1,23 +1,37 @@
+import { constants } from 'node:fs';
+import { open, rename } from 'node:fs/promises';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { attempt } from '../disk/disk-error.ts';
-import { type Disk, readSmallFile, withFile, writeFully } from '../disk/disk.ts';
+import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 import type { Identity } from './identity.ts';
 
 const RECENT_FILE = 'recent';
-const FORMAT = 1;
+/** The name that `replaceSmallFile` uses, too. */
+const TEMPORARY_SUFFIX = '.tmp';
+/** One record for one snapshot. It is written at a clean shutdown, so that version 0.5.0 can read it after a rollback. */
+const WHOLE_FORMAT = 1;
+/** A series of records, of which each continues the one before. */
+const APPENDED_FORMAT = 2;
 const MAX_BYTES = 1 << 30;
+/** The event loop gets a turn after each piece of this size. */
+const WRITE_BYTES = 1 << 20;
 
-/** Identifies the snapshot to which the file belongs. */
+interface LogPosition {
+  readonly index: number;
+  readonly term: number;
+}
+
+/** Identifies a stored snapshot. */
 interface SnapshotId {
-  readonly meta: { readonly index: number; readonly term: number };
+  readonly meta: LogPosition;
   readonly digest: string;
 }
 
-/**
- * The optional file that holds recent changes across a clean restart (docs/internals/storage.md, "recent"). It is written
- * in place and without fsync, because an incomplete file fails its checksum and is then treated as absent.
- */
+/** The content of each section by its name, in pieces. */
+export type Sections = ReadonlyMap<string, readonly Uint8Array[]>;
+
+/** The optional file that holds recent changes across a restart (docs/internals/storage.md, "recent"). */
 export class RecentFile {
   readonly #disk: Disk;
   readonly #directory: string;
@@ -31,45 +45,124 @@ export class RecentFile {
     this.#owner = [identity.clusterId, identity.incarnation];
   }
 
-  /** Returns the sections by name; null unless the file is intact and was written for this directory and snapshot. */
-  read(snapshot: SnapshotId): Map<string, Uint8Array> | null {
+  /**
+   * Returns each section's content in each record, up to the first record that was written for this directory and
+   * snapshot. Returns null if there is no such record, or if it or an earlier one is damaged.
+   */
+  read(snapshot: SnapshotId): Sections | null {
     const bytes = attempt(() => readSmallFile(this.#disk, this.#path, MAX_BYTES));
-    const label = this.#label(snapshot);
-    if (bytes === null || !label.equals(bytes.subarray(0, label.length))) return null;
-    const end = bytes.length - 4;
-    if (crc32(bytes.subarray(0, end)) !== readU32(bytes, end)) return null;
-    const sections = new Map<string, Uint8Array>();
-    for (let at = label.length; at < end;) {
-      const contentAt = at + 8 + readU32(bytes, at);
-      const name = Buffer.from(bytes.subarray(at + 8, contentAt)).toString();
-      at = contentAt + readU32(bytes, at + 4);
-      sections.set(name, bytes.subarray(contentAt, at));
+    if (bytes === null) return null;
+    const label = this.#wholeLabel(snapshot);
+    if (label.equals(bytes.subarray(0, label.length)))
+      return hasChecksum(bytes) ? decodeSections(bytes.subarray(label.length, -4), new Map()) : null;
+    let sections: Sections = new Map();
+    for (let at = 0; at + 8 <= bytes.length;) {
+      const record = bytes.subarray(at, at + readU32(bytes, at));
+      if (record.length < 8 || !hasChecksum(record)) return null;
+      const labelEnd = record.indexOf(0x0a, 4) + 1;
+      const labels = Buffer.from(record.subarray(4, labelEnd - 1))
+        .toString()
+        .split('\t');
+      sections = decodeSections(record.subarray(labelEnd, -4), sections);
+      if (labels.includes(this.#appendedLabel(snapshot.meta))) return sections;
+      at += record.length;
     }
-    return sections;
+    return null;
   }
 
-  /** Creates the file, which must not exist. The content of each section is given in non-empty pieces. */
-  write(snapshot: SnapshotId, sections: ReadonlyMap<string, readonly Uint8Array[]>): void {
-    const pieces: Uint8Array[] = [this.#label(snapshot)];
-    for (const [text, content] of sections) {
-      const name = Buffer.from(text);
-      const bytes = content.reduce((sum, piece) => sum + piece.length, 0);
-      pieces.push(new ByteWriter(8 + name.length).u32(name.length).u32(bytes).bytes(name).take());
-      for (const piece of content) pieces.push(piece);
-    }
-    pieces.push(new ByteWriter(4).u32(pieces.reduce((crc, piece) => crc32(piece, crc), 0)).take());
-    const disk = this.#disk;
-    withFile(disk, disk.open(this.#path, 'create'), (fd) => writeFully(disk, fd, pieces, 0));
+  /** Replaces the file with one that belongs to `snapshot`. This blocks the event loop, so it is only for a shutdown. */
+  writeWhole(snapshot: SnapshotId, sections: Sections): void {
+    const pieces = [this.#wholeLabel(snapshot), ...encodeSections(sections)];
+    pieces.push(encodeU32(pieces.reduce((crc, piece) => crc32(piece, crc), 0)));
+    replaceSmallFile(this.#disk, this.#directory, RECENT_FILE, Buffer.concat(pieces));
+  }
+
+  /** Returns a copy of the sections as a record without its checksum. It is valid for each of the snapshots. */
+  encodeRecord(snapshots: readonly LogPosition[], sections: Sections): Uint8Array {
+    const labels = snapshots.map((meta) => this.#appendedLabel(meta)).join('\t');
+    const record = Buffer.concat([encodeU32(0), Buffer.from(`${labels}\n`), ...encodeSections(sections)]);
+    record.writeUInt32LE(record.length + 4);
+    return record;
+  }
+
+  /** Resolves when the record is durable at the end of the file, which must exist. */
+  append(record: Uint8Array): Promise<void> {
+    return writeRecord(this.#path, constants.O_WRONLY | constants.O_APPEND, record);
+  }
+
+  /** Atomically replaces the file with one record. */
+  async replace(record: Uint8Array): Promise<void> {
+    const temporary = this.#path + TEMPORARY_SUFFIX;
+    await writeRecord(temporary, 'w', record);
+    await rename(temporary, this.#path);
+    // The commit of the snapshot syncs another directory. Windows cannot sync a directory at all.
+    if (process.platform === 'win32') return;
+    const directory = await open(this.#directory, 'r');
+    await directory
+      .sync()
+      .catch(() => undefined)
+      .finally(() => directory.close());
   }
 
   /** Removes the file durably, if it exists. */
   remove(): void {
-    if (!this.#disk.exists(this.#path)) return;
-    this.#disk.unlink(this.#path);
-    this.#disk.syncDirectory(this.#directory);
+    const paths = [this.#path + TEMPORARY_SUFFIX, this.#path].filter((path) => this.#disk.exists(path));
+    for (const path of paths) this.#disk.unlink(path);
+    if (paths.length > 0) this.#disk.syncDirectory(this.#directory);
   }
 
-  #label({ meta, digest }: SnapshotId): Buffer {
-    return Buffer.from(`${JSON.stringify([FORMAT, ...this.#owner, meta.index, meta.term, digest])}\n`);
+  #wholeLabel({ meta, digest }: SnapshotId): Buffer {
+    return Buffer.from(`${JSON.stringify([WHOLE_FORMAT, ...this.#owner, meta.index, meta.term, digest])}\n`);
   }
+
+  /** A record is written before its snapshot is complete, so the label has no digest. */
+  #appendedLabel({ index, term }: LogPosition): string {
+    return JSON.stringify([APPENDED_FORMAT, ...this.#owner, index, term]);
+  }
+}
+
+async function writeRecord(path: string, flags: string | number, record: Uint8Array): Promise<void> {
+  const file = await open(path, flags, 0o600);
+  try {
+    let crc = 0;
+    for (let at = 0; at < record.length; at += WRITE_BYTES) {
+      const piece = record.subarray(at, at + WRITE_BYTES);
+      crc = crc32(piece, crc);
+      await file.writeFile(piece);
+    }
+    await file.writeFile(encodeU32(crc));
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
+}
+
+function encodeSections(sections: Sections): Uint8Array[] {
+  return [...sections].flatMap(([text, content]) => {
+    const name = Buffer.from(text);
+    const bytes = content.reduce((sum, piece) => sum + piece.length, 0);
+    return [encodeU32(name.length), encodeU32(bytes), name, ...content];
+  });
+}
+
+/** Each section continues the `earlier` one of its name. A section that a record lacks has ended. */
+function decodeSections(bytes: Uint8Array, earlier: Sections): Sections {
+  const sections = new Map<string, Uint8Array[]>();
+  for (let at = 0; at < bytes.length;) {
+    const contentAt = at + 8 + readU32(bytes, at);
+    const name = Buffer.from(bytes.subarray(at + 8, contentAt)).toString();
+    at = contentAt + readU32(bytes, at + 4);
+    const contents = (earlier.get(name) ?? []) as Uint8Array[];
+    contents.push(bytes.subarray(contentAt, at));
+    sections.set(name, contents);
+  }
+  return sections;
+}
+
+function hasChecksum(bytes: Uint8Array): boolean {
+  return crc32(bytes.subarray(0, -4)) === readU32(bytes, bytes.length - 4);
+}
+
+function encodeU32(value: number): Uint8Array {
+  return new ByteWriter(4).u32(value).take();
 }

@@ -1,4 +1,5 @@
-import type { RecentFile } from '../../log/directory/recent-file.ts';
+import type { SnapshotMeta } from '../../core/types.ts';
+import type { RecentFile, Sections } from '../../log/directory/recent-file.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import type { SnapshotStore } from '../../log/log-store.ts';
 import { RECENT } from '../../machine/abilities.ts';
@@ -6,9 +7,19 @@ import { type Child, holdersOf } from '../../machine/router.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
+/** The file is rewritten when it would exceed twice the size of the histories by this much. */
+const SLACK_BYTES = 64 << 10;
+
+/** What the file contains, if the next record can continue it. */
+interface Appendable {
+  readonly revision: number;
+  readonly fileBytes: number;
+  readonly epochs: WeakSet<object>;
+}
+
 /**
- * Preserves the recent changes that parts keep in memory (`RECENT`) across a clean restart. Replay rebuilds only the
- * changes after the latest snapshot, which may have been taken at shutdown.
+ * Preserves the recent changes that parts keep in memory (`RECENT`) across a restart. Replay rebuilds only the changes after
+ * the latest snapshot, so each snapshot first saves the changes that it covers, however often snapshots are taken.
  */
 export class RecentChanges {
   readonly #file: RecentFile;
@@ -16,6 +27,10 @@ export class RecentChanges {
   readonly #logger: CommonDeps['logger'];
   /** Changes up to this revision are never saved, because they may contain values that a vacuum has removed. */
   #vacuumedRevision = 0;
+  #appendable: Appendable | null = null;
+  /** The running write, which never rejects. There is at most one, because a node takes one snapshot at a time. */
+  #writing: Promise<void> | null = null;
+  #isFailing = false;
 
   constructor(file: RecentFile, snapshots: SnapshotStore, logger: CommonDeps['logger']) {
     this.#file = file;
@@ -37,29 +52,78 @@ export class RecentChanges {
     }
   }
 
-  /** Called at shutdown, after the last snapshot. It never throws. */
-  save({ appliedIndex, machine }: ReplicatedState): void {
-    const { latest } = this.#snapshots;
-    if (latest === null || latest.meta.index > appliedIndex) return;
-    try {
-      const sections = new Map<string, readonly Uint8Array[]>();
-      for (const part of holdersOf(machine, RECENT)) {
-        const pieces = part.machine[RECENT].save(this.#vacuumedRevision);
-        if (pieces.length > 0) sections.set(nameOf(part), pieces);
-      }
+  /**
+   * Called when the snapshot `meta` of the present state begins. It must not be committed before this resolves. A failure
+   * only costs history, so this never rejects.
+   */
+  saveForSnapshot(state: ReplicatedState, meta: SnapshotMeta, hasSpace: boolean): Promise<void> {
+    const writing = this.#writeRecord(state, meta, hasSpace).then(
+      () => void (this.#isFailing = false),
+      (error: unknown) => this.#onFailed(error),
+    );
+    return (this.#writing = writing.finally(() => (this.#writing = null)));
+  }
+
+  async #writeRecord(state: ReplicatedState, meta: SnapshotMeta, hasSpace: boolean): Promise<void> {
+    const before = this.#appendable;
+    this.#appendable = null;
+    const whole = this.#sectionsOf(state);
+    if (!hasSpace || whole.size === 0) {
       this.#file.remove();
-      if (sections.size > 0) this.#file.write(latest, sections);
+      return;
+    }
+    const { revision } = state;
+    const epochs = [...holdersOf(state.machine, RECENT)].map(({ machine }) => machine[RECENT].epoch());
+    const canAppend = before !== null && epochs.every((epoch) => before.epochs.has(epoch));
+    const news = canAppend ? this.#sectionsOf(state, before.revision) : whole;
+    const appends = canAppend && before.fileBytes + sizeOf(news) <= 2 * sizeOf(whole) + SLACK_BYTES;
+    // After a crash before the commit, the node starts from the previous snapshot.
+    const previous = appends ? null : this.#snapshots.latest;
+    const record = this.#file.encodeRecord(previous ? [previous.meta, meta] : [meta], appends ? news : whole);
+    await (appends ? this.#file.append(record) : this.#file.replace(record));
+    const fileBytes = (appends ? before.fileBytes : 0) + record.length;
+    this.#appendable = { revision, fileBytes, epochs: new WeakSet(epochs) };
+  }
+
+  /** Called at shutdown, after the last snapshot. It never throws. */
+  save(state: ReplicatedState): void {
+    const { latest } = this.#snapshots;
+    if (latest === null || latest.meta.index > state.appliedIndex) return;
+    try {
+      const sections = this.#sectionsOf(state);
+      if (sections.size > 0) this.#file.writeWhole(latest, sections);
+      else this.#file.remove();
     } catch (error) {
-      attempt(() => this.#file.remove());
-      this.#logger.warn({ err: error }, NOT_SAVED);
+      this.#onFailed(error);
     }
   }
 
   /** Permanently keeps the changes up to `revision` off the disk. They remain available in memory. */
-  vacuum(revision: number): void {
+  async vacuum(revision: number): Promise<void> {
     this.#vacuumedRevision = Math.max(this.#vacuumedRevision, revision);
+    while (this.#writing !== null) await this.#writing;
+    this.#appendable = null;
     this.#file.remove();
   }
+
+  #sectionsOf({ machine }: ReplicatedState, savedRevision?: number): Sections {
+    const sections = new Map<string, readonly Uint8Array[]>();
+    for (const part of holdersOf(machine, RECENT)) {
+      const pieces = part.machine[RECENT].save(this.#vacuumedRevision, savedRevision);
+      if (pieces.length > 0) sections.set(nameOf(part), pieces);
+    }
+    return sections;
+  }
+
+  #onFailed(error: unknown): void {
+    attempt(() => this.#file.remove());
+    if (!this.#isFailing) this.#logger.warn({ err: error }, NOT_SAVED);
+    this.#isFailing = true;
+  }
+}
+
+function sizeOf(sections: Sections): number {
+  return [...sections.values()].flat().reduce((sum, piece) => sum + piece.length, 0);
 }
 
 function nameOf({ machine, namespace = '' }: Child): string {

@@ -18,6 +18,7 @@ import { Evacuation } from './evacuation.ts';
 import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
 import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
 import { ParityWatch } from './parity-watch.ts';
+import type { RecentChanges } from './recent-changes.ts';
 import { Renewal } from './renewal.ts';
 import { type DraftSnapshot, draftSnapshot } from './snapshot-content.ts';
 import { asError, codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
@@ -63,6 +64,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly applier: Applier;
   readonly space: SpaceGuard;
   readonly rounds: SnapshotRounds;
+  readonly environment: { readonly recentChanges?: Pick<RecentChanges, 'saveForSnapshot'> };
   readonly answers: { readonly isInDoubt: boolean };
   readonly pageRepair: {
     readonly awaitsCopy: boolean;
@@ -441,13 +443,14 @@ export class Snapshots {
     const hasTime = checkpoint !== undefined && UNHURRIED.includes(reason) && !space.low;
     const pace = hasTime ? this.#schedule.pace() : undefined;
     const replaced = log.snapshots.latest?.digest;
+    const recent = this.#deps.environment.recentChanges?.saveForSnapshot(state, meta, !space.low);
     const draft = await draftSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
       pauseMs: pace && ((savedBytes) => (rounds.isAwaited ? 0 : pace(savedBytes))),
       isCancelled,
       chunkTimeoutMs,
-    });
+    }).finally(() => recent);
     if (draft === null) return false;
     if (checkpoint !== undefined && reason !== 'shutdown') {
       // A peer may yet meet a bad page before this entry, and need an earlier state of this node.

@@ -35,7 +35,7 @@ export interface NodeVacuumDeps extends Pick<
   readonly admission: { submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
   readonly environment: {
     readonly savedStates?: { removeAll(): void };
-    readonly recentChanges?: { vacuum(revision: number): void };
+    readonly recentChanges?: { vacuum(revision: number): Promise<void> };
   };
   readonly pageRepair: { readonly isIdle: boolean };
   readonly receiver: { readonly isReceiving: boolean };

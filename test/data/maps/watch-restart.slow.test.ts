@@ -111,6 +111,7 @@ t.test('a file that cannot be written fails neither the shutdown nor the start',
   const one = await startNode(t);
   await one.map().put('a', 'first');
   await one.snapshot();
+  fs.rmSync(one.file);
   fs.mkdirSync(one.file);
   await one.restart();
   t.match(one.warnings.join(), /recent changes could not be saved/);
@@ -133,4 +134,46 @@ t.test('a snapshot advances an idle watch, so that it continues without the file
   t.equal(position, last);
   await one.restart(() => fs.rmSync(one.file));
   t.strictSame(await one.changes(position), ['awake']);
+});
+
+t.test('after a kill, watches continue from before any number of snapshots', async (t) => {
+  const one = await startNode(t);
+  const expected = new Map<string, string[]>([
+    ['default', []],
+    ['shop', []],
+  ]);
+  for (let round = 0; round < 3; round++) {
+    for (let i = 0; i < 4; i++) {
+      // The second namespace appears between two snapshots, and each is idle during one.
+      for (const [namespace, values] of [...expected].filter((_, n) => (i + 1) % 4 !== 1 - n)) {
+        values.push(`${round}/${i}`.repeat(1 + 3000 * i));
+        await one.map(namespace).put('a', values.at(-1)!);
+      }
+      await one.snapshot();
+    }
+    // A kill leaves the file as the last snapshot wrote it, perhaps with the beginning of another record.
+    const left = fs.readFileSync(one.file);
+    await one.restart(() => fs.writeFileSync(one.file, Buffer.concat([left, left.subarray(0, 30)])));
+    for (const [namespace, values] of expected) t.strictSame(await one.changes(0, namespace), values);
+  }
+});
+
+t.test('a snapshot appends only the new changes, and the file stays bounded', async (t) => {
+  const one = await startNode(t);
+  const value = 'x'.repeat(1 << 20);
+  const sizes: number[] = [];
+  let after = 0;
+  for (let i = 0; i < 12; i++) {
+    for (let n = 0; n < 4; n++) after = await one.map().put('a', value);
+    await one.snapshot();
+    sizes.push(Math.round(fs.statSync(one.file).size / 2 ** 20));
+  }
+  t.strictSame(sizes.slice(0, 7), [4, 8, 12, 16, 20, 24, 28]);
+  t.ok(Math.max(...sizes) <= 32);
+  await one.map().put('a', 'last');
+  await one.snapshot();
+  const left = fs.readFileSync(one.file);
+  await one.restart(() => fs.writeFileSync(one.file, left));
+  t.strictSame(await one.changes(after), ['last']);
+  await t.rejects(one.changes(0), COMPACTED);
 });

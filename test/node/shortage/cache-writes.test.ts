@@ -99,7 +99,7 @@ for (const [code, setShort] of Object.entries(SHORTAGES))
       t.equal(await outcome(keyv.get(name)), left, name);
     }
 
-    const messageOf = (call: Promise<unknown>) => outcome(call.catch(({ message }: Error) => message));
+    const messageOf = (call: Promise<unknown>) => outcome(call.catch(String));
     t.match(await messageOf(plain!.set('k', PAGE)), /option \{ cache: false \}/);
     t.match(await messageOf(client.map('cache:orders').put('k', PAGE)), /its name begins with "cache:"/);
     t.equal(await outcome(store!.get('no declaration')), 'old', 'cache: false keeps the existing entries');

@@ -361,7 +361,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   readonly [RECENT]: RecentHistory = {
-    save: (revision) => this.#changes.save(revision),
+    epoch: () => this.#changes.epoch,
+    save: (revision, savedRevision) => this.#changes.save(revision, savedRevision),
     load: (saved) => this.#changes.load(saved),
   };
 

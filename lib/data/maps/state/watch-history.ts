@@ -57,6 +57,8 @@ interface Place {
 export class WatchHistory implements History {
   /** Is told which watchers a change concerns; null without a node. */
   topics: Topics | null = null;
+  /** See `RecentHistory.epoch`. */
+  epoch: object = {};
   readonly #maxBytes: () => number;
   #blocks: Block[] = [];
   #newest: Block | undefined;
@@ -100,6 +102,7 @@ export class WatchHistory implements History {
 
   /** Forgets all changes, because a snapshot has replaced the state. `revision`: the last change in the snapshot. */
   restart(revision: number): void {
+    this.epoch = {};
     this.#blocks = [];
     this.#newest = undefined;
     this.#bytes = 0;
@@ -107,36 +110,40 @@ export class WatchHistory implements History {
   }
 
   /** See `RecentHistory.save`. */
-  save(revision: number): Uint8Array[] {
+  save(revision: number, savedRevision = 0): Uint8Array[] {
     const since = Math.max(this.#since, revision);
     if (since >= this.#last) return [];
     const pieces: Uint8Array[] = [new ByteWriter(SAVED_HEADER_BYTES).u32(SAVED_FORMAT).u64(since).take()];
-    for (const { bytes, view, end } of this.#after(since)) {
+    const after = Math.max(since, savedRevision);
+    for (const { bytes, view, end } of this.#after(after)) {
       let at = 0;
-      while (getU64(view, at + 8) <= since) at += view.getUint32(at, true);
+      while (getU64(view, at + 8) <= after) at += view.getUint32(at, true);
       pieces.push(new ByteWriter(4).u32(end - at).take(), bytes.subarray(at, end));
     }
     return pieces;
   }
 
   /** See `RecentHistory.load`. The changes are used only if they include the last change of the restored state. */
-  load(saved: Uint8Array): void {
-    const view = viewOf(saved);
-    if (view.getUint32(0, true) !== SAVED_FORMAT) return;
+  load(saved: readonly Uint8Array[]): void {
+    const views = saved.map((bytes) => viewOf(bytes));
+    if (views.some((view) => view.getUint32(0, true) !== SAVED_FORMAT)) return;
     const restored = this.#last;
-    this.restart(getU64(view, 4));
-    for (let end = SAVED_HEADER_BYTES; end < saved.length;) {
-      const start = end + 4;
-      end = start + view.getUint32(end, true);
-      let at = start;
-      for (; at < end && getU64(view, at + 8) <= restored; at += view.getUint32(at, true))
-        this.#last = getU64(view, at + 8);
-      if (at === start) break;
-      const block = this.#begin(at - start);
-      block.bytes.set(saved.subarray(start, at));
-      block.end = at - start;
-      block.lastRevision = this.#last;
-    }
+    // Only the last header says from where on no change is missing.
+    const since = getU64(views.at(-1)!, 4);
+    this.restart(since);
+    for (const [i, view] of views.entries())
+      for (let at = SAVED_HEADER_BYTES; at < saved[i]!.length;) {
+        const end = at + 4 + view.getUint32(at, true);
+        for (at += 4; at < end; at += view.getUint32(at, true)) {
+          const revision = getU64(view, at + 8);
+          if (revision <= since || revision > restored) continue;
+          const bytes = view.getUint32(at, true);
+          const block = this.#blockFor(bytes);
+          copyWords(view, at, at + bytes, block.view, block.end);
+          block.end += bytes;
+          block.lastRevision = this.#last = revision;
+        }
+      }
     if (this.#last !== restored) this.restart(restored);
   }
 
@@ -152,8 +159,7 @@ export class WatchHistory implements History {
   ): void {
     const keyBytes = key.end - TIME_BYTES;
     const bytes = HEADER_BYTES + keyBytes + (end < 0 ? 0 : end - start);
-    let block = this.#newest;
-    if (block === undefined || block.end + bytes > block.bytes.length) block = this.#begin(bytes);
+    const block = this.#blockFor(bytes);
     const { view } = block;
     const at = block.end;
     view.setUint32(at, bytes, true);
@@ -253,6 +259,11 @@ export class WatchHistory implements History {
     let first = blocks.length;
     while (first > 0 && blocks[first - 1]!.lastRevision > revision) first--;
     return first === 0 ? blocks : blocks.slice(first);
+  }
+
+  #blockFor(bytes: number): Block {
+    const block = this.#newest;
+    return block === undefined || block.end + bytes > block.bytes.length ? this.#begin(bytes) : block;
   }
 
   #begin(bytes: number): Block {
