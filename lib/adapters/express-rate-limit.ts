@@ -4,7 +4,13 @@
  * @module cordwood/express-rate-limit
  */
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
-import { type LocalCounts, type Merge, SYNC_MS } from '../data/counters/client/local-counts.ts';
+import {
+  checkSyncInterval,
+  type LocalCounts,
+  type Merge,
+  type Read,
+  SYNC_MS,
+} from '../data/counters/client/local-counts.ts';
 import { checkOptions } from '../util/check-options.ts';
 import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
@@ -42,24 +48,29 @@ export class RateLimitStore {
   readonly #client: Client;
   /** Undefined without `syncMs`. */
   readonly #local: LocalCounts | undefined;
+  readonly #syncMs: number | undefined;
   readonly #writes = new OwnWrites();
   #windowMs = 60_000;
 
   constructor(options: RateLimitStoreOptions) {
     checkOptions(options, { client: CLIENT, prefix: ANY_TEXT, syncMs: SYNC_MS });
     this.#local = options.syncMs ? options.client.localCounts(options.syncMs) : undefined;
+    this.#syncMs = options.syncMs;
     this.#client = options.client;
     this.prefix = options.prefix ?? 'rl:';
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = lifetime(windowMs);
+    checkSyncInterval(this.#syncMs, this.#windowMs);
   }
 
   async get(key: string): Promise<Hits | undefined> {
     const counter = this.#counter(key);
-    const count =
-      this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
+    const read: Read = () => this.#writes.read(counter.name, () => readWindow(counter));
+    const refreshed = this.#local?.refresh(counter.name, read);
+    if (refreshed !== undefined) await refreshed;
+    const count = this.#local?.get(counter.name) ?? (await read());
     return count === undefined || count.value === 0 ? undefined : hitsOf(count);
   }
 

@@ -10,11 +10,18 @@ import flexible, {
 } from 'rate-limiter-flexible';
 import { warnIgnored } from '../client/calls/check-call.ts';
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
-import { type LocalCounts, type Merge, SYNC_MS } from '../data/counters/client/local-counts.ts';
+import {
+  type BlockRule,
+  checkSyncInterval,
+  type LocalCounts,
+  type Merge,
+  SYNC_MS,
+} from '../data/counters/client/local-counts.ts';
 import { checkOptions, givenOf } from '../util/check-options.ts';
 import { nearName } from '../util/text.ts';
 import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
+import { deleteCounter, isReservedKey, replaceCounter } from './stored-blocks.ts';
 import { CLIENT, lifetime, storedName } from './shared.ts';
 
 /** The base class of limiters with a store. rate-limiter-flexible has its type, but exports only its subclasses. */
@@ -57,6 +64,8 @@ export class RateLimiterCordwood extends StoreLimiter {
   readonly #writes = new OwnWrites();
   /** A transaction is not sent immediately, so later commands for its key must wait in order not to overtake it. */
   readonly #transactions = new OwnWrites();
+  /** The library calls `_upsert` without saying why, so the methods that lead there set this for the duration of that call. */
+  #cause: 'adjustment' | 'automatic block' | undefined;
 
   constructor(
     options: Omit<IRateLimiterStoreOptions, 'storeClient'> & {
@@ -78,8 +87,34 @@ export class RateLimiterCordwood extends StoreLimiter {
       const meant = nearName(name, KNOWN_OPTIONS);
       warnIgnored(name, meant === undefined ? 'remove it' : `did you mean ${meant}?`, 'RateLimiterCordwood');
     }
+    if (this.duration > 0) checkSyncInterval(syncMs, this.duration * 1000);
     this.#client = storeClient;
     this.#local = syncMs ? storeClient.localCounts(syncMs) : undefined;
+  }
+
+  /** @internal */
+  override penalty(...given: Parameters<RateLimiterStoreAbstract['penalty']>): Promise<RateLimiterRes> {
+    return this.#because('adjustment', () => super.penalty(...given));
+  }
+
+  /** @internal */
+  override reward(...given: Parameters<RateLimiterStoreAbstract['reward']>): Promise<RateLimiterRes> {
+    return this.#because('adjustment', () => super.reward(...given));
+  }
+
+  /** @internal */
+  _afterConsume(...given: unknown[]): void {
+    const base = StoreLimiter.prototype as unknown as Pick<this, '_afterConsume'>;
+    this.#because('automatic block', () => base._afterConsume.apply(this, given));
+  }
+
+  #because<T>(cause: 'adjustment' | 'automatic block', call: () => T): T {
+    this.#cause = cause;
+    try {
+      return call();
+    } finally {
+      this.#cause = undefined;
+    }
   }
 
   /** @internal */
@@ -92,31 +127,42 @@ export class RateLimiterCordwood extends StoreLimiter {
     const [counter, value] = [this.#counter(key), Number(points)];
     const ttlMs = durationMs > 0 ? lifetime(durationMs) : FOREVER_MS;
     const { name } = counter;
+    const isAutomatic = this.#cause === 'automatic block';
+    const merge: Merge = (hits, lifeMs, options) =>
+      this.#write(name, () => counter.addExpiring(hits, lifeMs, options));
     const local = this.#local;
     // The counter rejects invalid points, which must not enter a local count.
     if (local === undefined || !Number.isSafeInteger(value))
-      return replaces
-        ? this.#overwrite(name)(value, ttlMs)
-        : this.#write(name, () => counter.addExpiring(value, ttlMs));
-    const merge = this.#mergeInto(counter);
-    return replaces
-      ? local.set(name, value, ttlMs, merge, this.#overwrite(name))
-      : local.add(name, value, ttlMs, merge);
+      return (replaces ? this.#overwrite(counter, isAutomatic) : merge)(value, ttlMs);
+    // The local count may be out of date, so an automatic block is stored only if a merge confirms it.
+    if (replaces && isAutomatic) return { value, remainingMs: ttlMs };
+    if (replaces) return local.set(name, value, ttlMs, merge, this.#overwrite(counter, false));
+    const rule = this.#cause === 'adjustment' ? undefined : this.#blockRule(counter);
+    // A block that this replica remembers may have been lifted since.
+    const refreshed = local.refresh(name, () => this.#read(counter), ttlMs);
+    if (refreshed === undefined) return local.add(name, value, ttlMs, merge, rule);
+    const remembered = local.get(name) ?? { value: 0, remainingMs: ttlMs };
+    const isCurrent = await refreshed;
+    // If the program has deleted or replaced the count in the meantime, it has done so after this hit.
+    return isCurrent
+      ? local.add(name, value, ttlMs, merge, rule)
+      : { value: value + remembered.value, remainingMs: remembered.remainingMs };
   }
 
   /** @internal */
   async _get(key: string): Promise<ExpiringCount | null> {
     const counter = this.#counter(key);
-    const count =
-      this.#local?.get(counter.name) ?? (await this.#writes.read(counter.name, () => readWindow(counter)));
+    const refreshed = this.#local?.refresh(counter.name, () => this.#read(counter));
+    if (refreshed !== undefined) await refreshed;
+    const count = this.#local?.get(counter.name) ?? (await this.#read(counter));
     return count === undefined || count.value === 0 ? null : count;
   }
 
   /** @internal */
   async _delete(key: string): Promise<boolean> {
     const counter = this.#counter(key);
-    const wasLocal = this.#local?.delete(counter.name) === true;
-    return (await this.#write(counter.name, () => counter.delete())) || wasLocal;
+    const wasUnsent = this.#local?.delete(counter.name) === true;
+    return (await this.#write(counter.name, () => deleteCounter(this.#client, counter))) || wasUnsent;
   }
 
   /** @internal */
@@ -129,48 +175,44 @@ export class RateLimiterCordwood extends StoreLimiter {
     return this.#writes.write(name, () => this.#transactions.startAfterWrites(name, execute));
   }
 
-  #overwrite(name: string): Merge {
-    return (value, ttlMs, options) =>
-      this.#transactions.write(name, () =>
-        this.#write(name, async () => {
-          await this.#client.transaction((tx) => {
-            tx.counter(name).delete();
-            tx.counter(name).add(value, { ttlMs });
-          }, options);
-          return { value, remainingMs: ttlMs };
-        }),
-      );
+  #read(counter: Counter): Promise<ExpiringCount | undefined> {
+    return this.#writes.read(counter.name, () => readWindow(counter));
   }
 
-  /**
-   * The library starts `blockDuration` at the call that crosses the limit. If only the sum of several replicas crosses it,
-   * there is no such call, so the replica whose batch crossed it starts the block.
-   */
-  #mergeInto(counter: Counter): Merge {
+  #overwrite(counter: Counter, isAutomatic: boolean): Merge {
     const { name } = counter;
-    const merge: Merge = async (points, ttlMs, options) => {
-      const count = await counter.addExpiring(points, ttlMs, options);
-      const threshold = Math.max(
-        this.points + 1,
-        (this as { blockOnConsumed?: number }).blockOnConsumed ?? 0,
+    return (value, ttlMs, options) => {
+      const change = { value, ttlMs, isBlock: value > this.points, isAutomatic };
+      return this.#transactions.write(name, () =>
+        this.#write(name, () => replaceCounter(this.#client, counter, change, options)),
       );
-      const hasCrossed = count.value >= threshold && count.value - points < threshold;
-      // The key may have been deleted while the batch was in flight.
-      if (this.blockDuration > 0 && hasCrossed && this.#local?.get(name) !== undefined)
-        await this.#local.set(
-          name,
-          count.value,
-          lifetime(this.blockDuration * 1000),
-          merge,
-          this.#overwrite(name),
-        );
-      return count;
     };
-    return merge;
+  }
+
+  /** Returns when the library starts `blockDuration`; undefined if it never does. */
+  #blockRule(counter: Counter): BlockRule | undefined {
+    if (this.blockDuration <= 0) return undefined;
+    const {
+      blockOnConsumed = 0,
+      inMemoryBlockOnConsumed = 0,
+      inMemoryBlockDuration = 0,
+    } = this as Thresholds;
+    const threshold = Math.max(this.points + 1, blockOnConsumed);
+    // A block in memory without a duration of its own takes precedence.
+    if (inMemoryBlockOnConsumed > 0 && inMemoryBlockOnConsumed <= threshold && inMemoryBlockDuration <= 0)
+      return undefined;
+    return { threshold, ttlMs: lifetime(this.blockDuration * 1000), store: this.#overwrite(counter, true) };
   }
 
   /** Without a `keyPrefix`, the key arrives as the program gave it. */
-  #counter(key: string | number): Counter {
-    return this.#client.counter(storedName('rate', String(key)));
+  #counter(given: string | number): Counter {
+    const key = String(given);
+    // A key with a zero character is stored as its hash.
+    return this.#client.counter(storedName('rate', isReservedKey(key) ? `${key}\0` : key));
   }
 }
+
+/** Options that the library's types do not declare as properties. */
+type Thresholds = Partial<
+  Record<'blockOnConsumed' | 'inMemoryBlockOnConsumed' | 'inMemoryBlockDuration', number>
+>;

@@ -6,7 +6,7 @@ import { checkOptions, required, type Rule, type Rules, wholeNumber } from '../.
 import { warnOnce } from '../../util/warn-once.ts';
 import { cannotObey, faultOfCall } from '../../client/calls/check-call.ts';
 import { Counter, type ExpiringCount } from '../counters/client/counter.ts';
-import { LocalCounts, SYNC_MS } from '../counters/client/local-counts.ts';
+import { checkSyncInterval, LocalCounts, SYNC_MS } from '../counters/client/local-counts.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import type { CallOptions, CommandOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
@@ -84,6 +84,7 @@ export class RateLimiter {
   constructor(calls: PartCalls, name: string, rule: RateLimit) {
     checkOptions({ name }, { name: required(NAME) });
     checkOptions(rule, RULES);
+    checkSyncInterval(rule.syncMs, rule.perMs);
     this.name = name;
     this.#calls = calls;
     this.#rule = { ...rule };
