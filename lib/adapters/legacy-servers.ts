@@ -37,6 +37,11 @@ export class LegacyServers {
     });
   }
 
+  /** Whether `whenKnown` no longer delays a call. */
+  get isKnown(): boolean {
+    return this.#waiting === null;
+  }
+
   /** Calls `send` with whether legacy servers exist: immediately, except just after the start. Calls keep their order. */
   whenKnown(send: (exist: boolean) => Promise<void>): Promise<void> {
     if (this.#waiting?.length === MAX_WAITING_MESSAGES) this.#endWait();

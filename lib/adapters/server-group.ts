@@ -18,6 +18,9 @@ type Note = { readonly from: string; readonly to?: string | undefined } & (
   | { readonly kind: 'call' | 'here'; readonly round: number; readonly readsDirect?: true }
 );
 
+/** How long closing the client waits for the removal from the list, which needs a majority. */
+const CLOSE_WAIT_MS = 1000;
+
 export interface GroupOptions {
   readonly id: string;
   readonly durable: boolean;
@@ -32,6 +35,7 @@ export interface GroupOptions {
  * only slow lists itself again.
  */
 export class ServerGroup {
+  readonly #client: Client;
   readonly #topic: Topic<Note>;
   readonly #members: ReplicatedMap<typeof READS_DIRECT | null>;
   readonly #options: GroupOptions;
@@ -40,10 +44,15 @@ export class ServerGroup {
   readonly #rounds = new Map<number, (from: string) => void>();
   /** Null in the durable mode, in which all messages use the log anyway. */
   readonly #legacy: LegacyServers | null;
+  readonly #removeCloseHook: () => void;
+  /** Ends the wait for the removal from the list. */
+  readonly #closed = new AbortController();
+  #leaving: Promise<void> | undefined;
   #lastRound = 0;
   #isListed = false;
 
   constructor(client: Client, name: string, options: GroupOptions) {
+    this.#client = client;
     this.#topic = client.topic(name, { durable: options.durable });
     this.#members = client.map(name);
     this.#options = options;
@@ -55,6 +64,7 @@ export class ServerGroup {
           callRoll: () => this.count(),
           onError: this.#report,
         });
+    this.#removeCloseHook = client.closeHooks.add(() => this.#leaveBeforeClose());
     this.#joined = this.#join();
     // Each server that joins removes those that were killed.
     this.#joined.then(() => this.count()).catch(this.#report);
@@ -105,10 +115,22 @@ export class ServerGroup {
     }
   }
 
-  async leave(): Promise<void> {
+  leave(): Promise<void> {
+    return (this.#leaving ??= this.#leave());
+  }
+
+  async #leave(): Promise<void> {
     this.#left.abort();
     // If this fails, the next roll call does it.
-    await this.#members.delete(this.#options.id).catch(() => undefined);
+    await this.#members.delete(this.#options.id, { signal: this.#closed.signal }).catch(() => undefined);
+    this.#removeCloseHook();
+  }
+
+  /** A server that stayed listed would make the requests of the others wait for `silenceMs`. */
+  async #leaveBeforeClose(): Promise<void> {
+    const cancel = systemRuntime.timer(CLOSE_WAIT_MS, () => this.#closed.abort());
+    await this.leave();
+    cancel();
   }
 
   /** Sends a message to all others, or to one. It is copied before this returns. Failures go to `onError`. */
@@ -153,9 +175,12 @@ export class ServerGroup {
   #publish(note: Note, needsLog = false): Promise<void> {
     const topic = this.#topic;
     if (this.#legacy === null) return topic.publish(note);
-    return this.#legacy.whenKnown((exist) =>
+    const { isKnown } = this.#legacy;
+    const published = this.#legacy.whenKnown((exist) =>
       exist || needsLog ? topic.publishThroughLog(note) : topic.publish(note),
     );
+    if (!isKnown) this.#client.includeInDrain(published);
+    return published;
   }
 
   #receive(note: Note): void {

@@ -72,6 +72,7 @@ const warn = warner("Socket.IO's events may not reach all servers");
 
 /** The base class would serve local sockets only after the commit, when they may have left their rooms or had later events. */
 class CordwoodAdapter extends ClusterAdapter {
+  readonly #client: Client;
   readonly #group: ServerGroup;
 
   constructor(
@@ -80,6 +81,7 @@ class CordwoodAdapter extends ClusterAdapter {
     { key = '', durable = true, silenceMs = 3000, onError = warn }: SocketAdapterOptions,
   ) {
     super(namespace);
+    this.#client = client;
     this.#group = new ServerGroup(
       client,
       `socket.io:${storedKey(`${key}#${namespace.name}`, MAX_NAME_BYTES)}`,
@@ -126,6 +128,13 @@ class CordwoodAdapter extends ClusterAdapter {
     const sent = this.#tellOthers(MessageType.DISCONNECT_SOCKETS, opts, { close });
     Adapter.prototype.disconnectSockets.call(this, opts, close);
     return sent;
+  }
+
+  /** With an acknowledgement, the event is published only after a roll call. */
+  override serverSideEmit(packet: unknown[]): Promise<unknown> {
+    const published = super.serverSideEmit(packet) as Promise<unknown>;
+    this.#client.includeInDrain(published);
+    return published;
   }
 
   override fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {

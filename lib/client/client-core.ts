@@ -78,6 +78,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   readonly #dispatcher: Dispatcher;
   readonly #requests: RequestWriter;
   readonly #levels: KnownLevels;
+  /** See `includeInDrain`. These never reject. */
+  readonly #delayed = new Set<Promise<void>>();
   /** @internal The option `timeoutMs`, if it was given. */
   readonly givenTimeoutMs: number | undefined;
   /** Ends the wait for the first connection: with null if there is one, or with the reason why there will be none. */
@@ -160,10 +162,24 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return this.whenWritable(signal);
   }
 
-  /** Resolves when all calls made so far have settled, whatever their outcome. Does not wait for idle workers. */
-  drain(): Promise<void> {
+  /**
+   * Resolves when all calls made so far have settled, whatever their outcome. That includes the messages of topics and the
+   * events of Socket.IO. Does not wait for idle workers, watches or subscriptions.
+   */
+  async drain(): Promise<void> {
     this.#dispatcher.maker.makeDeferred();
-    return this.#dispatcher.calls.drained();
+    const hasDelayed = this.#delayed.size > 0;
+    await Promise.all([this.#dispatcher.calls.drained(), ...this.#delayed]);
+    // That work may have taken a further step, as a message does that a node has refused and that now uses the log.
+    if (hasDelayed || this.#delayed.size > 0)
+      await Promise.all([this.#dispatcher.calls.drained(), ...this.#delayed]);
+  }
+
+  /** @internal Lets `drain` wait for work that a program has started, but whose calls have not all been made yet. */
+  includeInDrain(work: Promise<unknown>): void {
+    const forget = (): void => void this.#delayed.delete(settled);
+    const settled: Promise<void> = work.then(forget, forget);
+    this.#delayed.add(settled);
   }
 
   /**

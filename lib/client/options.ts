@@ -98,6 +98,8 @@ export interface CallOptions {
   readonly awaitsAnswer?: boolean | undefined;
   /** @internal The leader may hold the command back for a moment. It needs `DEFERRABLE_LEVEL`. */
   readonly isDeferrable?: boolean | undefined;
+  /** @internal The query has the level `local` and waits for the next change, so `drain` does not wait for it. */
+  readonly isWatch?: boolean | undefined;
 }
 
 /** Options of every call that changes data. */

@@ -6,8 +6,9 @@ import { Server, type Socket } from 'socket.io';
 import { io } from 'socket.io-client';
 import t from '../support/tap.ts';
 import { createAdapter, type SocketAdapterOptions } from '../../lib/adapters/socket-io.ts';
-import { Client } from '../../lib/index.ts';
+import { builtInMachine, Client, CordwoodError } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
+import { MemoryCluster } from '../node/support/memory-cluster.ts';
 import { pause, until } from '../support/until.ts';
 
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
@@ -97,7 +98,8 @@ t.test('a server that was removed by mistake lists itself again', async (t) => {
 });
 
 t.test('a server that is cut off serves its own sockets, and the others go on without it', async (t) => {
-  await doomed.own.close();
+  // Unlike `close`, this leaves the server listed.
+  doomed.own.end(new CordwoodError('CLOSED', 'cut off'));
   doomed.server.emit('alone');
   await until('the event', () => doomed.heard.at(-1)?.[0] === 'alone');
   t.strictSame([...new Set(doomed.errors.map((error) => (error as { code?: string }).code))], ['CLOSED']);
@@ -156,3 +158,36 @@ t.test(
     t.strictSame([...one.errors, ...two.errors, ...durable.errors], []);
   },
 );
+
+for (const durable of [true, false])
+  t.test(
+    `with durable: ${durable}, a short script delivers its events, and is unlisted by its close`,
+    async (t) => {
+      const options = { key: `script ${durable}`, durable };
+      const staying = await replica(undefined, 60_000, options);
+      const asked: unknown[] = [];
+      staying.server.on('ask', (value: unknown, answer: () => void) => (asked.push(value), answer()));
+      for (const number of [1, 2]) {
+        const own = Client.local(node);
+        const script = new Server({ adapter: createAdapter(own, options) });
+        if (number === 1) script.emit('news', 1);
+        else script.serverSideEmit('ask', 2, () => undefined);
+        await own.drain();
+        await own.close();
+        await until('the event', () => (number === 1 ? staying.heard : asked).length === 1);
+        t.equal(await client.map(`socket.io:${options.key}#/`).count(), 1);
+      }
+      t.strictSame([staying.heard, asked], [[['news', 1]], [2]]);
+    },
+  );
+
+t.test('closing a node unlists the servers of its clients', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
+  const leader = await cluster.leader();
+  const follower = [...cluster.nodes.values()].find((one) => one !== leader)!;
+  const listed = Client.local(leader).map('socket.io:#/');
+  t.ok(new Server({ adapter: createAdapter(Client.local(follower)) }));
+  await until('the server to be listed', async () => (await listed.count()) === 1);
+  await follower.close();
+  t.equal(await listed.count(), 0);
+});

@@ -19,6 +19,7 @@ const CALL_OPTIONS: ReadonlySet<string> = new Set([
   'isRenewal',
   'awaitsAnswer',
   'isDeferrable',
+  'isWatch',
 ]);
 
 /**

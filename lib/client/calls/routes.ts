@@ -84,6 +84,9 @@ export class Routes {
     [ReadLevel.local]: route(this.#localReads, Kind.query, { flags: ReadLevel.local }),
   };
 
+  /** The query with which a watch waits for changes. It has no end that a drain could wait for. */
+  readonly watch: CallRoute = { ...this.queries[ReadLevel.local], isBackground: true };
+
   /** @param numbered whether commands have a session, and so may be sent again */
   constructor(numbered: boolean) {
     const retry = numbered ? Retry.always : Retry.never;

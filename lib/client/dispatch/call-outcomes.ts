@@ -71,7 +71,12 @@ export class CallOutcomes {
   /** The client cannot log in any more. Waits and watches would learn that only when their time is over, after up to a day. */
   endWaits(): void {
     const { routes, link } = this.#carriers;
-    for (const route of [routes.adminWait, routes.adminWorkerWait, routes.queries[ReadLevel.local]])
+    for (const route of [
+      routes.adminWait,
+      routes.adminWorkerWait,
+      routes.queries[ReadLevel.local],
+      routes.watch,
+    ])
       for (const call of route.queue)
         if (call.route === route)
           this.end(call, call.failure('UNAUTHENTICATED', `authentication failed: ${link.book.describe()}`));

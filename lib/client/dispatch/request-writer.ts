@@ -129,7 +129,8 @@ export class RequestWriter {
             writeStaleness(out, out.position - FRAME_HEADER_BYTES, maxStalenessMs);
             writeBody(out);
           };
-    return maker.make(routes.queries[level], bodyBytes, write, decode, options);
+    const route = options?.isWatch === true ? routes.watch : routes.queries[level];
+    return maker.make(route, bodyBytes, write, decode, options);
   }
 
   status(options: CallOptions | undefined): Promise<unknown> {

@@ -142,7 +142,7 @@ export class Topic<Message = unknown> {
 
   get #publisher(): Publisher {
     const client = this.#client;
-    if (!publishers.has(client)) publishers.set(client, new Publisher(client.serviceCalls, this.#calls));
+    if (!publishers.has(client)) publishers.set(client, new Publisher(client, this.#calls));
     return publishers.get(client)!;
   }
 

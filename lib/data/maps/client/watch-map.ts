@@ -52,7 +52,11 @@ export function watchMap<Value>(
   // called later, and the watch would miss that put. A node that is behind only reports a few earlier changes.
   const ask = (position: number | null, level: ReadLevelName = 'local'): Promise<Changes> => {
     const fields = { name, prefix, position, waitMs: WAIT_MS };
-    return call(persistent, Maps.changes, fields, { ...whileWaiting(WAIT_MS, signal), level });
+    return call(persistent, Maps.changes, fields, {
+      ...whileWaiting(WAIT_MS, signal),
+      level,
+      isWatch: position !== null,
+    });
   };
   // The position is asked for at once, so that the watch includes changes made before its first event is awaited.
   const now = after === undefined && !initial ? ask(null) : null;

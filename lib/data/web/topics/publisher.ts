@@ -20,6 +20,8 @@ const MESSAGE_OVERHEAD_BYTES = 512;
 /** The number of topics above which the state of idle ones is discarded. */
 const KEPT_TOPICS = 1024;
 
+type PublisherClient = Pick<ClientCore, 'serviceCalls' | 'includeInDrain'>;
+
 interface Outgoing {
   readonly sequence: number;
   readonly value: Uint8Array;
@@ -47,6 +49,7 @@ interface TopicState {
  * cluster has an earlier version, and keep their order when the path changes.
  */
 export class Publisher {
+  readonly #client: PublisherClient;
   readonly #service: ClientCore['serviceCalls'];
   readonly #calls: PartCalls;
   readonly #sender: number;
@@ -54,8 +57,9 @@ export class Publisher {
   #sequence = 0;
   #waitingBytes = 0;
 
-  constructor(service: ClientCore['serviceCalls'], calls: PartCalls) {
-    this.#service = service;
+  constructor(client: PublisherClient, calls: PartCalls) {
+    this.#client = client;
+    this.#service = client.serviceCalls;
     this.#calls = calls;
     this.#sender = (calls.runtime.random() >>> 11) * 2 ** 32 + calls.runtime.random();
   }
@@ -67,7 +71,8 @@ export class Publisher {
     options: CallOptions | undefined,
     needsLog: boolean,
   ): Promise<void> {
-    return new Promise((resolve, reject) => {
+    const waitingBytes = this.#waitingBytes;
+    const published = new Promise<void>((resolve, reject) => {
       if (this.#waitingBytes > MAX_WAITING_BYTES)
         throw new CordwoodError(
           'BUSY',
@@ -83,6 +88,10 @@ export class Publisher {
       this.#waitingBytes += value.length + MESSAGE_OVERHEAD_BYTES;
       this.#sendWaiting(topic);
     });
+    if (this.#waitingBytes <= waitingBytes) return published;
+    this.#client.includeInDrain(published);
+    // The drain handles a rejection of `published`, and the caller must still see an unhandled one.
+    return published.then();
   }
 
   #sendWaiting(topic: TopicState): void {
@@ -114,7 +123,7 @@ export class Publisher {
     } catch (error) {
       if (CordwoodError.is(error) && error.code === 'UNSUPPORTED') {
         topic.fallbackUntilMs = this.#calls.runtime.now() + FALLBACK_MS;
-        void this.#sendLogged(topic, message);
+        this.#client.includeInDrain(this.#sendLogged(topic, message));
       } else message.reject(error);
     }
     topic.direct--;
