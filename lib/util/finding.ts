@@ -57,6 +57,7 @@ export const FindingCodes = [
   'PEER_SNAPSHOT',
   'PEER_LAGS',
   'PEER_PLAIN',
+  'MESSAGES_LOST',
   // CRDTs
   'MERGED_DAMAGED',
   'MERGED_OLDER',

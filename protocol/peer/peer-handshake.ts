@@ -42,6 +42,8 @@ export const PeerFeature = {
   workers: 'workers',
   /** The node accepts the lane `messages` and its frames. */
   messages: 'messages',
+  /** The node understands, and passes on, `messages` frames of the type `unreached`. */
+  unreached: 'unreached',
   /** The node has the option `holdVersion`. */
   holdsVersion: 'holdsVersion',
 } as const;

@@ -15,6 +15,7 @@ import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { decodeMessages } from '../../../protocol/peer/peer-messages.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
 import type { NodeId } from '../../core/types.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { NodeService, ServiceDefinition } from '../services/node-service.ts';
@@ -78,6 +79,10 @@ class MessageService implements NodeService, SubscribersHost {
 
   peerDown(peer: NodeId): void {
     this.#peers.peerDown(peer);
+  }
+
+  findings(): Iterable<Finding> {
+    return this.#peers.brokenLinks.findings();
   }
 
   stop(): void {

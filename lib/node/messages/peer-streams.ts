@@ -2,9 +2,15 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import { encodeMessages, type MessagesFrame, MessagesType } from '../../../protocol/peer/peer-messages.ts';
+import {
+  decodeBrokenLink,
+  encodeMessages,
+  type MessagesFrame,
+  MessagesType,
+} from '../../../protocol/peer/peer-messages.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { BrokenLinks } from './broken-links.ts';
 
 /** A batch is sent as soon as it reaches this size, so that it stays below the size limit of peer frames. */
 const BATCH_BYTES = 256 << 10;
@@ -13,6 +19,8 @@ const REUSED_BYTES = 16 << 10;
 const PROBE_INTERVAL_MS = 500;
 /** A connection is replaced when this many probes in a row have not been acknowledged. */
 const MAX_UNANSWERED_PROBES = 10;
+/** A connected member counts as unreached from this many. */
+const UNREACHED_PROBES = 4;
 
 export type PeerStreamsDeps = Pick<
   CommonDeps,
@@ -36,6 +44,7 @@ interface IncomingStream {
  * detects a dead connection. No timer runs once all connected peers have acknowledged the latest batch.
  */
 export class PeerStreams {
+  readonly brokenLinks: BrokenLinks;
   readonly #deps: PeerStreamsDeps;
   readonly #onGap: () => void;
   readonly #out = new ByteWriter(64);
@@ -50,6 +59,7 @@ export class PeerStreams {
   #cancelTimer: (() => void) | null = null;
 
   constructor(deps: PeerStreamsDeps, onGap: () => void) {
+    this.brokenLinks = new BrokenLinks(deps);
     this.#deps = deps;
     this.#onGap = onGap;
   }
@@ -77,6 +87,11 @@ export class PeerStreams {
       if (stream === this.#stream) this.#acks.set(from, { batch, unanswered: 0 });
       return false;
     }
+    if (type === MessagesType.unreached) {
+      this.#handleUnreached(from, frame);
+      return false;
+    }
+    this.brokenLinks.noteRepair(from);
     if (type === MessagesType.probe) this.#send(from, Lane.control, { ...frame, type: MessagesType.ack });
     let known = this.#incoming.get(from);
     if (known?.stream !== stream) {
@@ -92,7 +107,20 @@ export class PeerStreams {
     return type === MessagesType.batch;
   }
 
+  #handleUnreached(from: NodeId, frame: MessagesFrame): void {
+    const { origin, target } = decodeBrokenLink(frame);
+    if (target !== this.#deps.id) {
+      if (from === origin) this.brokenLinks.passOn(target, frame);
+      return;
+    }
+    // Only the acknowledgement may have been lost. A batch that is merely late is still delivered.
+    const known = this.#incoming.get(origin);
+    if (known?.stream === frame.stream && known.batch >= frame.batch) return;
+    if (this.brokenLinks.noteLoss(origin, frame)) this.#onGap();
+  }
+
   peerUp(peer: NodeId): void {
+    this.brokenLinks.noteRepair(peer);
     this.#acks.delete(peer);
     this.#probe(peer);
   }
@@ -144,6 +172,11 @@ export class PeerStreams {
     this.#checkLater();
   }
 
+  #isUnreached(peer: NodeId): boolean {
+    if (this.#batch === 0 || peer === this.#deps.id) return false;
+    return !this.#deps.connected.has(peer) || (this.#acks.get(peer)?.unanswered ?? 0) >= UNREACHED_PROBES;
+  }
+
   #checkLater(): void {
     this.#cancelTimer ??= this.#deps.runtime.timer(PROBE_INTERVAL_MS, () => this.#check(), true);
   }
@@ -152,7 +185,11 @@ export class PeerStreams {
     const { connected, core, runtime } = this.#deps;
     this.#cancelTimer = null;
     // Nodes that are not members receive no batches, so a probe would only make them report gaps.
-    for (const { id } of core.config.members) if (connected.has(id)) this.#probe(id);
+    for (const { id } of core.config.members) {
+      if (connected.has(id)) this.#probe(id);
+      if (this.#isUnreached(id) && !this.brokenLinks.report(id, { stream: this.#stream, batch: this.#batch }))
+        this.#checkLater();
+    }
     for (const [peer, known] of this.#incoming) {
       if (known.isOpen && known.downSinceMs < Infinity) {
         // The `end` frame of an orderly shutdown uses another connection, and may arrive after the disconnection.

@@ -152,6 +152,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   PEER_STOPPED: () => ['Nothing needs to be done: that replica was closed on purpose.'],
   PEER_SNAPSHOT: WAIT,
   PEER_LAGS: WAIT,
+  MESSAGES_LOST: ({ node, about }) => [
+    `Check that node ${about} can connect to the peer port of node ${node}.`,
+  ],
   PEER_PLAIN: ({ about }) => [
     `Start node ${about} with --certs.`,
     "If that node already has a certificate, the log output says why one of the two nodes rejects the other's.",

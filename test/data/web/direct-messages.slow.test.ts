@@ -34,13 +34,16 @@ async function listen(client: Client, name: string, options = DIRECT): Promise<L
 }
 
 let isDropping = false;
+let brokenLink: number[] = [];
 const cluster = await MemoryCluster.start(t, 3, {
   electionTimeoutMs: 3000,
   machineOf: () => builtInMachine(),
-  through: (_id, transport) =>
+  through: (id, transport) =>
     replacing(transport, {
       send: (peer, lane, parts) =>
-        (isDropping && lane === Lane.messages) || transport.send(peer, lane, parts),
+        (isDropping && lane === Lane.messages) ||
+        (brokenLink.includes(id) && brokenLink.includes(peer)) ||
+        transport.send(peer, lane, parts),
     }),
 });
 const leader = await cluster.leader();
@@ -96,6 +99,40 @@ t.test('a loss between nodes is reported in its place, even if no message follow
   t.strictSame(await listener.upTo(GAP), [GAP]);
   await here.topic('logged').publish(1);
   t.strictSame(await durable.upTo(1), [1], 'a durable topic has no gap');
+});
+
+t.test(
+  'a link that stays broken is a finding, and its subscribers are told through a third node',
+  async (t) => {
+    await using listener = await listen(there, 'cut');
+    const [sender, receiver] = [nodes[1]!, nodes[2]!];
+    const lost = (): unknown[] =>
+      receiver.explain().findings.flatMap(({ code, peer }) => (code === 'MESSAGES_LOST' ? [peer] : []));
+    brokenLink = [sender.id, receiver.id];
+    for (const number of range(2)) {
+      await here.topic('cut', DIRECT).publish(number);
+      t.strictSame(await listener.upTo(GAP), [GAP]);
+      t.strictSame(lost(), [sender.id]);
+    }
+    brokenLink = [];
+    await until('the finding to end', () => lost().length === 0);
+  },
+);
+
+t.test('drain waits for messages that change their path, but not for subscriptions', async (t) => {
+  await using client = Client.local(nodes[1]!);
+  await using _ = await listen(client, 'drained');
+  const topic = client.topic('drained', DIRECT);
+  let published = 0;
+  for (const i of range(6))
+    void (i % 2 === 0 ? topic.publishThroughLog(i) : topic.publish(i)).then(() => published++);
+  await client.drain();
+  t.equal(published, 6);
+  let isDrained = false;
+  await client.status();
+  void client.drain().then(() => (isDrained = true));
+  for (const _ of range(5)) await client.status();
+  t.ok(isDrained, 'an idle subscription does not delay it');
 });
 
 t.test('a sender keeps its order when it changes from the log to direct messages', async (t) => {

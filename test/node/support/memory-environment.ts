@@ -81,6 +81,7 @@ export function memoryEnvironment(
               PeerFeature.memory,
               PeerFeature.closed,
               PeerFeature.messages,
+              PeerFeature.unreached,
             ],
             leaseMs: resolved.leaseReads ? resolved.electionTimeoutMs : 0,
           },
