@@ -4,12 +4,17 @@
  * @module cordwood/keyv
  */
 import { EventEmitter } from 'node:events';
-import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
+import { warnIgnored } from '../client/calls/check-call.ts';
+import { type Client, CordwoodError } from '../client/index.ts';
 import { NOT_CACHED } from '../data/maps/operations.ts';
 import { type CachePolicy, CacheWriter, isFull, MAX_BYTES } from '../data/web/cache-writer.ts';
-import { badOption, checkOptions, flag, type Rules } from '../util/check-options.ts';
+import { badOption, checkOptions, flag, givenOf, type Rules, shown } from '../util/check-options.ts';
+import { nearName } from '../util/text.ts';
+import { warnOnce } from '../util/warn-once.ts';
+import { budgetMapOf, deleteWhere, type KeyvMap, OtherLayout, SEPARATOR } from './keyv-layouts.ts';
 import { OwnWrites, STALENESS } from './own-writes.ts';
 import { CLIENT, lifetime, originalKey, type Stored, storedKey, storedName, withKey } from './shared.ts';
+import { WritePacer } from './write-pacer.ts';
 
 /** Options of `KeyvCordwood`. */
 export interface KeyvCordwoodOptions {
@@ -33,13 +38,15 @@ export interface KeyvCordwoodOptions {
 
 const RULES: Rules<KeyvCordwoodOptions> = { maxStalenessMs: STALENESS, maxBytes: MAX_BYTES, cache: flag };
 const CALLS_AT_ONCE = 1000;
-/** Keyv 6 puts this between the namespace and the key, unless the store handles namespaces itself. */
-const SEPARATOR = '::';
+
+const SKIPPED_KEYS =
+  `clear() of a Keyv without a namespace has kept the keys that contain "${SEPARATOR}", because they may belong ` +
+  'to other namespaces: if some are its own, delete them by name, or give this Keyv a namespace';
 
 /** The handles for one Keyv namespace. */
 interface Target {
   readonly namespace: string | undefined;
-  readonly map: ReplicatedMap<Stored<unknown>>;
+  readonly map: KeyvMap;
   readonly writer: CacheWriter;
 }
 
@@ -61,12 +68,15 @@ export class KeyvCordwood extends EventEmitter {
   readonly #maxBytes: number | undefined;
   readonly #disposable: CachePolicy['disposable'];
   readonly #own: OwnWrites;
+  readonly #pacer: WritePacer;
+  readonly #other: OtherLayout;
   #lastTarget: Target | null = null;
   #isUnderKeyv6 = false;
 
-  constructor(client: Client, options: KeyvCordwoodOptions = {}) {
+  constructor(client: Client, given: KeyvCordwoodOptions = {}) {
     super();
     checkOptions({ client }, { client: CLIENT });
+    const options = withoutForeignOptions(given);
     checkOptions(options, RULES);
     if (options.cache === false && options.maxBytes !== undefined)
       throw badOption('maxBytes', 'evicts entries, so it cannot be combined with cache: false');
@@ -74,6 +84,8 @@ export class KeyvCordwood extends EventEmitter {
     this.#client = client;
     this.#maxBytes = options.maxBytes;
     this.#own = new OwnWrites(options.maxStalenessMs);
+    this.#pacer = new WritePacer(client);
+    this.#other = new OtherLayout(client);
   }
 
   /**
@@ -87,14 +99,20 @@ export class KeyvCordwood extends EventEmitter {
     return undefined;
   }
 
+  /** @internal A subclass may assign its own. */
+  set capabilities(value: unknown) {
+    Object.defineProperty(this, 'capabilities', {
+      value,
+      configurable: true,
+      enumerable: true,
+      writable: true,
+    });
+  }
+
   get #target(): Target {
     const { namespace } = this;
     if (this.#lastTarget !== null && this.#lastTarget.namespace === namespace) return this.#lastTarget;
-    // Under Keyv 6, `keyv:keyv` holds all namespaces without a budget. No namespace is stored as `keyv:`.
-    const avoidsSharedMap = this.#isUnderKeyv6 && this.#maxBytes !== undefined;
-    let name = storedName('keyv', namespace ?? 'keyv');
-    if (avoidsSharedMap && name === 'keyv:keyv')
-      name = namespace === undefined ? 'keyv:' : `${name}${SEPARATOR}`;
+    const name = this.#hasBudgetMap ? budgetMapOf(namespace) : storedName('keyv', namespace ?? 'keyv');
     return (this.#lastTarget = {
       namespace,
       map: this.#client.map(name, { grace: false }),
@@ -106,9 +124,15 @@ export class KeyvCordwood extends EventEmitter {
     });
   }
 
+  get #hasBudgetMap(): boolean {
+    return this.#isUnderKeyv6 && this.#maxBytes !== undefined;
+  }
+
   /** Whether the map also holds other namespaces, whose keys contain the separator. */
   get #sharesMap(): boolean {
-    return this.#isUnderKeyv6 && this.#maxBytes === undefined;
+    if (this.#maxBytes !== undefined) return false;
+    // A subclass's own property hides the version of Keyv, but Keyv 5 sets a namespace by default.
+    return this.#isUnderKeyv6 || (this.namespace === undefined && Object.hasOwn(this, 'capabilities'));
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
@@ -133,36 +157,62 @@ export class KeyvCordwood extends EventEmitter {
    * value is deleted only if it is disposable: if it has a time to live, or the store has `maxBytes`.
    */
   async set(key: string, value: unknown, ttlMs?: number): Promise<void> {
-    const { map, writer } = this.#target;
+    const target = this.#target;
     // As in Redis, half of a surrogate pair becomes U+FFFD. Keyv's own JSON has none.
     const stored = typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value;
+    await this.#own.write(key, () => this.#pacer.run(() => this.#put(target, textOf(key), stored, ttlMs)));
+  }
+
+  #put(target: Target, key: string, value: unknown, ttlMs: number | undefined): Promise<unknown> {
     const options = { ttlMs: ttlMs ? lifetime(ttlMs) : undefined };
     const entry: Stored<unknown> =
-      this.#disposable === 'none' ? [stored, JSON.stringify(textOf(key)), NOT_CACHED] : withKey(key, stored);
-    await this.#own.write(key, () =>
-      writer.complete(storedKey(key), map.put(storedKey(key), entry, options)),
-    );
+      this.#disposable === 'none' ? [value, JSON.stringify(key), NOT_CACHED] : withKey(key, value);
+    const stored = storedKey(key);
+    const written = target.writer.complete(stored, target.map.put(stored, entry, options));
+    // The deletion is sent second. Otherwise, two replicas that write at once could each keep their own value.
+    const deleted = this.#deleteInOtherLayout(target, key);
+    return deleted === undefined
+      ? written
+      : Promise.allSettled([written, deleted]).then(() => Promise.all([written, deleted]));
   }
 
   delete(key: string): Promise<boolean> {
-    const { map } = this.#target;
-    return this.#own.write(key, () => map.delete(storedKey(key)));
+    const target = this.#target;
+    return this.#own.write(key, () => this.#pacer.run(() => this.#delete(target, textOf(key))));
+  }
+
+  #delete(target: Target, key: string): Promise<boolean> {
+    const deleted = target.map.delete(storedKey(key));
+    const other = this.#deleteInOtherLayout(target, key);
+    return other === undefined ? deleted : Promise.all([deleted, other]).then((both) => both.includes(true));
+  }
+
+  /** Returns undefined if the entry has only one possible place. */
+  #deleteInOtherLayout({ namespace }: Target, key: string): Promise<boolean> | undefined {
+    if (this.#hasBudgetMap) return this.#other.deleteFromShared(namespace, key);
+    return this.#sharesMap && namespace === undefined ? this.#other.deleteFromBudgets(key) : undefined;
   }
 
   /** Deletes the keys, and resolves to whether any of them existed. */
   async deleteMany(keys: readonly string[]): Promise<boolean> {
-    const { map } = this.#target;
+    const target = this.#target;
     const results = await (keys.length <= CALLS_AT_ONCE
       ? Promise.all(keys.map((key) => this.delete(key)))
-      : this.#own.writeAll(() => inBatches(keys, (key) => map.delete(storedKey(key)))));
+      : this.#own.writeAll(() => inBatches(keys, (key) => this.#delete(target, textOf(key)))));
     // Keyv 6 expects one result for each key, while the declared type must satisfy Keyv 5.
     return this.#isUnderKeyv6 ? (results as unknown as boolean) : results.includes(true);
   }
 
   /** Deletes the entries of this namespace. */
   async clear(): Promise<void> {
-    const { map } = this.#target;
-    await this.#own.writeAll<unknown>(() => (this.#sharesMap ? clearUnprefixed(map) : map.clear()));
+    const { map, namespace } = this.#target;
+    await this.#own.writeAll(async () => {
+      if (!this.#sharesMap) await map.clear();
+      else if ((await deleteWhere(map, '', (key) => !key.includes(SEPARATOR))) > 0)
+        warnOnce('CORDWOOD_KEYV_CLEAR', SKIPPED_KEYS);
+      if (this.#hasBudgetMap) await this.#other.clearShared(namespace);
+      else if (this.#sharesMap && namespace === undefined) await this.#other.clearDefaultBudget();
+    });
   }
 
   async *iterator<Value>(namespace?: string): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
@@ -174,6 +224,9 @@ export class KeyvCordwood extends EventEmitter {
       if (writer.isOutdated(entry.key) || (skipsPrefixed && key.includes(SEPARATOR))) continue;
       yield [key, entry.value[0] as Awaited<Value>];
     }
+    // Keyv 6 clears a named namespace by deleting the keys that this yields. Its own iterator skips those without a value.
+    if (this.#sharesMap && namespace && this.namespace === undefined)
+      for await (const key of this.#other.budgetKeys(namespace)) yield [key, undefined as Awaited<Value>];
   }
 }
 
@@ -186,11 +239,25 @@ function isRefusal(error: unknown): boolean {
   return isFull(error) || (CordwoodError.is(error) && error.code === 'TOO_LARGE');
 }
 
-async function clearUnprefixed(map: Target['map']): Promise<void> {
-  for await (const { entries } of map.pages()) {
-    const own = entries.filter((entry) => !originalKey(entry).includes(SEPARATOR));
-    await Promise.all(own.map(({ key }) => map.delete(key)));
+/**
+ * Version 0.4.0 had no options, and programs pass those of other stores, such as `namespace`. They are ignored with a warning.
+ * A misspelling of one of this store's options is left for `checkOptions` to reject.
+ */
+function withoutForeignOptions(given: unknown): KeyvCordwoodOptions {
+  if (typeof given !== 'object' || given === null) {
+    if (given !== null) warnIgnored(shown(given), 'pass an object, or nothing', 'KeyvCordwood');
+    return {};
   }
+  const known = Object.keys(RULES);
+  const options: Record<string, unknown> = Object.fromEntries(
+    known.map((name) => [name, Reflect.get(given, name)]),
+  );
+  for (const [name, value] of Object.entries(givenOf(given))) {
+    // `max` is an option of LRU stores.
+    if (nearName(name, known) !== undefined && name !== 'max') options[name] = value;
+    else warnIgnored(name, name === 'namespace' ? 'pass it to Keyv instead' : 'remove it', 'KeyvCordwood');
+  }
+  return options;
 }
 
 function methodsForNamespaces(store: KeyvCordwood): object {

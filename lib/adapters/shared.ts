@@ -14,7 +14,7 @@ export const CLIENT: Rule = required({
 });
 export const ANY_TEXT: Rule = { form: 'a string', fits: (value) => typeof value === 'string' };
 
-const HASHED = 'sha256:';
+export const HASHED = 'sha256:';
 /** A zero, or half of a surrogate pair. */
 const UNFIT = /[\0\p{Cs}]/u;
 

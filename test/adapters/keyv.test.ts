@@ -46,7 +46,9 @@ t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the
   for (const key of ['own', ...others]) await plain.set(key, 1);
   for (const key of 'abc') await limited.set(key, PAGE);
   await limited.clear();
+  const warnings = t.capture(process, 'emitWarning');
   await plain.clear();
+  t.match(warnings.args(), [{ 1: { code: 'CORDWOOD_KEYV_CLEAR' } }]);
   t.equal((await plain.iterator().next()).done, true);
   t.strictSame(await plain.deleteMany(['own', ...others]), [false, true, true]);
   t.strictSame(['has' in plain, 'has' in limited], [false, true]);
@@ -73,4 +75,73 @@ t.test('a value that is too large does not delete one that has no time to live',
   await t.rejects(store.set('setting', 'x'.repeat(5_000_000)), { code: 'TOO_LARGE' });
   t.equal(await store.get('setting'), 'old');
   t.throws(() => new KeyvCordwood(client, { cache: false, maxBytes: 1 }), { code: 'BAD_OPTION' });
+});
+
+for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
+  t.test(
+    `under Keyv 6, replicas with and without maxBytes invalidate each other in ${namespace}`,
+    async (t) => {
+      const [plain, limited] = [underKeyv6(), Object.assign(underKeyv6({ maxBytes: 1e6 }), { namespace })];
+      const prefix = namespace === undefined ? '' : `${namespace}::`;
+      // Keyv 6 adds the prefix for a store that does not handle namespaces, and clears a namespace key by key.
+      const prefixed = {
+        get: (key: string) => plain.get(prefix + key),
+        set: (key: string, value: unknown) => plain.set(prefix + key, value),
+        delete: (key: string) => plain.delete(prefix + key),
+        deleteMany: (keys: string[]) => plain.deleteMany(keys.map((key) => prefix + key)),
+        async clear() {
+          if (namespace === undefined) return plain.clear();
+          for await (const [key] of plain.iterator(namespace))
+            if (key.startsWith(prefix)) await plain.delete(key);
+        },
+      };
+      await plain.set('unrelated::k', 1);
+      for (const [reader, writer] of [
+        [prefixed, limited],
+        [limited, prefixed],
+      ] as const)
+        for (const key of ['pear', PAGE])
+          for (const change of [
+            () => writer.set(key, 50),
+            () => writer.delete(key),
+            () => writer.deleteMany([key]),
+            () => writer.clear(),
+          ]) {
+            await reader.set(key, 40);
+            t.equal(await reader.get(key), 40);
+            await change();
+            t.equal(await reader.get(key), undefined);
+          }
+      t.equal(await plain.get('unrelated::k'), 1);
+    },
+  );
+
+t.test('programs of version 0.4.0 can pass other options, and assign capabilities', async (t) => {
+  const warnings = t.capture(process, 'emitWarning');
+  class Subclass extends KeyvCordwood {
+    constructor() {
+      super(client, { namespace: 'ignored' } as KeyvCordwoodOptions);
+      Object.assign(this, { capabilities: { ttl: true } });
+    }
+  }
+  const store = new Subclass();
+  t.match(warnings.args(), [[/ignores the option namespace/, { code: 'CORDWOOD_IGNORED_OPTION' }]]);
+  t.strictSame(Reflect.get(store, 'capabilities'), { ttl: true });
+  const keyv = new Keyv(store, { namespace: 'subclass' });
+  await keyv.set('a::b', 1);
+  t.equal(await client.map('keyv:subclass').count(), 1);
+  await keyv.clear();
+  t.equal(await client.map('keyv:subclass').count(), 0);
+});
+
+t.test('a burst of writes is spread over turns, keeps its order, and is drained', async (t) => {
+  const store = Object.assign(new KeyvCordwood(client), { namespace: 'burst' });
+  const before = client.outstanding;
+  for (let i = 0; i < 3000; i++) void store.set(String(i), i);
+  void store.delete('2999');
+  t.equal(client.outstanding - before, 500);
+  const read = store.get('2998');
+  await client.drain();
+  t.equal(await client.map('keyv:burst').count(), 2999);
+  t.equal(await read, 2998);
 });
