@@ -80,6 +80,10 @@ const sessions = store('sessions', (client) => {
 /** Without Keyv itself, which would hide a value that has expired. A failed `get` rejects besides its event. */
 const cache = store('cache', (client) => new KeyvCordwood(client).on('error', () => undefined));
 
+const keyvStore = store('Keyv store', (client) =>
+  new KeyvCordwood(client, { cache: false }).on('error', () => undefined),
+);
+
 const rateLimits: Workload = {
   name: 'adapters: rate limits',
   canEmbed: true,
@@ -285,6 +289,7 @@ const sockets: Workload = {
 export const workloads: readonly Workload[] = [
   sessions,
   cache,
+  keyvStore,
   rateLimits,
   localRateLimits,
   staleSessions,

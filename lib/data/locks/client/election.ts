@@ -91,7 +91,12 @@ export class Election<Value = unknown> {
   #ask(token: number | null, signal: AbortSignal): Promise<LockState> {
     const { name } = this;
     if (token === null) return call(this.#calls, Locks.holders, { name }, { signal });
-    return call(this.#calls, Locks.holders, { name, token, waitMs: WAIT_MS }, whileWaiting(WAIT_MS, signal));
+    return call(
+      this.#calls,
+      Locks.holders,
+      { name, token, waitMs: WAIT_MS },
+      { ...whileWaiting(WAIT_MS, signal), isWatch: true },
+    );
   }
 }
 
