@@ -16,6 +16,7 @@ import type { Footprint } from './write-holds.ts';
 export const ATTACH: unique symbol = Symbol.for('cordwood.attach');
 export const VERSIONS: unique symbol = Symbol.for('cordwood.versions');
 export const NESTED: unique symbol = Symbol.for('cordwood.nested');
+export const AUTOMATIC_FEATURES: unique symbol = Symbol.for('cordwood.automaticFeatures');
 
 /** How a machine follows the cluster's features. */
 export interface UpgradeAbilities {
@@ -27,6 +28,28 @@ export interface UpgradeAbilities {
 
   /** @internal The namespaces in this machine. */
   readonly [NESTED]?: NestedMachines | undefined;
+
+  /** @internal The features that no command asks for, and that are therefore activated as soon as all members have them. */
+  readonly [AUTOMATIC_FEATURES]?: readonly string[] | undefined;
+}
+
+export const PACE: unique symbol = Symbol.for('cordwood.pace');
+export const TIMER_TRACE: unique symbol = Symbol.for('cordwood.timerTrace');
+
+/** What tells a timer that is working through a backlog from one that is stuck. */
+export interface TimerTrace {
+  /** The first key that the latest call of `dueMs` has found in a range. */
+  readonly firstKey: string | undefined;
+  /** Whether the latest `tick` has written anything; undefined if that is not known. */
+  readonly hasWritten: boolean | undefined;
+}
+
+export interface TimerAbilities {
+  /** @internal For a machine that guards the timers of its members: see `Timer.pace`. */
+  [PACE]?: ((dueMs: number | null) => number | null) | undefined;
+
+  /** @internal */
+  readonly [TIMER_TRACE]?: TimerTrace;
 }
 
 export const TOPIC_OF: unique symbol = Symbol.for('cordwood.topicOf');
@@ -172,6 +195,7 @@ export interface RestartAbilities {
 export interface Abilities
   extends
     RestartAbilities,
+    TimerAbilities,
     NamespaceAbilities,
     BackupAbilities,
     UpgradeAbilities,

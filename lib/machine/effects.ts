@@ -161,6 +161,23 @@ export class Effects {
     if (this.#many.size > 0) this.#many.clear();
   }
 
+  /** The number of writes of the change that is running. */
+  get writes(): number {
+    return this.#writes;
+  }
+
+  /** Returns a function that forgets the writes from now on, and keeps those that other parts have made in this change. */
+  savepoint(): () => void {
+    const [position, writes, sum, fewEnd] = [this.#records.position, this.#writes, this.#sum, this.#fewEnd];
+    const [few, many] = [this.#few.slice(0, fewEnd), [...this.#many]];
+    return () => {
+      [this.#records.position, this.#writes, this.#sum, this.#fewEnd] = [position, writes, sum, fewEnd];
+      this.#few.set(few);
+      this.#many.clear();
+      for (const [keyHash, term] of many) this.#many.set(keyHash, term);
+    };
+  }
+
   /** Ends a command. `answer` is a checksum of its status and its answer. */
   endCommand(answer: number, isOk: boolean): void {
     const digest = mix(this.#sum, answer) >>> 0;

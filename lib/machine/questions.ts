@@ -1,6 +1,7 @@
 import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import {
   ATTACH,
+  AUTOMATIC_FEATURES,
   CLASSIFY,
   LACKS_MAKES_ROOM,
   NESTED,
@@ -16,6 +17,7 @@ import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';
 import type { CommandWaiters, WorkContext } from './work-context.ts';
 import type { QueueReport } from '../../protocol/client/work-list.ts';
+import { noteMistake } from './faults/callback-faults.ts';
 
 /* The questions to a whole machine whose answers take more than `ask`. */
 
@@ -27,6 +29,15 @@ export function attach(machine: Askable, context: MachineContext, prefix: string
 /** Returns the defined machines in this one. */
 export function versionsOf(machine: Askable): readonly MachineVersion[] {
   return machine[VERSIONS] ?? [...holdersOf(machine, VERSIONS)].flatMap((holder) => holder.machine[VERSIONS]);
+}
+
+/** Returns those of the `inactive` features of a machine that need no command to be activated. */
+export function automaticFeaturesOf(machine: Askable, inactive: readonly string[]): readonly string[] {
+  if (machine.featureOf === undefined) return inactive;
+  const automatic = [...holdersOf(machine, AUTOMATIC_FEATURES)].flatMap(
+    (holder) => holder.machine[AUTOMATIC_FEATURES],
+  );
+  return inactive.filter((feature) => automatic.includes(feature));
 }
 
 /** Returns the namespaces of a machine; undefined if it cannot have any. */
@@ -58,8 +69,9 @@ export function spaceUseOf(machine: Askable, bytes: Uint8Array, start: number, e
     use = ask(machine, CLASSIFY, bytes, start, end);
     // A proxy passes the ability on, but may have a `makesRoom` for commands of its own, which no part knows.
     if (use === undefined || use === 'adds') use = spaceUseByMakesRoom(machine, bytes, start, end) ?? use;
-  } catch {
+  } catch (error) {
     // A user's `makesRoom` may choke on a command that its `apply` would refuse.
+    noteMistake(machine, 'makesRoom', error);
   }
   return use ?? (lacksMakesRoom(machine, bytes, start, end) ? null : 'adds');
 }

@@ -83,7 +83,7 @@ export interface DryRun {
 /**
  * Schedules a machine's commands by wall-clock time. Nodes cannot compute such times deterministically, because
  * their clocks and time zone data differ. Therefore only the leader consults the calendar, and replicates the
- * resulting commands. A calendar must not modify the state or throw.
+ * resulting commands. A calendar must not modify the state. While it throws, it counts as empty.
  */
 export interface Calendar {
   /** Whether nothing is scheduled. The leader reads this in every iteration of its loop, so it must be cheap. */
@@ -208,7 +208,8 @@ export interface MachineCore {
 export interface MachineTimers {
   /**
    * Returns when `tick` is due, on the cluster's clock in milliseconds since 1970; null if nothing is due. Called after
-   * each entry, so it must be cheap. A machine must have both methods or neither.
+   * each entry, so it must be cheap. A machine must have both methods or neither. While this method throws, the
+   * machine's timers are suspended, and the node reports `CALLBACK_FAILED`.
    */
   dueMs?(): number | null;
 
@@ -397,14 +398,6 @@ export function askMachine(
 ): number {
   const asked = machine as { query(...args: [Uint8Array, number, number, ByteWriter, ChangeMeta]): number };
   return asked.query(bytes, start, end, out, meta);
-}
-
-/** See `StateMachine.unpagedBytes`. */
-export function unpagedBytesOf({
-  unpagedBytes,
-  pools,
-}: Pick<StateMachine, 'unpagedBytes' | 'pools'>): number {
-  return unpagedBytes ?? (pools === undefined ? Infinity : 0);
 }
 
 /** Returns what a machine has thrown as text. `String` itself throws for some objects, which may come from a client. */

@@ -17,6 +17,8 @@ export const FindingCodes = [
   'SNAPSHOT_FAILED',
   'SNAPSHOT_SLOW',
   'ANSWERS_DIFFER',
+  'CALLBACK_FAILED',
+  'TIMER_OVERDUE',
   'SETUP',
   'CLOCK_DIFFERS',
   'CLOCK_WAS_SET',

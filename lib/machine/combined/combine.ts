@@ -3,10 +3,18 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { arrayLength, headerBytes, readUint, strLength, writeText } from '../../bytes/msgpack-in-place.ts';
 import type { TypedMachine } from '../defined/machine-types.ts';
-import { ATTACH, NESTED, type NestedMachines, VERSIONS, type Abilities } from '../abilities.ts';
+import {
+  ATTACH,
+  AUTOMATIC_FEATURES,
+  NESTED,
+  type NestedMachines,
+  PACE,
+  VERSIONS,
+  type Abilities,
+} from '../abilities.ts';
 import { attach, nestedIn, versionsOf } from '../questions.ts';
 import { CONTENTS, type Child, type Contents, NOBODY, type Route } from '../router.ts';
-import { isLevel, isShared, SINCE_RELEASE_2 } from '../features.ts';
+import { covers, isLevel, isShared, REVISIONS, SINCE_RELEASE_2, TIMERS } from '../features.ts';
 import {
   type ApplyMeta,
   askMachine,
@@ -27,6 +35,9 @@ import { withFactory } from '../factories.ts';
 import { adapt } from '../published/adapt.ts';
 import { INSIDE, offerFormerNames, offerMembersOfChildren } from '../published/offered-members.ts';
 import { warnOnce } from '../../util/warn-once.ts';
+import { calendarOf } from '../faults/guarded-calendar.ts';
+import { type Timer, timerOf } from '../faults/guarded-timer.ts';
+import { isBuiltIn } from '../faults/callback-faults.ts';
 
 /**
  * One of several machines in one log, see `combine`. A part is a state machine whose commands and queries are msgpack
@@ -66,6 +77,8 @@ export interface Siblings {
   isActive(member: StateMachine | MachinePart): boolean;
   /** @internal All of them. */
   readonly members?: readonly (StateMachine | MachinePart)[];
+  /** @internal Calls `dueMs` of a member as the engine does. */
+  dueMsOf?(member: StateMachine | MachinePart): number | null;
   /** @internal Lets the timers of each member wait as long as `holds` says, which must be replicated state. */
   holdTimers?(holds: HeldTimers): void;
 }
@@ -145,6 +158,7 @@ class CombinedMachine implements StateMachine {
   readonly isStable: boolean;
   readonly [NESTED]: NestedMachines | undefined;
   readonly [VERSIONS]: readonly MachineVersion[];
+  readonly [AUTOMATIC_FEATURES]: readonly string[];
   readonly [CONTENTS]: Contents = {
     children: (onlyActive) => (onlyActive ? this.#active : this.#all).map((machine): Child => ({ machine })),
     route: (to, bytes, end) => this.#route(to, bytes, end),
@@ -166,6 +180,15 @@ class CombinedMachine implements StateMachine {
   #somePartLooks = false;
   /** Names of active parts and features of parts. */
   readonly #activated = new Set<string>();
+  /** The features of the base that the combined machine passes on. They keep their names, so its data still opens. */
+  readonly #baseFeatures: readonly string[];
+  /** Those of them that are active in the snapshot that is being restored. */
+  #restoredOfBase: readonly string[] = [];
+  /** The timers of the program's own members; null if there are none. */
+  readonly #timers: ReadonlyMap<Member, Timer> | null;
+  /** What `dueMs` has returned last, and the result of `Timer.pace` for that. */
+  #dueMs: number | null = null;
+  #pacedMs: number | null = null;
   #hasShared = false;
   readonly #starts = new Int32Array(64);
   #pauses: PartPauses | undefined;
@@ -184,11 +207,18 @@ class CombinedMachine implements StateMachine {
     this.oldestVersion = base === undefined ? COMBINED_VERSION : (base.oldestVersion ?? base.version);
     const ownOf = (part: MachinePart): string[] =>
       (part.features ?? []).filter((feature) => !isShared(feature)).map((own) => `${part.name}.${own}`);
+    this.#baseFeatures = featuresOfBase(base, parts);
     this.features = [
       ...parts.flatMap((part) => [part.name, ...ownOf(part)]),
       ...SINCE_RELEASE_2,
-      ...(base?.features ?? []).filter(isLevel),
+      ...this.#baseFeatures,
     ];
+    this[AUTOMATIC_FEATURES] = automaticFeaturesOfBase(base, this.#baseFeatures);
+    const guarded = this.#all.filter((machine) => machine.dueMs !== undefined || machine.tick !== undefined);
+    const timers = guarded.flatMap((machine) =>
+      isBuiltIn(machine) ? [] : [[machine, timerOf(machine)] as const],
+    );
+    this.#timers = timers.length === 0 ? null : new Map(timers);
     const keeps = this.#all.flatMap((machine) => machine.keeps ?? []);
     // A part that does not say what it keeps may keep anything.
     this.keeps = keeps.length > 0 ? keeps : undefined;
@@ -196,7 +226,7 @@ class CombinedMachine implements StateMachine {
     this.dataTypes = this.#all.flatMap((machine) => machine.dataTypes ?? []);
     this.#nesting = parts.find((part) => nestedIn(part) !== undefined);
     this[NESTED] = nestedIn(this.#nesting);
-    this.calendar = together(this.#all.flatMap((machine) => machine.calendar ?? []));
+    this.calendar = together(this.#all.flatMap((machine) => calendarOf(machine) ?? []));
     this.isStable = this.#all.every((machine) => machine.isStable === true);
     this[VERSIONS] = this.#all.flatMap((machine) =>
       versionsOf(machine).map((own) => ({ ...own, prefix: this.#prefixOf(machine) + own.prefix })),
@@ -219,6 +249,7 @@ class CombinedMachine implements StateMachine {
         ownerOf: (bytes, start, end) => this.#partFor(bytes, start, end) ?? this.#base,
         isActive: (member) => this.#active.includes(adapt(member)),
         members: this.#all,
+        dueMsOf: (member) => this.#ownDueMsOf(member),
         holdTimers: (holds) => void (this.#heldTimers = holds),
       });
   }
@@ -293,23 +324,41 @@ class CombinedMachine implements StateMachine {
   dueMs(): number | null {
     const paused = this.#pauses?.parts;
     let earliest: number | null = null;
+    let paced: number | null = null;
     for (const machine of this.#active) {
-      const due = paused?.get(machine) ?? this.#dueMsOf(machine);
+      const pausedMs = paused?.get(machine);
+      const due = pausedMs ?? this.#dueMsOf(machine);
       if (due !== null && (earliest === null || due < earliest)) earliest = due;
+      const timer = pausedMs === undefined ? this.#timers?.get(machine) : undefined;
+      const own = timer === undefined ? due : timer.pace(due);
+      if (own !== null && (paced === null || own < paced)) paced = own;
     }
-    return earliest;
+    this.#pacedMs = paced;
+    return (this.#dueMs = earliest);
+  }
+
+  [PACE](dueMs: number | null): number | null {
+    // A proxy may have replaced the result.
+    return Object.is(dueMs, this.#dueMs) ? this.#pacedMs : dueMs;
   }
 
   tick(meta: TickMeta): void {
     for (const machine of this.#active) {
       if (machine.tick === undefined || this.#pauses?.parts?.has(machine) === true) continue;
       const due = this.#dueMsOf(machine);
-      if (meta.newLeader || (due !== null && due <= meta.timeMs)) machine.tick(meta);
+      if (!meta.newLeader && !(due !== null && due <= meta.timeMs)) continue;
+      const timer = this.#timers?.get(machine);
+      if (timer === undefined) machine.tick(meta);
+      else timer.tick(meta, due);
     }
   }
 
+  #ownDueMsOf(machine: Member): number | null {
+    return (this.#timers?.get(machine) ?? machine).dueMs?.() ?? null;
+  }
+
   #dueMsOf(machine: Member): number | null {
-    const due = machine.dueMs?.() ?? null;
+    const due = this.#ownDueMsOf(machine);
     const heldMs = due === null ? 0 : (this.#heldTimers?.untilMs(machine.name) ?? 0);
     return heldMs === 0 ? due : Math.max(due!, heldMs);
   }
@@ -319,9 +368,8 @@ class CombinedMachine implements StateMachine {
     if (part !== undefined && part === this.#nesting && this.#activated.has(part.name))
       return this[NESTED]!.featureOf(bytes, start, end);
     const feature = (part ?? this.#base)?.featureOf?.(bytes, start, end) ?? null;
-    // The base was there before flags, so it has only levels.
     if (part === undefined)
-      return feature !== null && (isShared(feature) || isLevel(feature)) ? feature : null;
+      return feature !== null && (isShared(feature) || this.#isOfBase(feature)) ? feature : null;
     return (
       this.#inactiveInSteps(part, bytes, start, end) ??
       (feature === null ? part.name : `${part.name}.${feature}`)
@@ -351,11 +399,14 @@ class CombinedMachine implements StateMachine {
       for (const machine of this.#all) if (machine.features?.includes(feature)) machine.activate?.(feature);
       return;
     }
+    // The node's snapshots record levels, and the base records its own features.
+    if (this.#isOfBase(feature)) {
+      this.#base?.activate?.(feature);
+      return;
+    }
     if (isLevel(feature)) {
-      // The node's snapshots record levels, so those of the combined machine need not.
       const dot = feature.indexOf('.');
-      const owner = dot < 0 ? this.#base : this.#parts.find(({ name }) => name === feature.slice(0, dot));
-      owner?.activate?.(feature.slice(dot + 1));
+      this.#parts.find(({ name }) => name === feature.slice(0, dot))?.activate?.(feature.slice(dot + 1));
       return;
     }
     this.#activated.add(feature);
@@ -364,10 +415,19 @@ class CombinedMachine implements StateMachine {
     else this.#follow();
   }
 
+  /** A level also stands for the lower ones, which the base does not list. */
+  #isOfBase(feature: string): boolean {
+    if (!isLevel(feature)) return this.#baseFeatures.includes(feature);
+    return !feature.includes('.') || covers(this.#baseFeatures, feature);
+  }
+
   restoreFeatures(features: readonly string[]): void {
     this[NESTED]?.restoreFeatures(features);
     const shared = features.filter(isShared);
-    this.#base?.restoreFeatures?.(features.filter((feature) => !feature.includes('.')));
+    this.#restoredOfBase = this.#baseFeatures.filter((own) => !isLevel(own) && features.includes(own));
+    this.#base?.restoreFeatures?.(
+      features.filter((feature) => !feature.includes('.') || this.#isOfBase(feature)),
+    );
     for (const part of this.#parts) {
       const own = features.filter((feature) => feature.startsWith(`${part.name}.`));
       part.restoreFeatures?.([...shared, ...own.map((feature) => feature.slice(part.name.length + 1))]);
@@ -398,6 +458,8 @@ class CombinedMachine implements StateMachine {
     this.#activated.clear();
     this.#follow();
     for (const feature of activated) this.activate(feature);
+    // A part does not record its features, even if it serves as the base.
+    if (isPart(this.#base)) for (const feature of this.#restoredOfBase) this.#base.activate?.(feature);
   }
 
   /** Returns the part that a command or query belongs to, whether or not it is active. */
@@ -431,6 +493,25 @@ class CombinedMachine implements StateMachine {
       this.#partOf[op] = part;
     }
   }
+}
+
+function featuresOfBase(base: StateMachine | undefined, parts: readonly MachinePart[]): string[] {
+  return (base?.features ?? []).filter((feature) => {
+    const part = parts.find(({ name }) => name === feature.split('.')[0]);
+    if (part !== undefined)
+      warnOnce(
+        'CORDWOOD_MEMBER_IGNORED',
+        `combine: the feature "${feature}" of the base is ignored, because the part "${part.name}" has that name. Rename the feature.`,
+      );
+    return part === undefined && !isShared(feature);
+  });
+}
+
+/** Returns what a node would activate without a command if it ran the base alone. */
+function automaticFeaturesOfBase(base: StateMachine | undefined, own: readonly string[]): string[] {
+  if (base === undefined || base.featureOf !== undefined) return [];
+  if (base.tick !== undefined) return [REVISIONS, TIMERS, ...own];
+  return own.length > 0 ? [REVISIONS, ...own] : [];
 }
 
 /** Calls `join`. Parts from before that name had a meaning may have a method of their own with it, which then throws. */

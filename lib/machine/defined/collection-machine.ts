@@ -7,7 +7,7 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
-import { ATTACH, PREFETCH, LOSS } from '../abilities.ts';
+import { ATTACH, PREFETCH, LOSS, TIMER_TRACE, type TimerTrace } from '../abilities.ts';
 import type { LossHandling } from '../loss-handling.ts';
 import {
   type ApplyMeta,
@@ -39,6 +39,7 @@ import { writePlain } from './plain-values.ts';
 import { readInput } from './read-input.ts';
 import { isInRanges, type LostRange } from '../../bytes/keyed/discard.ts';
 import { offerChunks } from '../shared/snapshot-chunks.ts';
+import { blame, isBuiltIn, isExhaustion, isLocalFault, noteMistake } from '../faults/callback-faults.ts';
 
 /** The definition of a machine whose state is collections, for `defineMachine`. */
 export interface CollectionMachineDefinition<
@@ -82,14 +83,18 @@ export interface CollectionMachineDefinition<
    * have not been observed to add data.
    */
   readonly makesRoom?: readonly (keyof Commands & string)[] | undefined;
-  /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */
+  /**
+   * Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. While
+   * it throws or returns anything else, the machine's timers are suspended, and the node reports `CALLBACK_FAILED`.
+   */
   readonly dueMs?:
     | ((state: ReadonlyCollections<Types>, meta?: Pick<CommandMeta, 'version'>) => number | null)
     | undefined;
   /**
    * Does whatever is due at `meta.timeMs`, under the same rules as commands. Every replica calls it at the same place
    * in the log. Handle a limited number of items per call: if more is due, the next call follows soon. Each new leader
-   * also causes one call (`meta.newLeader`), whether or not anything is due. An error in it stops the node.
+   * also causes one call (`meta.newLeader`), whether or not anything is due. If it throws, its changes are rolled
+   * back, the node reports `CALLBACK_FAILED`, and the call is retried with a growing pause.
    */
   readonly tick?: ((state: Collections<Types>, meta: TickMeta & CommandMeta) => void) | undefined;
 }
@@ -144,7 +149,14 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     interned: new Map(),
     onKey: null,
     atCommit: undefined,
+    onVisit: undefined,
   };
+  readonly #trace: { -readonly [Key in keyof TimerTrace]: TimerTrace[Key] } = {
+    firstKey: undefined,
+    hasWritten: undefined,
+  };
+  /** @internal */
+  readonly [TIMER_TRACE]: TimerTrace = this.#trace;
   /** The numbers that the effects have for the commands, and for `tick`. */
   readonly #interned = new Map<string, number>();
   #internedTick = 0;
@@ -182,23 +194,62 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     if (Object.keys(waits).length > 0)
       this.waitMs = (bytes, start, end) => {
         const [name, input] = this.#callIn(bytes, start, end) as [string, unknown];
-        return Object.hasOwn(waits, name) ? this.#with('read', () => waits[name]!(this.#state, input)) : 0;
+        if (!Object.hasOwn(waits, name)) return 0;
+        try {
+          return this.#with('read', () => synchronous('a wait', waits[name]!(this.#state, input)));
+        } catch (error) {
+          throw blame(error, { machine: this, callback: `waits.${name}` });
+        }
       };
     if (dueMs !== undefined && tick !== undefined)
       this.setTimers(
-        (meta) => {
-          const ask = (): number | null => this.#with('read', () => dueMs(this.#state, meta));
-          // The answer is kept, and decides when `tick` runs. It must not rest on an error that `dueMs` has caught.
-          const { pager } = this.#store.pool;
-          return pager === null ? ask() : pager.bad.strictly(ask);
-        },
-        (meta) => {
-          this.#access.effects?.name(this.#internedTick);
-          return this.#with<unknown>('write', () =>
-            tick(this.#state, Object.assign(new this.inForce.Facts(meta), meta)),
-          );
-        },
+        (meta) => this.#askDue(() => dueMs(this.#state, meta)),
+        (meta) => this.#runTick(() => tick(this.#state, Object.assign(new this.inForce.Facts(meta), meta))),
       );
+  }
+
+  readonly #traceKey = (key: string): void => void (this.#trace.firstKey ??= key);
+
+  #askDue(dueMs: () => number | null): number | null {
+    const ask = (): { dueMs: number | null } | { error: unknown } => {
+      this.#trace.firstKey = undefined;
+      this.#access.onVisit = this.#traceKey;
+      try {
+        return { dueMs: this.#with('read', dueMs) };
+      } catch (error) {
+        return { error };
+      } finally {
+        this.#access.onVisit = undefined;
+      }
+    };
+    // The outcome decides when `tick` runs. It must not rest on the error of a page that `dueMs` has caught.
+    const { pager } = this.#store.pool;
+    const outcome = pager === null ? ask() : pager.bad.strictly(ask);
+    if ('error' in outcome) throw outcome.error;
+    return outcome.dueMs;
+  }
+
+  #runTick(tick: () => unknown): unknown {
+    const { effects } = this.#access;
+    effects?.name(this.#internedTick);
+    // A deletion that may have to be undone reads its value, which the built-in data types avoid.
+    if (isBuiltIn(this)) return this.#with('write', tick);
+    const store = this.#store;
+    const writes = effects?.writes;
+    const forgetWrites = effects?.savepoint();
+    store.begin();
+    try {
+      this.#with('write', () => synchronous('tick', tick()));
+      this.#trace.hasWritten = effects === null ? undefined : effects.writes !== writes;
+      return undefined;
+    } catch (error) {
+      if (isLocalFault(this, error)) throw error;
+      store.rollback();
+      forgetWrites?.();
+      throw blame(error, { machine: this, callback: 'tick', isUndone: true });
+    } finally {
+      store.commit();
+    }
   }
 
   /** @internal */
@@ -221,9 +272,11 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     this.#access.mode = 'write';
     this.#access.atCommit = null;
     store.begin();
+    let command = '';
     try {
       const [name, input] = this.#callOf(this.readCommand(bytes, start, end));
       assertCall(this.commandsInForce ?? this.#commands, 'command', name);
+      command = name;
       effects?.name(this.#interned.get(name)!);
       this.assertActive(name);
       const run = this.#commands[name]!;
@@ -239,7 +292,9 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       effects?.undo();
       // Memory and stack size differ between nodes, so after such an error this node cannot give the same answer as the
       // others.
-      if (isExhaustion(error)) throw error;
+      const callback = command === '' ? 'apply' : `commands.${command}`;
+      if (isExhaustion(error)) throw blame(error, { machine: this, callback });
+      noteMistake(this, callback, error, 'request');
       out.position = before;
       writeText(out, CommandError.is(error) ? error.message : `The command failed: ${thrownText(error)}`);
       return Status.badCommand;
@@ -258,16 +313,19 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     meta: ChangeMeta = NO_CHANGE,
   ): number {
     this.#access.mode = 'read';
+    let query = '';
     try {
       const [name, input] = this.#callIn(bytes, start, end);
       assertCall(this.#queries, 'query', name);
+      query = name;
       const run = this.#queries[name]!;
       if (this.#templates.isLearning) this.#access.onKey = this.#templates.watch(name, input);
       const answer = synchronous('a query', run(this.#state, input, meta));
       if (!writePlain(out, answer)) out.bytes(encodeAnswer(answer));
       return Status.ok;
     } catch (error) {
-      if (!CommandError.is(error)) throw error;
+      if (!CommandError.is(error))
+        throw query === '' ? error : blame(error, { machine: this, callback: `queries.${query}` });
       writeText(out, error.message);
       return Status.badCommand;
     } finally {
@@ -453,9 +511,4 @@ async function readCount(reader: ChunkReader): Promise<number> {
   const format = await reader.u32();
   if (format !== FORMAT) throw damaged(`format ${format} of the collections is unknown`);
   return reader.u32();
-}
-
-/** Whether an error comes from a lack of stack or memory, and may therefore have occurred on this node only. */
-function isExhaustion(error: unknown): boolean {
-  return error instanceof RangeError && /call stack|allocation failed|out of memory/i.test(error.message);
 }

@@ -111,6 +111,8 @@ export interface CollectionAccess {
   readonly interned: Map<string, number>;
   /** Is told of each key that is looked up or changed, see `KeyTemplates`. */
   onKey: ((collection: Prefetchable, key: string) => void) | null;
+  /** Is told of each key that is found in a range, see `TimerTrace`. */
+  onVisit?: ((key: string) => void) | undefined;
 }
 
 /** A larger buffer is released after use. */
@@ -224,8 +226,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     while (cursor.next()) {
       const out = emptied();
       cursor.entry.copyValue(out);
-      const { buffer, position } = cursor.key;
-      yield [buffer.toString('utf8', 0, position), readStored(out)];
+      yield [this.#visited(cursor.key), readStored(out)];
       this.#mayRead();
     }
   }
@@ -235,7 +236,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     if ((from ?? after ?? before ?? offset) !== undefined || reverse === true)
       return this.entries(range).next().value ?? undefined;
     const value = this.firstValue(prefix);
-    return value === undefined ? undefined : [foundKey.buffer.toString('utf8', 0, foundKey.position), value];
+    return value === undefined ? undefined : [this.#visited(foundKey), value];
   }
 
   firstValue(prefix: string | KeyBytes): unknown {
@@ -260,7 +261,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     this.#mayRead();
     const cursor = this.#cursor(range);
     while (cursor.next()) {
-      yield cursor.key.buffer.toString('utf8', 0, cursor.key.position);
+      yield this.#visited(cursor.key);
       this.#mayRead();
     }
   }
@@ -272,6 +273,12 @@ export class KeyedCollection implements ByteCollection<unknown> {
 
   [Symbol.iterator](): Generator<[string, unknown], void, undefined> {
     return this.entries();
+  }
+
+  #visited({ buffer, position }: ByteWriter): string {
+    const key = buffer.toString('utf8', 0, position);
+    this.#access.onVisit?.(key);
+    return key;
   }
 
   /** Writes a key to `keyBytes` and returns its length. */

@@ -91,7 +91,8 @@ export abstract class DefinedMachine {
   protected setTimers(dueMs: (meta: DueMeta) => number | null, tick: (meta: TickMeta) => unknown): void {
     this.dueMs = () => {
       const { hasTimers, version } = this.inForce;
-      if (this.#dueMs === undefined) this.#dueMs = hasTimers ? checkedTime(dueMs({ version })) : null;
+      if (this.#dueMs === undefined)
+        this.#dueMs = hasTimers ? checkedTime(synchronous('dueMs', dueMs({ version }))) : null;
       return this.#dueMs;
     };
     this.tick = (meta) => {

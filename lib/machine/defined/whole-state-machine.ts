@@ -64,7 +64,7 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
   /**
    * Does whatever is due at `meta.timeMs`, under the same rules as `apply`. Every replica calls it at the same place in
    * the log. Each new leader also causes one call (`meta.newLeader`), whether or not anything is due. Any error stops
-   * the node.
+   * the node, because this form of machine cannot roll changes back.
    */
   readonly tick?: ((state: State, meta: TickMeta & CommandMeta) => void) | undefined;
   /**

@@ -1,7 +1,8 @@
 import { PREFETCH, SUPPLIES } from '../abilities.ts';
 import { attach, lacksMakesRoom, topicIn, workOf } from '../questions.ts';
 import { ask, type Askable, CONTENTS, endsOf, holdersOf, route, sumOf } from '../router.ts';
-import { type MachineContext, type StateMachine, unpagedBytesOf } from '../state-machine.ts';
+import type { MachineContext, StateMachine } from '../state-machine.ts';
+import { sizeOf, unpagedBytesOf } from '../faults/callback-faults.ts';
 import type { WorkContext } from '../work-context.ts';
 import { noteAsked } from '../hidden-machine.ts';
 
@@ -66,10 +67,10 @@ const OF_CHILDREN: ThisType<Container> & Partial<StateMachine> & Record<'lacksMa
     return Object.fromEntries(holders.flatMap(({ machine }) => Object.entries(machine.counts() ?? {})));
   },
   get heapBytes() {
-    return sumOf(this[INSIDE], 'heapBytes', ({ heapBytes = Infinity }) => heapBytes);
+    return sumOf(this[INSIDE], 'heapBytes', (part) => sizeOf(part, 'heapBytes') ?? Infinity);
   },
   get storedBytes() {
-    return sumOf(this[INSIDE], 'storedBytes', ({ storedBytes = 0 }) => storedBytes);
+    return sumOf(this[INSIDE], 'storedBytes', (part) => sizeOf(part, 'storedBytes') ?? 0);
   },
   get unpagedBytes() {
     return sumOf(this[INSIDE], 'unpagedBytes', unpagedBytesOf);

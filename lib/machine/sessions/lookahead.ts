@@ -1,5 +1,6 @@
 import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { StateMachine } from '../state-machine.ts';
+import { noteMistake } from '../faults/callback-faults.ts';
 
 /**
  * How many commands are announced at a time: few enough that the data which a machine fetches for them is still in the
@@ -34,8 +35,9 @@ export class Lookahead {
     }
     try {
       return count > 0 && machine.lookAhead(bytes, starts, count) ? at : end;
-    } catch {
+    } catch (error) {
       // `lookAhead` is only an optimisation: the commands are applied in any case.
+      noteMistake(machine, 'lookAhead', error);
       return end;
     }
   }

@@ -40,6 +40,9 @@ import {
 import { pagedPartsOf } from '../paged-parts.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import { type Discard, rangesIn } from './discard-frame.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { blameOf, isExhaustion, isLocalFault, noteMistake } from '../faults/callback-faults.ts';
+import { type Timer, timerOf } from '../faults/guarded-timer.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
 export interface ChangeObserver {
@@ -80,19 +83,22 @@ export class MachineChanges implements MachineContext {
   readonly topics: Topics = new Topics();
   readonly holds: WriteHolds = new WriteHolds();
   readonly #machine: StateMachine;
+  readonly #timer: Timer;
   readonly #failure: StateFailure;
   #features: readonly string[] = [];
   #countsChanges = false;
   #isWithheld = false;
   #hasTimers = false;
-  /** What the machine's `dueMs` returned, and after which change. */
+  /** What the machine's `dueMs` returned, when an entry should be proposed for that, and after which change. */
   #dueMs: number | null = null;
+  #pacedMs: number | null = null;
   #dueRevision = -1;
   /** Whether the machine has operations that must still be refused, because other replicas may not have them. */
   #hasEarlyOps: boolean;
 
   constructor(machine: StateMachine, failure: StateFailure) {
     this.#machine = machine;
+    this.#timer = timerOf(machine);
     this.#failure = failure;
     this.#hasEarlyOps = this.#lacksShared([]);
     this.effects = machine.isStable === true ? null : new Effects();
@@ -107,18 +113,27 @@ export class MachineChanges implements MachineContext {
   }
 
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
-  get dueMs(): number | null {
+  get pacedMs(): number | null {
     if (!this.#hasTimers) return null;
     if (this.pauses.allUntilMs > 0) return this.pauses.allUntilMs;
     // Each turn asks several times, and the machine asks each of its parts.
-    if (this.#dueRevision !== this.revision) {
-      const dueMs = this.#machine.dueMs?.() ?? null;
+    if (this.#dueRevision !== this.revision) this.#askTimer();
+    return this.#pacedMs;
+  }
+
+  #askTimer(): void {
+    try {
+      const dueMs = this.#timer.dueMs();
+      const pacedMs = this.#timer.pace(dueMs);
       // The timers that a narrow pause hides may be the only ones.
       const endMs = this.pauses.list[0]?.untilMs;
       this.#dueMs = endMs === undefined ? dueMs : Math.min(endMs, dueMs ?? Infinity);
+      this.#pacedMs = endMs === undefined ? pacedMs : Math.min(endMs, pacedMs ?? Infinity);
       this.#dueRevision = this.revision;
+    } catch (error) {
+      // Between two entries, a page that cannot be read leaves the state intact.
+      throw error instanceof UnreadablePage ? error : this.#threw('dueMs', error);
     }
-    return this.#dueMs;
   }
 
   /** Continues from a snapshot. */
@@ -167,7 +182,8 @@ export class MachineChanges implements MachineContext {
     } catch (error) {
       throw this.#threw('apply', error);
     }
-    if (!isMachineStatus(status)) throw this.#fail(`answered with status ${status}`);
+    if (!isMachineStatus(status))
+      throw this.#fail(`answered with status ${status} in apply. ${wayOut('apply')}`);
     if (status > Status.empty) this.#failed(status, bytes, start, end, meta);
     effects?.endCommand(
       (effects.ignoresOrder ? unorderedChecksumOf : checksumOf)(status, out.buffer, body, out.position),
@@ -227,7 +243,13 @@ export class MachineChanges implements MachineContext {
 
   /** See `StateMachine.isAttempt`. */
   isAttempt(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#machine.isAttempt?.(bytes, start, end) === true;
+    try {
+      return this.#machine.isAttempt?.(bytes, start, end) === true;
+    } catch (error) {
+      if (isLocalFault(this.#machine, error)) throw this.#threw('isAttempt', error);
+      noteMistake(this.#machine, 'isAttempt', error);
+      return false;
+    }
   }
 
   /**
@@ -242,15 +264,16 @@ export class MachineChanges implements MachineContext {
     }
     this.pauses.expire(timeMs);
     if (!this.#hasTimers || this.pauses.allUntilMs > 0) return;
-    const machine = this.#machine;
     try {
-      const { dueMs } = this;
+      if (this.#dueRevision !== this.revision) this.#askTimer();
+      const dueMs = this.#dueMs;
       if (!newLeader && (dueMs === null || dueMs > timeMs)) return;
       this.effects?.beginChange();
       const meta = { index, timeMs, revision: ++this.revision, newLeader };
-      machine.tick!(meta);
+      this.#timer.tick(meta, dueMs);
       this.observer?.onTick(meta);
     } catch (error) {
+      this.#failure.check();
       throw this.#threw('tick', error);
     }
     this.effects?.endTick();
@@ -329,11 +352,16 @@ export class MachineChanges implements MachineContext {
   }
 
   #threw(method: string, error: unknown): CordwoodError {
-    return this.#fail(`threw in ${method}: ${thrownText(error)}`, error);
+    const { machine, callback } = blameOf(error) ?? { machine: this.#machine, callback: method };
+    const why = isExhaustion(error)
+      ? 'Stack and memory differ between nodes, so the other nodes may have had no error. '
+      : '';
+    const what = `machine "${machine.name}" threw in ${callback}: ${thrownText(error)}`;
+    return this.#failure.record(`${what}. ${why}${wayOut(callback)}`, error);
   }
 
-  #fail(what: string, cause?: unknown): CordwoodError {
-    return this.#failure.record(`machine "${this.#machine.name}" ${what}`, cause);
+  #fail(what: string): CordwoodError {
+    return this.#failure.record(`machine "${this.#machine.name}" ${what}`);
   }
 
   /**
@@ -359,6 +387,14 @@ export class MachineChanges implements MachineContext {
     this.engineLevel = engineLevelIn(features);
     if (this.effects !== null) this.effects.ignoresOrder = this.engineLevel >= UNORDERED_DIGESTS_LEVEL;
   }
+}
+
+/** The node applies the same entry again at its next start, after checking that the entries before it do what they did. */
+function wayOut(callback: string): string {
+  return (
+    `No data is lost. Correct ${callback} so that it handles or refuses this case, and restart the nodes. ` +
+    'Do not change what earlier commands have answered or written, even if they caused this: the nodes replay them first'
+  );
 }
 
 function unknownOperation(out: ByteWriter): number {

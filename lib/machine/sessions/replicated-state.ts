@@ -24,13 +24,8 @@ import { ask } from '../router.ts';
 import type { Effects } from '../effects.ts';
 import { checkedView } from '../shared/snapshot-chunks.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
-import {
-  type ApplyMeta,
-  type SnapshotView,
-  type StateMachine,
-  type Stock,
-  unpagedBytesOf,
-} from '../state-machine.ts';
+import type { ApplyMeta, SnapshotView, StateMachine, Stock } from '../state-machine.ts';
+import { isBuiltIn, noteMistake, sizeOf, unpagedBytesOf } from '../faults/callback-faults.ts';
 import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner, type CommandTimer } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
@@ -198,7 +193,7 @@ export class ReplicatedState {
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     try {
-      return this.#isBroken() ? null : this.#changes.dueMs;
+      return this.#isBroken() ? null : this.#changes.pacedMs;
     } catch (error) {
       this.#throwUnlessOfPages(error);
       // Only an entry can pause the timers that are lost, and the others wait for that.
@@ -220,7 +215,7 @@ export class ReplicatedState {
   get heapBytes(): number {
     const { keyed, sessions } = this.#runner;
     return (
-      (this.machine.heapBytes ?? Infinity) +
+      (sizeOf(this.machine, 'heapBytes') ?? Infinity) +
       HEAP_BYTES_PER_SESSION * sessions.count +
       HEAP_BYTES_PER_KEY * keyed.count
     );
@@ -341,8 +336,9 @@ export class ReplicatedState {
         checked,
       );
       return Number(waitMs);
-    } catch {
+    } catch (error) {
       // A query must not stop the node. It is answered at once, and the machine can say then what is wrong with it.
+      noteMistake(machine, 'waitMs', error);
       return 0;
     }
   }
@@ -353,7 +349,8 @@ export class ReplicatedState {
     try {
       return this.#isBroken() ? null : (machine.stock?.(command, 0, command.length) ?? null);
     } catch (error) {
-      this.#throwUnlessOfPages(error);
+      if (isBuiltIn(machine)) this.#throwUnlessOfPages(error);
+      noteMistake(machine, 'stock', error);
       return null;
     }
   }

@@ -12,6 +12,7 @@ import { mix, unorderedChecksum } from '../../bytes/unordered-checksum.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { askMachine, type ChangeMeta, type StateMachine, thrownText } from '../state-machine.ts';
+import { noteMistake } from '../faults/callback-faults.ts';
 
 /** A part of a batch whose answers go to the same place. */
 export interface ReplyRun {
@@ -142,6 +143,7 @@ export function answerQuery(
     status = askMachine(machine, bytes, start + FRAME_HEADER_BYTES, end, out, asked);
     if (!isMachineStatus(status)) throw new RangeError(`${status} is not a valid status of a machine`);
   } catch (error) {
+    noteMistake(machine, 'query', error, 'request');
     out.position = header + FRAME_HEADER_BYTES;
     writeText(out, `The machine "${machine.name}" threw in query: ${thrownText(error)}`);
     status = Status.badCommand;

@@ -92,6 +92,7 @@ import { Snapshots } from '../snapshots/snapshots.ts';
 import { TransferNotices } from '../snapshots/transfer-notices.ts';
 import type { Environment, OpenedNode } from '../start/bootstrap.ts';
 import type { LogNews } from '../start/early-events.ts';
+import { MachineFindings } from '../status/machine-findings.ts';
 import { NodeView } from '../status/node-view.ts';
 import type { Summaries } from '../telemetry/summaries.ts';
 import { LogInspector } from '../inspection/log-inspector.ts';
@@ -242,6 +243,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly machineTimer: MachineTimer = new MachineTimer(this);
   readonly wallClocks: WallClocks = new WallClocks(this);
   readonly wallTimer: WallTimer = new WallTimer(this);
+  readonly machineFindings: MachineFindings = new MachineFindings(this);
 
   // Leaders and members.
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);

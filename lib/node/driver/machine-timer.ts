@@ -7,6 +7,8 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Admission } from '../requests/admission.ts';
+import { calendarOf } from '../../machine/faults/guarded-calendar.ts';
+import type { Calendar } from '../../machine/state-machine.ts';
 
 export interface MachineTimerDeps extends Pick<
   CommonDeps,
@@ -100,6 +102,7 @@ export class WallTimer {
   /** The term in which commands are in flight; 0: none are. */
   #sentTerm = 0;
   #pausedUntilMs = 0;
+  #calendar: Calendar | undefined;
 
   constructor(deps: WallTimerDeps) {
     this.#deps = deps;
@@ -124,8 +127,9 @@ export class WallTimer {
 
   #ask(now: number): void {
     const { core, machine, wallClocks } = this.#deps;
-    const { calendar } = machine;
-    if (core.role !== 'leader' || calendar === undefined || calendar.isEmpty || !core.termCommitted) return;
+    if (core.role !== 'leader') return;
+    const calendar = (this.#calendar ??= calendarOf(machine));
+    if (calendar === undefined || calendar.isEmpty || !core.termCommitted) return;
     if (now >= this.#pausedUntilMs && this.#sentTerm !== core.term) {
       const wallMs = wallClocks.read();
       const commands = calendar.commandsAt(wallMs, this.#deps.clock.read());

@@ -53,5 +53,5 @@ export const HOOK_ORDER: HookOrder = {
   peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks'],
   peerDown: ['telemetry', 'services'],
   // `explain` appends these to the findings that it ranks itself.
-  findings: ['wallClocks', 'services', 'catchUp', 'holdWatch'],
+  findings: ['wallClocks', 'services', 'catchUp', 'holdWatch', 'machineFindings'],
 };

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { PeerFeature, STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import { versionsOf } from '../../machine/questions.ts';
+import { automaticFeaturesOf, versionsOf } from '../../machine/questions.ts';
 import {
   CLUSTER_FEATURES,
   covers,
@@ -23,6 +23,7 @@ import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
+import { noteMistake } from '../../machine/faults/callback-faults.ts';
 
 export interface ActivationOptions {
   /** Check whether the features can be activated, but change nothing. */
@@ -64,6 +65,8 @@ export class Activation {
   readonly #deps: ActivationDeps;
   /** Features of the machine, and those they require, that are not active in `#config`. */
   #missing: readonly string[] = [];
+  /** Those of them that need no command to be activated. */
+  #automatic: readonly string[] = [];
   /** Versions of defined machines that are not in force in `#config`, and are not held back. */
   #versions: readonly string[] = [];
   /** Whether a version is not in force, held back or not. */
@@ -98,8 +101,7 @@ export class Activation {
     this.#beginCluster();
     this.#follow();
     // Timers that have come with a new version would shut out the code before it, and run too early.
-    if (this.#missing.length > 0 && !this.#isAhead && this.#deps.machine.featureOf === undefined)
-      this.activate(this.#missing);
+    if (this.#automatic.length > 0 && !this.#isAhead) this.activate(this.#automatic);
     if (this.#versions.length > 0) this.#beginVersions();
     if (this.#hasOtherCommands) this.#propose([]);
   }
@@ -128,8 +130,7 @@ export class Activation {
             message: 'a new version of the state machine is about to be activated: retry shortly',
           };
     // In one entry, so that no command of the new version finds its timers missing.
-    const timers =
-      this.#deps.machine.featureOf === undefined ? this.#missing.filter((one) => !isHeldBack(one)) : [];
+    const timers = this.#automatic.filter((one) => !isHeldBack(one));
     const refusal = this.activate([...timers, ...due]);
     return refusal?.status === Status.busy ? refusal : null;
   }
@@ -145,8 +146,7 @@ export class Activation {
 
   /** That includes the timers that may have come with it. */
   #isOfNewVersion(feature: string): boolean {
-    const { machine } = this.#deps;
-    const isWithVersion = machine.featureOf === undefined && (feature === TIMERS || feature === REVISIONS);
+    const isWithVersion = this.#automatic.includes(feature) && (feature === TIMERS || feature === REVISIONS);
     return this.#isAhead && (isVersion(feature) || isWithVersion);
   }
 
@@ -293,11 +293,12 @@ export class Activation {
     let feature: string | null;
     try {
       feature = this.#deps.machine.featureOf?.(bytes, start, end) ?? null;
-    } catch {
+    } catch (error) {
       // A command that cannot be read is refused by the machine's `apply`.
+      noteMistake(this.#deps.machine, 'featureOf', error);
       return null;
     }
-    return feature === null ? null : this.#serve(feature);
+    return typeof feature === 'string' ? this.#serve(feature) : null;
   }
 
   #serve(name: string): ActivationRefusal | null {
@@ -350,6 +351,7 @@ export class Activation {
     this.#isAhead = inactive.some(isVersion);
     this.#versions = this.#deps.options.holdVersion ? [] : inactive.filter(isVersion);
     this.#missing = inactive.filter((feature) => !CLUSTER_FEATURES.includes(feature) && !isVersion(feature));
+    this.#automatic = automaticFeaturesOf(this.#deps.machine, this.#missing);
     const { features = [] } = config;
     this.#hasOtherCommands =
       withFeatures(features, [], versionsOf(this.#deps.machine)).join() !== features.join();

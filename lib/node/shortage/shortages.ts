@@ -7,6 +7,7 @@ import type { MemoryGuard } from './memory-guard.ts';
 import type { SpaceGuard } from './space-guard.ts';
 import type { CacheLimit, Shortage } from './policy.ts';
 import { Reserve } from './reserve.ts';
+import { sizeOf } from '../../machine/faults/callback-faults.ts';
 
 /** Cache writes are refused when a namespace has used this share of its quota. */
 const CACHE_QUOTA_SHARE = 0.8;
@@ -92,12 +93,16 @@ export function quotaCacheLimit(machine: StateMachine, namespace: string, maxByt
 }
 
 function bytesOf(machine: StateMachine, namespace: string): number {
-  return (namespace === DEFAULT_NAMESPACE ? machine.storedBytes : nestedIn(machine)?.bytesOf(namespace)) ?? 0;
+  return (
+    (namespace === DEFAULT_NAMESPACE
+      ? sizeOf(machine, 'storedBytes')
+      : nestedIn(machine)?.bytesOf(namespace)) ?? 0
+  );
 }
 
 function allBytesOf(given: Askable): number {
   // Wrappers of version 0.1.0 do not tell their size.
-  const machine = given.storedBytes === undefined ? (hiddenBehind(given) ?? given) : given;
+  const machine = sizeOf(given, 'storedBytes') === undefined ? (hiddenBehind(given) ?? given) : given;
   const namespaces = nestedIn(machine)?.usage() ?? [];
-  return namespaces.reduce((sum, { bytes }) => sum + bytes, machine.storedBytes ?? 0);
+  return namespaces.reduce((sum, { bytes }) => sum + bytes, sizeOf(machine, 'storedBytes') ?? 0);
 }

@@ -4,6 +4,7 @@ import { EntryKind, type Message } from '../../core/types.ts';
 import { type DiskSpace, fullMark, lowMark } from '../../log/disk/disk.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { GrowthDetector } from './growth-detector.ts';
+import { sizeOf } from '../../machine/faults/callback-faults.ts';
 
 /** Free space must exceed a mark by this factor before the node accepts anything again. */
 export const HYSTERESIS = 1.25;
@@ -183,7 +184,7 @@ export class SpaceGuard {
   /** Whether the machine tells the size of all its data, so that commands can be judged by what they do. */
   get seesGrowth(): boolean {
     const { heapBytes, machine, unpagedBytes } = this.#deps.state;
-    return machine.storedBytes !== undefined && heapBytes + unpagedBytes < Infinity;
+    return sizeOf(machine, 'storedBytes') !== undefined && heapBytes + unpagedBytes < Infinity;
   }
 
   /** While there is a `refusal`: whether to run a command of which the machine does not say whether it adds data. */
@@ -191,7 +192,7 @@ export class SpaceGuard {
     if (!this.seesGrowth) return false;
     const { options, state } = this.#deps;
     const nowMs = options.runtime.now();
-    const measure = (): { dataBytes: number } => ({ dataBytes: state.machine.storedBytes! });
+    const measure = (): { dataBytes: number } => ({ dataBytes: sizeOf(state.machine, 'storedBytes') ?? 0 });
     this.#detector ??= new GrowthDetector({ measure, collect: measure, mayCollect: () => true }, 1, nowMs);
     this.#detector.observe(state.appliedIndex, this.hasHalfReserve, nowMs);
     return this.#detector.admits(bytes, start, end);

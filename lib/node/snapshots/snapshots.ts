@@ -32,6 +32,7 @@ import {
 } from './snapshot-reason.ts';
 import type { SnapshotRounds } from './snapshot-rounds.ts';
 import { SnapshotSchedule } from './snapshot-schedule.ts';
+import { sizeOf } from '../../machine/faults/callback-faults.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');
@@ -474,7 +475,7 @@ export class Snapshots {
     if ((liveBytes === 0 && !state.savesByReference) || !space.known) return;
     const bytes = state.savesByReference
       ? state.pager.unsavedBytes
-      : Math.min(state.machine.storedBytes ?? 0, liveBytes + cacheBytes);
+      : Math.min(sizeOf(state.machine, 'storedBytes') ?? 0, liveBytes + cacheBytes);
     if (CERTAIN_SHARE * bytes <= space.freeBytes) return;
     const mib = (count: number): number => Math.round(count / 2 ** 20);
     throw new CordwoodError(

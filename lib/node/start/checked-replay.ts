@@ -192,7 +192,8 @@ function adviceOf(path: string, restoresItself: boolean): string {
     );
   return (
     'Start the node once with the code that it ran before, and stop it with node.close(): then nothing ' +
-    'is left to replay. If pages were being repaired, start all nodes with that code, and wait until ' +
+    'is left to replay. If that code stops with MACHINE_FAILED, correct only the callback that the error ' +
+    'names (a command, dueMs or tick), and keep what the earlier commands do. If pages were being repaired, start all nodes with that code, and wait until ' +
     'they are ready before you stop them. After a restore, use the code that ran at the restored ' +
     `point in time. ${accept} which discards the original result, stop all nodes, and run cordwood ` +
     'settle --keep ID --accept-other-replay DIR on the data directory of each.'

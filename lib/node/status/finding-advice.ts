@@ -78,6 +78,13 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'If nodes with a custom state machine cannot resolve the conflict, ' +
       'stop them, and choose the state to keep with cordwood settle.',
   ],
+  CALLBACK_FAILED: () => [
+    'Correct the callback that the message names, or send a command that repairs the data on which it fails.',
+    'If the correction changes what the machine writes, raise its version: see "When a callback fails" in docs/embedding.md.',
+  ],
+  TIMER_OVERDUE: () => [
+    'Make sure that the machine removes or postpones each deadline that it has handled, and that deadlines are in milliseconds since 1970.',
+  ],
   SETUP: ({ node }) => [`Change the configuration of node ${node} as the message says, and restart it.`],
   LEADER_UNREACHABLE: ({ node }) => [
     'Wait a few seconds for an election.',

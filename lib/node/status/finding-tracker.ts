@@ -77,7 +77,7 @@ export class FindingTracker {
 /** A finding about one peer or queue must not hide the same finding about another. Only their text tells `SETUP` findings apart. */
 function subjectOf({ code, topic, peer, data = {}, message }: Finding): string {
   const text = code === 'SETUP' ? message.replace(/\d+/g, '') : '';
-  return JSON.stringify([code, topic, peer, data['namespace'], data['queue'], text]);
+  return JSON.stringify([code, topic, peer, data['namespace'], data['queue'], data['callback'], text]);
 }
 
 /** Returns how long a finding must last. Faults of stored data are not transient, so they are announced at once. */

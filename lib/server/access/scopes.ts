@@ -14,6 +14,7 @@ import type { Finding } from '../../util/finding.ts';
 import { type Caller, mayDo } from './caller.ts';
 import { everybody, type Identities, isConfinedInVain } from './identities.ts';
 import { nestedIn } from '../../machine/questions.ts';
+import { sizeOf } from '../../machine/faults/callback-faults.ts';
 
 /** Callers who may choose can name any number of namespaces. */
 const MAX_KEPT = 4096;
@@ -77,7 +78,7 @@ export class Scopes {
     const nested = nestedIn(machine);
     const bytes = new Map(nested?.usage().map(({ name, bytes: own }) => [name, own]));
     const count = bytes.size;
-    bytes.set(DEFAULT_NAMESPACE, machine?.storedBytes ?? 0);
+    bytes.set(DEFAULT_NAMESPACE, (machine && sizeOf(machine, 'storedBytes')) ?? 0);
     const faults = [
       ...(this.#faults ??= this.#findFaults(nested !== undefined)),
       // Clients that are not confined may choose it.

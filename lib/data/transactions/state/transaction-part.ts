@@ -10,6 +10,7 @@ import {
   readUint,
   writeArrayHeader,
   writeNil,
+  writeText,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import {
@@ -26,12 +27,13 @@ import { ask, askLoss, CONTENTS, type Askable } from '../../../machine/router.ts
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
-import type {
-  ChangeMeta,
-  DryRun,
-  MachineContext,
-  QueryMeta,
-  SnapshotView,
+import {
+  type ChangeMeta,
+  type DryRun,
+  type MachineContext,
+  type QueryMeta,
+  type SnapshotView,
+  thrownText,
 } from '../../../machine/state-machine.ts';
 import type { Footprint, KeySpan, WriteHolds } from '../../../machine/write-holds.ts';
 import { HOLDS_LEVEL, MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
@@ -40,6 +42,7 @@ import { spaceUseOfChanges } from './space-use.ts';
 import { type TimerHold, TimerHolds } from './timer-holds.ts';
 import { ViewQueries } from './view-queries.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import { isBuiltIn, isLocalFault, noteThrown } from '../../../machine/faults/callback-faults.ts';
 
 /** The reader has checked the depth of the whole list. */
 const ANY_DEPTH = 128;
@@ -351,7 +354,11 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     for (let i = 0; this.#holdsTimers.number === 1 && i < reads.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, reads[i]!, reads[i + 1]!);
       if (owner?.dryRun !== undefined && !dues.has(owner.name) && this.#siblings.isActive(owner))
-        dues.set(owner.name, owner.dueMs?.() ?? Infinity);
+        dues.set(
+          owner.name,
+          (this.#siblings.dueMsOf === undefined ? owner.dueMs?.() : this.#siblings.dueMsOf(owner)) ??
+            Infinity,
+        );
     }
     this.#timerHolds.claim(ticket, dues, timeMs, holdMs);
   }
@@ -381,18 +388,30 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       const known = owners.indexOf(owner);
       let run = known < 0 ? undefined : runs[known];
       answer.clear();
-      // A part that is not active is empty. That is enough for a query, but other replicas may lack the part.
-      if (
-        run === undefined &&
-        owner?.dryRun !== undefined &&
-        (!isCommand || this.#siblings.isActive(owner))
-      ) {
-        owners.push(owner);
-        runs.push((run = owner.dryRun(meta)));
+      let status: number;
+      try {
+        // A part that is not active is empty. That is enough for a query, but other replicas may lack the part.
+        if (
+          run === undefined &&
+          owner?.dryRun !== undefined &&
+          (!isCommand || this.#siblings.isActive(owner))
+        ) {
+          owners.push(owner);
+          runs.push((run = owner.dryRun(meta)));
+        }
+        status =
+          (isCondition
+            ? run?.condition(bytes, start, end, answer)
+            : run?.change(bytes, start, end, answer)) ??
+          refuseWith(answer, Status.badCommand, 'notInTransactions');
+      } catch (error) {
+        // A dry run changes nothing, so a mistake in a program's own part fails only this transaction.
+        if (owner === null || isBuiltIn(owner) || isLocalFault(owner, error)) throw error;
+        noteThrown(owner, 'dryRun', 'request', error);
+        answer.clear();
+        writeText(answer, `The dry run failed: ${thrownText(error)}`);
+        status = Status.badCommand;
       }
-      const status =
-        (isCondition ? run?.condition(bytes, start, end, answer) : run?.change(bytes, start, end, answer)) ??
-        refuseWith(answer, Status.badCommand, 'notInTransactions');
       if (status === Status.ok) continue;
       writeArrayHeader(out, 2);
       writeUint(out, i / 2);
