@@ -77,6 +77,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'a job beside idle queues, workers and connections',
     short: '--kinds=workers --counts=10 --jobs=5 --rounds=1',
   },
+  'idle-waits': {
+    program: 'apps/idle-waits',
+    measures: 'a command of a custom machine beside idle waiting queries, with and without `waitKeys`',
+    short: '--idle=10 --secs=0.02 --warm=0 --rounds=1',
+  },
   bullmq: {
     program: 'bullmq',
     measures: 'BullMQ on Redis, PostgreSQL and Cordwood',

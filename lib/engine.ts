@@ -56,6 +56,8 @@ export type {
   TypedCalls,
   TypedMachine,
   WaitFunctions,
+  WaitKey,
+  WaitKeyFunctions,
   ValueOf,
 } from './machine/index.ts';
 export { Level, LeveledMachine } from './machine/level.ts';

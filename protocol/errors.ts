@@ -38,6 +38,7 @@ export const ErrorCodes = [
   'RUN_HELD',
   'NOT_FOUND',
   'DATA_LOST',
+  'TERM_ENDED',
   // changing members
   'NOT_LEADER',
   'CHANGE_PENDING',

@@ -3,7 +3,7 @@
 /** What an application uses. */
 export const RECOMMENDED = `
   RaftNode NodeOptions ReplicaOptions NodeTlsOptions NodeEvents NodeFailure NodeStatus ReadyOptions CloseOptions
-  SnapshotOptions SnapshotResult TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
+  SnapshotOptions SnapshotResult TransferOptions LeaderTask LeaderTaskContext LeaderTaskOptions WaitKey LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
   MapOptions createDashboard Dashboard DashboardOptions KeyvCordwood SessionStore SessionStoreOptions RateLimitStore

@@ -1,5 +1,5 @@
 import { holdingsOf, type Requests } from '../node/api/requests.ts';
-import { checkOptions, having, MAX_TIMER_MS, required } from '../util/check-options.ts';
+import { checkOptions, having, MAX_TIMER_MS, required, wholeNumber } from '../util/check-options.ts';
 import { ClientCore } from './client-core.ts';
 import type { OpenChannel } from './link/channel.ts';
 import { channelTo, closeWithNode } from './link/local-channel.ts';
@@ -8,9 +8,20 @@ import { MachineClient } from './machine-client.ts';
 import type { ClientOptions } from './options.ts';
 
 const LOCAL_NODE = required(having('a node', 'submit', 'query', 'detach', 'onRoom', 'onLeader'));
+/** A stand-in for a node would not enforce the fence. */
+const FENCE_RULES = {
+  node: required(having('a RaftNode if ifTerm is given', 'whileLeader')),
+  ifTerm: wholeNumber(1, Number.MAX_SAFE_INTEGER),
+};
 
 /** Options of `Client.local`. */
-export type LocalClientOptions = Omit<ClientOptions, 'addresses' | 'signal'>;
+export type LocalClientOptions = Omit<ClientOptions, 'addresses' | 'signal'> & {
+  /**
+   * Fences all commands of the client: they are refused with `TERM_ENDED` unless its node leads in this term. So none of them
+   * is applied after a command that a later leader has accepted. `node.whileLeader` supplies the term.
+   */
+  readonly ifTerm?: number | undefined;
+};
 
 type Subclass<Made> = new (options: ClientOptions, openChannel: OpenChannel) => Made;
 
@@ -63,6 +74,8 @@ export class Client extends ClientCore {
     namespace?: string,
   ): Made {
     checkOptions({ node: requests }, { node: LOCAL_NODE });
+    const { ifTerm, ...others } = { ...options };
+    if (ifTerm !== undefined) checkOptions({ node: requests.whole ?? requests, ifTerm }, FENCE_RULES);
     const local = {
       addresses: ['local:1'],
       preferLeader: false,
@@ -70,7 +83,7 @@ export class Client extends ClientCore {
       // another connection to the same node, commands that the node has not read yet would end with an unknown outcome.
       stallMs: MAX_TIMER_MS,
     };
-    const client = new Class({ ...options, ...local }, () => channelTo(requests, namespace));
+    const client = new Class({ ...others, ...local }, () => channelTo(requests, { namespace, ifTerm }));
     client.knowMachine(holdingsOf(requests));
     client.knowLevels(requests.clusterId, requests.levels);
     client.start();

@@ -31,8 +31,10 @@ export type {
   TypedCalls,
   TypedMachine,
   WaitFunctions,
+  WaitKeyFunctions,
   ValueOf,
 } from './defined/machine-types.ts';
+export type { WaitKey } from './defined/wait-keys.ts';
 export type { MachineDefinition } from './defined/whole-state-machine.ts';
 export { ReplicatedState } from './sessions/replicated-state.ts';
 export type { ReplyRun } from './sessions/response-frame.ts';

@@ -27,6 +27,7 @@ export type { PagingStatus } from '../bytes/paging/pager.ts';
 export type { MemoryStatus } from './shortage/memory-guard.ts';
 export type { LatencyCounts } from './loop/latency.ts';
 export type { InvariantCode } from '../core/invariant.ts';
+export type { LeaderTask, LeaderTaskContext, LeaderTaskOptions } from './members/leader-tasks.ts';
 export type { NodeFailure } from './node-failure.ts';
 export type { ActivationOptions, ActivationResult } from './members/activation.ts';
 export type { DiscardResult } from './repair/loss/discard-lost.ts';

@@ -2,7 +2,7 @@ import type { Levels } from '../../protocol/client/client-codec.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { RaftCore } from '../core/raft-core.ts';
-import type { NodeId } from '../core/types.ts';
+import type { NodeId, Term } from '../core/types.ts';
 import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import type { ReloadListener } from '../transport/certificates/certificate-store.ts';
@@ -24,6 +24,7 @@ import { Turn } from './driver/turn.ts';
 import type { Sink } from './loop/replies.ts';
 import type { VacuumOptions, VacuumResult } from './vacuum/cluster-vacuum.ts';
 import type { ActivationOptions, ActivationResult } from './members/activation.ts';
+import { type LeaderTask, type LeaderTaskOptions, LeaderTasks } from './members/leader-tasks.ts';
 import type { LeaderInfo } from './members/leader-watch.ts';
 import type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 import type { MembershipTarget } from './members/membership-plan.ts';
@@ -104,6 +105,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   /** @internal */
   readonly closeHooks: CloseHooks = new CloseHooks();
   readonly #driver: Driver;
+  readonly #leaderTasks: LeaderTasks;
   #warnings: NodeWarnings | null = null;
 
   protected constructor(driver: unknown) {
@@ -124,6 +126,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     driver.leaderWatch.on((leader) => {
       this.emitEvent('leader', leader);
     });
+    this.#leaderTasks = new LeaderTasks(driver.runtime);
+    driver.leadingTerm.on((term) => this.#leaderTasks.follow(term));
     driver.whenFailed((error) => {
       this.emitEvent('failure', error);
     });
@@ -238,6 +242,29 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   onLeader(listener: (leader: LeaderInfo | null) => void): () => void {
     return this.#driver.leaderWatch.on(checkListener(listener));
+  }
+
+  /**
+   * Runs `task` once in each term in which this node leads, including the present one. The task starts when the node has
+   * applied the commands of all earlier leaders, and must end when its signal aborts. If it throws before that, it is
+   * restarted after a growing pause. Returns a function that stops the task permanently.
+   *
+   * A node may learn late that it no longer leads, so send the task's commands through a client with `ifTerm`.
+   *
+   * @example
+   * node.whileLeader(async ({ term, signal }) => {
+   *   await using client = Client.local(node, { ifTerm: term });
+   *   while (!signal.aborted) await assignWork(client, signal);
+   * });
+   */
+  whileLeader(task: LeaderTask, options?: LeaderTaskOptions): () => void {
+    return this.#leaderTasks.add(task, options);
+  }
+
+  /** @internal For a program in another thread: calls `listener` now and at each change of `LeadingTerm.term`. */
+  followLeadingTerm(listener: (term: Term) => void): void {
+    listener(this.#driver.leadingTerm.term);
+    this.#driver.leadingTerm.on(listener);
   }
 
   /**

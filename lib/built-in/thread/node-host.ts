@@ -85,6 +85,7 @@ export function hostNode(port: MessagePort, { blocking, memory }: NodeThreadData
       link.tell('onLeader', node.leader);
       node.onLevels(() => link.tell('onLevels', node.levels));
       node.onLeader((leader) => link.tell('onLeader', leader));
+      node.followLeadingTerm((term) => link.tell('onLeadingTerm', term));
       node.onFailure((failure) => link.tell('onFailure', failure));
       node.addFindings(() => findings);
       void reportEnd();
@@ -100,9 +101,10 @@ export function hostNode(port: MessagePort, { blocking, memory }: NodeThreadData
     noteWork: (phase) => node.closeHooks.note(link, phase),
     setFindings: (given) => void (findings = given),
 
-    openChannel(id, namespace) {
+    openChannel(id, { namespace, ifTerm }) {
       const channel = new LocalChannel(
         namespace === undefined ? node : nodeWithin(node, new Scope({ namespace })),
+        ifTerm,
       );
       channels.set(id, channel);
       channel.open({

@@ -3,13 +3,16 @@ import { MessageChannel, SHARE_ENV, Worker } from 'node:worker_threads';
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
+import type { ChannelScope } from '../../client/link/local-channel.ts';
 import { threadSource } from '../../log/thread/worker-thread.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { lendMemoryShare } from '../../node/shortage/process-memory.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
+import { LeaderTasks } from '../../node/members/leader-tasks.ts';
 import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
+import { systemRuntime } from '../../util/runtime.ts';
 import { warnProcess } from '../../util/warn-once.ts';
 import type { NodeSide, NodeThreadData, ProgramSide, Views } from './sides.ts';
 import { ThreadChannel } from './thread-channel.ts';
@@ -25,6 +28,7 @@ export class NodeThread {
   readonly link: ThreadLink<NodeSide>;
   /** Resolves when the thread is gone, to the error of the node's `close` if there is one. */
   readonly ended: Promise<Error | undefined>;
+  readonly leaderTasks: LeaderTasks = new LeaderTasks(systemRuntime);
   events: NodeThreadEvents | null = null;
   leader: LeaderInfo | null = null;
   levels: Levels | null = null;
@@ -61,6 +65,7 @@ export class NodeThread {
     let closeError: Error | undefined;
     const offered: ProgramSide = {
       onLeader: (leader) => this.#setLeader(leader),
+      onLeadingTerm: (term) => this.leaderTasks.follow(term),
       onLevels: (levels) => void (this.levels = levels),
       onFailure: (failure) => this.#fail(failure),
       onEvent: (name, message) => channel(name).publish(message),
@@ -94,8 +99,8 @@ export class NodeThread {
     return ++this.#lastId;
   }
 
-  openChannel(namespace: string | undefined): Channel {
-    return new ThreadChannel(this.link, this.nextId(), namespace, this.#channels);
+  openChannel(scope: ChannelScope): Channel {
+    return new ThreadChannel(this.link, this.nextId(), scope, this.#channels);
   }
 
   /** Holds up an exiting process, which would end the thread at once, until the node has passed on what it was sent. */
@@ -130,6 +135,7 @@ export class NodeThread {
     );
     if (logger === undefined) warnProcess('CORDWOOD_NODE_ERROR', message);
     else isolated(() => logger.error({ err: failure }, failure.message));
+    this.leaderTasks.follow(0);
     this.#fail(failure);
     this.#setLeader(null);
   }

@@ -10,6 +10,7 @@ import type { ServiceStatus } from '../../node/services/node-service.ts';
 import type { Server } from '../../server/server.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { BlockingWay } from './thread-link.ts';
+import type { ChannelScope } from '../../client/link/local-channel.ts';
 
 /** The node of `cordwood`. */
 export type Node = EngineNode & { merged(): ServiceStatus | null };
@@ -37,7 +38,7 @@ export interface NodeSide {
   noteWork(phase: WorkPhase | undefined): void;
   setFindings(findings: readonly Finding[]): void;
 
-  openChannel(id: number, namespace: string | undefined): void;
+  openChannel(id: number, scope: ChannelScope): void;
   /** Resolves when the node has taken all bytes that were sent before. */
   drainChannel(id: number): Promise<void>;
   closeChannel(id: number): void;
@@ -52,6 +53,7 @@ export interface NodeSide {
 
 export interface ProgramSide {
   onLeader(leader: LeaderInfo | null): void;
+  onLeadingTerm(term: number): void;
   onLevels(levels: Levels | null): void;
   onFailure(failure: NodeFailure): void;
   /** An event of `node:diagnostics_channel`. */

@@ -1,4 +1,5 @@
 import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from '../../client/link/channel.ts';
+import type { ChannelScope } from '../../client/link/local-channel.ts';
 import type { NodeSide } from './sides.ts';
 import type { ThreadLink } from './thread-link.ts';
 
@@ -7,7 +8,7 @@ export class ThreadChannel implements Channel {
   readonly isLocal = true;
   readonly #link: ThreadLink<NodeSide>;
   readonly #id: number;
-  readonly #namespace: string | undefined;
+  readonly #scope: ChannelScope;
   readonly #open: Map<number, ChannelEvents>;
   #queued: Uint8Array[] = [];
   #queuedBytes = 0;
@@ -16,21 +17,16 @@ export class ThreadChannel implements Channel {
   #isAsking = false;
 
   /** @param open has the events of this channel as long as it is open */
-  constructor(
-    link: ThreadLink<NodeSide>,
-    id: number,
-    namespace: string | undefined,
-    open: Map<number, ChannelEvents>,
-  ) {
+  constructor(link: ThreadLink<NodeSide>, id: number, scope: ChannelScope, open: Map<number, ChannelEvents>) {
     this.#link = link;
     this.#id = id;
-    this.#namespace = namespace;
+    this.#scope = scope;
     this.#open = open;
   }
 
   open(events: ChannelEvents): void {
     this.#open.set(this.#id, events);
-    this.#link.tell('openChannel', this.#id, this.#namespace);
+    this.#link.tell('openChannel', this.#id, this.#scope);
     events.onOpen();
   }
 

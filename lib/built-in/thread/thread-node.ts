@@ -3,6 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Channel } from '../../client/link/channel.ts';
 import { OPEN_CHANNEL } from '../../client/link/local-channel.ts';
 import type { Backup, BackupOptions } from '../../node/api/backup.ts';
+import type { LeaderTask, LeaderTaskOptions } from '../../node/members/leader-tasks.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import type { NodeFailure } from '../../node/node-failure.ts';
 import type { CloseOptions, NodeEvents } from '../../node/node.ts';
@@ -61,6 +62,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   onRoom: refused,
   // These are internal, and only used in the node's thread.
   onLevels: null,
+  followLeadingTerm: null,
   queryNow: null,
   core: null,
   replica: null,
@@ -130,6 +132,10 @@ class ThreadNode extends EventSource<NodeEvents> {
     return this.on('leader', (leader) => listener(leader));
   }
 
+  whileLeader(task: LeaderTask, options?: LeaderTaskOptions): () => void {
+    return this.#thread.leaderTasks.add(task, options);
+  }
+
   onFailure(listener: (error: NodeFailure) => void): () => void {
     checkListener(listener);
     const { failure } = this;
@@ -171,8 +177,8 @@ class ThreadNode extends EventSource<NodeEvents> {
     await this.close();
   }
 
-  [OPEN_CHANNEL](namespace: string | undefined): Channel {
-    return this.#thread.openChannel(namespace);
+  [OPEN_CHANNEL](namespace: string | undefined, ifTerm?: number): Channel {
+    return this.#thread.openChannel({ namespace, ifTerm });
   }
 
   [START_SERVER](options: object): ReturnType<typeof startThreadServer> {

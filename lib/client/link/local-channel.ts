@@ -36,10 +36,19 @@ export function readerInto(node: Requests, sink: Sink): RequestReader {
 /** The method with which a node in another thread makes its channels. */
 export const OPEN_CHANNEL: unique symbol = Symbol.for('cordwood.openChannel');
 
-/** Returns a channel to a node of this process. `namespace` is the one that `node` is a view of, if it is. */
-export function channelTo(node: Requests, namespace: string | undefined): Channel {
-  const whole: Requests & { [OPEN_CHANNEL]?(namespace: string | undefined): Channel } = node.whole ?? node;
-  return whole[OPEN_CHANNEL]?.(namespace) ?? new LocalChannel(node);
+/** What limits the requests of a channel. */
+export interface ChannelScope {
+  /** The namespace that the node is a view of, if it is. */
+  readonly namespace?: string | undefined;
+  /** See `LocalClientOptions.ifTerm`. */
+  readonly ifTerm?: number | undefined;
+}
+
+/** Returns a channel to a node of this process. */
+export function channelTo(node: Requests, { namespace, ifTerm }: ChannelScope): Channel {
+  const whole: Requests & { [OPEN_CHANNEL]?(namespace: string | undefined, ifTerm?: number): Channel } =
+    node.whole ?? node;
+  return whole[OPEN_CHANNEL]?.(namespace, ifTerm) ?? new LocalChannel(node, ifTerm);
 }
 
 /** A channel to a node in the same thread. It passes the bytes that a connection would carry. */
@@ -60,10 +69,11 @@ export class LocalChannel implements Channel {
   #deliveryScheduled = false;
   #aboveHighWater = false;
 
-  constructor(requests: Requests) {
+  constructor(requests: Requests, ifTerm?: number) {
     this.#requests = requests;
     this.#sink = {
       out: new ByteWriter(),
+      ifTerm,
       flush: () => {
         this.#deliverSoon();
       },

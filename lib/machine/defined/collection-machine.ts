@@ -7,7 +7,7 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
-import { ATTACH, PREFETCH, LOSS, TIMER_TRACE, type TimerTrace } from '../abilities.ts';
+import { ATTACH, PREFETCH, LOSS, TIMER_TRACE, type TimerTrace, TOPIC_OF } from '../abilities.ts';
 import type { LossHandling } from '../loss-handling.ts';
 import {
   type ApplyMeta,
@@ -34,12 +34,14 @@ import type {
   QueryFunctions,
   ReadonlyCollections,
   WaitFunctions,
+  WaitKeyFunctions,
 } from './machine-types.ts';
 import { writePlain } from './plain-values.ts';
 import { readInput } from './read-input.ts';
 import { isInRanges, type LostRange } from '../../bytes/keyed/discard.ts';
 import { offerChunks } from '../shared/snapshot-chunks.ts';
 import { blame, isBuiltIn, isExhaustion, isLocalFault, noteMistake } from '../faults/callback-faults.ts';
+import { topicOfWaitKey } from './wait-keys.ts';
 
 /** The definition of a machine whose state is collections, for `defineMachine`. */
 export interface CollectionMachineDefinition<
@@ -73,10 +75,16 @@ export interface CollectionMachineDefinition<
   /**
    * Enables long polling, by query name. Each function receives the collections and the query's input, and returns
    * how many milliseconds the query should wait for new data, or 0 to answer immediately. The function is called
-   * again after each change. Only queries at read level `local` wait. When the wait expires, the query is answered
+   * again after each change, unless the query has an entry in `waitKeys`. Only queries at read level `local` wait. When the wait expires, the query is answered
    * from the current state.
    */
   readonly waits?: WaitFunctions<ReadonlyCollections<Types>, Queries> | undefined;
+  /**
+   * Names the entries for which a query waits, by query name: `({ id }) => ({ collection: 'docs', key: id })`. The query's
+   * function in `waits` is then called again only after a write to those entries, so idle queries do not slow down other
+   * commands. A change to any other entry may go unnoticed until the wait expires.
+   */
+  readonly waitKeys?: WaitKeyFunctions<ReadonlyCollections<Types>, Queries> | undefined;
   /**
    * The names of the commands that only remove or modify data, without adding any. The cluster accepts these
    * commands even when disks or memory are nearly full, so that clients can free space. Default: the commands that
@@ -140,12 +148,14 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   protected commandsInForce: Calls | undefined;
   readonly #commands: CommandFunctions<State>;
   readonly #queries: Calls;
+  readonly #waitKeys: NonNullable<CollectionDefinition['waitKeys']>;
   /** The names of the collections, in an order that does not depend on the definition's. */
   readonly #names: readonly string[];
   readonly #isPart: boolean;
   readonly #access: CollectionAccess = {
     mode: 'none',
     effects: null,
+    topics: undefined,
     interned: new Map(),
     onKey: null,
     atCommit: undefined,
@@ -185,6 +195,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     ];
     this.#commands = commands;
     this.#queries = queries;
+    this.#waitKeys = definition.waitKeys ?? {};
     this.#names = Object.keys(definition.collections).sort();
     this.#isPart = op !== undefined;
     this.#use(this.#names.map(() => this.#store.map()));
@@ -255,7 +266,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** @internal */
   override [ATTACH](context: MachineContext, prefix: string): void {
     super[ATTACH](context, prefix);
-    const { effects } = context;
+    const { effects, topics } = context;
+    if (Object.keys(this.#waitKeys).length > 0) this.#access.topics = topics;
     if (effects === null || this.isStable) return;
     this.#access.effects = effects;
     for (const name of this.#names) this.#access.interned.set(name, effects.intern(prefix + name));
@@ -331,6 +343,23 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     } finally {
       this.#access.mode = 'none';
       this.#access.onKey = null;
+    }
+  }
+
+  /** @internal */
+  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
+    const { topics } = this.#access;
+    if (topics === undefined) return null;
+    let callback = 'waitKeys';
+    try {
+      const [name, input] = this.#callIn(bytes, start, end);
+      if (typeof name !== 'string' || !Object.hasOwn(this.#waitKeys, name)) return null;
+      callback = `waitKeys.${name}`;
+      return topicOfWaitKey(synchronous('a wait key', this.#waitKeys[name]!(input)), this.#names, topics);
+    } catch (error) {
+      // Without a topic, the query is checked after each entry, which is slower but misses nothing.
+      noteMistake(this, callback, error);
+      return null;
     }
   }
 

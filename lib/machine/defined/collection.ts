@@ -14,6 +14,8 @@ import { CommandError } from './command-error.ts';
 import { CommandFacts } from './command-facts.ts';
 import type { Prefetchable } from './key-templates.ts';
 import { readPlain, writePlain } from './plain-values.ts';
+import type { Topics } from '../topics.ts';
+import { touchWaitKey } from './wait-keys.ts';
 
 /** The entries to visit. All limits are optional, and an entry must satisfy all that are given. */
 export interface EntryRange {
@@ -107,6 +109,8 @@ export interface CollectionAccess {
   atCommit?: (() => void) | null | undefined;
   /** Is told of each write, so that replicas can compare them. */
   effects: Effects | null;
+  /** Is told of each write if the machine has `waitKeys`. */
+  topics?: Topics | undefined;
   /** The numbers that `effects` has for the names of the collections. */
   readonly interned: Map<string, number>;
   /** Is told of each key that is looked up or changed, see `KeyTemplates`. */
@@ -217,6 +221,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     const keyEnd = this.#useKey(key);
     if (!this.#map.delete(keyBytes, 0, keyEnd)) return false;
     this.#access.effects?.write(this.#interned, this.#seed, keyBytes, keyEnd, 0);
+    if (this.#access.topics !== undefined) touchWaitKey(this.#access.topics, this.#seed, keyBytes, keyEnd);
     return true;
   }
 
@@ -291,7 +296,8 @@ export class KeyedCollection implements ByteCollection<unknown> {
   /** Sets the key in `keyBytes` to the value that `out` has from `start` on. */
   #store(keyEnd: number, { buffer, position }: ByteWriter, start: number): void {
     this.#map.set(keyBytes, 0, keyEnd, buffer, start, position);
-    const { effects } = this.#access;
+    const { effects, topics } = this.#access;
+    if (topics !== undefined) touchWaitKey(topics, this.#seed, keyBytes, keyEnd);
     effects?.write(this.#interned, this.#seed, keyBytes, keyEnd, effects.checksumOf(buffer, start, position));
   }
 

@@ -102,7 +102,7 @@ export function defineMachine(definition: unknown): StateMachine {
 /** @internal */
 export function checkCollectionDefinition(given: CollectionDefinition): void {
   const { name, version = 1, oldestVersion, collections, commands } = given;
-  const { queries = {}, waits = {}, makesRoom = [] } = given;
+  const { queries = {}, waits = {}, waitKeys = {}, makesRoom = [] } = given;
   const fault = faultOfName({ name, version, oldestVersion });
   if (fault !== null) throw invalid(fault);
   if (!isPlainObject(collections)) throw invalid('Give collections as { name: collection() }.');
@@ -121,6 +121,12 @@ export function checkCollectionDefinition(given: CollectionDefinition): void {
   for (const [query, waitMs] of Object.entries(waits)) {
     if (!Object.hasOwn(queries, query)) throw invalid(`waits: there is no query ${JSON.stringify(query)}.`);
     assertSynchronous(query, waitMs);
+  }
+  if (!isPlainObject(waitKeys)) throw invalid('Give waitKeys as { query: function }.');
+  for (const [query, keyOf] of Object.entries(waitKeys)) {
+    if (!Object.hasOwn(waits, query))
+      throw invalid(`waitKeys: ${JSON.stringify(query)} has no function in waits.`);
+    assertSynchronous(query, keyOf);
   }
   assertTimers(given);
 }

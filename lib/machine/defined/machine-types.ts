@@ -1,5 +1,6 @@
 import type { ApplyMeta, ChangeMeta, StateMachine } from '../state-machine.ts';
 import type { Collection, ReadonlyCollection } from './collection.ts';
+import type { WaitKey } from './wait-keys.ts';
 
 /* Types of machines with collections. They include the input and result types of commands, for use by clients. */
 
@@ -58,6 +59,11 @@ export type QueryFunctions<State> = Readonly<
  */
 export type WaitFunctions<State, Queries extends QueryFunctions<State>> = {
   readonly [Name in keyof Queries]?: (state: State, input: Parameters<Queries[Name]>[1]) => number;
+};
+
+/** Functions that name the entries for which a query waits, by query name. See `CollectionMachineDefinition.waitKeys`. */
+export type WaitKeyFunctions<State, Queries extends QueryFunctions<State>> = {
+  readonly [Name in keyof Queries]?: (input: Parameters<Queries[Name]>[1]) => WaitKey<keyof State & string>;
 };
 
 /** A machine whose commands and queries have names and types, which `Client.for` uses. */

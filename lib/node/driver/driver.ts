@@ -47,6 +47,7 @@ import { Activation } from '../members/activation.ts';
 import { HandOver } from '../members/hand-over.ts';
 import { LevelWatch } from '../members/level-watch.ts';
 import { LeaderWatch } from '../members/leader-watch.ts';
+import { LeadingTerm } from '../members/leading-term.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
 import { failureOf, type NodeFailure } from '../node-failure.ts';
@@ -247,6 +248,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   // Leaders and members.
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);
+  readonly leadingTerm: LeadingTerm = new LeadingTerm(this);
   readonly levelWatch: LevelWatch = new LevelWatch(this);
   readonly leadership: Leadership = new Leadership(this);
   readonly membership: Membership = new Membership(this);

@@ -36,6 +36,7 @@ export const STORAGE_TURNS: readonly string[] = [
 /** The `turn` hooks that run next, before the node expires requests and releases memory. */
 export const GUARD_TURNS: readonly string[] = [
   'roleWatcher',
+  'leadingTerm',
   'levelWatch',
   'logRepair',
   'endPoll',

@@ -31,6 +31,8 @@ export interface Sink {
   readonly forwarded?: boolean;
   /** @internal The id of that node. */
   readonly peer?: number;
+  /** @internal If set, its commands enter the log only through this node, while it leads in this term. */
+  readonly ifTerm?: number | undefined;
   /** @internal Told when a query begins to wait for a change (1), and when that ends (−1), unless the sink is detached. */
   countWaiting?(more: number): void;
   /** Told of a run whose requests may be answered in different turns: some are refused at once, or it spans several entries. */

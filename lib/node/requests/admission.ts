@@ -128,12 +128,33 @@ export class Admission {
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
     // filled up in the meantime, they are treated as if they had arrived a moment earlier.
     if (this.#rivals.isActive) this.#rivals.sort(bytes, start, end, sink);
-    else if (this.#openAfterTurn === loop.turns && core.role === 'leader')
+    else if (this.#openAfterTurn === loop.turns && core.role === 'leader' && sink.ifTerm === undefined)
       pipeline.batcher.add(bytes, start, end, sink);
     else this.#route(bytes, start, end, sink);
   }
 
+  /**
+   * Enforces the fence of a sink. The log needs no record of it: an entry of a term precedes all entries of later terms, or is
+   * never committed. Commands that are still waiting for an entry when the term ends come here again (`Pipeline.reroute`).
+   */
   #route(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    const { core, loop, replies } = this.#deps;
+    const { ifTerm } = sink;
+    if (ifTerm === undefined || loop.stopped || (core.role === 'leader' && core.term === ifTerm)) {
+      this.#dispatch(bytes, start, end, sink);
+      return;
+    }
+    const message = `this node does not lead in term ${ifTerm}, so the command was refused: end the task of that term`;
+    for (let at = start, next: number; at < end; at = next) {
+      next = at + 4 + readU32(bytes, at);
+      const isCommand = bytes[at + 4] === Kind.command || bytes[at + 4] === Kind.keyedCommand;
+      // The client must still be able to open and close its session.
+      if (isCommand) replies.refuseRun(bytes, at, next, sink, Status.refused, message, 'TERM_ENDED');
+      else this.#dispatch(bytes, at, next, sink);
+    }
+  }
+
+  #dispatch(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, holds, loop, forwarder, quiescence, replies } = this.#deps;
     // Earlier writes that are still held go first.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();

@@ -272,7 +272,7 @@ export class RulesPart extends CollectionPart {
   }
 
   /** @internal It is the name of the queue. */
-  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
+  override [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     const name = this.#idle.topics === null ? null : queueIn(bytes, start, end);
     return name === null ? null : topicOfQueue(name);
   }
