@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { CommandError } from '../../lib/machine/defined/command-error.ts';
+import { CommandError } from '../../lib/machine/faults/command-error.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { faultErrors } from '../../lib/testing/expected-errors.ts';

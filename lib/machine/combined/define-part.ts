@@ -5,7 +5,7 @@ import {
   CollectionMachine,
   type CollectionMachineDefinition,
 } from '../defined/collection-machine.ts';
-import { CommandError } from '../defined/command-error.ts';
+import { CommandError } from '../faults/command-error.ts';
 import { checkCollectionDefinition, invalid } from '../defined/define-machine.ts';
 import type {
   Collections,

@@ -22,7 +22,7 @@ import {
   type TickMeta,
 } from '../state-machine.ts';
 import { type CollectionAccess, KeyedCollection } from './collection.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../faults/command-error.ts';
 import { DefinedMachine, synchronous } from './defined-machine.ts';
 import { KeyTemplates } from './key-templates.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';

@@ -10,7 +10,7 @@ import { headerBytes, mapLength, msgpackEnd } from '../../bytes/msgpack-in-place
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { copyWords } from '../../bytes/short-copy.ts';
 import type { Effects } from '../effects.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../faults/command-error.ts';
 import { CommandFacts } from './command-facts.ts';
 import type { Prefetchable } from './key-templates.ts';
 import { readPlain, writePlain } from './plain-values.ts';

@@ -4,7 +4,7 @@ import { Limits } from '../../../protocol/constants.ts';
 import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../faults/command-error.ts';
 import { isDate, isPlainObject, timeOf } from '../../../protocol/msgpack/encodable.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { readPlain } from './plain-values.ts';

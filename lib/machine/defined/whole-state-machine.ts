@@ -6,7 +6,7 @@ import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import type { ApplyMeta, MachineVersion, SnapshotView, StateMachine, TickMeta } from '../state-machine.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../faults/command-error.ts';
 import { DefinedMachine, synchronous } from './defined-machine.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import type { CommandMeta } from './machine-types.ts';

@@ -2,7 +2,7 @@ import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import { InvariantError } from '../../core/invariant.ts';
 import { LOSS, NESTED, PACE } from '../abilities.ts';
-import { CommandError } from '../defined/command-error.ts';
+import { CommandError } from './command-error.ts';
 import { type Askable, CONTENTS } from '../router.ts';
 import { thrownText } from '../state-machine.ts';
 
@@ -110,6 +110,11 @@ export function blame(thrown: unknown, origin: Blame): unknown {
 
 export function blameOf(error: unknown): Blame | undefined {
   return BLAMES.get(error as object);
+}
+
+/** Converts a time as a comparison would, because a `StateMachine` in JavaScript may return a `Date` or a numeric string. */
+export function timeOf(given: unknown): number {
+  return Number(given);
 }
 
 /** Reads a size that a machine reports. If the getter fails, the size counts as not reported. */

@@ -4,7 +4,7 @@ import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { PACE } from '../abilities.ts';
 import type { Askable } from '../router.ts';
 import type { Calendar } from '../state-machine.ts';
-import { isBuiltIn, noteThrown } from './callback-faults.ts';
+import { isBuiltIn, noteThrown, timeOf } from './callback-faults.ts';
 import { TimerBackoff } from './timer-backoff.ts';
 
 /** Returns the calendar of a machine as the engine is to consult it. A combined machine guards those of its members. */
@@ -35,8 +35,8 @@ class GuardedCalendar implements Calendar {
   get nextMs(): number {
     if (this.#last !== null) return this.#last.wallMs + this.#backoff.pauseMs;
     return this.#ask('nextMs', Infinity, ({ nextMs }) => {
-      if (Number.isNaN(Number(nextMs))) throw new TypeError(`nextMs must be a time, not ${String(nextMs)}`);
-      return Number(nextMs);
+      if (Number.isNaN(timeOf(nextMs))) throw new TypeError(`nextMs must be a time, not ${String(nextMs)}`);
+      return timeOf(nextMs);
     });
   }
 
@@ -74,10 +74,10 @@ class GuardedCalendar implements Calendar {
   }
 }
 
-function checked(commands: readonly Uint8Array[]): readonly Uint8Array[] {
-  const fits = (command: unknown): boolean =>
+function checked(commands: unknown): readonly Uint8Array[] {
+  const fits = (command: unknown): command is Uint8Array =>
     types.isUint8Array(command) && command.length <= Limits.maxFrameBytes;
-  if (Array.isArray(commands as unknown) && commands.every(fits)) return commands;
+  if (Array.isArray(commands) && commands.every(fits)) return commands;
   if (types.isPromise(commands)) commands.catch(() => undefined);
   throw new TypeError(
     `commandsAt must return an array of Uint8Arrays of at most ${Limits.maxFrameBytes} bytes`,

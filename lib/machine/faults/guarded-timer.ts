@@ -11,6 +11,7 @@ import {
   noteFault,
   noteThrown,
   sizeOf,
+  timeOf,
 } from './callback-faults.ts';
 import { TimerBackoff } from './timer-backoff.ts';
 
@@ -73,7 +74,7 @@ class GuardedTimer implements Timer {
     try {
       const dueMs = machine.dueMs?.() ?? null;
       // Earlier releases passed NaN from a `StateMachine` on to their comparisons, and old logs must replay as they did.
-      if (Number.isNaN(Number(dueMs))) this.#refuse(dueMs);
+      if (Number.isNaN(timeOf(dueMs))) this.#refuse(dueMs);
       else if (this.#hasBadDue) {
         this.#hasBadDue = false;
         clearFault(machine, 'dueMs');
@@ -88,7 +89,7 @@ class GuardedTimer implements Timer {
   }
 
   pace(given: number | null): number | null {
-    const dueMs = Number(given ?? NaN);
+    const dueMs = timeOf(given ?? NaN);
     const last = this.#last;
     if (last !== null && dueMs <= last.timeMs && !this.#hasProgressed(last, dueMs)) {
       if (!last.isCounted) this.#backoff.repeat(last.isFutile);
@@ -105,7 +106,7 @@ class GuardedTimer implements Timer {
 
   tick(meta: TickMeta, given: number | null): void {
     const machine = this.#machine;
-    const dueMs = Number(given ?? NaN);
+    const dueMs = timeOf(given ?? NaN);
     const { timeMs } = meta;
     const storedBytes = sizeOf(machine, 'storedBytes') ?? 0;
     const firstKey = this.#trace?.firstKey;

@@ -118,7 +118,7 @@ function tagged(asks: boolean, features = ['tags']): StateMachine {
   return {
     ...{ name: 'notes', version: 1, keeps: [], features },
     ...(asks && { featureOf: (...request) => (decodeValue(...request) === 'tag' ? 'tags' : null) }),
-    activate: () => void activations++,
+    activate: () => void (activations += 1),
     apply: (_bytes, _start, _end, out) => (writeValue(out, activations), Status.ok),
     query: () => Status.badCommand,
     snapshot: () => ({ chunks: () => [Uint8Array.of(activations)], release: () => undefined }) as never,

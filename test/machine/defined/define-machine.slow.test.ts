@@ -1,6 +1,6 @@
 import { encode, ExtData } from '@msgpack/msgpack';
 import t from '../../support/tap.ts';
-import { CommandError } from '../../../lib/machine/defined/command-error.ts';
+import { CommandError } from '../../../lib/machine/faults/command-error.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import type { MachineDefinition } from '../../../lib/machine/defined/whole-state-machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';

@@ -143,7 +143,7 @@ function stateOf(machine: StateMachine, ...features: string[]): ReplicatedState 
 
 t.test('NaN from a StateMachine still calls tick with each entry, as old logs require', async (t) => {
   let ticks = 0;
-  const state = stateOf(wrapMachine(loans(), { dueMs: () => NaN, tick: () => void ticks++ }));
+  const state = stateOf(wrapMachine(loans(), { dueMs: () => NaN, tick: () => void (ticks += 1) }));
   for (const index of [2, 3]) state.applyEmpty({ index, timeMs: 1000 });
   t.strictSame([ticks, state.revision, state.dueMs], [2, 2, null]);
 });

@@ -53,7 +53,10 @@ t.test('a task runs once in each term that its node leads, when the log is appli
 function submitFenced(node: Pick<RaftNode, 'submit'>, ifTerm: number | undefined, value: string): number[] {
   const [frame, out, statuses] = [new ByteWriter(), new ByteWriter(), [] as number[]];
   encodeCommand(frame, 1, 0, 0, 0, encodeValue([StackOp.push, 'log', value]));
-  const flush = (): void => void (statuses.push(frameFlags(out.buffer, 0)), out.clear());
+  const flush = (): void => {
+    statuses.push(frameFlags(out.buffer, 0));
+    out.clear();
+  };
   node.submit(frame.buffer, 0, frame.position, { out, flush, ifTerm });
   return statuses;
 }

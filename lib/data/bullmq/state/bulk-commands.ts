@@ -1,4 +1,4 @@
-import { CommandError } from '../../../machine/defined/command-error.ts';
+import { CommandError } from '../../../machine/faults/command-error.ts';
 import { addNextPiece, checkedPiece, FlowPhase, piecePrefix, STAGING_MS } from './adding.ts';
 import {
   type Batched,

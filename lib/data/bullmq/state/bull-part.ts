@@ -29,7 +29,7 @@ import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
 import { unlessLost, UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
-import { CommandError } from '../../../machine/defined/command-error.ts';
+import { CommandError } from '../../../machine/faults/command-error.ts';
 import { callsIn, mayTake, readAhead, readCertain } from './damage/forecast.ts';
 import { nameOfPlace } from './damage/lost-places.ts';
 import { mend } from './damage/mending.ts';

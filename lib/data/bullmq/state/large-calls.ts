@@ -1,4 +1,4 @@
-import { CommandError } from '../../../machine/defined/command-error.ts';
+import { CommandError } from '../../../machine/faults/command-error.ts';
 import { readInput } from '../../../machine/defined/read-input.ts';
 import { FlowPhase, piecePrefix, STAGING_MS } from './adding.ts';
 import { importChildren, importJobs, importLogs, importScheduler, stageFlow } from './bulk-commands.ts';

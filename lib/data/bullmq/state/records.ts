@@ -1,4 +1,4 @@
-import { CommandError } from '../../../machine/defined/command-error.ts';
+import { CommandError } from '../../../machine/faults/command-error.ts';
 import { type JobDetails, List, MAX_JOB_KEY_BYTES, type QueueEvent } from './calls.ts';
 
 /* Queues and jobs while a command works on them, and the rows in which they are stored. */
