@@ -1,79 +1,42 @@
 // A replicated SQLite database. It needs node:sqlite: Node.js 22.13 or later.
-import {
-  accessSync,
-  constants,
-  copyFileSync,
-  createReadStream,
-  mkdirSync,
-  renameSync,
-  rmSync,
-} from 'node:fs';
-import { writeFile } from 'node:fs/promises';
-import path from 'node:path';
+import fs from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
-import { Status } from 'cordwood';
-import { decodeValue, writeValue } from 'cordwood/protocol';
+import { crc32 } from 'node:zlib';
+import { CommandError, Status } from 'cordwood';
+import { decodeValue, encodeValue, writeValue } from 'cordwood/protocol';
 
-// ERROR (such as malformed JSON or a repeated migration), TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on the
-// command and the data, provided that every replica's SQLite supports the statements.
-const REJECTIONS = [1, 18, 19, 20, 25];
-const BUSY = 5;
-const READONLY = 8;
-const isParameter = (value) =>
-  value === null ||
-  (typeof value === 'bigint' && value === BigInt.asIntN(64, value)) ||
-  value instanceof Uint8Array ||
-  ['string', 'number'].includes(typeof value);
+const REJECTIONS = [1, 18, 19, 20, 25]; // ERROR, TOOBIG, CONSTRAINT, MISMATCH and RANGE
+const [BUSY, READONLY] = [5, 8];
+const STATEMENT = /^\s*(SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|CREATE|ALTER|DROP)\b/i;
+// Each date function reads the clock or the time zone if an argument says so, even one from a client.
+const NONDETERMINISTIC = 'random randomblob date time datetime julianday unixepoch strftime timediff';
+const TABLES = `SELECT format('"%w"', t.name) AS id, group_concat(format('new."%w"', c.name)) AS columns FROM
+  pragma_table_list t, pragma_table_info(t.name) c WHERE t.type = 'table' AND t.name NOT GLOB 'sqlite_*' GROUP BY 1`;
 
-/**
- * Clients send `[name, ...parameters]` to execute a statement of `commands` or `queries`. Commands must be deterministic:
- * pass times and random values as parameters. Each command is one statement and one transaction. `workDir` must be on a
- * local disk, outside `dataDir`.
- *
- * Never change `schema` or `commands` after the first deployment. Add later commands to `upgrades`, in one named group per
- * release. The cluster activates a group on its first use, provided that every replica has it.
- */
+/** Clients send `[name, ...parameters]`. After the first deployment, change only `queries`, or add to `upgrades`. */
 export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {} }) {
-  const work = claimEmptyDirectory(workDir);
-  const file = path.join(work.directory, 'state.db');
+  for (const sql of [commands, queries, ...Object.values(upgrades)].flatMap(Object.values).flat())
+    if (!STATEMENT.test(sql)) refuse(`The machine manages pragmas and transactions. Remove: ${sql}`);
+  const work = claimEmptyFile(workDir);
   const features = Object.keys(upgrades);
-  let activeFeatures = [];
-  let snapshots = 0;
-  withConnection(file, (db) => db.exec(schema));
+  let [active, snapshots] = [[], 0];
+  connect(work.file, 0, (db) => db.exec(schema));
 
-  // Until a group is active, its commands are rejected exactly as they are by a replica that does not have it.
-  const activeCommands = () =>
-    Object.assign(
-      {},
-      commands,
-      ...features.filter((name) => activeFeatures.includes(name)).map((name) => upgrades[name]),
-    );
-
-  const executor = (isQuery) => (bytes, start, end, out) => {
-    const statements = isQuery ? queries : activeCommands();
+  const executor = (isQuery) => (bytes, start, end, out, meta) => {
     const reply = (status, value) => (writeValue(out, value), status);
-    const [name, ...parameters] = decodeList(bytes, start, end);
-    if (typeof name !== 'string' || typeof statements[name] !== 'string' || !parameters.every(isParameter))
-      return reply(Status.badCommand, 'Send the name of a statement, followed by its parameters.');
-    accessSync(file); // Stops the node if the file was deleted, because SQLite would create an empty one.
+    const [name, ...parameters] = decodeRequest(bytes, start, end);
+    // Until a group is active, its commands are rejected exactly as they are by a replica that does not have it.
+    const groups = isQuery ? [queries] : [commands, ...active.map((group) => upgrades[group] ?? {})];
+    const sql = groups.findLast((group) => Object.hasOwn(group, name))?.[name];
+    if (sql === undefined) return reply(Status.badCommand, 'Send a statement name and its parameters.');
+    fs.accessSync(work.file); // Stops the node if the file was deleted, because SQLite would create an empty one.
     try {
-      return withConnection(file, (db) => {
-        if (isQuery) db.exec('PRAGMA query_only = ON'); // A query runs on only one replica.
-        const statement = db.prepare(statements[name]);
-        if (statement.sourceSQL.trim() !== statements[name].trim())
-          return reply(Status.badCommand, 'Define one SQL statement, with no text after its semicolon.');
-        statement.setReadBigInts(true); // Otherwise an integer above 2^53 throws.
-        db.exec('BEGIN'); // After an error, closing rolls back even the rows that RAISE(FAIL) would keep.
-        const rows = statement.all(...parameters.map(toSql));
-        db.exec('COMMIT');
-        return reply(Status.ok, rows);
-      });
+      const use = (db) => (isQuery ? run(db, sql, parameters) : transact(db, name + sql, sql, parameters));
+      return reply(Status.ok, connect(work.file, isQuery ? null : meta.timeMs, use));
     } catch (error) {
-      if (isQuery && error.errcode === READONLY) return reply(Status.badCommand, 'A query cannot write.');
-      if (error.code === 'ERR_INVALID_STATE')
-        return reply(Status.badCommand, 'The statement contains no SQL.');
+      if (CommandError.is(error)) return reply(Status.badCommand, error.message);
       // Any other error, such as a full disk, may affect only this replica. Throwing stops it before it diverges.
-      if (!REJECTIONS.includes(error.errcode & 0xff)) throw error;
+      if (!REJECTIONS.includes(error.errcode & 0xff) && !(isQuery && error.errcode === READONLY)) throw error;
       // The reply is replicated, and SQLite's messages can differ between versions.
       return reply(Status.badCommand, `SQLite rejected the statement with code ${error.errcode}.`);
     }
@@ -86,71 +49,107 @@ export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {
     apply: executor(false),
     query: executor(true),
     features,
-    featureOf(bytes, start, end) {
-      const [name] = decodeList(bytes, start, end);
-      return features.findLast((feature) => Object.keys(upgrades[feature]).includes(name)) ?? null;
-    },
-    activate: (feature) => void activeFeatures.push(feature),
-    restoreFeatures: (restored) => void (activeFeatures = [...restored]),
+    featureOf: (...request) =>
+      features.findLast((group) => Object.hasOwn(upgrades[group], decodeRequest(...request)[0])) ?? null,
+    activate: (feature) => void active.push(feature),
+    restoreFeatures: (restored) => void (active = [...restored]),
     snapshot() {
-      // Copy the database before the next command changes it. Reading the copy does not block the node.
-      const copy = path.join(work.directory, `snapshot-${++snapshots}.db`);
-      copyFileSync(file, copy, constants.COPYFILE_FICLONE);
-      return { chunks: () => createReadStream(copy), release: () => rmSync(copy, { force: true }) };
+      const copy = `${work.file}.${++snapshots}`; // The node reads the copy while commands change the database.
+      fs.copyFileSync(work.file, copy, fs.constants.COPYFILE_FICLONE);
+      return { chunks: () => fs.createReadStream(copy), release: () => fs.rmSync(copy, { force: true }) };
     },
     async restore(chunks) {
-      await writeFile(`${file}.new`, chunks);
-      renameSync(`${file}.new`, file);
+      await fs.promises.writeFile(`${work.file}.new`, chunks);
+      fs.renameSync(`${work.file}.new`, work.file);
     },
   };
 }
 
-/** Locks a subdirectory that no other machine uses. The lock is held for as long as the result is referenced. */
-function claimEmptyDirectory(workDir) {
-  mkdirSync(workDir, { recursive: true });
-  for (let number = 1; ; number++) {
-    const directory = path.resolve(workDir, `sqlite-working-copy-${number}`);
-    const lock = new DatabaseSync(`${directory}.lock`);
-    try {
-      lock.exec('BEGIN EXCLUSIVE');
-    } catch (error) {
-      lock.close();
-      if (error.errcode === BUSY) continue;
-      throw error;
-    }
-    // The database must start empty. The node restores its snapshot and replays its log at every start, so a file
-    // from the previous run would receive those commands twice.
-    rmSync(directory, { recursive: true, force: true });
-    mkdirSync(directory);
-    return { directory, lock };
+/** Nodes compare their replies, so the checksum reveals a replica that has written different rows. */
+function transact(db, key, sql, parameters) {
+  const result = { rows: [], checksum: 0 };
+  const note = (...row) => (result.checksum = (result.checksum + crc32(encodeValue(row))) >>> 0);
+  db.function('note', { varargs: true, useBigIntArguments: true }, note);
+  if (Array.isArray(sql) || /^\s*(CREATE|ALTER|DROP)/i.test(sql)) {
+    // With foreign keys on, rebuilding a table would delete the rows that refer to it. They are checked afterwards.
+    db.exec('PRAGMA foreign_keys = OFF; BEGIN; CREATE TABLE IF NOT EXISTS _migrations (key TEXT UNIQUE)');
+    if (db.prepare('INSERT OR IGNORE INTO _migrations VALUES (?)').run(key).changes === 0) return result;
+    for (const step of [sql].flat()) run(db, step, parameters);
+    if (db.prepare('PRAGMA foreign_key_check').get()) refuse('The migration would violate a foreign key.');
+    for (const { id, columns } of db.prepare(TABLES).all()) db.exec(`SELECT note(${columns}) FROM ${id} new`);
+  } else {
+    db.exec('BEGIN');
+    for (const [i, { id, columns }] of db.prepare(TABLES).all().entries())
+      for (const [event, row] of [
+        ['INSERT', columns],
+        ['UPDATE', columns],
+        ['DELETE', columns.replaceAll('new."', 'old."')],
+      ])
+        db.exec(`CREATE TEMP TRIGGER ${event}${i} AFTER ${event} ON ${id} BEGIN SELECT note(${row}); END`);
+    result.rows = run(db, sql, parameters);
   }
+  db.exec('COMMIT'); // After an error, closing the connection rolls back.
+  return result;
 }
 
-/**
- * A snapshot contains only the file, so the state of a connection must not outlive a command: open transactions,
- * temporary tables, pragmas and `last_insert_rowid()` would differ on a replica that has restarted.
- */
-function withConnection(file, use) {
-  const db = new DatabaseSync(file);
+function run(db, sql, parameters) {
+  const statement = db.prepare(sql);
+  if (statement.sourceSQL.trim() !== sql.trim()) refuse('Define one SQL statement in each string.');
+  statement.setReadBigInts(true); // Otherwise an integer above 2^53 throws.
+  // node:sqlite binds every number as a REAL, which a TEXT column would store as '1.0'.
+  return statement.all(...parameters.map((value) => (Number.isSafeInteger(value) ? BigInt(value) : value)));
+}
+
+/** A snapshot contains only the file, so no connection outlives a request. `timeMs` is null for a query. */
+function connect(file, timeMs, use) {
+  const db = new DatabaseSync(file, { readOnly: timeMs === null });
   try {
+    if (timeMs === null) return use(db);
     db.exec('PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY'); // The Raft log provides durability.
+    const [date, time] = new Date(timeMs).toISOString().split(/[T.]/);
+    for (const [name, value] of Object.entries({ date, time, timestamp: `${date} ${time}` }))
+      db.function(`current_${name}`, () => value);
+    for (const name of NONDETERMINISTIC.split(' '))
+      db.function(name, { varargs: true }, () => refuse(`Replace ${name}() with a parameter.`));
     return use(db);
   } finally {
     db.close();
   }
 }
 
-/** node:sqlite binds every number as a REAL, which a TEXT column would store as '1.0'. */
-function toSql(value) {
-  return Number.isSafeInteger(value) ? BigInt(value) : value;
+/** Claims a file that no other machine uses, for as long as the result is referenced. */
+function claimEmptyFile(workDir, number = 1) {
+  fs.mkdirSync(workDir, { recursive: true });
+  const directory = `${fs.realpathSync(workDir)}/sqlite-working-copy-${number}`;
+  const lock = new DatabaseSync(`${directory}.lock`);
+  try {
+    lock.exec('BEGIN EXCLUSIVE');
+  } catch (error) {
+    lock.close();
+    if (error.errcode !== BUSY) throw error;
+    return claimEmptyFile(workDir, number + 1);
+  }
+  // The node replays its log at every start, so the previous run's file would receive those commands twice.
+  fs.rmSync(directory, { recursive: true, force: true });
+  fs.mkdirSync(directory);
+  return { file: `${directory}/state.db`, lock };
 }
 
 /** Malformed input must not make `apply` throw, because that would stop every node. */
-function decodeList(bytes, start, end) {
+function decodeRequest(bytes, start, end) {
+  const isValue = (value) =>
+    value instanceof Uint8Array ||
+    (typeof value === 'bigint'
+      ? value === BigInt.asIntN(64, value)
+      : value === null || ['string', 'number'].includes(typeof value));
   try {
-    const value = decodeValue(bytes, start, end);
-    return Array.isArray(value) ? value : [];
+    const request = decodeValue(bytes, start, end);
+    return request.every(isValue) ? request : [];
   } catch {
     return [];
   }
+}
+
+function refuse(message) {
+  throw new CommandError(message);
 }

@@ -58,7 +58,7 @@ const singleReplica = `${example.slice(0, example.indexOf('const dataDir'))}
   }
   const close = () => client.close().then(() => node.close());
   const print = (call) => call.then(JSON.stringify, (error) => error.code).then(console.log);
-  const send = (...command) => print(client.send(command, { timeoutMs: 60_000 }));
+  const send = (...command) => print(client.send(command, { timeoutMs: 60_000 }).then(({ rows }) => rows));
   const ask = (...query) => print(client.ask(query, { timeoutMs: 60_000 }));`;
 
 t.test('a second machine in the same workDir does not affect the first', { skip }, async (t) => {
@@ -72,33 +72,122 @@ t.test('a second machine in the same workDir does not affect the first', { skip 
 t.test('statements leave no state that the log and the snapshot lack', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
-    sql.commands.begin = 'BEGIN';
     sql.commands.two = 'SELECT 1; DELETE FROM notes';
     sql.commands.last = ' SELECT last_insert_rowid() AS last; ';
     sql.queries.clear = 'DELETE FROM notes';
-    await open(); await send('begin'); await send('add', 'a'); await send('two'); await ask('clear');
+    await open(); await send('add', 'a'); await send('two'); await ask('clear');
     await send('last'); await close();
     await open(); await send('last'); await ask('count'); await close();`);
   const [refused, last] = ['BAD_COMMAND', '[{"last":0}]'];
-  t.strictSame(output, [refused, '[{"id":1}]', refused, refused, last, last, '[{"notes":1}]']);
+  t.strictSame(output, ['[{"id":1}]', refused, refused, last, last, '[{"notes":1}]']);
 });
 
 t.test('a rejected statement changes nothing and stops no replica', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     sql.commands.partial = "INSERT OR FAIL INTO notes (text) VALUES ('a'), (NULL)";
-    sql.commands.empty = '-- Nothing to migrate.';
-    sql.commands.missing = undefined;
-    await open(); await send('partial'); await send('empty'); await send('missing'); await send('add', 2n ** 63n);
+    await open(); await send('partial'); await send('toString'); await send('add', {}); await send('add', 2n ** 63n);
     await send('add', 2n ** 63n - 1n); await close();`);
   t.strictSame(output, [...Array<string>(4).fill('BAD_COMMAND'), '[{"id":1}]']);
+});
+
+t.test('a statement that the machine cannot honour is refused at the start', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    for (const step of ['PRAGMA foreign_keys = OFF', 'BEGIN', '-- Nothing to migrate.', undefined]) {
+      sql.upgrades = { second: { migrate: [step] } };
+      try { machine(); } catch (error) { console.log(error.message.endsWith('Remove: ' + step)); }
+    }`);
+  t.strictSame(output, Array<string>(4).fill('true'));
+});
+
+t.test('a migration keeps child rows, and runs completely, once or not at all', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    sql.schema += '; CREATE TABLE links (note REFERENCES notes ON DELETE CASCADE)';
+    Object.assign(sql.commands, { link: 'INSERT INTO links VALUES (?)', clear: 'DELETE FROM notes' });
+    sql.queries.all = 'SELECT (SELECT group_concat(text) FROM notes) AS text, count(*) AS links FROM links';
+    const rebuild = [
+      'CREATE TABLE next (id INTEGER PRIMARY KEY, text TEXT)', "INSERT INTO next SELECT id, text || '!' FROM notes",
+      'DROP TABLE notes', 'ALTER TABLE next RENAME TO notes',
+    ];
+    sql.upgrades = { second: { rebuild, drop: 'DROP TABLE notes', half: [...rebuild, 'SELECT missing'] } };
+    await open(); await send('add', 'a'); await send('link', 1);
+    await send('drop'); await send('half'); await ask('all');
+    await send('rebuild'); await send('rebuild'); await ask('all');
+    await send('clear'); await ask('all'); await close();`);
+  t.strictSame(output.slice(2), [
+    ...['BAD_COMMAND', 'BAD_COMMAND', '[{"text":"a","links":1}]'],
+    ...['[]', '[]', '[{"text":"a!","links":1}]'],
+    ...['[]', '[{"text":null,"links":0}]'],
+  ]);
+});
+
+t.test(
+  'time comes from the log entry, and other nondeterministic functions are refused',
+  { skip },
+  async (t) => {
+    const run = await runner(t);
+    const output = await run(`${singleReplica}
+    import { ByteWriter, decodeValue, encodeValue } from 'cordwood/protocol';
+    sql.schema += '; CREATE TABLE tokens (token DEFAULT (random()))';
+    Object.assign(sql.commands, {
+      add: "INSERT INTO notes (text) VALUES ('a') RETURNING added, CURRENT_DATE AS date, CURRENT_TIME AS time",
+      token: 'INSERT INTO tokens DEFAULT VALUES',
+      date: 'SELECT datetime(?)',
+    });
+    const replica = machine();
+    for (const command of [['add'], ['token'], ['date', 'now']]) {
+      const [bytes, out] = [encodeValue(command), new ByteWriter()];
+      replica.apply(bytes, 0, bytes.length, out, { index: 1, timeMs: 1e12 });
+      const reply = decodeValue(out.buffer, 0, out.position);
+      console.log(reply.rows ? Object.values(reply.rows[0]).join() : reply);
+    }`);
+    t.strictSame(output, [
+      '2001-09-09 01:46:40,2001-09-09,01:46:40',
+      'Replace random() with a parameter.',
+      'Replace datetime() with a parameter.',
+    ]);
+  },
+);
+
+for (const [what, statement] of [
+  ['inserts', "'INSERT INTO plain VALUES (ID)'"],
+  ['updates', "'UPDATE plain SET n = ID WHERE n = 1'"],
+  ['deletes', "'DELETE FROM plain WHERE n = ID'"],
+  ['migrates', "['UPDATE plain SET n = ID']"],
+] as const)
+  t.test(`a replica that ${what} other rows returns another reply`, { skip }, async (t) => {
+    const run = await runner(t);
+    const output = await run(`${singleReplica}
+      import { ByteWriter, encodeValue } from 'cordwood/protocol';
+      sql.schema = 'CREATE TABLE plain (n); INSERT INTO plain VALUES (1), (2)';
+      const replies = [${[1, 1, 2].map((id) => statement.replace('ID', `${id}`)).join()}].map((change) => {
+        const [bytes, out] = [encodeValue(['change']), new ByteWriter()];
+        sqliteMachine({ ...sql, commands: { change }, workDir: 'work' }).apply(bytes, 0, bytes.length, out, { timeMs: 1 });
+        return out.take().join();
+      });
+      console.log(replies[0] === replies[1], replies[0] === replies[2]);`);
+    t.strictSame(output, ['true false']);
+  });
+
+t.test('a node detects that its replay stores other rows', { skip }, async (t) => {
+  const run = await runner(t);
+  await run(
+    `${singleReplica} await open(); await send('add', 'a'); await ask('count'); process.kill(process.pid, 'SIGKILL');`,
+    null,
+  );
+  const output = await run(`${singleReplica}
+    sql.commands.add = sql.commands.add.replace('(?)', '(upper(?))');
+    await print(open());`);
+  t.strictSame(output, ['INCOMPATIBLE_VERSION']);
 });
 
 t.test('a rolling upgrade adds a command that clients already send', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     import { simulateUpgrade } from 'cordwood/testing';
-    const upgrades = { second: { insert: sql.commands.add } };
+    const upgrades = { ...sql.upgrades, second: { insert: sql.commands.add } };
     const outcomes = new Set();
     await simulateUpgrade({
       from: machine,
