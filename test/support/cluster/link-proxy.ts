@@ -84,6 +84,52 @@ export class Link {
   }
 }
 
+interface Linked {
+  readonly id: number;
+}
+
+/** The links between all nodes of a cluster. */
+export class Links {
+  readonly #links = new Map<string, Link>();
+
+  /** The way from one node to another. */
+  link(from: Linked, to: Linked): Link {
+    const name = `${from.id}>${to.id}`;
+    let link = this.#links.get(name);
+    if (link === undefined) this.#links.set(name, (link = new Link()));
+    return link;
+  }
+
+  /** Breaks every link between the two groups, in both directions, or mends it. */
+  split(some: readonly Linked[], others: readonly Linked[], state: LinkState): void {
+    for (const a of some) {
+      for (const b of others) {
+        if (a === b) continue;
+        this.link(a, b).state = state;
+        this.link(b, a).state = state;
+      }
+    }
+  }
+
+  /** No connection between nodes that is open now carries anything any more; new ones do. */
+  strand(): void {
+    for (const link of this.#links.values()) link.strand();
+  }
+
+  /** Nothing is broken any more. */
+  heal(): void {
+    for (const link of this.#links.values()) {
+      link.delayMs = 0;
+      if (link.state !== 'open') link.state = 'open';
+    }
+  }
+
+  /** Closes all connections, so that the gates can close. */
+  cutAll(): void {
+    for (const link of this.#links.values()) link.state = 'cut';
+  }
+}
+
 /**
  * Where peers reach one node: tells by the hello who comes, and hands each to its link. Questions who the node is have a link
  * of their own.

@@ -5,7 +5,7 @@ import type { Test } from 'tap';
 import { Client } from '../../../lib/built-in/client.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
-import { Link, type LinkState, PeerGate } from './link-proxy.ts';
+import { Links, PeerGate } from './link-proxy.ts';
 import { freePorts } from '../free-ports.ts';
 import { TestNode } from './test-node.ts';
 import { PATIENCE_MS, pause, until } from '../until.ts';
@@ -26,18 +26,18 @@ export interface ClusterOptions {
  * A cluster of real processes on free ports and a directory of its own. What ends it is `close`, and, whatever
  * happens, the end of this process.
  */
-export class TestCluster {
+export class TestCluster extends Links {
   readonly dir: string;
   #nodes: readonly TestNode[] = [];
   readonly #isProxied: boolean;
   readonly #clients = new Set<Client>();
-  readonly #links = new Map<string, Link>();
   readonly #gates: PeerGate[] = [];
   /** Where each node is reached by the others, by its number. */
   readonly #peerAddresses = new Map<number, string>();
   #lastId = 0;
 
   private constructor(dir: string, isProxied: boolean) {
+    super();
     this.dir = dir;
     this.#isProxied = isProxied;
   }
@@ -115,35 +115,6 @@ export class TestCluster {
     const node = this.nodes.find((one) => one.id === id);
     if (node === undefined) throw new Error(`there is no node ${id}`);
     return node;
-  }
-
-  /** The way from one node to another. */
-  link(from: TestNode, to: TestNode): Link {
-    return this.#link(from.id, to.id);
-  }
-
-  /** Breaks every link between the two groups, in both directions, or mends it. */
-  split(some: readonly TestNode[], others: readonly TestNode[], state: LinkState): void {
-    for (const a of some) {
-      for (const b of others) {
-        if (a === b) continue;
-        this.link(a, b).state = state;
-        this.link(b, a).state = state;
-      }
-    }
-  }
-
-  /** No connection between nodes that is open now carries anything any more; new ones do. */
-  strand(): void {
-    for (const link of this.#links.values()) link.strand();
-  }
-
-  /** Nothing is broken any more. */
-  heal(): void {
-    for (const link of this.#links.values()) {
-      link.delayMs = 0;
-      if (link.state !== 'open') link.state = 'open';
-    }
   }
 
   /** Nodes that run and are not frozen. */
@@ -225,7 +196,7 @@ export class TestCluster {
   async close(): Promise<void> {
     for (const client of this.#clients) await client.close();
     await Promise.all(this.nodes.map((node) => node.kill()));
-    for (const link of this.#links.values()) link.state = 'cut';
+    this.cutAll();
     await Promise.all(this.#gates.map((gate) => gate.close()));
     rmSync(this.dir, { recursive: true, force: true });
   }
@@ -233,16 +204,6 @@ export class TestCluster {
   /** Waits a little if a node is still starting: each question to the others would take the processor from it. */
   async #letStart(): Promise<void> {
     for (let i = 0; i < 20 && this.live.some(({ ready }) => !ready); i++) await pause(25);
-  }
-
-  #link(from: number, to: number): Link {
-    const name = `${from}>${to}`;
-    let link = this.#links.get(name);
-    if (link === undefined) {
-      link = new Link();
-      this.#links.set(name, link);
-    }
-    return link;
   }
 
   /** Makes the next node, and the proxy in front of it. */
@@ -267,7 +228,7 @@ export class TestCluster {
     this.#nodes = [...this.#nodes, node];
     this.#peerAddresses.set(id, `127.0.0.1:${gatePort}`);
     if (this.#isProxied)
-      this.#gates.push(await PeerGate.open(gatePort, peerPort, (from) => this.#link(from, id)));
+      this.#gates.push(await PeerGate.open(gatePort, peerPort, (from) => this.link({ id: from }, node)));
     return node;
   }
 }
