@@ -65,6 +65,8 @@ export interface ClusterScenarioOptions<I, O> extends ScenarioOptions {
   readonly copies?: number | undefined;
   /** @internal See `useStrictBuffers`. */
   readonly hasStrictBuffers?: boolean | undefined;
+  /** @internal Returns how long a node takes to apply a command. Default: no time passes. */
+  readonly commandMs?: ((node: NodeId) => number) | undefined;
   readonly clients?: number | undefined;
   readonly options?: Partial<NodeOptions> | undefined;
 }
@@ -123,7 +125,10 @@ export class ClusterScenario<I, O> {
       observerOf: (id, machine) =>
         new AppliedChecker(applied, {
           onEntry: (index) => this.simulation.node(id)!.applied(index),
-          onApplied: (index) => options.onApplied?.(machine, id, index),
+          onApplied: (index) => {
+            if (options.commandMs) this.simulation.node(id)!.spend(options.commandMs(id));
+            options.onApplied?.(machine, id, index);
+          },
         }),
       options: {
         snapshotLogBytes: pick(rng, [4 << 10, 16 << 10, 1 << 20]),

@@ -199,6 +199,10 @@ export class SimNode {
     const say = (level: string) => (fields: object, message: string) => {
       if (simulation.tracing) simulation.trace(`${this.id} ${level}: ${message} ${JSON.stringify(fields)}`);
     };
+    const debug = (fields: { readonly reason?: unknown }, message: string): void => {
+      if (message === 'snapshot taken' && fields.reason === 'long replay')
+        simulation.count('snapshots by replay time');
+    };
     const { stranger, ...own } = this.#options;
     const options: NodeOptions = {
       ...own,
@@ -206,7 +210,7 @@ export class SimNode {
       dataDir: DATA_PATH,
       ...(stranger === undefined ? simulation.makeMachine(this.id) : { machine: stranger.machine }),
       runtime,
-      logger: { debug: () => undefined, info: say('info'), warn: say('warn'), error: say('error') },
+      logger: { debug, info: say('info'), warn: say('warn'), error: say('error') },
     };
     const disk = this.storage.powerOn();
     this.#damagesAtStart = this.storage.damages;
@@ -280,6 +284,11 @@ export class SimNode {
   /** @internal Runs `action` as the process would: not while it is paused, and never once it is dead. */
   run(action: () => void): void {
     this.#runtime?.run(action);
+  }
+
+  /** @internal Lets the work that the process is doing take `ms`. */
+  spend(ms: number): void {
+    this.#runtime!.spend(ms);
   }
 
   /** @internal Checks what has changed. Called after every event. */
@@ -463,7 +472,8 @@ export class SimNode {
 
   #checkClock(): void {
     const { raft } = this;
-    if (raft?.core.role !== 'leader' || !raft.core.termCommitted || this.paused) return;
+    if (raft?.core.role !== 'leader' || !raft.core.termCommitted || this.paused || this.#runtime!.isBusy)
+      return;
     const { clockDrift, events } = this.#simulation;
     const sample = {
       clockMs: raft.state.clock!.read(),

@@ -22,6 +22,9 @@ export class SimRuntime implements Runtime {
   wallOffsetMs = 0;
   #state: 'runs' | 'paused' | 'dead' = 'runs';
   #held: { readonly timer: boolean; readonly run: () => void }[] = [];
+  /** Until when the process computes, in the time of the run, and what waits for it in order; null if nothing does. */
+  #busyUntilMs = 0;
+  #queue: (() => void)[] | null = null;
 
   constructor(events: EventQueue, random: Random, drift: number) {
     this.#events = events;
@@ -38,19 +41,22 @@ export class SimRuntime implements Runtime {
     return this.#state === 'paused';
   }
 
+  /** @internal Whether its clocks are ahead of the run, because of `spend`. */
+  get isBusy(): boolean {
+    return this.#aheadMs > 0;
+  }
+
   now(): number {
-    return this.#clock.now();
+    return this.#clock.now() + this.#aheadMs * this.#clock.rate;
   }
 
   /** The wall clock has the same drift as the monotonic clock, but continues while the host is suspended. */
   wallNow(): number {
-    return (
-      EPOCH_MS + this.wallOffsetMs + this.#startMs + (this.#events.nowMs - this.#startMs) * this.#clock.rate
-    );
+    return EPOCH_MS + this.wallOffsetMs + this.#startMs + this.#ageMs * this.#clock.rate;
   }
 
   uptimeMs(): number {
-    return this.#clock.offsetMs + (this.#events.nowMs - this.#startMs) * this.#clock.rate;
+    return this.#clock.offsetMs + this.#ageMs * this.#clock.rate;
   }
 
   /** Some hosts are busy all the time, the others are idle. */
@@ -96,6 +102,14 @@ export class SimRuntime implements Runtime {
     this.#enter(action, false);
   }
 
+  /** @internal Lets the running callback take `ms`: the clocks of the process advance, and its other work waits. */
+  spend(ms: number): void {
+    this.#busyUntilMs = this.#events.nowMs + this.#aheadMs + ms;
+    if (this.#queue !== null) return;
+    this.#queue = [];
+    this.#events.after(this.#aheadMs, () => this.#runQueued());
+  }
+
   /** Pauses the process. With `suspend` the whole host is suspended, and its monotonic clock stops too. */
   pause(suspend = false): void {
     if (this.#state !== 'runs') return;
@@ -124,7 +138,33 @@ export class SimRuntime implements Runtime {
     this.#held = [];
   }
 
+  get #aheadMs(): number {
+    return Math.max(0, this.#busyUntilMs - this.#events.nowMs);
+  }
+
+  get #ageMs(): number {
+    return this.#events.nowMs + this.#aheadMs - this.#startMs;
+  }
+
+  #runQueued(): void {
+    // Rounding may leave a remainder that is too small to advance the time.
+    if (this.#aheadMs < 0.001) {
+      const next = this.#queue!.shift();
+      if (next === undefined) {
+        this.#queue = null;
+        return;
+      }
+      next();
+    }
+    this.#events.after(this.#aheadMs, () => this.#runQueued());
+  }
+
   #enter(run: () => void, timer: boolean): void {
+    if (this.#queue === null) this.#enterNow(run, timer);
+    else this.#queue.push(() => this.#enterNow(run, timer));
+  }
+
+  #enterNow(run: () => void, timer: boolean): void {
     if (this.#state === 'runs') {
       SimRuntime.current = this;
       run();

@@ -1,11 +1,20 @@
 import type { Client } from '../../built-in/client.ts';
+import { Random } from '../../core/random.ts';
 import { StackMachine } from '../../data/stacks/state/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { ClusterScenario, type Actor, type ClusterScenarioResult } from './cluster-scenario.ts';
+import {
+  ClusterScenario,
+  type Actor,
+  type ClusterScenarioOptions,
+  type ClusterScenarioResult,
+} from './cluster-scenario.ts';
 import type { FaultName } from './nemesis.ts';
 import { faultErrors } from '../expected-errors.ts';
-import { below, type ScenarioOptions } from '../scenario.ts';
+import { below, pick, type ScenarioOptions } from '../scenario.ts';
 import { stackModel, type StackInput, type StackOutput } from '../checks/stack-model.ts';
+
+/** With more overlapping calls, the check of linearizability would often remain undecided. */
+const MAX_CALLS_AT_ONCE = 3;
 
 export type StackChaosResult = ClusterScenarioResult;
 
@@ -15,6 +24,8 @@ export interface StackChaosOptions extends ScenarioOptions {
   readonly nodes?: number | undefined;
   /** How many copies a write needs. Default: a majority, or what the seed draws. */
   readonly copies?: number | undefined;
+  /** @internal Whether commands take milliseconds, so that leaders split batches and nodes take snapshots by replay time. */
+  readonly hasSlowCommands?: boolean | undefined;
 }
 
 /**
@@ -26,16 +37,23 @@ export interface StackChaosOptions extends ScenarioOptions {
 export async function stackChaos(seed: number, options: StackChaosOptions = {}): Promise<StackChaosResult> {
   const stacks = seed % 3 === 0 ? 1 : 3;
   let values = 0;
+  const call = (actor: Actor<StackInput, StackOutput>): Promise<unknown> =>
+    act(
+      actor,
+      choose(actor, stacks, () => `v${++values}`),
+    );
   const scenario = new ClusterScenario<StackInput, StackOutput>({
     ...options,
     seed,
     expectedErrors: faultErrors,
     machine: () => new StackMachine(),
-    step: (actor) =>
-      act(
-        actor,
-        choose(actor, stacks, () => `v${++values}`),
-      ),
+    step: call,
+    ...(options.hasSlowCommands === true && {
+      ...slowCommands(seed),
+      // Calls that are made together arrive as one run, which a split may cut.
+      step: (actor) =>
+        Promise.all(Array.from({ length: 1 + below(actor.rng, MAX_CALLS_AT_ONCE) }, () => call(actor))),
+    }),
     last: async (actor) => {
       await act(actor, { kind: 'push', stack: 's0', value: 'last' });
       for (let i = 0; i < stacks; i++) await act(actor, { kind: 'drain', stack: `s${i}` });
@@ -43,6 +61,16 @@ export async function stackChaos(seed: number, options: StackChaosOptions = {}):
     model: stackModel,
   });
   return scenario.run();
+}
+
+function slowCommands(seed: number): Pick<ClusterScenarioOptions<unknown, unknown>, 'commandMs' | 'options'> {
+  const rng = new Random(seed ^ 0x51ed270b);
+  const meanMs = pick(rng, [2, 3, 6]);
+  return {
+    // Hosts differ in speed, so that followers fall behind a faster leader.
+    commandMs: (node) => meanMs * (0.5 + ((seed + node) % 3) / 2) * rng.between(0.5, 1.5),
+    options: { snapshotReplayMs: pick(rng, [20, 100]) },
+  };
 }
 
 function choose({ rng }: Actor<StackInput, StackOutput>, stacks: number, value: () => string): StackInput {

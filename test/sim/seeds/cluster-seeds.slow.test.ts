@@ -1,5 +1,6 @@
 // These are in one file because a process needs five seconds until V8 has optimised the simulator.
 import t from '../../support/tap.ts';
+import { Batcher } from '../../../lib/node/loop/batcher.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';
@@ -49,4 +50,24 @@ t.test('with 2 copies of 5, what clients see under kills is linearizable', async
     kills += result.faults.get('kill') ?? 0;
   }
   t.ok(operations > 300 && kills > 5, `${operations} operations, ${kills} kills`);
+});
+
+t.test('with slow commands, batches are split and snapshots follow the replay time', async (t) => {
+  const seal = Reflect.get(Batcher.prototype, 'seal');
+  let [splits, snapshots, undecided] = [0, 0, 0];
+  Batcher.prototype.seal = function (this: Batcher, costs): ReturnType<Batcher['seal']> {
+    const batch = seal.call(this, costs);
+    if (this.isSplitting) splits++;
+    return batch;
+  };
+  t.teardown(() => (Batcher.prototype.seal = seal));
+  for (const first of [1, 1_500_000_000, 2_000_000_000, IMPATIENCE_FROM])
+    for (let seed = first; seed < first + 5; seed++) {
+      const { events } = await stackChaos(seed, { hasSlowCommands: true });
+      undecided += events.get('undecided histories') ?? 0;
+      snapshots += events.get('snapshots by replay time') ?? 0;
+    }
+  t.ok(undecided < 5, `${undecided} of 20 histories were too long to check`);
+  t.ok(splits > 40, `${splits} split batches`);
+  t.ok(snapshots > 40, `${snapshots} snapshots by replay time`);
 });

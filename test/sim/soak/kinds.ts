@@ -42,6 +42,11 @@ export const kinds: Kinds = {
     shrinks: true,
     run: async (seed, options) => (await stackChaos(seed, options)).virtualMs,
   },
+  slow: {
+    chunk: 4,
+    shrinks: true,
+    run: async (seed, options) => (await stackChaos(seed, { ...options, hasSlowCommands: true })).virtualMs,
+  },
   maps: { chunk: 4, run: async (seed, { trace }) => (await mapChaos(seed, trace)).simulatedMs },
   queues: { chunk: 4, run: async (seed, { trace }) => (await queueScenario(seed, trace)).simulatedMs },
   locks: { chunk: 4, run: async (seed, { trace }) => (await lockChaos(seed, trace)).simulatedMs },
