@@ -67,7 +67,7 @@ export class ReadRecorder {
 
     this.#startRecording(pages, predicted);
     // A forecast runs only while some page is bad, and looks up each page that a prefetch wants.
-    const bad = { count: 1, at: (address: Address) => void this.#onRead(address) };
+    const bad = { count: 1, at: (address: Address) => this.#onRead(address) };
     const prefetch = pager.prefetch.bind(pager);
     const damaged = { machine, pager: { bad, failure: null, prefetch } } as unknown as ReplicatedState;
     forecast(damaged, encode(body), stage === 'new' ? () => [] : undefined);
@@ -98,7 +98,7 @@ export class ReadRecorder {
     const { pager } = this.#state;
     this.#onRead = () => undefined;
     // A node asks for this in each turn, so the first timer is known before a command runs.
-    void this.#state.dueMs;
+    assert.ok((this.#state.dueMs ?? Infinity) >= 0);
     pager.budgetBytes = 0;
     this.#disk.settle(pager);
     // A prefetch does not descend through pages that are not written yet.
