@@ -267,8 +267,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   }
 
   /**
-   * Resolves to the unfinished runs that would be held under this code, to which it adds undeclared steps, or, if it is
-   * strict, that have a higher `version`. The check replays their journals without executing any step or writing any data.
+   * Resolves to the unfinished runs that this code would hold, would add undeclared steps to, or, with `strict`, is too
+   * old for. The check replays their journals without executing any step or writing any data.
    */
   async check(options: RunCallOptions = {}): Promise<RunMismatch[]> {
     checkOptions(options, CALL_RULES);
