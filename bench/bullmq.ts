@@ -184,7 +184,7 @@ async function measureWorker(
     const options = { connection: store.connection as never, concurrency, autorun: false };
     const worker = new Worker('bench', async () => 'done', options, store.factory as BackendFactory as never);
     await worker.waitUntilReady();
-    let isWholeWindow = false;
+    let isWholeWindow = false as boolean;
     const figure = await measure(store, () => {
       const startMs = performance.now();
       return new Promise((resolve, reject) => {

@@ -130,7 +130,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
       if (op >= 0 && key.complete(...this.#slots))
         readAhead(this.#table, { op, reader, key, isNew, runTime: runTimeOf(this.#context, isNew) });
     },
-    // Replicas differ only in which claims they have settled. Where locks are unused, no command ever replicates that.
+    // Replicas differ only in which claims they have settled, so the maps of a table without claims are the same on all.
     keysDiffer: () => !this.#table.isFreshReplicated && this.#table.claimCount > 0,
     nameKeys: (range, isValue) => this.#table.nameOf(range, isValue),
   };
