@@ -163,7 +163,8 @@ function filesIn(paths: readonly string[], ending: string): string[] {
     path.endsWith(ending)
       ? path
       : readdirSync(join(root, path), { recursive: true, encoding: 'utf8' })
-          .filter((file) => file.endsWith(ending))
+          // A slow test would run again for each guard.
+          .filter((file) => file.endsWith(ending) && !/\.(slow|soak)\.test\.ts$/.test(file))
           .map((file) => `${path}/${file.replaceAll('\\', '/')}`)
           .sort(),
   );

@@ -1,0 +1,311 @@
+/** A search that cannot fail shows nothing. So each scope must find at least one bug that is planted in the sources. */
+import { replacedOnce } from '../../sim/known-bugs/changed-copy.ts';
+import { coreBugs } from '../../sim/known-bugs/core-bugs.ts';
+import type { Invariant } from './invariants.ts';
+
+export interface PlantedBug {
+  readonly name: string;
+  /** Relative to the package. */
+  readonly file: string;
+  readonly change: readonly (readonly [from: string, to: string])[];
+  /** A name in scopes.ts. */
+  readonly scope: string;
+  /** The invariant that the shortest trace violates. */
+  readonly breaks: Invariant;
+}
+
+/** The bugs of the core simulator that no scope can show, by reason. */
+export const OUT_OF_SCOPE: Readonly<Record<string, readonly string[]>> = {
+  'the cluster stops making progress, but breaks no invariant': [
+    'one copy of several is enough for a write',
+    'acknowledged bytes are not given back to the window',
+    'a removed leader leads on',
+    'a joint configuration whose leader died is never left',
+    'a node that alone has the entry that removes it does not campaign',
+    'a node that was a voter two configurations ago does not campaign',
+  ],
+  'leases depend on the rates of clocks': [
+    'a lease outlives the promises it stands on',
+    'a leader that has asked for a transfer keeps its lease',
+  ],
+  'a turn has only one input': ['a leader elected and deposed in one turn leaves its no-op behind'],
+};
+
+/** A bug of the core simulator, by its name. */
+function known(name: string): Pick<PlantedBug, 'name' | 'file' | 'change'> {
+  const bug = coreBugs.find((candidate) => candidate.name === name);
+  if (bug === undefined) throw new Error(`core-bugs.ts has no bug named "${name}"`);
+  return { name, file: `lib/core/${bug.file}.ts`, change: bug.change };
+}
+
+const bug = (name: string, file: string, from: string, to: string): ReturnType<typeof known> => ({
+  name,
+  file,
+  change: [[from, to]],
+});
+
+const LOG_ENDS = 'lib/core/recovery/log-ends.ts';
+const QUARANTINE = 'lib/core/recovery/quarantine.ts';
+const STEPS = 'lib/core/recovery/steps.ts';
+
+const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>, Invariant])[]> = {
+  'a write and a read': [
+    [known('one answer too few confirms a read'), 'no stale read'],
+    [known('reads are answered without asking anyone'), 'no stale read'],
+    [known('reads are answered before the first commit of the term'), 'no stale read'],
+    [known('a request confirms its read before the first commit of the term'), 'no stale read'],
+  ],
+  'a write, a crash and delayed fsync': [
+    [known('the leader counts itself before its own disk has the entry'), 'leader completeness'],
+  ],
+  'two writes and acks from the log': [
+    [known('followers acknowledge what is not durable'), 'leader completeness'],
+  ],
+  'a crash of a slow leader and two elections': [
+    [known('a write that was overtaken by a truncation still counts (ABA)'), 'leader completeness'],
+  ],
+  'two candidates and a crash of their voter': [
+    [known('votes and vote requests leave before they are durable'), 'election safety'],
+  ],
+  'figure 8': [
+    [known('entries of earlier terms are committed by counting'), 'leader completeness'],
+    [known('logs are compared by length alone'), 'leader completeness'],
+  ],
+  'a beaten candidate with a stale entry': [
+    [known('what was verified with a leader outlives a candidacy'), 'leader completeness'],
+  ],
+  'reordered and repeated appends': [
+    [known('a short append drops what stands behind it'), 'log matching'],
+    [
+      known('the commit index of a leader counts for entries that were not compared with its own'),
+      'comparison before commit',
+    ],
+  ],
+  'two reads': [[known('a request also confirms the reads of others'), 'no stale read']],
+  'pre-votes': [
+    [
+      bug('a pre-vote counts as a vote', 'lib/core/elections/election.ts', 'if (m.pre) return;', ''),
+      'election safety',
+    ],
+  ],
+  snapshots: [
+    [known('a snapshot keeps the configuration of the log it replaces'), 'configuration in force'],
+    [known('an append asks behind an entry that is compacted away'), 'log matching'],
+  ],
+  amendments: [
+    [known('a follower commits an amended entry without the amendment'), 'amendment before commit'],
+  ],
+  'a compacted amendment': [
+    [
+      bug(
+        'a compaction forgets an amendment',
+        'lib/core/config-stack.ts',
+        'last < this.#foldedIndex',
+        'false',
+      ),
+      'amendment before commit',
+    ],
+  ],
+  'a rewind': [
+    [
+      bug(
+        'a node rewinds to an entry that is compacted away',
+        'lib/core/snapshot.ts',
+        'meta.index < s.log.prevIndex',
+        'false',
+      ),
+      'assertion of the core',
+    ],
+  ],
+  'a learner that reads and is promoted': [
+    [known('only the new half of a joint configuration is asked'), 'leader completeness'],
+    [known('a configuration outlives its entry'), 'configuration in force'],
+    [known("any follower's request confirms its own read"), 'no stale read'],
+    [known("a learner's request counts as a voter's"), 'no stale read'],
+    [known('a request confirms its read in only the new half of a joint configuration'), 'no stale read'],
+  ],
+  'four voters and two candidates': [
+    [known('a node votes twice in a term'), 'election safety'],
+    [known('half of the voters are a majority'), 'election safety'],
+    [known('a write needs all copies but one, and two votes elect a leader'), 'election safety'],
+  ],
+  'four voters and two changes of copies': [
+    [
+      bug(
+        'a write has one copy too few',
+        'lib/core/quorum.ts',
+        'valueOfMany(voters, copies, valueOf)',
+        'valueOfMany(voters, copies - 1, valueOf)',
+      ),
+      'leader completeness',
+    ],
+  ],
+  'five voters and two copies': [
+    [
+      known('a write needs fewer copies than a majority, and a majority elects a leader'),
+      'leader completeness',
+    ],
+  ],
+  'a log with an unknown end and delayed fsync': [
+    [known('the ends of a majority of the logs bound a loss'), 'leader completeness'],
+  ],
+  'a follower with an unknown end and delayed fsync': [
+    [
+      bug(
+        'a member reports its end before its queued writes',
+        'test/core/explore/model-node.ts',
+        'if (this.#writes.length > 0) return null;',
+        '',
+      ),
+      'leader completeness',
+    ],
+  ],
+  'two damaged logs': [[known('a node with a damaged log votes'), 'leader completeness']],
+  'damage to both copies of an entry': [
+    [known('a damaged node that knows its end votes for any log'), 'leader completeness'],
+    [known('nodes that may have lost every copy of an entry continue'), 'leader completeness'],
+    [
+      bug(
+        'a lower bound counts as the exact end',
+        QUARANTINE,
+        'ending?.isExact === true ?',
+        'ending !== null ?',
+      ),
+      'leader completeness',
+    ],
+    [
+      bug(
+        'a node that knows its end is not in quarantine',
+        'lib/core/elections/election.ts',
+        'return s.quarantine !== null || s.lossNoticed !== 0;',
+        'return s.quarantine?.lostEnd === null;',
+      ),
+      'leader completeness',
+    ],
+  ],
+  'a log that the leader replaces': [
+    [known('the leader does not forget what a damaged node acknowledged'), 'leader completeness'],
+    [
+      bug(
+        'a node is healed before it has the entries',
+        QUARANTINE,
+        'Math.min(s.durableIndex, s.verifiedIndex) < q.needed',
+        'false',
+      ),
+      'damaged log untouched',
+    ],
+    [
+      bug('the answer to an earlier loss counts', QUARANTINE, 'm.nonce !== q.nonce || ', ''),
+      'leader completeness',
+    ],
+    [
+      bug(
+        'a restart forgets the quarantine mark',
+        'test/core/explore/model-node.ts',
+        "damage !== null || mark !== 'none'",
+        'damage !== null',
+      ),
+      'leader completeness',
+    ],
+    [
+      bug(
+        'entries are taken before the damaged log is given up',
+        'lib/core/replication.ts',
+        '  restartLog(s);\n',
+        '',
+      ),
+      'damaged log untouched',
+    ],
+  ],
+  'a damaged log behind a later term': [
+    [
+      bug(
+        'a log is rebuilt before its term is durable',
+        STEPS,
+        'return s.durableTerm >= term;',
+        'return true;',
+      ),
+      'assertion of the core',
+    ],
+  ],
+  'a snapshot and a damaged log': [
+    [known('a snapshot replaces a log that is being repaired'), 'damaged log untouched'],
+  ],
+  'damage and adoption in two elections': [[known('a damaged node adopts a log'), 'damaged log untouched']],
+  'adoption of diverging logs': [
+    [known('a log is adopted where the terms do not match'), 'log matching'],
+    [known('a log is adopted that is not up to date'), 'assertion of the core'],
+    [known('a log is adopted without its term'), 'assertion of the core'],
+  ],
+  'damage and a membership change in two elections': [
+    [
+      bug(
+        'a node takes its own lower bound instead of the furthest end',
+        LOG_ENDS,
+        '.reduce(laterOf, own)',
+        '.reduce(() => own, own)',
+      ),
+      'leader completeness',
+    ],
+  ],
+  'lost vote files': [
+    [
+      known('a node that has lost its vote file takes part again although another log is further'),
+      'leader completeness',
+    ],
+    [known('the bound of a loss is ignored but lets the node vote'), 'leader completeness'],
+    [
+      bug(
+        'a member without its vote file reports a certain end',
+        LOG_ENDS,
+        "{ end: last, isExact: mark === 'none' }",
+        '{ end: last, isExact: true }',
+      ),
+      'leader completeness',
+    ],
+  ],
+  'a lost vote and two candidates': [
+    [
+      bug(
+        'a node votes again in the term of its lost vote',
+        LOG_ENDS,
+        'return 1 + Math.max(',
+        'return Math.max(',
+      ),
+      'election safety',
+    ],
+  ],
+  'older files and a deposed leader': [
+    [
+      bug(
+        'a deposed leader heals a node that has forgotten a later term',
+        QUARANTINE,
+        's.term < q.reachedTerm',
+        'false',
+      ),
+      'agreement on commits',
+    ],
+  ],
+  'the only voter with an unknown end': [
+    [
+      bug(
+        'the only voter continues without its last entry',
+        LOG_ENDS,
+        ' || commitsAlone(q.config, s.id)',
+        '',
+      ),
+      'agreement on commits',
+    ],
+  ],
+};
+
+export const PLANTED_BUGS: readonly PlantedBug[] = Object.entries(BUGS_BY_SCOPE).flatMap(([scope, bugs]) =>
+  bugs.map(([planted, breaks]) => ({ ...planted, scope, breaks })),
+);
+
+/** Returns the text of `file` with the bug. */
+export function planted({ file: changed, change }: PlantedBug, file: string, source: string): string {
+  return file === changed
+    ? change.reduce((code, [from, to]) => replacedOnce(code, from, to), source)
+    : source;
+}
