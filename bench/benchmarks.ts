@@ -127,6 +127,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'all nodes killed with a million values',
     short: '--items=1000 --rounds=1 --nodes=1',
   },
+  'catch-up': {
+    program: 'catch-up/main',
+    measures: 'a returning follower: by the log, by a snapshot, and by its own choice',
+    short: '--kinds=commands --commands=4 --rounds=1',
+  },
   restart: {
     program: 'restart',
     measures: 'one node killed, beside a program that only reads its files',

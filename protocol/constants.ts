@@ -276,6 +276,12 @@ export const PeerKind = {
   snapshotAck: 0x32,
   /** Says at which entry the sender takes a snapshot, so that all nodes take theirs at the same one. */
   snapshotRound: 0x33,
+  /** Says how long the sender needs to apply the committed entries. */
+  backlog: 0x34,
+  /** Offers the leader's snapshot to a follower that is behind, or accepts that offer. */
+  snapshotOffer: 0x35,
+  /** Says when and for how long a snapshot blocks the sender. */
+  snapshotPause: 0x36,
   /** Describes the CRDT data that the sender has. The receiver replies with what is missing. */
   mergedQuestion: 0x40,
   /** Changes of CRDTs, either new ones or the answer to a question. */

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { REVISIONS } from '../../lib/machine/features.ts';
+import { backlogText, BEHIND_MS } from '../../lib/node/loop/apply-backlog.ts';
 import type { Explanation } from '../../lib/node/status/explain.ts';
 import type { MembersView, MemberView } from '../../lib/node/status/status.ts';
 import { oneLine } from '../../lib/util/text.ts';
@@ -59,6 +60,11 @@ async function showStatus(options: ClusterOptions): Promise<void> {
     for (const { status } of found) {
       const trouble = status?.snapshotTrouble ?? null;
       if (trouble !== null) printError(`node ${status!.id}: ${trouble}`);
+      const backlogMs = status?.backlogMs ?? 0;
+      if (backlogMs >= BEHIND_MS)
+        printError(
+          `node ${status!.id} is behind: it needs ${backlogText(backlogMs)} to apply the committed entries`,
+        );
     }
   }
   if (!led) process.exitCode = ExitCode.notApplied;

@@ -58,6 +58,7 @@ export const FindingCodes = [
   'PEER_SILENT',
   'PEER_SNAPSHOT',
   'PEER_LAGS',
+  'PEER_BEHIND',
   'PEER_PLAIN',
   'MESSAGES_LOST',
   // CRDTs

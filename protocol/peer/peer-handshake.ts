@@ -44,6 +44,8 @@ export const PeerFeature = {
   messages: 'messages',
   /** The node understands, and passes on, `messages` frames of the type `unreached`. */
   unreached: 'unreached',
+  /** The node understands `backlog`, `snapshotOffer` and `snapshotPause`. */
+  backlog: 'backlog',
   /** The node has the option `holdVersion`. */
   holdsVersion: 'holdsVersion',
 } as const;

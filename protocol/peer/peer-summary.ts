@@ -72,6 +72,8 @@ export interface NodeSummary {
   /** 0: unknown. */
   readonly leader: number;
   readonly appliedIndex: number;
+  /** How long it needs to apply the committed entries. Absent if it has no backlog, or is older than 0.6.0. */
+  readonly backlogMs?: number | undefined;
   readonly clientAddress: string;
   /** The nodes to which it is connected. */
   readonly connected: readonly number[];
@@ -159,6 +161,7 @@ export function decodeSummary(
     term: fields.integer('term'),
     leader: fields.integer('leader'),
     appliedIndex: fields.integer('appliedIndex'),
+    ...(fields.has('backlogMs') && { backlogMs: fields.integer('backlogMs') }),
     clientAddress: fields.string('clientAddress', MAX_ADDRESS_LENGTH),
     connected: idsOf(fields, 'connected'),
     diskFreeBytes: fields.integer('diskFreeBytes'),

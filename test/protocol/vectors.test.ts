@@ -636,6 +636,9 @@ golden(
     }),
     peer('repairNotice', { index: 771, lostAt: 64, refused: [{ index: 771, offset: 0 }] }),
     peer('snapshotRound', { index: 771, phase: 'busy', wants: false, stored: 512 }),
+    peer('backlog', { backlogMs: 23_000 }),
+    peer('snapshotOffer', { index: 771, bytes: 4096, loadMs: 12, isAccepted: false }),
+    peer('snapshotPause', { isPausing: false, pauseMs: 1500 }),
     peer('entriesQuestion', { token: 9, first: 770, last: 771, stuckAt: { index: 902, term: 6 } }),
     peer('entriesAnswer', {
       token: 9,

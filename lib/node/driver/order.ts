@@ -17,6 +17,7 @@ export const HOLD_ORDER: readonly string[] = [
   'page writes',
   'disk space',
   'snapshot round',
+  'snapshot shortcut',
   'services',
 ];
 
@@ -50,9 +51,9 @@ export const GUARD_TURNS: readonly string[] = [
 
 export const HOOK_ORDER: HookOrder = {
   // These run last. Add a new component here, unless one of those above depends on its result.
-  turn: ['telemetry', 'services'],
-  peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks'],
-  peerDown: ['telemetry', 'services'],
+  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services'],
+  peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses'],
+  peerDown: ['telemetry', 'services', 'peerBacklogs', 'pauses'],
   // `explain` appends these to the findings that it ranks itself.
-  findings: ['wallClocks', 'services', 'catchUp', 'holdWatch', 'machineFindings'],
+  findings: ['wallClocks', 'services', 'catchUp', 'peerBacklogs', 'holdWatch', 'machineFindings'],
 };

@@ -171,7 +171,7 @@ export class PeerEvents implements TransportEvents {
       }
       case PeerKind.snapshotBegin: {
         const manifest = decodeSnapshotBegin(bytes, start, end);
-        this.#driver.catchUp.hearOf(manifest.meta.index);
+        this.#driver.backlog.hearOf(manifest.meta.index);
         receiver.begin(from, manifest);
         break;
       }
@@ -184,7 +184,7 @@ export class PeerEvents implements TransportEvents {
   /** Handles a message from a peer's core. `bytes` holds the records of an append, from `recordsAt` on. */
   #receive(from: NodeId, message: Message, bytes: Uint8Array, recordsAt: number): void {
     if (message.kind === 'appendAck' && this.#changesNothing(from, message)) return;
-    const { catchUp, core, lastEntries, log, loop, options, records, roleWatcher, space } = this.#driver;
+    const { backlog, core, lastEntries, log, loop, options, records, roleWatcher, space } = this.#driver;
     if (READ_MESSAGES.has(message.kind)) loop.wakeForReads();
     else loop.wake();
     // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
@@ -198,7 +198,7 @@ export class PeerEvents implements TransportEvents {
         this.#driver.failed(refusal);
         return;
       }
-      catchUp.hearOf(message.commit);
+      backlog.hearOf(message.commit);
       this.#driver.answered.share(from, message.last);
     }
     if (message.kind === 'append' && space.refuses(message)) {
@@ -209,7 +209,7 @@ export class PeerEvents implements TransportEvents {
         return;
       }
     }
-    if (lastEntries.refuses(message)) return;
+    if (lastEntries.refuses(message) || this.#driver.shortcut.refuses(message)) return;
     // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
     // message.
     if (options.leaseReads && message.kind === 'heartbeat') core.clock(loop.now);

@@ -59,6 +59,8 @@ export class Applier {
   /** How long applying has taken since the node started, and how often it has waited for a page. */
   busyMs: number;
   reads = 0;
+  /** The number of entries that `busyMs` covers. */
+  appliedEntries: number;
   readonly #deps: ApplierDeps;
   #applied: Index;
   /** When the last entry had been applied, or the turn began. */
@@ -81,6 +83,8 @@ export class Applier {
     this.#applied = deps.state.appliedIndex - (deps.state.pager.lost ? 1 : 0);
     this.#appliedBytes = deps.replayedBytes ?? 0;
     this.busyMs = deps.opened.replayedMs;
+    this.appliedEntries =
+      this.busyMs === 0 ? 0 : this.#applied - (deps.log.snapshots.latest?.meta.index ?? 0);
   }
 
   /** Unlike the state's own index, this follows a leader's snapshot only once the core has installed it, too. */
@@ -190,6 +194,7 @@ export class Applier {
       for (const { sink } of runs) if (sink !== null) replies.touch(sink);
     }
     this.#applied = index;
+    this.appliedEntries++;
     this.#deps.onApplied(index);
     this.#appliedBytes += RECORD_HEADER_BYTES + bodyBytes;
     const nowMs = runtime.now();

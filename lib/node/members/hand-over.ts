@@ -4,9 +4,14 @@ import { canElect, canWrite } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Health } from '../health/health.ts';
+import { type ApplyBacklog, BEHIND_MS } from '../loop/apply-backlog.ts';
+import type { PeerBacklogs } from '../health/peer-backlogs.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 
-// All times here are counted in election timeouts.
+/** A leader with this backlog hands over. The gap to `BEHIND_MS` keeps nodes of about equal speed from taking turns. */
+const FAR_BEHIND_MS = 2 * BEHIND_MS;
+
+// All other times here are counted in election timeouts.
 
 /** A leader is unwell after this many recent stalls of its event loop. */
 const MAX_STALLS = 3;
@@ -26,16 +31,21 @@ const TENURE_GROWTH = 4;
 const FORGIVEN_AFTER = 1_000;
 /** A leader leads for this long before it transfers leadership to a node of higher priority. */
 const MIN_TENURE = 2;
+/** A leader is far behind for this long before it transfers leadership. By then, followers have reported the same burst. */
+const MIN_BEHIND = 1 / 2;
 
 /** The pause between two transfers for each reason. */
-const PAUSES = { unwell: 5, priority: 10, space: 2, reach: 10, damage: 1 } as const;
+const PAUSES = { unwell: 5, priority: 10, space: 2, reach: 10, damage: 1, backlog: 5 } as const;
 type Reason = keyof typeof PAUSES;
 
 export interface HandOverDeps extends Pick<
   CommonDeps,
   'core' | 'holds' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
 > {
-  readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'successors'>;
+  readonly health: Pick<Health, 'diskStalled' | 'isRepairing' | 'readsSlowly' | 'stalls' | 'successors'>;
+  readonly applier: { readonly applied: Index };
+  readonly backlog: Pick<ApplyBacklog, 'ms'>;
+  readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
@@ -56,11 +66,13 @@ export class HandOver {
     space: -Infinity,
     reach: -Infinity,
     damage: -Infinity,
+    backlog: -Infinity,
   };
   #unwellTenure = MIN_UNWELL_TENURE;
   #leaderSinceMs = Infinity;
   /** Since when this leader has reached too few voters for a write. */
   #cutOffSinceMs = Infinity;
+  #behindSinceMs = Infinity;
   /** Since when each other voter has been well, as far as this node knows. */
   readonly #wellSinceMs = new Map<NodeId, number>();
 
@@ -79,7 +91,8 @@ export class HandOver {
     this.#lookDueMs = now + this.#timeoutMs / 4;
     for (const id of core.config.voters) {
       // A voter that has not reported its health does not count as well.
-      const isWell = id !== options.id && liveness.canVote(id) && reports.of(id)?.unwell === false;
+      const isWell =
+        id !== options.id && liveness.canVote(id) && reports.of(id)?.unwell === false && !this.#isBehind(id);
       if (!isWell) this.#wellSinceMs.delete(id);
       else if (!this.#wellSinceMs.has(id)) this.#wellSinceMs.set(id, now);
     }
@@ -87,6 +100,9 @@ export class HandOver {
     const isCutOff = leads && !canWrite(core.config, (id) => liveness.canVote(id));
     this.#leaderSinceMs = leads ? Math.min(this.#leaderSinceMs, now) : Infinity;
     this.#cutOffSinceMs = isCutOff ? Math.min(this.#cutOffSinceMs, now) : Infinity;
+    const isFarBehind = leads && this.#deps.backlog.ms >= FAR_BEHIND_MS;
+    this.#behindSinceMs = isFarBehind ? Math.min(this.#behindSinceMs, now) : Infinity;
+    this.#forBacklog(now);
     const trouble = this.#trouble();
     if (trouble === null) this.#forPriority(now);
     else this.#forHealth(now, trouble);
@@ -111,6 +127,26 @@ export class HandOver {
     if (!this.#transfer('unwell', target, now)) return;
     this.#unwellTenure *= TENURE_GROWTH;
     this.#deps.options.logger.warn({ target }, `this leader is transferring leadership: ${trouble}`);
+  }
+
+  /** A leader answers nothing before it has applied its backlog. A repair has its own rules: see `#forDamage`. */
+  #forBacklog(now: number): void {
+    const { applier, backlog, core, health, holds, options, peerBacklogs, reports } = this.#deps;
+    if (health.isRepairing || !this.#isDue('backlog', now)) return;
+    if (!this.#hasLasted(this.#behindSinceMs, MIN_BEHIND, now)) return;
+    const isAhead = (id: NodeId): boolean =>
+      this.#hasSpace(id) &&
+      !this.#isBehind(id) &&
+      !holds.isPeerBlocked(id) &&
+      core.progressOf(id)?.state === 'replicate' &&
+      // A follower that is blocked, or has only just started, reports no backlog either.
+      reports.of(id)!.checkIndex > applier.applied;
+    const target = this.#best(isAhead, (id) => -peerBacklogs.estimateOf(id));
+    if (this.#transfer('backlog', target, now))
+      options.logger.warn(
+        { target, backlogMs: backlog.ms },
+        'this leader is transferring leadership: it is behind in applying the log',
+      );
   }
 
   #forPriority(now: number): void {
@@ -183,13 +219,18 @@ export class HandOver {
     return now - sinceMs >= timeouts * this.#timeoutMs;
   }
 
-  /** Returns the voter of the highest rank among the others that can vote and that `fits`; 0 if there is none. */
+  /** Returns the voter of the highest rank among the others that can vote and that `fits`; 0 if there is none. Those that are behind come last. */
   #best(fits: (id: NodeId) => boolean, rankOf: (id: NodeId) => number): NodeId {
     const { core, liveness, options } = this.#deps;
     const others = core.config.voters.filter(
       (id) => id !== options.id && liveness.canVote(id) && fits(id) && this.#mayWin(id),
     );
-    return others.sort((a, b) => rankOf(b) - rankOf(a))[0] ?? 0;
+    others.sort((a, b) => rankOf(b) - rankOf(a));
+    return others.find((id) => !this.#isBehind(id)) ?? others[0] ?? 0;
+  }
+
+  #isBehind(id: NodeId): boolean {
+    return this.#deps.peerBacklogs.estimateOf(id) >= BEHIND_MS;
   }
 
   /**

@@ -4,9 +4,17 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { ApplyBacklog } from '../loop/apply-backlog.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
+import { NOTICEABLE_MS, type PeerBacklogs } from '../health/peer-backlogs.ts';
 
-type LeadershipDeps = Pick<CommonDeps, 'core' | 'options' | 'loop' | 'liveness' | 'quiescence' | 'connected'>;
+interface LeadershipDeps extends Pick<
+  CommonDeps,
+  'core' | 'options' | 'loop' | 'liveness' | 'quiescence' | 'connected'
+> {
+  readonly backlog: Pick<ApplyBacklog, 'usualMsFor'>;
+  readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
+}
 
 /** Writes wait during each attempt, so a cluster in which no voter can take over is not held up for long. */
 const MAKE_WAY_TRIES = 5;
@@ -35,8 +43,9 @@ export class Leadership {
 
   /** Starts a transfer to `target` without waiting for it. Returns the target, or 0 if no transfer is possible. */
   startTransfer(target: NodeId): NodeId {
-    this.#deps.loop.wake();
-    return this.#deps.core.transfer(target);
+    const { core, loop } = this.#deps;
+    loop.wake();
+    return core.transfer(target === 0 ? this.#successor() : target);
   }
 
   /**
@@ -120,13 +129,28 @@ export class Leadership {
     }
   }
 
-  /**
-   * Returns the other voter that answers, can vote, and has most of the log; 0 if there is none. In a rolling restart, one
-   * that has been up for longer goes first.
-   */
+  /** Returns the voter that would serve first as the leader; 0 if no other answers and can vote. */
   #successor(): NodeId {
-    const { core, liveness, loop, options } = this.#deps;
+    const { backlog, core, liveness, options, peerBacklogs } = this.#deps;
     const fit = core.config.voters.filter((id) => id !== options.id && liveness.canVote(id));
+    const usual = this.#mostComplete(fit);
+    const heardMs = (id: NodeId): number => core.progressOf(id)?.lastActiveMs ?? 0;
+    // A voter that lacks entries, or has fallen silent, may not know of its backlog or be able to report it.
+    const delayMs = (id: NodeId): number =>
+      peerBacklogs.estimateOf(id) +
+      backlog.usualMsFor(core.commitIndex - matchOf(core, id)) +
+      Math.max(0, heardMs(usual) - heardMs(id));
+    const sooner = fit.filter(
+      (id) =>
+        core.progressOf(id)?.state === 'replicate' &&
+        delayMs(id) + NOTICEABLE_MS <= peerBacklogs.estimateOf(usual),
+    );
+    return sooner.sort((a, b) => delayMs(a) - delayMs(b))[0] ?? usual;
+  }
+
+  /** Returns the voter in `fit` that has most of the log. In a rolling restart, one that has been up for longer goes first. */
+  #mostComplete(fit: NodeId[]): NodeId {
+    const { core, loop } = this.#deps;
     const [first = 0] = fit.sort((a, b) => matchOf(core, b) - matchOf(core, a));
     const sinceMs = (id: NodeId): number => this.#connectedMs.get(id) ?? -Infinity;
     if (loop.now - sinceMs(first) >= COLD_MS) return first;

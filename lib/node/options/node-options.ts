@@ -189,6 +189,8 @@ export interface NodeOptions {
    * 200, unless `snapshotLogBytes` is set.
    */
   readonly snapshotReplayMs?: number | undefined;
+  /** @internal For benchmarks: forces the way in which followers catch up. Default: whichever is faster. */
+  readonly catchUpBy?: 'log' | 'snapshot' | undefined;
   /**
    * Disk space that the log preallocates while idle, so that its files need not grow under load. This increases
    * throughput by 20% with many calls in flight. After compaction, the log reuses its files regardless of this

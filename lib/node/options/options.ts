@@ -71,6 +71,8 @@ export interface ResolvedOptions {
   readonly snapshotLogBytes: number;
   /** `Infinity` if the program has chosen snapshots by the size of the log. */
   readonly snapshotReplayMs: number;
+  /** @internal */
+  readonly catchUpBy: NodeOptions['catchUpBy'];
   readonly logAheadBytes: number;
   /** 0 if the size of the disk determines it. */
   readonly minFreeBytes: number;
@@ -125,6 +127,7 @@ const RULES: Rules<NodeOptions> = {
   maxUncommittedBytes: positive,
   snapshotLogBytes: positive,
   snapshotReplayMs: timeMs,
+  catchUpBy: { form: 'omitted: it is internal', fits: (value) => value === 'log' || value === 'snapshot' },
   logAheadBytes: notNegative,
   minFreeBytes: positive,
   maxMemoryBytes: positive,
@@ -239,6 +242,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     maxUncommittedBytes: options.maxUncommittedBytes ?? 32 << 20,
     snapshotLogBytes: options.snapshotLogBytes ?? 256 << 20,
     snapshotReplayMs: options.snapshotReplayMs ?? (options.snapshotLogBytes === undefined ? 200 : Infinity),
+    catchUpBy: options.catchUpBy,
     logAheadBytes: options.logAheadBytes ?? 0,
     minFreeBytes: options.minFreeBytes ?? 0,
     maxMemoryBytes: options.maxMemoryBytes,

@@ -3,17 +3,18 @@ import { encodeQuery, frameFlags } from '../../../protocol/client/client-codec.t
 import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import type { Index } from '../../core/types.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Holds } from '../holds/holds.ts';
+import { type ApplyBacklog, backlogText, BEHIND_MS } from '../loop/apply-backlog.ts';
 import type { Sink } from '../loop/replies.ts';
 import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 
 /** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
 const MAX_LAG = 32;
 
-interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'state' | 'electionTimeoutMs'> {
+interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'electionTimeoutMs'> {
+  readonly backlog: Pick<ApplyBacklog, 'entries' | 'ms'>;
   readonly holds: Pick<Holds, 'applyLimit' | 'isOutOfService' | 'stopsReads'>;
 }
 
@@ -23,19 +24,12 @@ interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'state' | '
  */
 export class CatchUp {
   readonly #deps: CatchUpDeps;
-  /** The highest index that a leader has said is committed. Heartbeats name only what the receiver already has. */
-  #committed: Index = 0;
   /** Whether the present leader has confirmed that this node had everything. */
   #isConfirmed = false;
   #asking: Promise<boolean> | null = null;
 
   constructor(deps: CatchUpDeps) {
     this.#deps = deps;
-  }
-
-  /** Called when entries or a snapshot from a leader show that `index` is committed. */
-  hearOf(index: Index): void {
-    if (index > this.#committed) this.#committed = index;
   }
 
   /** Called when the leader is lost or another one is known: this node may have missed anything. */
@@ -53,8 +47,7 @@ export class CatchUp {
     // A node that applies nothing answers no read, however few entries it lacks.
     const isHeld = holds.stopsReads || holds.applyLimit < core.commitIndex;
     // A leader quiesces only while all members have every entry.
-    if (!isHeld && this.#lag <= MAX_LAG && (this.#isConfirmed || core.quiescent))
-      return Promise.resolve(true);
+    if (!isHeld && !this.#isBehind && (this.#isConfirmed || core.quiescent)) return Promise.resolve(true);
     this.#asking ??= readBarrier(this.#deps, { deadlineMs: loop.now + electionTimeoutMs / 2 })
       .then(
         () => (this.#isConfirmed = true),
@@ -67,15 +60,17 @@ export class CatchUp {
   }
 
   findings(): Finding[] {
-    const entries = this.#lag;
-    if (entries <= MAX_LAG) return [];
-    const message = `this node is catching up, and has ${entries} committed entries left to apply`;
-    return [warning('node', 'CATCHING_UP', message, { data: { entries } })];
+    if (!this.#isBehind) return [];
+    const { entries, ms: backlogMs } = this.#deps.backlog;
+    const time = backlogMs < BEHIND_MS ? '' : `, which will take ${backlogText(backlogMs)}`;
+    const message = `this node is catching up, and has ${entries} committed entries left to apply${time}`;
+    return [warning('node', 'CATCHING_UP', message, { data: { entries, backlogMs } })];
   }
 
-  get #lag(): number {
-    const { core, state } = this.#deps;
-    return Math.max(this.#committed, core.commitIndex) - state.appliedIndex;
+  /** Entries count too, because a node that cannot apply any has no speed to measure. */
+  get #isBehind(): boolean {
+    const { backlog } = this.#deps;
+    return backlog.entries > MAX_LAG || backlog.ms >= BEHIND_MS;
   }
 }
 

@@ -68,8 +68,12 @@ export class LogCompaction {
   compact(which: 'all' | 'old'): void {
     const { applier, core, log, options, holds, space, transfers } = this.#deps;
     const snapshot = log.snapshots.latest;
-    if (snapshot === null) return;
-    const isAll = which === 'all' || this.#postponed?.which === 'all' || this.#keepsForCopy;
+    if (snapshot === null || (options.catchUpBy === 'log' && which === 'old')) return;
+    const isAll =
+      which === 'all' ||
+      options.catchUpBy === 'snapshot' ||
+      this.#postponed?.which === 'all' ||
+      this.#keepsForCopy;
     // A rewind that is reading an older snapshot needs the entries after that one, so the next turn tries again.
     if (core.installing && core.state.installing!.index < snapshot.meta.index) {
       this.#postponed = { which: isAll ? 'all' : 'old', through: 0 };

@@ -8,6 +8,8 @@ import { readNewest } from './snapshot-content.ts';
 /** Gives a starting node the state of its newest snapshot, if possible while its log is still being read. */
 export class RestoreOnStart {
   readonly state: ReplicatedState;
+  /** How long loading the snapshot took. */
+  tookMs = 0;
   readonly #runtime: Runtime;
   #touched = false;
   readonly #onProgress: NonNullable<NodeOptions['onProgress']>;
@@ -58,9 +60,11 @@ export class RestoreOnStart {
   async #restore(snapshots: SnapshotStore): Promise<void> {
     if (snapshots.latest === null) return;
     this.#touched = true;
+    const startedMs = this.#runtime.now();
     const index = await readNewest(snapshots, this.#runtime, (pieces, { pages = [] }) =>
       this.state.restoreWithPages(this.#watched(pieces), pages),
     );
+    this.tookMs = this.#runtime.now() - startedMs;
     if (this.state.appliedIndex !== index) {
       const text = `the file is named for index ${index}, but holds the state at index ${this.state.appliedIndex}`;
       throw new CordwoodError('SNAPSHOT_DAMAGED', `snapshot: ${text}`);

@@ -98,6 +98,8 @@ interface Writing {
   readonly runtime: Runtime;
   /** Asked before each piece. */
   readonly isCancelled?: () => boolean;
+  /** Called with the time for which the machine has blocked the event loop to produce a chunk. */
+  readonly onStep?: (tookMs: number) => void;
   /** The snapshot fails if one asynchronous chunk takes longer than this. Default: no limit. */
   readonly chunkTimeoutMs?: number | undefined;
   /** The snapshot must not count before this resolves. */
@@ -123,7 +125,7 @@ export async function draftSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
-  { runtime, isCancelled, chunkTimeoutMs = Infinity, after, checkpoint, pauseMs }: Writing,
+  { runtime, isCancelled, onStep, chunkTimeoutMs = Infinity, after, checkpoint, pauseMs }: Writing,
 ): Promise<DraftSnapshot | null> {
   const unpin = (): void => checkpoint?.release();
   let draft: DraftSnapshot | null = null;
@@ -132,8 +134,10 @@ export async function draftSnapshot(
     const writer = await snapshots.create(meta);
     let encodingMs = 0;
     let resumedMs = runtime.now();
+    let stepMs = resumedMs;
     try {
       for (const chunk of borrowChunks(view)) {
+        onStep?.(runtime.now() - stepMs);
         const pending = pendingRead(chunk);
         while (pending !== undefined && isCancelled?.() !== true && !(await arrivesSoon(pending, runtime)))
           if (runtime.now() - resumedMs > chunkTimeoutMs)
@@ -142,6 +146,7 @@ export async function draftSnapshot(
           await writer.abort();
           return null;
         }
+        stepMs = runtime.now();
         if (pending !== undefined) continue;
         encodingMs += runtime.now() - resumedMs + CHUNK_MS;
         if (chunk.length > 0) await writer.write(chunk);
@@ -149,7 +154,7 @@ export async function draftSnapshot(
           await checkpoint.catchUp(pauseMs === undefined ? SYNC_BLOCKS_IN_A_HURRY : 1);
         const forMs = pauseMs?.(checkpoint?.savedBytes ?? 0) ?? 0;
         await (forMs > 0 ? pause(runtime, forMs) : yieldToIo(runtime));
-        resumedMs = runtime.now();
+        stepMs = resumedMs = runtime.now();
       }
       if (after !== undefined) await after;
       const pages = checkpoint && (await checkpoint.finish());

@@ -25,7 +25,7 @@ import { readAll } from './snapshot-content.ts';
 
 export interface ReceivingDeps extends Pick<
   CommonDeps,
-  'core' | 'holds' | 'log' | 'transport' | 'state' | 'logger'
+  'core' | 'holds' | 'log' | 'transport' | 'state' | 'logger' | 'runtime'
 > {
   readonly answers: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly timeline: Pick<RaftTimeline, 'add'>;
@@ -57,6 +57,10 @@ export class SnapshotReceiver {
     kinds: [PeerKind.snapshotChunk],
     handle: (from, _kind, ...frame) => this.chunk(from, decodeSnapshotChunk(...frame), ...frame),
   };
+  /** A snapshot of this entry or a later one is installed even if the log has its entries. Set by `SnapshotShortcut`. */
+  shortcutIndex: Index = Infinity;
+  /** How long the last installation took; 0 if there was none. */
+  installMs = 0;
   readonly #deps: ReceivingDeps;
   readonly #install: Install;
   #staging: Staging | null = null;
@@ -84,6 +88,11 @@ export class SnapshotReceiver {
     const { space, state } = this.#deps;
     const { index = 0, neededBytes = 0 } = this.#refused ?? {};
     return index > state.appliedIndex && neededBytes > space.freeBytes && !this.isReceiving ? neededBytes : 0;
+  }
+
+  /** How much of a snapshot has arrived; null unless one is being received or installed. */
+  get arrival(): { readonly offset: number; readonly totalBytes: number } | null {
+    return this.#finishing ?? this.#staging;
   }
 
   /** Null unless a snapshot with page files is arriving. */
@@ -136,9 +145,20 @@ export class SnapshotReceiver {
     const staging = this.#staging;
     // The log of a node in quarantine may lack entries that the node knows to be committed.
     if (staging === null || core.quarantined || staging.manifest.meta.index > core.commitIndex) return;
-    if (this.#deps.repair.wants(staging.manifest.meta.index)) return;
+    const { index } = staging.manifest.meta;
+    if (this.#deps.repair.wants(index) || index >= this.shortcutIndex) return;
     this.#enqueue(async () => {
       if (this.#staging === staging) await this.#drop();
+    });
+  }
+
+  /** Drops the snapshot that is arriving, and tells its sender to stop. */
+  abandon(): void {
+    const staging = this.#staging;
+    this.#enqueue(async () => {
+      if (staging === null || this.#staging !== staging) return;
+      this.#ack(staging.from, staging.manifest.meta, 0, SnapshotStatus.busy);
+      await this.#drop();
     });
   }
 
@@ -211,7 +231,11 @@ export class SnapshotReceiver {
     try {
       const stored = await staging.writer.commit(digest);
       status = SnapshotStatus.busy;
-      if (await this.#install(stored)) status = SnapshotStatus.installed;
+      const startedMs = this.#deps.runtime.now();
+      if (await this.#install(stored)) {
+        status = SnapshotStatus.installed;
+        this.installMs = this.#deps.runtime.now() - startedMs;
+      }
     } finally {
       this.#finishing = null;
       this.#record(status === SnapshotStatus.installed ? 'installed' : 'could not install', staging);
@@ -298,6 +322,7 @@ interface InstallDeps extends Pick<
   readonly cache: EntryCache;
   readonly applier: Applier;
   readonly repair: Pick<StateRepair, 'wants'>;
+  readonly receiver: Pick<SnapshotReceiver, 'shortcutIndex'>;
   readonly answers: { installed(isOwn: boolean): void };
   readonly pageRepair: { installed(before: Index, isOwn: boolean): void };
 }
@@ -313,14 +338,17 @@ export async function installSnapshot(
 ): Promise<boolean> {
   const { clock, core, log, state, cache, applier, options } = deps;
   const { meta } = stored;
-  const replacesState = rewinds || deps.repair.wants(meta.index);
-  if (log.snapshots.latest !== stored || (meta.index <= core.commitIndex && !replacesState))
+  const isRepair = rewinds || deps.repair.wants(meta.index);
+  // The shortcut may be given up while the snapshot is opened, and the log then be applied beyond it.
+  const replacesState = (): boolean =>
+    isRepair || (meta.index >= deps.receiver.shortcutIndex && meta.index > applier.applied);
+  if (log.snapshots.latest !== stored || (meta.index <= core.commitIndex && !replacesState()))
     return core.commitIndex >= meta.index;
   // Open the snapshot before the installation begins, because a started installation must be completed. If the disk
   // fails here, nothing has changed yet.
   const reader = await log.snapshots.open(stored);
   // This node's own snapshot of the same entry may have taken the name.
-  if (reader.snapshot.digest !== stored.digest || !core.beginInstall(meta, replacesState)) {
+  if (reader.snapshot.digest !== stored.digest || !core.beginInstall(meta, replacesState())) {
     await reader.close();
     return core.commitIndex >= meta.index;
   }

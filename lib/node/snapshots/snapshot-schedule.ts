@@ -15,7 +15,7 @@ const MIN_LOG_BYTES = 1 << 20;
 /** Replicas apply the same entries, so without a spread all of them would copy their states at the same moment. */
 const SPREAD = 0.5;
 /** A snapshot must save this multiple of its own CPU time, so that snapshots add at most a tenth to the cost of applying. */
-const REPLAY_PER_COST = 10;
+export const REPLAY_PER_COST = 10;
 /** The CPU time for checksums, parity, writing and verifying. */
 const COST_MS_PER_BYTE = 5 / 2 ** 20;
 /** A shutdown replaces a replay of this share of `snapshotReplayMs`. A shorter one is cheaper than a snapshot thread. */
@@ -55,10 +55,12 @@ export class SnapshotSchedule {
   #last = { appliedBytes: 0, busyMs: 0, replayMs: 0, reads: 0, slabBytes: 0, wasByReference: false };
   readonly #replayTime: ReplayTime;
   /**
-   * How long the machine took to produce the last two snapshots, apart from saving pages. The shorter time counts, because
-   * the first snapshot runs uncompiled code, and any other may have been interrupted.
+   * How long the machine took to produce the last snapshot, apart from saving pages. It may be an outlier, but that only
+   * postpones one snapshot, whereas too low an estimate blocks the node again at once.
    */
-  #encodingMs: readonly [number, number] = [0, 0];
+  encodingMs = 0;
+  /** The longest time for which the last snapshot has blocked the event loop, even if it then failed. */
+  pauseMs = 0;
   /** By how much the data had grown then, and how much that snapshot had to save besides. */
   #grownBytes = 0;
   #rewrittenBytes = 0;
@@ -99,8 +101,8 @@ export class SnapshotSchedule {
     // commits least while there is little data, and later snapshots reuse its pages.
     const isFirstByReference =
       state.savesByReference && !this.#last.wasByReference && log.snapshots.latest?.pages === undefined;
-    const worthMs = isFirstByReference ? 0 : REPLAY_PER_COST * this.#costMs;
-    return this.#replayMs >= Math.max(options.snapshotReplayMs, worthMs) * this.#factor;
+    const worthMs = REPLAY_PER_COST * (isFirstByReference ? this.pauseMs : this.#costMs);
+    return this.replayMs >= Math.max(options.snapshotReplayMs, worthMs) * this.#factor;
   }
 
   /** Whether a snapshot at shutdown would save the next start more time than it takes. */
@@ -126,7 +128,8 @@ export class SnapshotSchedule {
       (applier.reads - last.reads) / dueReads,
       (applier.busyMs - last.busyMs) / REPLAY_MS,
     );
-    return share >= this.#factor;
+    // Pages have to be written anyway, but a slow part of the machine does its work again each time.
+    return share >= this.#factor && applier.busyMs - last.busyMs >= REPLAY_PER_COST * this.pauseMs;
   }
 
   /** Size of the page files that the next snapshot would free. */
@@ -223,13 +226,14 @@ export class SnapshotSchedule {
   /** Called when a snapshot is complete, with the size of the slabs that it wrote to page files, and the machine's time. */
   written(savedBytes: number, encodingMs: number = 0): void {
     // Saving pages is charged by the byte, because the next snapshot may have far fewer to save.
-    this.#encodingMs = [this.#encodingMs[1], Math.max(0, encodingMs - COST_MS_PER_BYTE * savedBytes)];
+    this.encodingMs = Math.max(0, encodingMs - COST_MS_PER_BYTE * savedBytes);
     this.#writtenAtMs = this.#last.busyMs;
     this.#writtenAtBytes = this.#last.appliedBytes;
     this.#rewrittenBytes = Math.max(0, savedBytes - this.#grownBytes);
   }
 
-  get #replayMs(): number {
+  /** How long a replay of the entries after the last snapshot would take. */
+  get replayMs(): number {
     return this.#replayTime.totalMs - this.#last.replayMs;
   }
 
@@ -239,7 +243,7 @@ export class SnapshotSchedule {
     const lastBytes = log.snapshots.latest?.sizeBytes ?? 0;
     const { slabBytes, unsavedBytes } = state.pager;
     const bytes = state.savesByReference ? unsavedBytes + lastBytes : Math.max(slabBytes, lastBytes);
-    return Math.min(...this.#encodingMs) + COST_MS_PER_BYTE * bytes;
+    return Math.max(this.encodingMs, this.pauseMs) + COST_MS_PER_BYTE * bytes;
   }
 
   /** Snapshots by reference are taken in rounds, where the lowest draw of all nodes would count. */

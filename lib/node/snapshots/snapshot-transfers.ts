@@ -114,6 +114,14 @@ export class SnapshotTransfers {
     return snapshot === undefined ? 0 : streamBytesOf(snapshot);
   }
 
+  /** Whether a transfer to `peer` would start at once. */
+  isFreeFor(peer: NodeId): boolean {
+    const { electionTimeoutMs, runtime, transferNotices } = this.#deps;
+    if (this.#transfers.has(peer) || this.#transfers.size >= MAX_TRANSFERS) return false;
+    if (this.#waiting.size > 0 || transferNotices.isServed(peer)) return false;
+    return runtime.now() - (this.#failedMs.get(peer) ?? -Infinity) >= electionTimeoutMs;
+  }
+
   /** Called when the follower `peer` needs entries that are compacted away, or wants to replace the state that it has. */
   send(peer: NodeId, hasState = false): void {
     const { role, term } = this.#deps.core;

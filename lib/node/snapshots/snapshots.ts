@@ -30,6 +30,7 @@ import {
   type SnapshotReason,
   snapshotReason,
 } from './snapshot-reason.ts';
+import type { SnapshotPauses } from './snapshot-pauses.ts';
 import type { SnapshotRounds } from './snapshot-rounds.ts';
 import { SnapshotSchedule } from './snapshot-schedule.ts';
 import { sizeOf } from '../../machine/faults/callback-faults.ts';
@@ -66,6 +67,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly space: SpaceGuard;
   readonly rounds: SnapshotRounds;
   readonly environment: { readonly recentChanges?: Pick<RecentChanges, 'saveForSnapshot'> };
+  readonly pauses: Pick<SnapshotPauses, 'allows' | 'begin' | 'end'>;
   readonly answers: { readonly isInDoubt: boolean };
   readonly pageRepair: {
     readonly awaitsCopy: boolean;
@@ -159,6 +161,11 @@ export class Snapshots {
   /** See `Evacuation.stuckFiles`. */
   get stuckFiles(): number[] {
     return this.#evacuation.stuckFiles;
+  }
+
+  /** See `SnapshotSchedule.encodingMs`. */
+  get encodingMs(): number {
+    return this.#schedule.encodingMs;
   }
 
   /** See `SnapshotSchedule.rewoundBytes`. */
@@ -339,8 +346,9 @@ export class Snapshots {
   }
 
   get #isReplayLong(): boolean {
-    const { runtime } = this.#deps.options;
-    return this.#schedule.isReplayLong && runtime.now() >= this.retryMs && this.allowsOptional;
+    const { options, pauses } = this.#deps;
+    if (!this.#schedule.isReplayLong || options.runtime.now() < this.retryMs) return false;
+    return this.allowsOptional && pauses.allows(this.#schedule.replayMs);
   }
 
   get #storedIndex(): Index {
@@ -386,10 +394,12 @@ export class Snapshots {
     this.#schedule.begun();
     this.#deps.rounds.begun(index);
     if (state.topics.announceSnapshot(state.revision)) this.#deps.wake();
+    this.#deps.pauses.begin();
     const startedMs = options.runtime.now();
     const end = (isWritten: boolean, report: () => void): void => {
       const endedMs = options.runtime.now();
       this.#end(isWritten);
+      this.#deps.pauses.end(this.#schedule.pauseMs);
       this.#last = { ...this.#last, endedMs, tookMs: endedMs - startedMs };
       if (!this.#isClosed) report();
       this.#deps.rounds.ended();
@@ -427,9 +437,14 @@ export class Snapshots {
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
     const checkpoint = state.savesByReference ? this.#checkpoint(false) : undefined;
     const { bad } = state.pager;
-    const [view, missed] = bad.watch(() =>
-      checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint),
-    );
+    const schedule = this.#schedule;
+    const [view, missed] = bad.watch(() => {
+      try {
+        return checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint);
+      } finally {
+        schedule.pauseMs = runtime.now() - startedMs;
+      }
+    });
     const viewMs = runtime.now() - startedMs;
     // Locks get past a bad page only with a format that earlier releases cannot read, and this one may be back in a moment.
     const isPremature = missed?.missing === null && bad.has(missed);
@@ -450,6 +465,7 @@ export class Snapshots {
       checkpoint,
       pauseMs: pace && ((savedBytes) => (rounds.isAwaited ? 0 : pace(savedBytes))),
       isCancelled,
+      onStep: (tookMs) => (schedule.pauseMs = Math.max(schedule.pauseMs, tookMs)),
       chunkTimeoutMs,
     }).finally(() => recent);
     if (draft === null) return false;

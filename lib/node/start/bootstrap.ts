@@ -117,7 +117,11 @@ export interface OpenedNode {
   readonly replayedBytes: number;
   /** How long applying them took. */
   readonly replayedMs: number;
+  /** How long loading the snapshot took; 0 if there was none. */
+  readonly restoredMs: number;
   readonly commandCosts: CommandCosts;
+  /** Whether the machine consists only of built-in data types. */
+  readonly isBuiltIn: boolean;
 }
 
 /** Recovers the state of a node and connects its parts. If that fails, everything that was opened is closed again. */
@@ -290,7 +294,9 @@ async function assemble(
     answerRecorder,
     replayedBytes,
     replayedMs,
+    restoredMs: restoration.tookMs,
     commandCosts,
+    isBuiltIn,
   };
 }
 

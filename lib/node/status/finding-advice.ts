@@ -162,6 +162,10 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   MESSAGES_LOST: ({ node, about }) => [
     `Check that node ${about} can connect to the peer port of node ${node}.`,
   ],
+  PEER_BEHIND: ({ about }) => [
+    `Let node ${about} catch up before you stop another node.`,
+    `If this persists, give node ${about} more CPU time or a faster disk, or reduce the write rate.`,
+  ],
   PEER_PLAIN: ({ about }) => [
     `Start node ${about} with --certs.`,
     "If that node already has a certificate, the log output says why one of the two nodes rejects the other's.",

@@ -15,6 +15,8 @@ export interface PeerStatus {
   readonly connected: boolean;
   /** Highest index known to be durable on this peer; null unless this node leads. */
   readonly match: Index | null;
+  /** The peer's `backlogMs`, or 0 if that is below 250 ms; null if the peer is not connected, or older than 0.6.0. */
+  readonly backlogMs?: number | null | undefined;
   readonly voter: boolean;
 }
 
@@ -37,6 +39,8 @@ export interface NodeStatus {
   readonly commitIndex: Index;
   /** Last index that this node's machine has applied. */
   readonly appliedIndex: Index;
+  /** About how long this node needs to apply the committed entries. Nodes older than 0.6.0 do not report it. */
+  readonly backlogMs?: number | undefined;
   /** Last index that this node has on disk. */
   readonly durableIndex: Index;
   /** First index in this node's log. Earlier entries are in the snapshot only. */

@@ -116,6 +116,7 @@ export class Telemetry {
       term: status.term,
       leader: status.leader ?? 0,
       appliedIndex: status.appliedIndex,
+      ...(Boolean(status.backlogMs) && { backlogMs: status.backlogMs }),
       clientAddress: status.clientAddress,
       connected: status.peers.filter(({ connected }) => connected).map(({ id }) => id),
       diskFreeBytes: status.diskFreeBytes,

@@ -58,6 +58,11 @@ export function describeNode(
     Object.entries(indexes).map(([at, index]) => [{ at }, index]),
   );
   to.gauge(
+    'cordwood_apply_backlog_seconds',
+    'Estimated time that this node needs to apply the committed entries.',
+    (status.backlogMs ?? 0) / 1000,
+  );
+  to.gauge(
     'cordwood_log_bytes',
     'Disk space used by log segments, spare segments and the reserve.',
     status.logBytes,

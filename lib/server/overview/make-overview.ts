@@ -169,6 +169,7 @@ function overviewNode(member: KnownMember, leader: NodeId, telemetry: Telemetry)
     behindEntries: behind,
     behindMs:
       behind === null || behind === 0 ? behind : telemetry.recorder.committedForMs(summary!.appliedIndex + 1),
+    ...(current?.backlogMs !== undefined && { backlogMs: current.backlogMs }),
     diskFreeBytes: summary?.diskFreeBytes || null,
     diskUsedBytes: summary?.diskUsedBytes ?? null,
     ...(summary?.pagedBytes !== undefined && {

@@ -97,6 +97,8 @@ export interface OverviewNode {
   readonly behindEntries: number | null;
   /** How long ago the first of these was committed. */
   readonly behindMs: number | null;
+  /** About how long it needs to apply them. Absent if it has no backlog, or has not reported one. */
+  readonly backlogMs?: number;
   readonly diskFreeBytes: number | null;
   /** Log, snapshots and page files on its disk. */
   readonly diskUsedBytes: number | null;

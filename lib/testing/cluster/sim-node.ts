@@ -350,7 +350,9 @@ export class SimNode {
       peerAddress: memberOf(id).peerAddress,
       leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
       features: announcedFeatures(features, this.#options.holdVersion).filter(
-        (feature) => feature !== PeerFeature.messages || simulation.featuresOf(id) === undefined,
+        (feature) =>
+          (feature !== PeerFeature.messages && feature !== PeerFeature.backlog) ||
+          simulation.featuresOf(id) === undefined,
       ),
     };
     const deps: Omit<SimTransportDeps, 'events' | 'policy'> = {

@@ -13,6 +13,7 @@ class LoneNode {
   readonly reports = new Map<NodeId, { unwell: boolean; low?: boolean; freeBytes?: number }>();
   readonly priorities = new Map<NodeId, number>();
   readonly reaches = new Map<NodeId, NodeId[]>();
+  readonly backlogs = new Map<NodeId, number>();
   readonly space = { low: false };
   readonly heldUp = new Map<NodeId, { index: number }>();
   readonly handOver: HandOver;
@@ -46,6 +47,8 @@ class LoneNode {
       liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
       quiescence: { knowsIfLive: () => true },
       space: this.space,
+      backlog: { ms: 0 },
+      peerBacklogs: { estimateOf: (id: NodeId) => this.backlogs.get(id) ?? 0 },
       holds: { isPeerBlocked: (id: NodeId) => (this.heldUp.get(id)?.index ?? 0) !== 0 },
       summaries: {
         look: () => undefined,
@@ -120,6 +123,21 @@ t.test('a node with a nearly full disk does not get the leadership that it would
   node.reports.set(2, { unwell: false, low: false });
   node.pass(1, false);
   t.strictSame(node.handedTo, [2]);
+});
+
+t.test('a voter that is behind is the last choice, and gets nothing for its priority', async (t) => {
+  const node = new LoneNode();
+  node.reports.set(2, { unwell: false, freeBytes: 1e9 }).set(3, { unwell: false, freeBytes: 2e9 });
+  node.priorities.set(3, 10);
+  node.backlogs.set(3, 5000);
+  node.pass(60, false);
+  t.strictSame(node.handedTo, []);
+  node.space.low = true;
+  node.pass(1, false);
+  t.strictSame(node.handedTo, [2]);
+  node.live.delete(2);
+  node.pass(2, false);
+  t.strictSame(node.handedTo, [2, 3]);
 });
 
 t.test('a leader without space chooses the node with most of it that can be elected', async (t) => {

@@ -50,6 +50,7 @@ function receiving() {
       ...withoutFaults(),
       core,
       log: openLog(disk),
+      runtime: { now: () => 0 },
       space: { known: false },
       timeline: { add: () => undefined },
       transport,

@@ -49,6 +49,17 @@ t.test(
   },
 );
 
+t.test('a snapshot that blocks the node is not repeated soon, for any rule about time', async (t) => {
+  const { applier, schedule } = new Rig();
+  schedule.begun();
+  // The snapshot has failed, so `written` is not called.
+  schedule.pauseMs = 1500;
+  applier.busyMs = 14_000;
+  t.strictSame([schedule.isReplayLong, schedule.isStartSlow], [false, false]);
+  applier.busyMs = 19_000;
+  t.strictSame([schedule.isReplayLong, schedule.isStartSlow], [true, true]);
+});
+
 t.test('the log must grow by twice what the last snapshot wrote again, not by twice the data', async (t) => {
   const { applier, pager, schedule } = new Rig();
   pager.slabBytes += 500 * MIB;
@@ -97,7 +108,7 @@ t.test('replay time is weighed against the cost of the snapshot', async (t) => {
   schedule.begun();
   schedule.written(0, 95);
   applier.busyMs += 250;
-  t.ok(schedule.isReplayLong, 'a single slow snapshot may be an outlier');
+  t.notOk(schedule.isReplayLong, 'the first slow snapshot already counts');
   schedule.begun();
   schedule.written(0, 95);
   applier.busyMs += 1200;

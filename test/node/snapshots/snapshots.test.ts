@@ -82,6 +82,8 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     },
     pageRepair: { holdsSnapshots: false, saved: () => undefined },
     answers: {},
+    environment: {},
+    pauses: { allows: () => true, begin: () => undefined, end: () => undefined },
     holds: new Holds(),
     connected: new Set(),
     transfers: { pinned: Infinity },

@@ -119,6 +119,7 @@ export class SnapshotRig {
         ...withoutFaults(),
         core,
         log,
+        runtime: this.runtime,
         space: { known: false },
         timeline: { add: () => undefined },
         transport: this.#transport(id),

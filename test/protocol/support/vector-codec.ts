@@ -22,6 +22,7 @@ import {
 import * as introductions from '../../../protocol/peer/introduction.ts';
 import * as entries from '../../../protocol/peer/peer-log-repair.ts';
 import * as repair from '../../../protocol/peer/peer-repair.ts';
+import * as backlog from '../../../protocol/peer/peer-backlog.ts';
 import * as round from '../../../protocol/peer/peer-round.ts';
 import * as effects from '../../../protocol/peer/peer-effects.ts';
 import * as handshake from '../../../protocol/peer/peer-handshake.ts';
@@ -173,6 +174,12 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return repair.encodeRepairNotice(rest as repair.RepairNotice);
     case 'snapshotRound':
       return round.encodeRoundNotice(rest as round.RoundNotice);
+    case 'backlog':
+      return backlog.encodeBacklogNotice(rest as backlog.BacklogNotice);
+    case 'snapshotOffer':
+      return backlog.encodeSnapshotOffer(rest as backlog.SnapshotOffer);
+    case 'snapshotPause':
+      return backlog.encodePauseNotice(rest as backlog.PauseNotice);
     case 'entriesQuestion':
       return entries.encodeEntriesQuestion(rest as entries.EntriesQuestion);
     case 'entriesAnswer':
@@ -253,6 +260,12 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       return { kind: 'repairNotice', ...repair.decodeRepairNotice(bytes, 0, end) };
     case PeerKind.snapshotRound:
       return { kind: 'snapshotRound', ...round.decodeRoundNotice(bytes, 0, end) };
+    case PeerKind.backlog:
+      return { kind: 'backlog', ...backlog.decodeBacklogNotice(bytes, 0, end) };
+    case PeerKind.snapshotOffer:
+      return { kind: 'snapshotOffer', ...backlog.decodeSnapshotOffer(bytes, 0, end) };
+    case PeerKind.snapshotPause:
+      return { kind: 'snapshotPause', ...backlog.decodePauseNotice(bytes, 0, end) };
     case PeerKind.entriesQuestion:
       return { kind: 'entriesQuestion', ...entries.decodeEntriesQuestion(bytes, 0, end) };
     case PeerKind.entriesAnswer:

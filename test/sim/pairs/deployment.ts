@@ -35,6 +35,8 @@ export interface DeploymentOptions {
   /** The nodes have an `--auth` file. */
   readonly hasAuth?: boolean | undefined;
   readonly snapshotLogBytes?: number | undefined;
+  /** See `Workload.snapshotMs`. */
+  readonly snapshotMs?: number | undefined;
   readonly refuseWhileDiverged?: boolean | undefined;
   readonly timeouts?: { readonly heartbeatMs: number; readonly electionTimeoutMs: number };
 }
@@ -46,6 +48,8 @@ export interface DeploymentOptions {
 export class Deployment {
   readonly simulation: Simulation;
   readonly backupStore: MemoryStore | undefined;
+  /** How long an event waits for a snapshot that it has requested. Another one may have to end first. */
+  readonly snapshotWaitMs: number;
   readonly rng: Random;
   readonly sockets: VirtualSockets;
   readonly auth: AuthFile | undefined;
@@ -68,6 +72,7 @@ export class Deployment {
     const { seed, trace, machine, features, hasAuth = false, backupStore, snapshotLogBytes } = options;
     this.rng = new Random(seed ^ 0x51ed270b);
     this.backupStore = backupStore;
+    this.snapshotWaitMs = 300 + 3 * (options.snapshotMs ?? 0);
     this.simulation = new Simulation({
       seed,
       trace,
@@ -81,6 +86,7 @@ export class Deployment {
         ...options.timeouts,
         minFreeBytes: MIN_FREE_BYTES,
         snapshotLogBytes,
+        snapshotReplayMs: options.snapshotMs === undefined ? undefined : 200,
         refuseWhileDiverged: options.refuseWhileDiverged,
         backupTo: backupStore && { store: backupStore },
       },

@@ -98,7 +98,7 @@ export const diskEvents: readonly ClusterEvent[] = [
       const { nodes, rng } = deployment;
       for (const node of nodes) {
         node.run(() => node.raft!.snapshot());
-        await deployment.sleep(300);
+        await deployment.sleep(deployment.snapshotWaitMs);
       }
       for (const node of nodes) node.crash(false);
       for (const node of nodes) rotSnapshot(node, rng.between(0, 1));
@@ -403,7 +403,7 @@ async function withoutCaches(
   for (const { memory, raft } of nodes) raft!.state.pager.budgetBytes = memory.imposedCacheBytes = 0;
   await deployment.sleep(200);
   for (const node of nodes) node.run(() => node.raft!.snapshot());
-  await deployment.sleep(300);
+  await deployment.sleep(deployment.snapshotWaitMs);
   await harm();
   for (let waitedMs = 0; !nodes.map(isWhole).every(Boolean); waitedMs += 250) {
     assert.ok(waitedMs < 60_000, 'the pages have not been repaired');

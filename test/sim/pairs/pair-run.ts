@@ -185,6 +185,7 @@ export async function runPair(
     features: event.release?.features,
     hasAuth: event.hasAuth,
     snapshotLogBytes: event.snapshotLogBytes,
+    snapshotMs: workload.snapshotMs,
     refuseWhileDiverged: event.refuseWhileDiverged,
     backupStore: event.hasBackup === true || workload.hasBackup === true ? new MemoryStore() : undefined,
   });

@@ -17,6 +17,8 @@ export interface Workload {
   readonly hasBackup?: boolean;
   /** The machine that the nodes run at first. Default: the built-in one. */
   readonly machine?: () => StateMachine;
+  /** How long a snapshot of its machine takes. The nodes then take snapshots by replay time too, as they do by default. */
+  readonly snapshotMs?: number;
   /** For what happens only on a network or disk that is faster or slower than usual. */
   readonly conditions?: Partial<Conditions>;
   /** Events that only this workload meets, besides those that all do. */

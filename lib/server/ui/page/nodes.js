@@ -105,6 +105,8 @@ function rowOf(node, overview, hasTls, change) {
       node.behindEntries === null ? '–' : count(node.behindEntries),
       // The figures arrive once a second, so smaller values mean nothing.
       node.behindMs !== null && node.behindMs > 1_000 && h('small', null, duration(node.behindMs)),
+      (node.backlogMs ?? 0) >= 1_000 &&
+        h('small', null, `needs ${duration(node.backlogMs ?? 0)} to catch up`),
     ),
     cell(
       'Disk',

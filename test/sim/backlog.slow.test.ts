@@ -1,0 +1,214 @@
+// Nodes whose machines take virtual time. All durations here are virtual.
+import t from '../support/tap.ts';
+import type { NodeOptions } from '../../lib/node/options/node-options.ts';
+import type { RaftNode } from '../../lib/node/node.ts';
+import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
+import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { type MachineCosts, slowMachine } from '../node/support/slow-machine.ts';
+import { drainCallbacks } from './pairs/host/virtual-time.ts';
+
+const WITH_SNAPSHOTS = { snapshotReplayMs: 200 };
+
+class SlowCluster {
+  readonly costs: MachineCosts[];
+  readonly simulation: Simulation;
+  /** The nodes that start as an earlier release, with their features. */
+  readonly older = new Map<number, readonly string[]>();
+  #sent = 0;
+
+  constructor(options: Partial<NodeOptions>, costs: Partial<MachineCosts>) {
+    this.costs = [0, 1, 2, 3].map(() => ({ commandMs: 10, snapshotMs: 0, ...costs }));
+    this.simulation = new Simulation({
+      seed: 1,
+      nodes: 3,
+      features: (id) => this.older.get(id),
+      settle: drainCallbacks,
+      machine: (id) => slowMachine(this.costs[id]!),
+      options: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 64 << 20, ...options },
+    });
+  }
+
+  /** Returns a cluster with its leader, and its followers by ID. */
+  static async start(
+    options: Partial<NodeOptions> = {},
+    costs: Partial<MachineCosts> = {},
+  ): Promise<[SlowCluster, SimNode, SimNode, SimNode]> {
+    const cluster = new SlowCluster(options, costs);
+    const { simulation } = cluster;
+    await simulation.run(3000);
+    const leader = simulation.leader!;
+    const [first, second] = simulation.nodes.filter((node) => node !== leader);
+    return [cluster, leader, first!, second!];
+  }
+
+  /** Resolves to the time that `action` has taken. */
+  async time(action: () => Promise<unknown>): Promise<number> {
+    const { simulation } = this;
+    const startedMs = simulation.nowMs;
+    let isDone = false;
+    const result = action().finally(() => (isDone = true));
+    result.catch(() => undefined);
+    await simulation.until('the end of a call', () => isDone, 200_000);
+    await result;
+    return simulation.nowMs - startedMs;
+  }
+
+  in(node: SimNode, action: (raft: RaftNode) => Promise<unknown>): Promise<number> {
+    return this.time(() => new Promise((resolve) => node.run(() => resolve(action(node.raft!)))));
+  }
+
+  write(count: number): Promise<number> {
+    const client = this.simulation.client({ timeoutMs: 100_000 });
+    return this.time(async () => {
+      for (let i = 0; i < count; i++) await client.send(['add', `${this.#sent++}`]);
+      await client.close();
+    });
+  }
+
+  /** Starts `node`, and resolves to the time until it has applied the leader's log. */
+  async catchUp(node: SimNode): Promise<number> {
+    const { simulation } = this;
+    const [startedMs, leader] = [simulation.nowMs, simulation.leader!];
+    node.start();
+    const isCurrent = (): boolean => node.raft?.status().appliedIndex === leader.core.lastIndex;
+    await simulation.until('the node has caught up', isCurrent, 200_000);
+    if (node.raft!.state.hash() !== leader.raft!.state.hash()) throw new Error('the states differ');
+    return simulation.nowMs - startedMs;
+  }
+
+  get installs(): number {
+    return this.simulation.counts.get('snapshots installed') ?? 0;
+  }
+}
+
+/** The follower with the lower ID, which a tie would favour, needs about 9 s to apply its log. */
+async function withSlowFollower(isOlder = false): ReturnType<typeof SlowCluster.start> {
+  const started = await SlowCluster.start();
+  const [cluster, , slow] = started;
+  if (isOlder) {
+    cluster.older.set(slow.id, slow.raft!.members().members[slow.id - 1]!.features!);
+    slow.crash(false);
+    await cluster.catchUp(slow);
+    // A leader avoids a follower that has just started.
+    await cluster.simulation.run(30_000);
+  }
+  cluster.costs[slow.id]!.commandMs = 50;
+  await cluster.write(250);
+  await cluster.simulation.run(300);
+  return started;
+}
+
+t.test('status and explain show the backlog on every node, until it is gone', async (t) => {
+  const [{ simulation }, leader, slow, current] = await withSlowFollower();
+  const { appliedIndex, backlogMs, commitIndex } = slow.raft!.status();
+  const trueMs = 50 * (commitIndex - appliedIndex);
+  t.ok(trueMs > 5000 && Math.abs(backlogMs! / trueMs - 1) < 0.1, `${backlogMs} ms for ${trueMs} ms`);
+  t.match(slow.raft!.explain().summary, /will take about \d+ s/);
+  t.equal(slow.raft!.telemetry.own().backlogMs, backlogMs);
+  for (const { raft } of [leader, current]) {
+    t.match(raft!.explain().summary, new RegExp(`node ${slow.id} is behind: it needs about \\d+ s`));
+    t.ok(raft!.status().peers.find(({ id }) => id === slow.id)!.backlogMs! > 5000);
+  }
+  await simulation.run(trueMs + 500);
+  for (const { raft } of simulation.nodes) {
+    t.match(raft!.explain().summary, /nothing is wrong/);
+    t.match(raft!.status(), { backlogMs: 0, peers: [{ backlogMs: 0 }, { backlogMs: 0 }] });
+  }
+});
+
+t.test('a leader that resigns passes over the follower that is behind', async (t) => {
+  const [cluster, leader, , current] = await withSlowFollower();
+  await cluster.in(leader, (raft) => raft.resign());
+  t.equal(cluster.simulation.leader, current);
+});
+
+t.test('a leader also passes over a follower that is too old to report its backlog', async (t) => {
+  const [cluster, leader, slow, current] = await withSlowFollower(true);
+  t.equal(leader.raft!.status().peers.find(({ id }) => id === slow.id)!.backlogMs, null);
+  await cluster.in(leader, (raft) => raft.resign());
+  t.equal(cluster.simulation.leader, current);
+});
+
+t.test('a node that becomes the leader while it is far behind hands over', async (t) => {
+  const [cluster, leader, slow] = await withSlowFollower();
+  await cluster.in(leader, (raft) => raft.transferLeadershipTo(slow.id));
+  t.equal(cluster.simulation.leader, slow);
+  const tookMs = await cluster.write(1);
+  t.not(cluster.simulation.leader, slow);
+  t.ok(tookMs < 2500, `a write has waited ${tookMs} ms`);
+});
+
+t.test('a leader stays if all nodes are equally behind', async (t) => {
+  const [cluster, leader, first] = await SlowCluster.start();
+  for (const costs of cluster.costs) costs.commandMs = 0;
+  await cluster.write(400);
+  // After a crash of all nodes, each has the whole log to apply.
+  for (const costs of cluster.costs) costs.commandMs = 20;
+  const { simulation } = cluster;
+  for (const node of simulation.nodes) node.crash(false);
+  for (const node of simulation.nodes) node.start();
+  await simulation.until('a backlog', () => (simulation.leader?.raft!.status().backlogMs ?? 0) > 5000, 5000);
+  const { term } = leader.core;
+  await cluster.write(1);
+  t.equal(first.core.term, term);
+});
+
+/** A follower misses 5 s of commands. */
+async function returningFollower(
+  catchUpBy: NodeOptions['catchUpBy'],
+): Promise<{ ms: number; installs: number }> {
+  const [cluster, , absent] = await SlowCluster.start({ ...WITH_SNAPSHOTS, catchUpBy });
+  await cluster.write(1);
+  absent.crash(false);
+  await cluster.write(500);
+  return { ms: await cluster.catchUp(absent), installs: cluster.installs };
+}
+
+t.test('a returning follower takes a small snapshot instead of slow commands', async (t) => {
+  const [log, chosen] = [await returningFollower('log'), await returningFollower(undefined)];
+  t.strictSame([log.installs, chosen.installs], [0, 1]);
+  // A node that starts on a crowded host may leave the processor to others for a second.
+  t.ok(log.ms > 5000 && chosen.ms < 2000, `${chosen.ms} ms instead of ${log.ms} ms`);
+});
+
+t.test('a follower applies the log if its machine is slow to load a snapshot', async (t) => {
+  const [cluster, , slow] = await SlowCluster.start(WITH_SNAPSHOTS, { restoreMs: 8000 });
+  cluster.costs[slow.id]!.commandMs = 50;
+  await cluster.write(100);
+  await cluster.simulation.run(10_000);
+  t.equal(cluster.installs, 1, 'the first installation shows how long it takes');
+  await cluster.write(100);
+  await cluster.simulation.run(10_000);
+  t.equal(cluster.installs, 1);
+});
+
+t.test('a follower that is too slow for the load keeps up by snapshots', async (t) => {
+  const [cluster, leader, slow] = await SlowCluster.start(WITH_SNAPSHOTS);
+  cluster.costs[slow.id]!.commandMs = 50;
+  await cluster.write(500);
+  t.ok(cluster.installs > 1);
+  t.ok(slow.raft!.status().backlogMs! < 3000);
+  await cluster.simulation.run(3000);
+  t.equal(slow.raft!.state.hash(), leader.raft!.state.hash());
+  slow.crash(true);
+  await cluster.catchUp(slow);
+});
+
+t.test('snapshots that block for longer than an election timeout cause no election', async (t) => {
+  const [cluster, leader, ...followers] = await SlowCluster.start(WITH_SNAPSHOTS, { snapshotMs: 2500 });
+  const { term } = leader.core;
+  await cluster.write(600);
+  const taken = (): number[] => [leader, ...followers].map(({ raft }) => raft!.metrics().snapshots.taken);
+  t.strictSame(taken(), [0, 1, 0], 'one follower has measured the pause');
+  for (const costs of cluster.costs) costs.commandMs = 100;
+  await cluster.write(500);
+  t.equal(leader.core.term, term);
+  t.equal(leader.core.role, 'leader');
+  t.ok(taken()[0] === 0 && taken()[1]! > 1 && taken()[2]! > 0, `only followers go on: ${taken().join()}`);
+});
+
+t.test('all nodes take snapshots that are quick', async (t) => {
+  const [cluster] = await SlowCluster.start(WITH_SNAPSHOTS);
+  await cluster.write(150);
+  for (const { raft } of cluster.simulation.nodes) t.ok(raft!.metrics().snapshots.taken >= 2);
+});
