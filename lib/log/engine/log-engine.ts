@@ -160,6 +160,14 @@ export class LogEngine {
     this.#run(() => votes.settle(this.#damage === null));
   }
 
+  /** See `NodeState.keepLater`. */
+  keepVotesLater(quarantine: string): void {
+    this.#state.keepLater(quarantine, () => {
+      const state = { hardState: this.hardState, lastBlock: this.lastBlock, quarantine: this.quarantine };
+      this.keepVotes(VoteFile.create(this.#disk, posix.dirname(this.#directory), this.#owner, state));
+    });
+  }
+
   /** Sets why the node is in quarantine; null: it is not, or no longer. Durable when this returns. */
   setQuarantine(reason: string | null): void {
     this.#run(() => this.#state.setQuarantine(reason, this.#wholeUpTo()));

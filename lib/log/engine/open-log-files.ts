@@ -11,7 +11,7 @@ import { checkAge, hasNoPeers, whyNotAlone } from '../recovery/mixed-files.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverLog, recoverTail } from '../recovery/log-recovery.ts';
-import { isLossOfVotes, LOSS_OF_PEERS, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import { isLossOfVotes, LOSS_OF_PEERS, NO_COPY, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { readSegmentHeader, segmentsIn } from '../segments/segment-reader.ts';
@@ -145,6 +145,9 @@ export function openLogFiles(
   const doubt = isDoubtful ? doubtIn(votes, `${path}/${VOTE_FILE}`) : null;
   if (typeof votes !== 'string') {
     engine.keepVotes(votes);
+  } else if (doubt?.reason === NO_COPY && options.isJournal !== true) {
+    // The disk may read the file again later, and several nodes without one wait for an operator.
+    engine.keepVotesLater(NO_COPY);
   } else if (recovered.damage === null) {
     const { hardState, lastBlock } = engine;
     const quarantine = (damage ?? doubt)?.reason ?? null;

@@ -27,7 +27,7 @@ export interface ReachNote extends EntryId {
 }
 
 export const MISSING = 'the file is missing';
-const NO_COPY = 'neither of its copies verifies';
+export const NO_COPY = 'neither of its copies verifies';
 
 /** The reason for a quarantine that ends when the file `peers` is put back. */
 export const LOSS_OF_PEERS = 'the file peers was damaged';
@@ -374,6 +374,8 @@ export class NodeState {
   #hardState: HardState;
   #quarantine: string | null = null;
   #votes: VoteFile | null = null;
+  /** Set while a file that cannot be used is still in its place. */
+  #replaceFile: (() => void) | null = null;
 
   constructor(hardState: HardState) {
     this.#hardState = hardState;
@@ -395,9 +397,16 @@ export class NodeState {
   /** From now on, term and vote are also written to `votes`; if the file is newer, its state is adopted. */
   keep(votes: VoteFile): void {
     this.#votes = votes;
+    this.#replaceFile = null;
     const { hardState, quarantine } = votes.state;
     this.#quarantine = quarantine;
     if (isNewer(hardState, this.#hardState)) this.#hardState = hardState;
+  }
+
+  /** Starts in quarantine without a vote file. `replaceFile` makes one, as soon as anything changes. */
+  keepLater(quarantine: string, replaceFile: () => void): void {
+    this.#quarantine = quarantine;
+    this.#replaceFile = replaceFile;
   }
 
   /** Sets term and vote. Throws RangeError if the term goes back. */
@@ -423,6 +432,7 @@ export class NodeState {
 
   /** Writes the whole state to the file. */
   store(lastBlock: number | null, closes = false): void {
+    if (!closes) this.#replaceFile?.();
     const votes = this.#votes;
     if (votes === null) return;
     const [stored, term] = [votes.state.hardState.term, this.#hardState.term];
@@ -438,6 +448,7 @@ export class NodeState {
    * them.
    */
   synced(lastBlock: number | null): void {
+    this.#replaceFile?.();
     const votes = this.#votes;
     if (votes === null) return;
     const { term, vote } = votes.state.hardState;

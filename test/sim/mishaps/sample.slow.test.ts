@@ -17,6 +17,7 @@ const CHOSEN: readonly (readonly [
   ['snapshots', 'deleted', 'a single node', 'running', 3],
   ['snapshots', 'newer', 'a single node', 'stopped', 4],
   ['vote', 'deleted', 'a single node', 'killed', 5],
+  ['vote', 'unreadable', 'all three', 'killed', 14],
   ['page files', 'cut', 'a single node', 'killed', 6],
   ['page files', 'emptied', 'a single node', 'killed', 10],
   ['pages/', "another node's", 'all three', 'stopped', 7],
