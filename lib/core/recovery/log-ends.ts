@@ -1,6 +1,6 @@
 /**
  * Where the log of a node ended, if the node itself cannot tell: it asks every member, and takes the most up-to-date log.
- * docs/internals/consensus.md has the argument, in rules 4 to 6.
+ * docs/internals/consensus.md has the argument, in rules 10 to 12.
  *
  * An end is *certain* if nothing suggests that the log was once longer, and is otherwise only a lower bound. A *bound* is
  * the end of a log that has every committed entry which this node may have lost.
@@ -68,7 +68,10 @@ export function endToReport({ mark, isDamaged, last, ending }: StoredEnd): Omit<
   if (mark === 'entries') return { end: null, isExact: false };
   if (!isDamaged) return { end: last, isExact: mark === 'none' };
   // The snapshot may have been installed after the log's last entry.
-  return { end: ending && laterOf(ending, last), isExact: mark === 'none' && isCertain(ending) };
+  return {
+    end: ending === null ? null : laterOf(ending, last),
+    isExact: mark === 'none' && isCertain(ending),
+  };
 }
 
 /** See `RaftCore.endReported`. */

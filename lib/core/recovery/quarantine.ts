@@ -197,10 +197,9 @@ export function dropDamagedLog(s: CoreState, leaderTerm: Term): void {
 }
 
 /** Whether everything that was lost is durable again on this node. */
-export function isHealed(s: CoreState): boolean {
-  const q = s.quarantine;
+export function isHealed(s: CoreState, q: Quarantine): boolean {
   // Check for 0 first: in term 0, too, nothing is known before a leader has said what is needed.
-  if (q === null || q.agreedTerm === 0 || q.agreedTerm !== s.term || s.installing !== null) return false;
+  if (q.agreedTerm === 0 || q.agreedTerm !== s.term || s.installing !== null) return false;
   if (Math.min(s.durableIndex, s.verifiedIndex) < q.needed) return false;
   return s.resetTo === null && !s.pendingPersists.some((p) => mayUndo(p, q.needed));
 }

@@ -24,7 +24,7 @@ export function recover(s: CoreState, members: readonly NodeId[]): RecoveryStep 
   const q = s.quarantine;
   if (q === null) return null;
   // The decision stands while the mark is being cleared: from now on, the node is like one that has lost nothing.
-  if (q.isOver || isHealed(s)) return unmark(q);
+  if (q.isOver || isHealed(s, q)) return unmark(q);
   if (q.keepsLog && q.ending!.isExact) return rebuild(s, q.lostEnd!);
   // A leader settles everything, and a new term would only depose it.
   if (s.leader !== 0) return null;

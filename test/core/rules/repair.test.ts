@@ -1,3 +1,4 @@
+import { hasDamagedLog } from '../../../lib/core/recovery/quarantine.ts';
 import { appendOf, LoneCore, snapshotAt, THREE } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';
 
@@ -81,6 +82,15 @@ rule('a damaged log can be kept', {
     'after the repair has failed': (n) => n.do((core) => core.abandonRepair()),
     'if its end is not known': () => emptied(),
     'without a quarantine': () => new LoneCore().do((core) => core.abandonRepair()),
+  },
+});
+
+rule('a damaged log is on the disk', {
+  holds: (n) => hasDamagedLog(n.state),
+  yes: { 'after a start with one': () => emptied() },
+  no: {
+    'after a snapshot has replaced it': () => emptied().install().installed(),
+    'in a quarantine with a whole log': (n) => n.quarantine(),
   },
 });
 
@@ -230,6 +240,16 @@ rule('a leader forgets the acks of a follower', {
   },
   no: {
     'that repeats its report': (n) => n.ack(1).lostLog(1),
+  },
+});
+
+rule('a node rewinds to the snapshot of its first entry', {
+  given: () => new LoneCore({}, { applied: 2 }),
+  holds: (n) => n.core.beginInstall(snapshotAt(1, 1), true),
+  yes: { 'if its log reaches back to it': (n) => n.do((core) => core.compact(1)) },
+  no: {
+    'after a compaction beyond it': (n) => n.do((core) => core.compact(2)),
+    'as the leader': (n) => n.lead(),
   },
 });
 
