@@ -1,4 +1,4 @@
-import type { Command, Option } from 'commander';
+import { type Command, Option } from 'commander';
 import { PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import type { RestoreIntoOptions } from '../../lib/restore/selective/restore-into.ts';
@@ -51,6 +51,13 @@ function registerBackup(program: Command): void {
 const MACHINE_HELP =
   'module whose default export creates your custom state machine, if one is needed to read the backup';
 
+function unknownJobsOption(): Option {
+  return new Option(
+    '--unknown-jobs <action>',
+    'what to do with jobs that may have finished: run them again (the default), restore them as failed, or skip them',
+  ).choices(['run', 'fail', 'skip']);
+}
+
 function registerUndo(program: Command): void {
   const command = program
     .command('undo')
@@ -67,6 +74,7 @@ function registerUndo(program: Command): void {
     .option('--other-cluster', 'allow restoring into a cluster other than the one where the data was deleted')
     .option('--accept-cancelled', 'restore a workflow run even if deleting it cancelled its child runs')
     .option('--accept-stale', 'continue even if the backup history is not up to date')
+    .addOption(unknownJobsOption())
     .option('--machine <file>', MACHINE_HELP);
   clusterOptions(sourceOptions(command), 30_000).action(
     async (url: string, entry: string, options: UndoOptions) => {
@@ -113,7 +121,10 @@ function registerRestore(program: Command): void {
       '--accept-gaps',
       'start from the newest base snapshot even if it lacks data that an older one has; if CRDT data is missing, use an older copy',
     );
-  newClusterOptions(sourceOptions(command), 'backup');
+  newClusterOptions(sourceOptions(command), 'backup').option(
+    '--dry-run',
+    'show the plan, but change nothing',
+  );
   const before = command.options.length;
   command.option(
     '--namespace <name>',
@@ -131,14 +142,16 @@ function registerRestore(program: Command): void {
     .option('--as <name>', 'restore the selected data under this name')
     .option('--machine <file>', MACHINE_HELP)
     .option(
-      '--merge',
-      'if the target already has data, add the restored data to it; existing map keys keep their values',
+      '--only-missing',
+      'if the target already has data, restore only the missing keys, jobs, counters and stacks',
     )
+    .option('--merge', 'like --only-missing, but also add to existing counters and push onto existing stacks')
     .option('--replace', 'if the target already has data, delete that data first; implies --repeat-jobs')
     .option(
       '--repeat-jobs',
       'also restore jobs that have finished since the restore point; these jobs run again',
-    );
+    )
+    .addOption(unknownJobsOption());
   const forPart = command.options.slice(before);
   connectionOptions(command).option(
     '--timeout <ms>',

@@ -122,25 +122,37 @@ export async function findRestorePoint(repository: Repository, given: Target): P
   };
 }
 
+/** A history of a restored cluster. */
+export interface Heir extends Extent {
+  /** The last entry that it has inherited from the history before it. Absent if that is not recorded. */
+  readonly forkIndex?: number | undefined;
+}
+
 /**
- * Resolves to the histories through which the cluster with this tag provably inherited the log up to `point`, oldest first
- * and ending with its own first history. The list is empty without such proof. It never includes a sibling, such as a drill.
+ * Resolves to the histories through which the cluster with this tag provably descends from the history of `point`, oldest
+ * first and ending with its own first history. It may have forked before `point`. The list is empty without such proof. It
+ * never includes a sibling, such as a drill.
  */
 export async function lineageOf(
   repository: Repository,
   point: RestorePoint,
   cluster: string,
-): Promise<Extent[]> {
+): Promise<Heir[]> {
   if (point.history.cluster === cluster) return [];
   const extents = await listExtents(repository);
-  const lineage: Extent[] = [];
+  const lineage: Heir[] = [];
   let heir = extents.find(({ history }) => history.cluster === cluster);
-  while (heir !== undefined && follows(heir, point.extent) && !lineage.includes(heir)) {
-    lineage.unshift(heir);
+  while (heir !== undefined && follows(heir, point.extent) && lineage.length < extents.length) {
     const own = repository.with(heir.history.isEncrypted ? {} : { keys: [] });
     const { restoredFrom }: AboutBase = (await readBase(own, heir.history, heir.bases[0]!)).about;
-    if (await beganWith(repository, point, { first: heir, own, restoredFrom })) return lineage;
-    if (restoredFrom === undefined || restoredFrom.index < point.end.index) break;
+    const isChild = restoredFrom?.history === point.history.name;
+    if (
+      (isChild && restoredFrom.index < point.end.index) ||
+      (await beganWith(repository, point, { first: heir, own, restoredFrom }))
+    )
+      return [{ ...heir, forkIndex: isChild ? restoredFrom.index : undefined }, ...lineage];
+    if (restoredFrom === undefined) break;
+    lineage.unshift({ ...heir, forkIndex: restoredFrom.index });
     heir = extents.find(({ history }) => history.name === restoredFrom.history);
   }
   return [];
@@ -154,7 +166,7 @@ async function beganWith(
 ): Promise<boolean> {
   if (restoredFrom?.history === extent.history.name) {
     const { index, crc } = restoredFrom;
-    if (index <= end.index) return index === end.index && crc === end.crc;
+    if (index === end.index) return crc === end.crc;
     // The route starts at the base of the point, so that another branch of the history cannot pass for this one.
     const from = extent.bases.find((each) => each.index === base.about.meta.index);
     const reader = new PieceReader(repository, extent.history);

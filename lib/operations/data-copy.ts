@@ -74,67 +74,92 @@ export interface JobChoice {
   readonly spent: Set<JobId>;
   /** Those for which the later log shows that `onFailed` has completed. */
   reported?: Set<JobId>;
-  /** Those that failed permanently after the restore point. Each function returns the record of `FailureTracking.read`. */
+  /** Those that failed permanently after the restore point. Each function returns `JobStanding.failure`. */
   failures?: Map<JobId, () => Uint8Array>;
+  /** Those with an unknown outcome that the operator wants as failed jobs, with the reason `UNKNOWN_OUTCOME`. */
+  setAside?: Set<JobId>;
   /** The copy sets this if it has left jobs that a repeat may be able to bring back. */
   hasDeferred?: boolean;
 }
 
-/** What a command in the log says about the jobs of a queue. */
+export const UNKNOWN_OUTCOME =
+  'the job was restored from a backup, and it is unknown whether it had finished';
+
+/** A job that a restore may bring back. */
+export interface SourceJob {
+  readonly id: JobId;
+  /** Tells the job from another one that has had its ID. */
+  readonly identity: string | number;
+  readonly isFailed: boolean;
+  /** Whether the running queue has the job. */
+  readonly isLive?: boolean;
+}
+
+/** Where a job stands in a replayed state. */
+export interface JobStanding {
+  /** A job is also `held` after the end of its lease, as long as its worker may still acknowledge it. */
+  readonly state: 'waiting' | 'held' | 'failed' | 'finished';
+  /** Of the worker that holds the job. */
+  readonly token?: unknown;
+  /** For a failed job: a msgpack record, from which the copy restores the failure. */
+  readonly failure?: Uint8Array;
+}
+
+/** Is told what the commands and timers of a replay do to jobs. It must not change the state. */
+export interface JobObserver {
+  /** Called before a job is removed, unless its whole queue or namespace is dropped. */
+  onRemoval(name: string, id: JobId, standing: () => JobStanding): void;
+  /** Called when a restore adds a job under its original ID. */
+  onReturn(name: string, id: JobId): void;
+}
+
+/** What a command in the log says about the jobs of a queue, whether or not the cluster has applied it. */
 export interface JobReport {
   readonly name: string;
-  /** The jobs that have succeeded or been cancelled, with the tokens of their workers. */
-  readonly jobs: readonly (readonly [id: JobId, token?: unknown])[];
-  /** The jobs of which an attempt has failed. The log does not say whether that was their last. */
-  readonly failures?: readonly (readonly [id: JobId, token?: unknown])[];
+  /** The jobs whose handlers have succeeded, with the tokens of their workers. */
+  readonly succeeded?: readonly (readonly [id: JobId, token: unknown])[];
+  /** The jobs that a transaction requires its worker to hold. */
+  readonly required?: readonly JobId[];
+  readonly cancelled?: readonly JobId[];
   /** The jobs for which `onFailed` has completed. */
   readonly reported?: readonly JobId[];
-  /** Whether they were cancelled, which may be the very mistake that a restore takes back. */
-  readonly isCancel?: boolean;
-  /** Set if the queue gives its ids again after this command; `unlessBusy` if a taken job makes the cluster refuse it. */
-  readonly reusesIds?: 'always' | 'unlessBusy';
 }
 
-/** How a replay of the log finds the jobs that failed permanently, so that they are restored as failed jobs. */
-export interface FailureTracking {
-  /** Whether the cluster accepts failed jobs without finalizing an upgrade. */
-  canRestore(client: Client): boolean;
-  /** Makes `state` call `listener` before it removes a failed job, except when it drops a whole queue. */
-  beforeRemoval(state: CopySource, listener: (id: JobId) => void): void;
-  /** Returns a msgpack record of the job's permanent failure; null if it is not a failed job. */
-  read(state: CopySource, name: string, id: JobId): Uint8Array | null;
-}
-
-/** What a restore must know of a kind of queue, so that it runs no job twice. */
+/** What a restore must know of a kind of queue, so that it neither loses a job nor repeats one in silence. */
 export interface JobTracking {
-  /** Yields the jobs that have not succeeded, and whether the queue of `client` has each. */
+  /**
+   * Yields the jobs that have not succeeded, and whether the queue of `client` has each. Unless that cluster `isRelated` to
+   * the backup, equal IDs and values may be a coincidence.
+   */
   compare(
     source: CopySource,
     name: string,
     client: Client | null,
-  ): AsyncIterable<{ id: JobId; isLive: boolean; isFailed: boolean }>;
+    isRelated: boolean,
+  ): AsyncIterable<SourceJob> | Iterable<SourceJob>;
   /**
    * For when no log says it: resolves to a test of whether the running queue's own records prove that a job which it lacks has
    * finished since the backup. Resolves to null if they leave that open, as after a drop. Absent if it keeps no record of
    * single jobs: totals prove nothing, because a queue of the same name in a new namespace can reach the same ones.
    */
-  finishedOn?(source: CopySource, name: string, client: Client): Promise<((id: JobId) => boolean) | null>;
+  readonly finishedOn?:
+    | ((source: CopySource, name: string, client: Client) => Promise<((id: JobId) => boolean) | null>)
+    | undefined;
   /**
    * Resolves to warnings about jobs that cannot be restored as the same jobs, and adds those that are already back to
    * `JobChoice.live`. It changes nothing in the cluster. Absent if jobs always keep their identity.
    */
-  preview?(source: CopySource, name: string, options: PreviewOptions): Promise<string[]>;
-  /** Whether a later state still contains this job of `source`, and not another job with its ID, or only its result. */
-  isSameIn(later: CopySource, source: CopySource, name: string, id: JobId): boolean;
-  /** If this is absent, only `finishedOn` can prove a permanent failure. */
-  readonly failures?: FailureTracking;
-  /** Whether the running cluster has the queue, with or without jobs. */
-  isThere(client: Client, name: string): Promise<boolean>;
-  /** The ops of the commands that finish, fail or cancel jobs. */
-  readonly finishing: readonly number[];
-  finishedBy(command: Elements, source: CopySource): JobReport;
-  /** Returns the jobs that workers have, each with its token if that is known. */
-  taken(source: CopySource, name: string): ReadonlyMap<JobId, unknown>;
+  readonly preview?:
+    | ((source: CopySource, name: string, options: PreviewOptions) => Promise<string[]>)
+    | undefined;
+  /** Returns null unless `state` contains this very job. */
+  standingIn(state: CopySource, name: string, job: SourceJob): JobStanding | null;
+  observe(state: CopySource, observer: JobObserver): void;
+  /** Whether the cluster accepts failed jobs without finalizing an upgrade. */
+  acceptsFailed(client: Client): boolean;
+  /** The ops of the commands and conditions for `reportOf`. */
+  readonly reporting: readonly number[];
+  reportOf(command: Elements, source: CopySource): JobReport;
   resume(client: Client, name: string): Promise<unknown>;
 }
 
@@ -183,6 +208,8 @@ export interface DataCopy {
   steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;
+  /** Whether the running cluster has the name, even with no data. Required with `jobs` and with `accumulates`. */
+  isThere?(client: Client, name: string): Promise<boolean>;
   /** Called before anything is changed. Rejects if the cluster would refuse the copy halfway, as it may during an upgrade. */
   prepare?(source: CopySource, name: string, client: Client, as: string, replaces: boolean): Promise<void>;
   remove(client: Client, name: string, replacement: Replacement): Promise<unknown>;
@@ -194,8 +221,8 @@ export interface DataCopy {
   readonly deletionOf: (command: Elements) => Deletion | null;
   /** How many keys, jobs or values the backup has under this name. */
   count(source: CopySource, name: string): number;
-  /** Whether a second copy would double the data, because its values have no identity. */
-  readonly accumulates?: boolean;
+  /** Set if a second copy would double the data, because its values have no identity: what a merge does, in words for people. */
+  readonly accumulates?: string;
   readonly jobs?: JobTracking | undefined;
 }
 
@@ -243,8 +270,9 @@ export interface Capture {
   readonly later?:
     | { readonly ops: readonly number[]; supersede(command: Elements): Iterable<string> }
     | undefined;
-  /** See `JobTracking.preview`. */
-  preview?(options: PreviewOptions): Promise<string[]>;
+  /** Yields the jobs that it has kept, except those that had succeeded. */
+  jobs?(): Iterable<SourceJob>;
+  readonly preview?: JobTracking['preview'];
   /** Absent: the stash has the data under its own name, and it is copied like that of a backup. */
   steps?(options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
 }

@@ -65,6 +65,7 @@ async function undo(program: Program, client: Client, { entry, history }: Entry)
       connected: (_, work) => work(client),
       newState: stateInMemory,
       warn: (text) => program.trace(text),
+      inform: (text) => program.trace(text),
       print: (line) => {
         program.trace(line);
         ({ outcome } = JSON.parse(line) as { outcome: string });

@@ -17,10 +17,9 @@ import {
   settlingSteps,
   setup,
 } from './import-steps.ts';
-import { finishedBy, finishedOn } from './job-reports.ts';
+import { finishedOn, reportOf, standingOf } from './job-reports.ts';
 import type { Commands } from './state/bull-part.ts';
 import { BULL_OP, List, type StoredJob } from './state/calls.ts';
-import type { JobRecord } from './state/records.ts';
 import { firstOf } from './state/store.ts';
 import { deletionOf } from './undo.ts';
 
@@ -50,8 +49,6 @@ export const copy: DataCopy = {
     // A job must not end before its log and its links are there.
     yield setup('pause', as, true);
     yield* part.look(name, (store, queue) => schedulerSteps(store, queue, as));
-    const isWanted = ({ id }: JobRecord): boolean =>
-      choice?.live.has(id) !== true && choice?.spent.has(id) !== true;
     if (choice?.live.size) onNote(`${choice.live.size} more already exist, and were left unchanged`);
     const awaited: PendingLink[] = [];
     for (const list of LISTS)
@@ -60,7 +57,7 @@ export const copy: DataCopy = {
           const jobs = store.jobs(queue, list, PAGE, { after });
           after = jobs.at(-1)?.place;
           isDone = jobs.length < PAGE;
-          return [...jobSteps(store, jobs, as, source.nowMs, awaited, isWanted)];
+          return [...jobSteps(store, jobs, as, source.nowMs, awaited, choice)];
         });
     yield* settlingSteps(as, awaited, onNote);
     if (!resumes) {
@@ -72,6 +69,7 @@ export const copy: DataCopy = {
   },
   exists: async (client, name) =>
     (answerOf(await client.query(call('counts', name, null))) as number[]).some(Boolean),
+  isThere: async (client, name) => (await settingsOn(client, name)).size > 0,
   async prepare(source, name, client, as, replaces) {
     const hasFlows = (): boolean =>
       partOf(source).look(name, ({ tables }) => firstOf(tables.children.keys(), 1).length > 0);
@@ -117,30 +115,28 @@ export const copy: DataCopy = {
       for (const list of LISTS.filter((each) => each !== List.completed))
         for (const jobs of pagesIn(source, name, [list]))
           yield* await Promise.all(
-            jobs.map(async ([id]) => ({
+            jobs.map(async ([id, , , , timestamp]) => ({
               id,
-              isLive: client !== null && (await jobOn(client, name, id)) !== null,
+              identity: timestamp,
+              isLive: client !== null && (await jobOn(client, name, id))?.[4] === timestamp,
               isFailed: list === List.failed,
             })),
           );
     },
     finishedOn,
-    isSameIn(later, source, name, id) {
-      const [job, old] = [later, source].map((state) =>
-        partOf(state).look(name, (store, queue) => store.job(queue, id as string)),
-      );
-      if (job === undefined || job.state === List.completed || job.state === List.failed) return false;
-      return job.timestamp === old?.timestamp;
-    },
-    isThere: async (client, name) => (await settingsOn(client, name)).size > 0,
-    finishing: [BULL_OP],
-    finishedBy,
-    taken: (source, name) =>
-      partOf(source).look(
-        name,
-        (store, queue) =>
-          new Map(store.jobs(queue, List.active, Infinity, {}).map(({ id, token }) => [id, token])),
-      ),
+    standingIn: (state, name, { id, identity }) =>
+      partOf(state).look(name, (store, queue) => {
+        const job = store.job(queue, id as string);
+        return job?.timestamp === identity ? standingOf(job) : null;
+      }),
+    observe: (state, observer) =>
+      partOf(state).observe((job, fate) => {
+        if (fate === 'restored') observer.onReturn(job.queue.name, job.id);
+        else observer.onRemoval(job.queue.name, job.id, () => standingOf(job));
+      }),
+    acceptsFailed: () => true,
+    reporting: [BULL_OP],
+    reportOf,
     resume: async (client, name) => answerOf(await client.command(call('pause', name, false))),
   },
 };

@@ -3,7 +3,12 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Answer } from '../../client/client-core.ts';
 import type { Client } from '../../client/client.ts';
-import type { CopySource, CopyStep } from '../../operations/data-copy.ts';
+import {
+  type CopySource,
+  type CopyStep,
+  type JobChoice,
+  UNKNOWN_OUTCOME,
+} from '../../operations/data-copy.ts';
 import { oneLine } from '../../util/text.ts';
 import { RulesPart } from './state/bull-part.ts';
 import { BULL_OP, type ImportedJob, List, Standing, type StoredJob } from './state/calls.ts';
@@ -57,13 +62,16 @@ export function* jobSteps(
   as: string,
   nowMs: number,
   awaited: PendingLink[],
-  isWanted: (job: JobRecord) => boolean = () => true,
+  choice?: JobChoice,
 ): Generator<CopyStep> {
+  const wanted = jobs.filter(({ id }) => choice?.live.has(id) !== true && choice?.spent.has(id) !== true);
   const kept = (answer: Answer): number =>
     answer.status === Status.ok
       ? (decodeValue(answer.body) as boolean[]).filter((isOwn) => !isOwn).length
       : 0;
-  for (const page of pagesOf(jobs.filter(isWanted).map((job) => importOf(store, job, as, nowMs))))
+  for (const page of pagesOf(
+    wanted.map((job) => withLaterFailure(importOf(store, job, as, nowMs), choice, nowMs)),
+  ))
     yield { body: call('importJobs', as, page), items: page.length, kept, jobIds: page.map(([[id]]) => id) };
   const { children, logs } = store.tables;
   for (const { id, details, queue, shelf, state } of jobs) {
@@ -122,6 +130,23 @@ function importOf(store: Store, job: JobRecord, as: string, nowMs: number): Impo
   if (parent?.queueKey === job.queue.name)
     stored[12] = { ...stored[12], parent: { ...parent, queueKey: as } };
   return [stored, job.state!, numberAt(job.place, 0), claimMs];
+}
+
+/** Returns the job as a failed one, if the later log has recorded a permanent failure or the operator has chosen one. */
+export function withLaterFailure(
+  job: ImportedJob,
+  choice: JobChoice | undefined,
+  nowMs: number,
+): ImportedJob {
+  const stored: [...StoredJob] = [...job[0]];
+  const record = choice?.failures?.get(stored[0])?.();
+  if (record === undefined && choice?.setAside?.has(stored[0]) !== true) return job;
+  stored[10] = nowMs;
+  stored[12] = {
+    ...stored[12],
+    failedReason: record === undefined ? UNKNOWN_OUTCOME : (decodeValue(record) as string),
+  };
+  return [stored, List.failed, nowMs, null];
 }
 
 function* pagesOf<Item>(items: readonly Item[]): Generator<Item[]> {

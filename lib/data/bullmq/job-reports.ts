@@ -1,22 +1,27 @@
 import { Limits } from '../../../protocol/constants.ts';
-import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import type { Client } from '../../client/client.ts';
-import type { CopySource, Elements, JobId, JobReport } from '../../operations/data-copy.ts';
+import type { CopySource, Elements, JobId, JobReport, JobStanding } from '../../operations/data-copy.ts';
 import { answerOf, call, partOf } from './import-steps.ts';
-import { type EventId, type EventRun, type QueueEvent } from './state/calls.ts';
+import { type EventId, type EventRun, List, type QueueEvent } from './state/calls.ts';
+import type { JobRecord } from './state/records.ts';
 
 type Call = readonly [name: unknown, inputs: Elements];
 
-/** See `JobTracking.finishedBy`. */
-export function finishedBy([, command, given]: Elements): JobReport {
+/** See `JobTracking.reportOf`. */
+export function reportOf([, command, given]: Elements): JobReport {
   const [name, ...inputs] = given as [string, ...unknown[]];
-  if (command === 'obliterate') return { name, jobs: [], reusesIds: inputs[0] ? 'always' : 'unlessBusy' };
-  if (command === 'remove') return { name, jobs: [[inputs[0] as string]], isCancel: true };
-  const calls = callsOf(command, inputs);
-  const reports = (wanted: string): (readonly [string, unknown])[] =>
-    calls.filter(([each]) => each === wanted).map(([, [id, token]]) => [id as string, token]);
-  return { name, jobs: reports('complete'), failures: reports('fail') };
+  if (command === 'remove') return { name, cancelled: [inputs[0] as string] };
+  const completions = callsOf(command, inputs).filter(([each]) => each === 'complete');
+  return { name, succeeded: completions.map(([, [id, token]]) => [id as string, token]) };
+}
+
+/** The record of a failure is its reason. A job that its options remove as it completes or fails has finished. */
+export function standingOf({ details, finishedOn: endMs, state, token }: JobRecord): JobStanding {
+  if (state === List.failed) return { state: 'failed', failure: encodeValue(details?.failedReason ?? '') };
+  if (state === List.completed || (state === List.active && endMs > 0)) return { state: 'finished' };
+  return state === List.active ? { state: 'held', token } : { state: 'waiting' };
 }
 
 /** See `JobTracking.finishedOn`. A queue's events name the jobs that have finished, as far as they are not trimmed. */

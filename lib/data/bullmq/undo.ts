@@ -1,3 +1,4 @@
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
 import type {
   Capture,
@@ -19,9 +20,9 @@ import {
   settingsOn,
   settlingSteps,
   setup,
+  withLaterFailure,
 } from './import-steps.ts';
-import { finishedBy } from './job-reports.ts';
-import { BULL_OP, List, PAGE_JOBS } from './state/calls.ts';
+import { type ImportedJob, List, PAGE_JOBS } from './state/calls.ts';
 import type { JobRecord, QueueRecord } from './state/records.ts';
 import type { Store } from './state/store.ts';
 
@@ -30,6 +31,7 @@ interface Kept {
   readonly key: string;
   readonly id: string;
   readonly timestamp: number;
+  readonly state: List;
   /** The first imports the job, and the others its log and its links. */
   readonly bodies: readonly Uint8Array[];
   readonly awaited: readonly PendingLink[];
@@ -77,8 +79,6 @@ function capture(stash: Stash, command: string, name: string): Capture {
   const removed = new Set<string>();
   /** Where each list goes on. The pieces of a drain alternate between its lists. */
   const cursors = new Map<unknown, string | undefined>();
-  /** The keys of the jobs that workers had, by id and token: a newer job may get the same id. */
-  const taken = new Map<string, string>();
   let whole:
     | { lastId: number; settings: readonly (readonly [string, string])[]; schedulers: CopyStep[] }
     | undefined;
@@ -88,16 +88,8 @@ function capture(stash: Stash, command: string, name: string): Capture {
     const key = `${LISTS.findIndex((list) => list === job.state)}/${Buffer.from(job.place).toString('hex').slice(0, 500)}`;
     const awaited: PendingLink[] = [];
     const bodies = Array.from(jobSteps(store, [job], name, stash.source.nowMs, awaited), ({ body }) => body);
-    stash.put(key, { key, id, timestamp, bodies, awaited } satisfies Kept);
-    if (job.state === List.active) taken.set(`${id} ${job.token}`, key);
+    stash.put(key, { key, id, timestamp, state: job.state!, bodies, awaited } satisfies Kept);
     return { id, key };
-  }
-
-  function* supersede(later: Elements): Generator<string> {
-    const report = finishedBy(later);
-    for (const [id, token] of report.name === name ? report.jobs : [])
-      if (removed.delete(taken.get(`${id} ${String(token)}`) ?? ''))
-        yield `the job ${id}, which has ended since`;
   }
 
   return {
@@ -107,8 +99,10 @@ function capture(stash: Stash, command: string, name: string): Capture {
     get isOpen() {
       return command === 'drain' ? [...cursors.values()].some((cursor) => cursor !== undefined) : undefined;
     },
-    get later() {
-      return taken.size === 0 ? undefined : { ops: [BULL_OP], supersede };
+    *jobs() {
+      for (const { id, key, state, timestamp } of stash.values() as Iterable<Kept>)
+        if (removed.has(key) && state !== List.completed)
+          yield { id, identity: timestamp, isFailed: state === List.failed };
     },
     piece([, , given], state, run) {
       const [part, inputs] = [partOf(state), given as Elements];
@@ -159,8 +153,8 @@ function capture(stash: Stash, command: string, name: string): Capture {
       const [page, awaited]: [Kept[], PendingLink[]] = [[], []];
       for (const job of stash.values() as Iterable<Kept>)
         if (removed.has(job.key) && page.push(job) === PAGE)
-          yield* importSteps(page.splice(0), options, awaited);
-      yield* importSteps(page, options, awaited);
+          yield* importSteps(page.splice(0), options, awaited, stash.source.nowMs);
+      yield* importSteps(page, options, awaited, stash.source.nowMs);
       yield* settlingSteps(name, awaited, options.onNote);
       if (!resumes) return;
       yield { ...setup('pause', name, false), isLast: true };
@@ -173,20 +167,24 @@ async function* importSteps(
   page: readonly Kept[],
   { as, client, jobs, onLeft }: CopyOptions,
   awaited: PendingLink[],
+  nowMs: number,
 ): AsyncGenerator<CopyStep> {
   const others = await Promise.all(page.map(({ id }) => jobOn(client, as, id)));
   for (const [i, { id, timestamp, bodies, awaited: links }] of page.entries()) {
     const [job, ...details] = bodies;
     const isBack = others[i]?.[4] === timestamp;
-    if (!isBack && jobs?.spent.has(id) === true) onLeft(`the job ${id}, which was already restored`);
+    if (!isBack && (jobs?.spent.has(id) === true || jobs?.live.has(id) === true))
+      onLeft(`the job ${id}, which has ended since, or was already restored`);
     else if (!isBack && others[i] !== null)
       onLeft(
         `the job ${id}, whose ID is in use by a newer job: use cordwood restore --as to restore it into a separate queue`,
       );
     else {
       for (const link of links) awaited.push(link);
+      const [, , [, [imported]]] = decodeValue(job!) as [number, string, [string, [ImportedJob]]];
+      const step = setup('importJobs', as, [withLaterFailure(imported, jobs, nowMs)]);
       // An attempt that was interrupted may have brought back the job without its log and its links.
-      yield { body: isBack ? new Uint8Array(0) : job!, items: 1, jobIds: [id] };
+      yield { body: isBack ? new Uint8Array(0) : step.body, items: 1, jobIds: [id] };
       yield* details.map((body) => ({ body, items: 0 }));
     }
   }

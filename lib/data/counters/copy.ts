@@ -1,3 +1,4 @@
+import type { Result } from '../../../protocol/operations/operation.ts';
 import {
   type DataCopy,
   encoded,
@@ -15,7 +16,7 @@ const FOREVER_MS = 2 ** 40;
 export const copy: DataCopy = {
   noun: 'counter',
   item: 'value',
-  accumulates: true,
+  accumulates: "the backup's value is added to its current value",
   *names(source) {
     for (const name of namesIn(source, Counters.counters)) if (!name.startsWith(PROGRESS_PREFIX)) yield name;
   },
@@ -34,6 +35,11 @@ export const copy: DataCopy = {
     else yield { body: new Uint8Array(0), items: 0, adds: true };
   },
   exists: async (client, name) => ((await tryOn(client, Counters.get, { name }))?.['value'] ?? 0) !== 0,
+  // A balance that has been spent is 0, and not missing.
+  async isThere(client, name) {
+    const page = await tryOn(client, Counters.counters, { prefix: name, limit: 1 });
+    return (page?.['counters'] as Result[] | undefined)?.[0]?.['name'] === name;
+  },
   remove: (client, name) => tryOn(client, Counters.delete, { name }),
   destructive: [CounterOp.delete],
   count: () => 1,

@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -25,10 +24,10 @@ import { JOB_IDS_END } from './state/job-key.ts';
 import { QueuePart } from './state/queue-part.ts';
 import { pauseNote } from '../../operations/restore-notes.ts';
 import { type ComparedJob, pushSteps } from './job-pushes.ts';
-import { finishedBy } from './job-reports.ts';
+import { identityOf, REPORTING_OPS, reportOf, sourceJobOf } from './job-reports.ts';
 import { deletionOf } from './undo.ts';
 import { previewJobs } from './job-preview.ts';
-import { laterFailures, readableJob, withLaterFailure } from './later-failures.ts';
+import { withLaterFailure } from './later-failures.ts';
 import type { PastJob } from './state/queries/past-job.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
@@ -62,7 +61,7 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
   names: (source) => namesIn(source, Queues.queues),
   async *steps(source, name, options) {
     const { as, client, isInPlace, isPaused, onGap, onNote, skipsIds } = options;
-    const part = source.parts.find((each) => each instanceof QueuePart)!;
+    const part = partOf(source);
     const details = detailsIn(source, name);
     const settings = runOn(source, Queues.info, { name })!['settings'] as Result;
     const info = await tryOn(client, Queues.info, { name: as });
@@ -149,38 +148,43 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
 
 export const copy: DataCopy = {
   ...queueCopy((job) => job),
+  isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
   jobs: {
-    async *compare(source, name, client) {
-      for (const state of STATES) {
-        const ids = readableIds(source, name, state, () => undefined);
-        for await (const job of compared(source, name, ids, client))
-          yield { ...job, isFailed: state === 'failed' };
+    async *compare(source, name, client, isRelated) {
+      const ids = allIds(source, name, () => undefined);
+      for await (const job of compared(source, name, ids, client, isRelated)) {
+        const past = readable(() => partOf(source).pastJob(name, job.id));
+        if (past === null) continue;
+        yield { ...job, ...sourceJobOf(past) };
       }
     },
     preview: (source, name, options) => previewJobs(readableJobs(source, name, options.jobs), options),
-    isSameIn(later, source, name, id) {
-      const value = readableJob(later, name, id)?.push['value'];
-      return value !== undefined && isDeepStrictEqual(value, readableJob(source, name, id)?.push['value']);
+    standingIn(state, name, { id, identity }) {
+      const job = readable(() => partOf(state).findJob(name, id as number));
+      return job !== null && identityOf(job.value) === identity ? job.standing() : null;
     },
-    failures: laterFailures,
-    isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
-    finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel, QueueOp.fail],
-    finishedBy,
-    taken: (source, name) =>
-      new Map(
-        Array.from(
-          readableIds(source, name, 'taken', () => undefined),
-          (id) => [id, undefined],
-        ),
-      ),
+    observe: (state, observer) => partOf(state).observe(observer),
+    acceptsFailed: (client) => client.partCalls.level('queue') >= QueueLevel.attempts,
+    reporting: REPORTING_OPS,
+    reportOf,
     resume: async (client, name) =>
       (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
   },
 };
 
+function partOf({ parts }: CopySource): QueuePart {
+  return parts.find((each) => each instanceof QueuePart)!;
+}
+
+/** Returns null if the backup lacks the data. */
+function readable<T>(read: () => T | null): T | null {
+  const result = unlessLost(read);
+  return result instanceof UnreadablePage ? null : result;
+}
+
 function* readableJobs(source: CopySource, name: string, choice: JobChoice | undefined): Generator<PastJob> {
   for (const id of allIds(source, name, () => undefined)) {
-    const job = readableJob(source, name, id);
+    const job = readable(() => partOf(source).pastJob(name, id));
     if (job !== null) yield withLaterFailure(job, choice);
   }
 }
@@ -227,12 +231,16 @@ function hasJobs(info: Result | null): boolean {
   return info !== null && STATES.some((state) => info[state] !== 0);
 }
 
-/** Says of each job whether the running cluster still has it. Earlier levels gave ids again after a namespace was dropped. */
+/**
+ * Says of each job whether the running cluster still has it. Earlier levels gave ids again after a namespace was dropped.
+ * Without proof that the cluster `isRelated` to the backup, the time of the push must be equal, too.
+ */
 async function* compared(
   source: CopySource,
   name: string,
   ids: Iterable<number>,
   client: Client | null,
+  isRelated = true,
 ): AsyncGenerator<{ id: number; isLive: boolean }> {
   const compare = async (id: number): Promise<{ id: number; isLive: boolean }> => {
     const live = await tryOn(client!, Queues.job, { name, id }).catch((error: unknown) => {
@@ -244,6 +252,7 @@ async function* compared(
       STATES.includes(live['state'] as string) &&
       unlessLost(() => runOn(source, Queues.job, { name, id }));
     if (!old || old instanceof UnreadablePage) return { id, isLive: false };
+    if (!isRelated && live['pushedMs'] !== (old['pushedMs'] ?? NaN)) return { id, isLive: false };
     return { id, isLive: Buffer.compare(live['value'] as Uint8Array, old['value'] as Uint8Array) === 0 };
   };
   const asked: number[] = [];

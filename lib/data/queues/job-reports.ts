@@ -1,33 +1,43 @@
+import { createHash } from 'node:crypto';
 import type { Result } from '../../../protocol/operations/operation.ts';
-import { type CopySource, type Elements, type JobReport, runOn } from '../../operations/data-copy.ts';
+import {
+  type CopySource,
+  type Elements,
+  type JobReport,
+  runOn,
+  type SourceJob,
+} from '../../operations/data-copy.ts';
 import { QueueOp, Queues } from './operations.ts';
+import type { PastJob } from './state/queries/past-job.ts';
 
-/** See `JobTracking.finishedBy`. */
-export function finishedBy(command: Elements, source: CopySource): JobReport {
-  const [op, name, id] = command as [number, string, number];
-  if (op === QueueOp.fail) return { name, jobs: [], failures: [[id]] };
-  return {
-    name,
-    reported: idsReportedBy(command),
-    isCancel: op === QueueOp.cancel,
-    jobs: idsEndedBy(command, source).map((each) => [each]),
-  };
+export const REPORTING_OPS: readonly number[] = [
+  QueueOp.ack,
+  QueueOp.ackMany,
+  QueueOp.cancel,
+  QueueOp.expect,
+];
+
+/** See `JobTracking.reportOf`. */
+export function reportOf([op, queue, ...fields]: Elements, source: CopySource): JobReport {
+  const name = queue as string;
+  if (op === QueueOp.ack) return { name, succeeded: [[fields[0] as number, fields[1]]] };
+  if (op === QueueOp.expect) return { name, required: [fields[1] as number] };
+  if (op === QueueOp.cancel) return { name, cancelled: idsCancelledBy(name, fields, source) };
+  const [idsAndTokens, areFailures] = fields as [number[], unknown];
+  const jobs = idsAndTokens.flatMap((id, i) => (i % 2 === 0 ? [[id, idsAndTokens[i + 1]] as const] : []));
+  return areFailures ? { name, reported: jobs.map(([id]) => id) } : { name, succeeded: jobs };
 }
 
-/** Returns the jobs for which this command confirms that `onFailed` has completed. */
-export function idsReportedBy([op, , idsAndTokens, areFailures]: Elements): number[] {
-  return op === QueueOp.ackMany && areFailures
-    ? (idsAndTokens as number[]).filter((_, i) => i % 2 === 0)
-    : [];
+/** See `SourceJob.identity`. Earlier levels reused IDs after a namespace was dropped, and a debounced push replaces the value. */
+export function identityOf(value: Uint8Array): string {
+  return createHash('sha256').update(value).digest().toString('latin1', 0, 12);
 }
 
-function idsEndedBy([op, name, ...fields]: Elements, source: CopySource): number[] {
-  if (op === QueueOp.ack) return [fields[0] as number];
-  if (op === QueueOp.ackMany) {
-    const [idsAndTokens, areFailures] = fields as [number[], unknown];
-    return areFailures ? [] : idsAndTokens.filter((_, i) => i % 2 === 0);
-  }
-  const [key, id] = fields;
+export function sourceJobOf({ id, original, push }: PastJob): SourceJob {
+  return { id, identity: identityOf(push['value'] as Uint8Array), isFailed: original!.failedMs > 0 };
+}
+
+function idsCancelledBy(name: string, [key, id]: Elements, source: CopySource): number[] {
   if (typeof id === 'number') return [id];
   const ids: number[] = [];
   for (let from: unknown = 1; typeof key === 'string' && from !== undefined;) {

@@ -7,6 +7,7 @@ import {
   type Deletion,
   type Elements,
   encoded,
+  type JobChoice,
   runOn,
   type Stash,
   tryOn,
@@ -16,7 +17,8 @@ import { MOVED_AT_ONCE } from './limits.ts';
 import { QueueOp, Queues } from './operations.ts';
 import { QueuePart } from './state/queue-part.ts';
 import { previewJobs } from './job-preview.ts';
-import { idsReportedBy } from './job-reports.ts';
+import { sourceJobOf } from './job-reports.ts';
+import { withLaterFailure } from './later-failures.ts';
 import type { PastJob } from './state/queries/past-job.ts';
 
 export function deletionOf(command: Elements): Deletion | null {
@@ -61,25 +63,13 @@ function candidatesOf(state: CopySource, { id, limit: _, ...filter }: Fields, mo
 
 function captureDiscard(stash: Stash, name: string): Capture {
   const removed = new Set<number>();
-  /** The jobs whose `onFailed` was running during the discard, until the later log confirms it. */
-  const unconfirmed = new Set<number>();
-  function* jobs(): Generator<PastJob> {
-    for (const job of stash.values() as Iterable<Required<PastJob>>) {
-      if (!removed.has(job.id)) continue;
-      const isConfirmed = job.isBeingReported && !unconfirmed.has(job.id);
-      yield isConfirmed ? { ...job, original: { ...job.original, isReported: true } } : job;
-    }
+  function* jobs(choice?: JobChoice): Generator<PastJob> {
+    for (const job of stash.values() as Iterable<PastJob>)
+      if (removed.has(job.id)) yield withLaterFailure(job, choice);
   }
-  const confirmations: Capture['later'] = {
-    ops: [QueueOp.ackMany],
-    supersede(command) {
-      if (command[1] === name) for (const id of idsReportedBy(command)) unconfirmed.delete(id);
-      return [];
-    },
-  };
   return {
-    get later() {
-      return unconfirmed.size > 0 ? confirmations : undefined;
+    *jobs() {
+      for (const job of jobs()) yield sourceJobOf(job);
     },
     get count() {
       return removed.size;
@@ -94,7 +84,6 @@ function captureDiscard(stash: Stash, name: string): Capture {
         if (job === null) continue;
         const given = Object.entries(job.push).filter(([, value]) => value !== undefined);
         stash.put(String(id).padStart(16, '0'), { ...job, push: Object.fromEntries(given) });
-        if (job.isBeingReported === true) unconfirmed.add(id);
         ids.push(id);
       }
       const answer = run();
@@ -103,8 +92,8 @@ function captureDiscard(stash: Stash, name: string): Capture {
       if (typeof from !== 'number' && answer !== MOVED_AT_ONCE) return null;
       return (next) => isDeepStrictEqual(fieldsOf(next), { ...fields, from });
     },
-    preview: (options) => previewJobs(jobs(), options),
-    steps: (options) => pushSteps(jobs(), options, true),
+    preview: (_source, _name, options) => previewJobs(jobs(options.jobs), options),
+    steps: (options) => pushSteps(jobs(options.jobs), options, true),
   };
 }
 

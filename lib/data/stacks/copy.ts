@@ -19,7 +19,7 @@ const AT_ONCE = 1000;
 export const copy: DataCopy = {
   noun: 'stack',
   item: 'value',
-  accumulates: true,
+  accumulates: "the backup's values are pushed on top of its current values",
   names: (source) => namesIn(source, Stacks.list),
   *steps(source, name, { as, onGap }) {
     yield { body: encoded(Stacks.create, { name: as }), items: 0 };
@@ -42,6 +42,7 @@ export const copy: DataCopy = {
       };
   },
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
+  isThere: async (client, name) => (await tryOn(client, Stacks.size, { name })) !== null,
   remove: (client, name) => tryOn(client, Stacks.drop, { name }),
   destructive: [StackOp.drop],
   deletionOf: ([, name]) => ({ text: `drop ${String(name)}`, name: String(name) }),

@@ -31,11 +31,13 @@ import {
   writeCluster,
 } from './new-cluster.ts';
 import { isWorthPaging, writePagedBase } from './paged-base.ts';
+import { endDryRun } from '../plan/show-plan.ts';
+import { planRewind } from './plan-rewind.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { wallTimeOf } from '../../backup/wall-times.ts';
 import { DownloadCache } from '../source/download-cache.ts';
 
-export type RestoreOptions = NewClusterOptions & SourceOptions;
+export type RestoreOptions = NewClusterOptions & SourceOptions & { readonly dryRun?: boolean };
 
 const LACKS_DATA =
   'the restored state lacks data that the old cluster had already lost. ' +
@@ -69,8 +71,13 @@ async function restoreFile(given: string, options: RestoreOptions): Promise<void
     const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
     checkPausable(cluster, config);
     const beginning = beginningOf(source, cluster, state.timeMs);
+    const origin = `${only}a backup of cluster ${clusterId} at entry ${index}`;
+    if (options.dryRun === true) {
+      endDryRun(options, origin);
+      return;
+    }
     await writeCluster(cluster, options, {
-      origin: `${only}a backup of cluster ${clusterId} at entry ${index}`,
+      origin,
       facts: { namespace, ...(gaps > 0 && { gaps }), lostEntries },
       parent: clusterId,
       machine,
@@ -131,6 +138,13 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
   const { base, end, history } = point;
   const { clusterId, machine, meta } = base.about;
   const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);
+  // The plan needs two replays, which must not delay the recovery from a disaster.
+  const plan =
+    (options.to ?? options.dryRun) === undefined ? undefined : await planRewind(repository, point, options);
+  if (options.dryRun === true) {
+    endDryRun(options, describePoint(point), { plan });
+    return;
+  }
   const disk = new ProgressDisk();
   const steps = {
     owner: SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null,
@@ -146,7 +160,7 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
     fork: { parentHistory: history.name, parentEnd: { index: end.index, crc: end.crc } },
     isOwn: base.about.hasAnswers,
     features: firstConfig(cluster, meta.config).features,
-    facts: { history: history.name, index: end.index, timeMs: wallTimeOf(point.extent, end.timeMs) },
+    facts: { history: history.name, index: end.index, timeMs: wallTimeOf(point.extent, end.timeMs), plan },
     disk,
     bytes: point.bytes + base.parts * PART_BYTES,
     write: (directory, whose) =>

@@ -1,10 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Client } from '../../client/client.ts';
 import { workflowCopy } from '../../data/workflows/copy.ts';
 import { storeName, upkeepName } from '../../data/workflows/layout.ts';
 import type { CopyOptions, CopySource, DataCopy } from '../../operations/data-copy.ts';
-import { type CopyRecords, CopySender, type Item } from './copy-sender.ts';
+import { type CopyRecords, CopySender, type Item, WINDOW } from './copy-sender.ts';
 import { StepProgress } from '../source/progress-disk.ts';
 
 export const NEVER_COPIED = 'locks, CRDTs, idempotency keys and the results of finished jobs';
@@ -43,15 +44,7 @@ export async function itemsOf(
       ofKind?.map((each) => withFullNames(copy, each)).filter(({ name }) => isCut || names.has(name)) ??
       Array.from(names, (name) => ({ name, as: name }));
     for (const each of found)
-      items.push({
-        ...each,
-        kind,
-        copy: workflowCopy(kind, each.name) ?? copy,
-        written: 0,
-        kept: 0,
-        lost: [],
-        notes: [],
-      });
+      items.push(newItem(kind, workflowCopy(kind, each.name) ?? copy, each.name, each.as));
   }
   if (chosen && items.length === 0)
     throw new CordwoodError(
@@ -59,6 +52,27 @@ export async function itemsOf(
       `the backup has no ${noun!} ${wanted!} at that time: check the name and --namespace, or choose an earlier time (--to)`,
     );
   return items;
+}
+
+export function newItem(kind: string, copy: DataCopy, name: string, as: string): Item {
+  return { kind, copy, name, as, written: 0, kept: 0, lost: [], notes: [] };
+}
+
+/** Runs `work` for all items, many at a time: a namespace may have a million counters. */
+export async function forAll(items: readonly Item[], work: (item: Item) => Promise<void>): Promise<void> {
+  for (let at = 0; at < items.length; at += WINDOW) await Promise.all(items.slice(at, at + WINDOW).map(work));
+}
+
+/** Sets `Item.existing`. */
+export function findExisting(client: Client, items: readonly Item[], onlyMissing = false): Promise<void> {
+  return forAll(items, async (item) => {
+    const { as, copy } = item;
+    if (
+      copy.accumulates !== undefined &&
+      (await (onlyMissing ? copy.isThere!(client, as) : copy.exists(client, as)))
+    )
+      item.existing = onlyMissing ? 'kept' : 'added';
+  });
 }
 
 function withFullNames(copy: DataCopy, given: Pick<Item, 'name' | 'as'>): Pick<Item, 'name' | 'as'> {
@@ -89,7 +103,8 @@ export async function copyAll(
           onLeft: (what) => onLeft?.(item, what),
           jobs: item.jobs,
         }))
-          await sender.add(item, step);
+          // A repeat must count the same steps, also for data that is kept.
+          await sender.add(item, item.existing === 'kept' ? { ...step, body: new Uint8Array(0) } : step);
       } catch (error) {
         if (!(error instanceof UnreadablePage)) throw error;
         onGap('all data after a gap in the backup');

@@ -1,9 +1,16 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomInt } from 'node:crypto';
 import { writeArrayHeader } from '../../bytes/msgpack-in-place.ts';
 import type { Client } from '../../client/client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
-import { commandIn, type Destination, encoded, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
+import {
+  commandIn,
+  type DataCopy,
+  type Destination,
+  encoded,
+  PROGRESS_PREFIX,
+  tryOn,
+} from '../../operations/data-copy.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
@@ -18,6 +25,8 @@ export interface Origin {
   readonly gaps?: number;
 }
 
+type Target = { readonly kind: string; readonly as: string; readonly copy: DataCopy; existing?: string };
+
 /**
  * How far a restore into a running cluster has got. It is a counter in that cluster, which changes in one transaction with
  * the jobs and values that it counts. So a repeat adds none of them twice, also if workers have taken them meanwhile.
@@ -28,6 +37,9 @@ export class CopyProgress {
   readonly name: string;
   readonly #client: Client;
   readonly #prefix: string;
+  /** The counters of `guarded`, and the value that shows that they are still this command's. */
+  #guards: string[] = [];
+  readonly #ticket = randomInt(1, 2 ** 47);
 
   /** `target` says what is restored, and under which name. */
   constructor(client: Client, target: readonly unknown[], { clusterId, index, gaps }: Origin) {
@@ -37,13 +49,43 @@ export class CopyProgress {
   }
 
   /**
+   * Runs `work`, which plans and copies. A plan is valid only while no other command restores the same target or one of its
+   * queues, so the command that begins last takes over the guards, and earlier ones can add nothing more. Unlike a lock, a
+   * guard needs no timeout after a crash.
+   */
+  async guarded<T>(items: readonly Target[], work: () => Promise<T>): Promise<T> {
+    // With three digits, the guards of any number of queues fit into one transaction.
+    const queues = items.filter(({ copy }) => copy.jobs).map(({ as, kind }) => hashOf([kind, as], 3));
+    this.#guards = [hashOf(this.#prefix), ...new Set(queues)].map((key) => `${PROGRESS_PREFIX}guard:${key}`);
+    const removals = this.#guards.map((name) => encoded(Counters.delete, { name }));
+    const claims = this.#guards.map((name) => encoded(Counters.add, { name, by: this.#ticket }));
+    await this.#commit(transaction([], [...removals, ...claims]));
+    // A guard that is left over is harmless, because the next command takes it over.
+    return work().finally(() => this.releaseGuards().catch(() => undefined));
+  }
+
+  async releaseGuards(): Promise<void> {
+    const conditions = this.#conditions();
+    const removals = this.#guards.map((name, i) =>
+      transaction([conditions[i]!], [encoded(Counters.delete, { name })]),
+    );
+    await Promise.all(removals.map((body) => this.#client.command(body)));
+    this.#guards = [];
+  }
+
+  /** @throws CordwoodError `CONFLICT` if another command has taken over a guard */
+  checkGuards(): Promise<void> {
+    return this.#commit(transaction(this.#conditions(), []));
+  }
+
+  /**
    * Resolves to the number of steps that an interrupted restore has done; to null if there was none.
    * `destination` is that of the client.
    *
    * @throws CordwoodError `CONFLICT` if that was of another state
    */
   async find(destination: Destination): Promise<number | null> {
-    const [name] = await this.#names();
+    const [name] = await this.#names(this.#prefix);
     if (name === undefined) return null;
     if (name === this.name)
       return ((await tryOn(this.#client, Counters.get, { name }))!['value'] as number) - 1;
@@ -55,20 +97,28 @@ export class CopyProgress {
     );
   }
 
-  async begin(): Promise<void> {
+  /** With `--only-missing`, `items` are noted for `recallMissing`. */
+  async begin(items: readonly Target[] = []): Promise<void> {
+    const stacks = items.filter(({ existing, kind }) => kind === 'stack' && existing === undefined);
+    await Promise.all(
+      stacks.map((item) => tryOn(this.#client, Counters.add, { name: this.#markOf(item), by: 1 })),
+    );
     // Of two commands that both added 1, each would take the other's for a step that is done.
-    const answer = await this.#client.command(this.transactionOf(-1, 0, []));
-    if (answer.status === Status.conflict)
-      throw new CordwoodError(
-        'CONFLICT',
-        'another command is restoring the same data: wait for it to finish',
-      );
-    if (answer.status !== Status.ok) resultOf(Counters.add, { name: this.name }, answer);
+    await this.#commit(this.transactionOf(-1, 0, []));
+  }
+
+  /** A stack that the interrupted restore has begun to fill exists by now, and must still be completed. */
+  async recallMissing(items: readonly Target[]): Promise<void> {
+    for (const item of items.filter(({ kind }) => kind === 'stack'))
+      if ((await tryOn(this.#client, Counters.get, { name: this.#markOf(item) }))!['value'] !== 0)
+        delete item.existing;
   }
 
   /** Forgets this restore, and any other to the same place. */
   async forget(): Promise<void> {
-    for (const name of await this.#names()) await tryOn(this.#client, Counters.delete, { name });
+    for (const prefix of [this.#prefix, this.#markOf()])
+      for (let names; (names = await this.#names(prefix)).length > 0;)
+        await Promise.all(names.map((name) => tryOn(this.#client, Counters.delete, { name })));
   }
 
   /**
@@ -77,19 +127,49 @@ export class CopyProgress {
    */
   transactionOf(done: number, next: number, commands: readonly Uint8Array[]): Uint8Array {
     const { name } = this;
-    const out = new ByteWriter(commands.reduce((sum, { length }) => sum + length, 256));
-    writeArrayHeader(out, 3);
-    writeArrayHeader(out.u8(TransactionOp.commit), 1);
-    out.bytes(encoded(Counters.expect, { name, value: done + 1 }));
-    writeArrayHeader(out, commands.length + 1);
-    for (const command of commands) out.bytes(command);
-    return out.bytes(encoded(Counters.add, { name, by: next - done })).take();
+    const conditions = [encoded(Counters.expect, { name, value: done + 1 }), ...this.#conditions()];
+    return transaction(conditions, [...commands, encoded(Counters.add, { name, by: next - done })]);
   }
 
-  async #names(): Promise<string[]> {
-    const found = await tryOn(this.#client, Counters.counters, { prefix: this.#prefix, limit: 100 });
+  /** Returns the position of the command that a refusal of `transactionOf` names; a negative one for a condition. */
+  commandAt(step: number): number {
+    return step - 1 - this.#guards.length;
+  }
+
+  #conditions(): Uint8Array[] {
+    return this.#guards.map((name) => encoded(Counters.expect, { name, value: this.#ticket }));
+  }
+
+  async #commit(body: Uint8Array): Promise<void> {
+    const answer = await this.#client.command(body);
+    if (answer.status === Status.conflict) throw anotherRestore();
+    if (answer.status !== Status.ok) resultOf(Counters.add, { name: this.name }, answer);
+  }
+
+  /** Without an item: the prefix of all marks. */
+  #markOf(item?: Target): string {
+    return `${PROGRESS_PREFIX}missing:${hashOf(this.#prefix)}:${item === undefined ? '' : hashOf(item.as, 24)}`;
+  }
+
+  async #names(prefix: string): Promise<string[]> {
+    const found = await tryOn(this.#client, Counters.counters, { prefix, limit: 100 });
     return (found![Counters.counters.lists!] as Result[]).map(({ name }) => name as string);
   }
+}
+
+export function anotherRestore(): CordwoodError {
+  return new CordwoodError('CONFLICT', 'another command is restoring the same data: wait for it to finish');
+}
+
+function transaction(conditions: readonly Uint8Array[], changes: readonly Uint8Array[]): Uint8Array {
+  const out = new ByteWriter(changes.reduce((sum, { length }) => sum + length, 256));
+  writeArrayHeader(out, 3);
+  out.u8(TransactionOp.commit);
+  for (const steps of [conditions, changes]) {
+    writeArrayHeader(out, steps.length);
+    for (const step of steps) out.bytes(step);
+  }
+  return out.take();
 }
 
 export function hashOf(what: unknown, digits = 12): string {

@@ -4,7 +4,7 @@ import type { CopyStep, DataCopy, JobChoice, JobId } from '../../operations/data
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import type { CopyProgress } from './copy-progress.ts';
+import { anotherRestore, type CopyProgress } from './copy-progress.ts';
 import type { Receipts } from './receipts.ts';
 
 /** Commands in flight. Few enough to leave the cluster to its other clients. */
@@ -13,6 +13,17 @@ export const WINDOW_BYTES: number = 2 << 20;
 const TRANSACTION_STEPS = 128;
 const TRANSACTION_BYTES = 256 << 10;
 const IDS_IN_RECEIPT = 1000;
+
+/**
+ * The IDs of a queue's jobs, by what is known of them. A job is unfinished if it is `waiting`, `failed`, `cancelled` or
+ * `refused`, and its outcome is unknown if it is `held` or `unrecorded`. See also `Fate.state`.
+ */
+export type JobPlan = Readonly<
+  Record<
+    'waiting' | 'failed' | 'cancelled' | 'refused' | 'held' | 'unrecorded' | 'finished' | 'present',
+    JobId[]
+  >
+>;
 
 /** One map, queue, … that is to be copied. */
 export interface Item {
@@ -27,6 +38,9 @@ export interface Item {
   /** See `CopyOptions.onNote`. */
   readonly notes: string[];
   jobs?: JobChoice;
+  plan?: JobPlan;
+  /** For a counter or a stack that the running cluster has: whether the backup's data is added to it. */
+  existing?: 'added' | 'kept';
 }
 
 /** Where a copy records what it has done. */
@@ -104,6 +118,8 @@ export class CopySender {
   async end(): Promise<void> {
     this.#sendBatch();
     await this.#settle();
+    // BullMQ jobs are added outside transactions, but cannot run before the last steps.
+    if (this.#last.length > 0) await this.#progress.checkGuards();
     for (const last of this.#last) this.#send(last[1].body, (answer) => count(last, answer));
     await this.#settle();
   }
@@ -117,16 +133,13 @@ export class CopySender {
         for (const [item, step] of batch) item.written += step.items;
         return;
       }
-      // The one condition comes first.
       const refusal = decodeValue(answer.body);
       const [step, reason] =
-        Array.isArray(refusal) && typeof refusal[0] === 'number' ? (refusal as unknown[]) : [1, refusal];
-      if (step === 0)
-        throw new CordwoodError(
-          'CONFLICT',
-          'another command is restoring the same data: wait for it to finish',
-        );
-      throw refused((batch[(step as number) - 1] ?? batch[0]!)[0], answer.status, reason);
+        Array.isArray(refusal) && typeof refusal[0] === 'number'
+          ? (refusal as unknown[])
+          : [Infinity, refusal];
+      const at = this.#progress.commandAt(step as number);
+      throw at < 0 ? anotherRestore() : refused((batch[at] ?? batch[0]!)[0], answer.status, reason);
     });
     [this.#done, this.#batch, this.#batchBytes] = [this.#seen, [], 0];
   }

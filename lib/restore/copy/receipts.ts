@@ -47,7 +47,7 @@ export async function mayKeepNotes(client: Client): Promise<boolean> {
 
 /** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */
 export class Receipts {
-  readonly #client: Client;
+  readonly client: Client;
   readonly #origin: readonly string[];
   readonly #afterRevision: number;
 
@@ -56,18 +56,19 @@ export class Receipts {
    * because the revisions of unrelated clusters cannot be compared.
    */
   constructor(client: Client, clusterId: string, namespace: string, revision: number) {
-    this.#client = client;
+    this.client = client;
     this.#origin = [clusterId, namespace];
     // Jobs keep their IDs. One that an earlier receipt names was back in that state, and has been removed again.
     this.#afterRevision = revision;
   }
 
-  /** Resolves to the old ids of the jobs. */
-  async read(item: Item): Promise<Set<JobId>> {
-    const ids = new Set<JobId>();
-    for await (const { revision, value } of notesOn(this.#client, this.#prefixOf(item)))
+  /** Resolves to the old IDs of the jobs, each with the revision of its last receipt. */
+  async read(item: Item): Promise<Map<JobId, number>> {
+    const ids = new Map<JobId, number>();
+    for await (const { revision, value } of notesOn(this.client, this.#prefixOf(item)))
       if ((revision as number) > this.#afterRevision)
-        for (const id of decodeValue(value as Uint8Array) as JobId[]) ids.add(id);
+        for (const id of decodeValue(value as Uint8Array) as JobId[])
+          ids.set(id, Math.max(revision as number, ids.get(id) ?? 0));
     return ids;
   }
 
@@ -80,13 +81,13 @@ export class Receipts {
   /** Notes the restore of an item under its own name; without one, that of the namespace. */
   async noteRestore(item?: Item): Promise<void> {
     const note = { name: NOTES_MAP, key: this.#keyOf(item), value: encodeValue(true), ttlMs: KEEP_MS };
-    await tryOn(this.#client, Maps.put, note);
+    await tryOn(this.client, Maps.put, note);
   }
 
   /** Resolves to a test of whether `noteRestore` has covered an item. */
   async restores(): Promise<(item: Item) => boolean> {
     const keys = new Set<unknown>();
-    for await (const { key, revision } of notesOn(this.#client, RESTORED))
+    for await (const { key, revision } of notesOn(this.client, RESTORED))
       if ((revision as number) > this.#afterRevision) keys.add(key);
     return (item) => keys.has(this.#keyOf()) || keys.has(this.#keyOf(item));
   }

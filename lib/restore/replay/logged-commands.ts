@@ -6,6 +6,7 @@ import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record
 import { arrayLength, headerBytes, msgpackEnd, opOf } from '../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
 import { EntryKind } from '../../core/types.ts';
+import { NamespaceOp } from '../../data/namespaces/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { keyEnd } from '../../machine/sessions/command-runner.ts';
@@ -46,20 +47,17 @@ export function commandOf(body: Uint8Array): LoggedCommand {
   return { namespace, conditions, changes };
 }
 
-/** Calls `visit` with each command, and the number of entries before its own. */
 export async function visitCommands(
   slices: AsyncIterable<LogSlice>,
-  visit: (command: LoggedCommand, entriesBefore: number) => void,
+  visit: (command: LoggedCommand) => void,
 ): Promise<void> {
-  let entries = 0;
   for await (const { bytes } of slices)
-    for (const at of recordsIn(bytes)) {
-      for (const frame of framesOf(bytes, at)) {
-        const body = bodyOf(frame);
-        if (body !== null) visit(commandOf(body), entries);
-      }
-      entries++;
-    }
+    for (const at of recordsIn(bytes))
+      for (const body of Array.from(framesOf(bytes, at), bodyOf)) if (body !== null) visit(commandOf(body));
+}
+
+export function namespaceDroppedBy(change: Uint8Array): unknown {
+  return opIn(change) === NamespaceOp.drop ? elementsOf(change)[1] : null;
 }
 
 export function opIn(change: Uint8Array): number {

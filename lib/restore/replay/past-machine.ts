@@ -54,10 +54,17 @@ export async function importMachine(
   }
 }
 
-/** Returns whether two machines contain the same instance of a part, so that restoring one would change the other. */
-export function sharesParts(first: StateMachine, second: StateMachine): boolean {
-  const parts = new Set(Array.from(endsOf(first, WORK), ({ machine }) => machine));
-  return [...endsOf(second, WORK)].some(({ machine }) => parts.has(machine));
+/** Returns a maker of machines for further replays. A module that reuses a part would overwrite the state in `first`. */
+export function furtherMachines(
+  file: string | undefined,
+  first: StateMachine | undefined,
+): () => Promise<StateMachine | undefined> {
+  return async () => {
+    if (file === undefined) return undefined;
+    const parts = new Set(Array.from(endsOf(first!, WORK), ({ machine }) => machine));
+    const next = await importMachine(file, { anyVersion: true });
+    return [...endsOf(next, WORK)].some(({ machine }) => parts.has(machine)) ? undefined : next;
+  };
 }
 
 /** Returns the names of the parts that `features` has, and the built-in machine has not. */

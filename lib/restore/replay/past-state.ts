@@ -226,10 +226,14 @@ export class PastState {
     return this.#state.revision;
   }
 
-  hasNamespace(namespace: string): boolean {
-    return [...endsOf(this.#state.machine, WORK)].some(
-      (part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace,
+  namespaces(): Set<string> {
+    return new Set(
+      Array.from(endsOf(this.#state.machine, WORK), (part) => part.namespace ?? DEFAULT_NAMESPACE),
     );
+  }
+
+  hasNamespace(namespace: string): boolean {
+    return this.namespaces().has(namespace);
   }
 
   /** @throws CordwoodError `NOT_FOUND` */

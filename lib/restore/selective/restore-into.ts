@@ -15,9 +15,8 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import type { BackupFile } from '../../log/snapshots/backup-file.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
-import type { StateMachine } from '../../machine/state-machine.ts';
 import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
-import { commandIn, type CopySource } from '../../operations/data-copy.ts';
+import { commandIn, type CopySource, type JobId } from '../../operations/data-copy.ts';
 import { counted, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
@@ -29,23 +28,23 @@ import {
   openRepository,
   refuseContinuousOptions,
   shortfallOf,
+  flagOf,
   sourceFlags,
   type SourceOptions,
-  successorsOf,
   targetOf,
 } from '../source/backup-source.ts';
 import { CopyProgress, type Origin } from '../copy/copy-progress.ts';
-import { type Item, WINDOW } from '../copy/copy-sender.ts';
-import { importMachine, sharesParts } from '../replay/past-machine.ts';
+import type { Item } from '../copy/copy-sender.ts';
+import { furtherMachines, importMachine } from '../replay/past-machine.ts';
 import { contentOf, type PastContent, PastState } from '../replay/past-state.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
-import { chooseJobs } from './choose-jobs.ts';
-import { JobReplay } from './job-replay.ts';
-import { type LaterLog, laterLogs } from './later-log.ts';
-import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
+import { type LaterLog, laterLogs } from '../plan/later-log.ts';
+import { planJobs, type PlanFacts, type UnknownJobs } from '../plan/plan-jobs.ts';
+import { endDryRun, idsText, showPlan } from '../plan/show-plan.ts';
+import { copyAll, findExisting, forAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
-import { repeatedRuns } from './repeated-runs.ts';
+import { repeatedRuns } from '../plan/repeated-runs.ts';
 import { mayKeepNotes, Receipts } from '../copy/receipts.ts';
 import { Obstacle } from '../../backup/obstacle.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
@@ -55,6 +54,9 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly machine?: string;
   readonly replace?: boolean;
   readonly merge?: boolean;
+  readonly onlyMissing?: boolean;
+  readonly unknownJobs?: UnknownJobs;
+  readonly dryRun?: boolean;
   readonly repeatJobs?: boolean;
   readonly lost?: boolean;
   readonly paused?: boolean;
@@ -68,26 +70,24 @@ const WITHOUT_NOTES =
 /** The state that was read. */
 interface Read extends Origin {
   readonly text: string;
-  readonly later: LaterLog | null;
-  /** See `JobFacts`. */
-  readonly successors: readonly LaterLog[];
+  /** See `PlanFacts`. */
+  readonly logs: readonly LaterLog[];
 }
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
 export async function restoreInto(given: string, options: RestoreIntoOptions): Promise<number> {
   const [kind, second] = PART_OPTIONS.filter((each) => each in options);
   if (second !== undefined) throw new UsageError(`give --${kind} or --${second}, not both`);
-  if (options.replace === true && options.merge === true)
-    throw new UsageError('give --replace or --merge, not both');
-  if (options.lost === true) {
-    const other = ['as', 'merge', 'replace', 'paused'].find((each) => each in options);
-    if (options.repeatJobs === true) throw new UsageError('give --lost or --repeat-jobs, not both');
-    if (other !== undefined) throw new UsageError(`give --lost or --${other}, not both`);
-    if ((kind ?? 'map') !== 'map')
-      throw new UsageError(
-        `--lost is for maps only: restore the ${kind!} under another name with --as, and copy the data that you need`,
-      );
-  }
+  const exclusive = [
+    ['lost', 'replace', 'merge', 'onlyMissing'],
+    ...['repeatJobs', 'as', 'paused', 'unknownJobs', 'dryRun'].map((other) => ['lost', other]),
+  ];
+  for (const [one, other] of exclusive.map((names) => names.filter((name) => name in options).map(flagOf)))
+    if (other !== undefined) throw new UsageError(`give ${one!} or ${other}, not both`);
+  if (options.lost === true && (kind ?? 'map') !== 'map')
+    throw new UsageError(
+      `--lost is for maps only: restore the ${kind!} under another name with --as, and copy the data that you need`,
+    );
   const named = connectOptions(options).namespace;
   try {
     return await restorePart(given, kind, named ?? DEFAULT_NAMESPACE, options);
@@ -117,18 +117,12 @@ async function restorePart(
 ): Promise<number> {
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
-  const newMachine = async (): Promise<StateMachine | undefined> =>
-    options.machine === undefined ? undefined : importMachine(options.machine, { anyVersion: true });
-  const machine = await newMachine();
+  const machine =
+    options.machine === undefined ? undefined : await importMachine(options.machine, { anyVersion: true });
   const destination = { namespace: to, connection: connectionFlags(options) };
   // Connected first, so that a wrong address is not found out after an hour of reading.
   return whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
-    const replay = new JobReplay(from, async () => {
-      const another = await newMachine();
-      // If the module reuses a machine or its parts, a second replay would overwrite the state to be restored.
-      return another !== undefined && sharesParts(another, machine!) ? undefined : another;
-    });
     try {
       const origin = await withContent(given, options, { from, client }, (content) =>
         past.load(content, machine),
@@ -149,91 +143,90 @@ async function restorePart(
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
       const progress = new CopyProgress(client, target, origin);
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
-      if (options.replace === true) await progress.forget();
-      const done = await progress.find(destination);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
-      const isOwn = origin.clusterId === client.clusterId && !isBeside;
-      const isContinued = origin.clusterId === client.clusterId || origin.successors.length > 0;
-      const isInPlace = isContinued && !isBeside;
-      const preview = async (replaces: boolean): Promise<void> => {
-        // A copy under another name consists of new jobs by request.
-        for (const { as, copy, jobs, name } of isBeside ? [] : items)
-          for (const text of (await copy.jobs?.preview?.(source, name, {
-            as,
-            client,
-            destination,
-            jobs,
-            keepsIds: isInPlace,
-            replaces,
-          })) ?? [])
-            toStderr(oneLine(text));
-      };
-      if (options.replace === true) await preview(true);
-      if (done === null) await makeRoom(client, source, items, options, failed);
-      else
-        toStderr(
-          'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
-        );
-      await warnOfPieces(
-        origin,
-        from,
-        items,
-        shellCommand(
-          'cordwood',
-          'undo',
-          given,
-          origin.index + 1,
-          ...sourceFlags(options),
-          ...destination.connection,
-        ),
-      );
+      const isRelated = origin.clusterId === client.clusterId || origin.logs.length > 1;
+      const isInPlace = isRelated && !isBeside;
+      const replaces = options.replace === true;
       const receipts = (await mayKeepNotes(client))
-        ? new Receipts(client, origin.clusterId, from, isContinued ? past.revision : 0)
+        ? new Receipts(client, origin.clusterId, from, isRelated ? past.revision : 0)
         : null;
-      if (receipts === null && items.some(({ copy }) => copy.jobs !== undefined || copy.accumulates === true))
-        toStderr(WITHOUT_NOTES);
-      const repeats = options.repeatJobs === true || options.replace === true;
-      const facts = {
-        client,
-        source,
-        namespace: from,
+      const selection = { namespace: from, source, items };
+      const facts: PlanFacts = {
+        mode: replaces && !isBeside ? 'replace' : 'merge',
+        client: isBeside ? null : client,
+        isRelated,
         receipts,
-        later: origin.later,
-        successors: origin.successors,
-        replay,
-        isInPlace,
-        isBeside,
-        repeats,
+        logs: isBeside ? [] : origin.logs,
+        repeats: options.repeatJobs === true || replaces,
+        unknownJobs: options.unknownJobs,
+        newState: () => new PastState(),
+        newMachine: furtherMachines(options.machine, machine),
+        caughtUp: () => past.caughtUp(),
+        warn: toStderr,
       };
-      const doubts = [...(await chooseJobs(items, facts)), ...(await repeatedRuns(items, facts))];
-      for (const doubt of doubts) toStderr(doubt);
-      if (options.replace !== true) await preview(false);
-      if (done === null) await progress.begin().catch(failed);
-      if (isOwn && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
-        await receipts?.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
-      const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      const copying = {
-        client,
-        destination,
-        isInPlace,
-        keepsIds: isInPlace,
-        isPaused: options.paused === true,
-        skipsIds,
+      /** `done`: see `CopyProgress.find`. */
+      const makePlan = async (done: number | null): Promise<object[]> => {
+        if (done !== null)
+          toStderr(
+            'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
+          );
+        else if (!replaces) await checkRoom(client, source, items, options);
+        const undo = ['undo', given, origin.index + 1, ...sourceFlags(options), ...destination.connection];
+        await warnOfPieces(origin, from, items, shellCommand('cordwood', ...undo));
+        if (receipts === null && items.some(({ copy }) => copy.jobs ?? copy.accumulates))
+          toStderr(WITHOUT_NOTES);
+        if (!replaces) await findExisting(client, items, options.onlyMissing);
+        if (done !== null && options.onlyMissing === true) await progress.recallMissing(items);
+        await planJobs([selection], facts);
+        const plan = showPlan([selection], facts);
+        for (const text of await repeatedRuns(selection, facts)) toStderr(text);
+        // A copy under another name consists of new jobs by request.
+        for (const { as, copy, jobs, name } of isBeside ? [] : items) {
+          const previewing = { as, client, destination, jobs, keepsIds: isInPlace, replaces };
+          for (const text of (await copy.jobs?.preview?.(source, name, previewing)) ?? [])
+            toStderr(oneLine(text));
+        }
+        return plan;
       };
-      await copyAll(source, items, copying, { progress, receipts }, done ?? 0).catch(failed);
-      if (options.replace === true && !isBeside)
-        for (const { jobs, notes, written } of items)
-          if (jobs !== undefined && written > 0)
-            notes.push('with --replace, jobs that finished after the restore point will run again');
-      if (options.merge === true && to === from) await mergeLostValues(read).catch(failed);
-      // Not a failure: if the counter is gone after all, a repeat would add everything again.
-      await progress.forget().catch((error: unknown) => {
-        toStderr(
-          `${messageOf(error)}. All data was restored, but the restore's progress counter may still ` +
-            `exist. Delete it with: ${commandIn(destination, 'counter', 'delete', progress.name)}`,
+      const findProgress = async (): Promise<number | null> => (replaces ? null : progress.find(destination));
+      if (options.dryRun === true) {
+        endDryRun(options, origin.text, { namespace: to, plan: await makePlan(await findProgress()) });
+        return ExitCode.ok;
+      }
+      const plan = await progress.guarded(items, async () => {
+        const done = await findProgress();
+        const shown = await makePlan(done);
+        await progress.checkGuards();
+        if (replaces) await progress.forget();
+        if (done === null) await makeRoom(client, source, items, replaces, failed);
+        if (done === null) await progress.begin(options.onlyMissing === true ? items : []).catch(failed);
+        // An undo must still bring back what a deletion has taken from a counter that is kept.
+        const added = items.filter(
+          ({ copy, existing }) => copy.accumulates !== undefined && existing !== 'kept',
         );
+        if (origin.clusterId === client.clusterId && facts.logs.length > 0 && added.length > 0)
+          await (
+            kind === undefined && options.onlyMissing !== true
+              ? receipts?.noteRestore()
+              : forAll(added, async (item) => receipts?.noteRestore(item))
+          )?.catch(failed);
+        const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
+        const isPaused = options.paused === true;
+        const copying = { client, destination, isInPlace, keepsIds: isInPlace, isPaused, skipsIds };
+        await copyAll(source, items, copying, { progress, receipts }, done ?? 0).catch(failed);
+        if ((options.merge ?? options.onlyMissing) === true && to === from)
+          await mergeLostValues(read).catch(failed);
+        // Not a failure: if the counter is gone after all, a repeat would add everything again.
+        await progress.forget().catch((error: unknown) => {
+          toStderr(
+            `${messageOf(error)}. All data was restored, but the restore's progress counter may still ` +
+              `exist. Delete it with: ${commandIn(destination, 'counter', 'delete', progress.name)}`,
+          );
+        });
+        return shown;
       });
-      report(origin.text, to, items, lost, options.json === true);
+      for (const item of items) item.notes.unshift(...notesOf(item, facts));
+      report(origin.text, to, items, lost, options.json === true ? plan : null);
       if (options.json !== true)
         printLine(
           `Not restored: data written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`,
@@ -249,14 +242,14 @@ async function restorePart(
         );
       return ExitCode.ok;
     } finally {
-      await Promise.all([past.close(), replay.close()]);
+      await past.close();
     }
   });
 }
 
 /** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */
 async function warnOfPieces(
-  { index, later }: Read,
+  { index, logs: [later] }: Read,
   namespace: string,
   items: readonly Item[],
   undoCommand: string,
@@ -306,11 +299,8 @@ async function withContent(
     if (shortfall !== null) toStderr(shortfall);
     const { base } = point;
     await use(contentOf(point));
-    const lineage = await successorsOf(client.clusterId ?? '', repository, point);
-    const [later, ...successors] = laterLogs(client, repository, point, lineage, options);
     return {
-      later: later!,
-      successors,
+      logs: await laterLogs(client, repository, point, options),
       text: describePoint(point),
       clusterId: base.about.clusterId,
       index: point.end.index,
@@ -356,8 +346,7 @@ async function withContent(
       text: `a backup of cluster ${clusterId} at entry ${index}`,
       clusterId,
       index,
-      later: null,
-      successors: [],
+      logs: [],
     };
   } finally {
     backup.close();
@@ -376,43 +365,40 @@ function lastIndexIn({ end, meta }: BackupFile, given: string, options: SourceOp
   return index;
 }
 
-/** Runs `work` for all items, many at a time: a namespace may have a million counters. */
-async function forAll(items: readonly Item[], work: (item: Item) => Promise<void>): Promise<void> {
-  for (let at = 0; at < items.length; at += WINDOW) await Promise.all(items.slice(at, at + WINDOW).map(work));
+/** The copy will end at the same gap. */
+function unlessGap(error: unknown): void {
+  if (!(error instanceof UnreadablePage)) throw error;
+}
+
+async function checkRoom(
+  client: Client,
+  source: CopySource,
+  items: readonly Item[],
+  { merge, onlyMissing }: RestoreIntoOptions,
+): Promise<void> {
+  const merges = (merge ?? onlyMissing) === true;
+  await forAll(items, async ({ copy, name, as }) => {
+    const obstacle = merges
+      ? await copy.obstacle?.(source, name, client, as).catch(unlessGap)
+      : (await copy.exists(client, as)) && 'is not empty';
+    if (typeof obstacle !== 'string') return;
+    const choices = merges
+      ? ''
+      : ', --only-missing to restore only the data that is missing, or --replace to delete the existing data first';
+    throw new CordwoodError(
+      'CONFLICT',
+      `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: use --as to restore under another name${choices}`,
+    );
+  });
 }
 
 async function makeRoom(
   client: Client,
   source: CopySource,
   items: readonly Item[],
-  { merge, replace }: RestoreIntoOptions,
+  replaces: boolean,
   failed: (error: unknown) => never,
 ): Promise<void> {
-  // The copy will end at the same gap.
-  const unlessGap = (error: unknown): void => {
-    if (!(error instanceof UnreadablePage)) throw error;
-  };
-  if (merge === true) {
-    for (const { copy, name, as } of items) {
-      const obstacle = await copy.obstacle?.(source, name, client, as).catch(unlessGap);
-      if (typeof obstacle === 'string')
-        throw new CordwoodError(
-          'CONFLICT',
-          `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: use --as to restore under another name`,
-        );
-    }
-  } else if (replace !== true)
-    await forAll(items, async ({ copy, as }) => {
-      if (!(await copy.exists(client, as))) return;
-      const choices =
-        'use --as to restore under another name, --merge to add to the ' +
-        'existing data, or --replace to delete the existing data first';
-      throw new CordwoodError(
-        'CONFLICT',
-        `the ${copy.noun} ${as} is not empty, and nothing was changed: ${choices}`,
-      );
-    });
-  const replaces = replace === true && merge !== true;
   await forAll(items, async ({ copy, name, as }) =>
     copy.prepare?.(source, name, client, as, replaces).catch(unlessGap),
   );
@@ -445,12 +431,25 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   });
 }
 
+function* notesOf({ plan, written }: Item, { client, mode, repeats }: PlanFacts): Generator<string> {
+  const text = (ids: readonly JobId[]): string =>
+    `${counted(ids.length, 'job')} (${oneLine(idsText(ids, 10))})`;
+  if (plan === undefined) return;
+  if (mode === 'replace' && written > 0)
+    yield 'with --replace, jobs that finished after the restore point will run again';
+  if (repeats) return;
+  if (plan.failed.length > 0 && client !== null)
+    yield `removed after the restore point, and restored as failed: ${text(plan.failed)}`;
+  if (plan.finished.length > 0)
+    yield `skipped, because already finished or restored earlier: ${text(plan.finished)}. Use --repeat-jobs to restore these jobs too`;
+}
+
 function report(
   origin: string,
   namespace: string,
   items: readonly Item[],
   unlisted: readonly string[],
-  json: boolean,
+  plan: object[] | null,
 ): void {
   const lost = [
     ...unlisted,
@@ -462,7 +461,7 @@ function report(
         'the cluster had already lost when the backup was made:',
     );
   for (const text of lost) toStderr(oneLine(text));
-  if (json) {
+  if (plan !== null) {
     const restored = items.map(({ kind, name, as, written, kept, jobs, notes }) => ({
       kind,
       name,
@@ -472,7 +471,7 @@ function report(
       ...(jobs !== undefined && jobs.spent.size > 0 && { leftOut: [...jobs.spent] }),
       ...(notes.length > 0 && { notes }),
     }));
-    printLine(JSON.stringify({ origin, namespace, restored, ...(lost.length > 0 && { lost }) }));
+    printLine(JSON.stringify({ origin, namespace, restored, plan, ...(lost.length > 0 && { lost }) }));
     return;
   }
   printLine(`restored from ${oneLine(origin)}, into the namespace ${namespace}:`);

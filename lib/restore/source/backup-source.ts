@@ -3,7 +3,6 @@ import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { readKeyFile } from '../../backup/backup-keys.ts';
 import {
-  type Extent,
   heirsOf,
   listExtents,
   listText,
@@ -13,7 +12,7 @@ import {
   wallText,
 } from '../../backup/choose-history.ts';
 import { Repository } from '../../backup/repository.ts';
-import { lineageOf, type RestorePoint } from '../../backup/restore-point.ts';
+import type { RestorePoint } from '../../backup/restore-point.ts';
 import { isUrl, openStore } from '../../backup/stores/open-store.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
@@ -23,7 +22,6 @@ import { attempt } from '../../log/disk/disk-error.ts';
 import type { BackupStore } from '../../backup/stores/backup-store.ts';
 import { clusterTimeOf } from '../../backup/wall-times.ts';
 import { EPOCH_MS, parseTime } from './parse-time.ts';
-import { clusterTagOf } from '../../backup/object-names.ts';
 import { shellCommand } from '../../util/text.ts';
 
 /** The options of the commands that read a continuous backup. */
@@ -97,8 +95,11 @@ export function refuseContinuousOptions(given: string, options: object, names: r
   const name = names.find((each) => Reflect.get(options, each) !== undefined);
   if (name === undefined) return;
   if (!existsSync(given)) throw new UsageError(`${given} does not exist`);
-  const flag = `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
-  throw new UsageError(`${flag} needs a continuous backup (--backup-to), and ${given} is not one`);
+  throw new UsageError(`${flagOf(name)} needs a continuous backup (--backup-to), and ${given} is not one`);
+}
+
+export function flagOf(option: string): string {
+  return `--${option.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
 export function targetOf({ to, history, acceptGaps: acceptsGaps }: SourceOptions): Target {
@@ -161,30 +162,6 @@ export async function checkHeirs(
         `state, or add --to ${end.index} to restore the end of this history`,
     );
   toStderr(text);
-}
-
-/** Resolves to whether the running cluster had the state at `point`, or is known to have inherited it through a restore. */
-export async function isContinuedBy(
-  clusterId: string,
-  repository: Repository,
-  point: RestorePoint,
-): Promise<boolean> {
-  return (
-    point.base.about.clusterId === clusterId || (await successorsOf(clusterId, repository, point)).length > 0
-  );
-}
-
-/** Resolves to the histories that lead from `point` to the running cluster, if that is a restored one. See `lineageOf`. */
-export function successorsOf(
-  clusterId: string,
-  repository: Repository,
-  point: RestorePoint,
-): Promise<Extent[]> {
-  return lineageOf(repository, point, clusterTagOf(clusterId)).catch((error: unknown) => {
-    // The running cluster's own history may be damaged, or have another key. That is no reason to refuse this one.
-    if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return [];
-    throw error;
-  });
 }
 
 /** Returns the options with which a suggested command reads the same history as this one. */

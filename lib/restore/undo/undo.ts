@@ -27,20 +27,18 @@ import { EntryKind } from '../../core/types.ts';
 import { recordKind, recordTimeMs } from '../../../protocol/record.ts';
 import { followDrop } from './after-drop.ts';
 import { awaitShipped } from '../source/await-shipped.ts';
-import {
-  isContinuedBy,
-  isContinuous,
-  openRepository,
-  sourceFlags,
-  type SourceOptions,
-} from '../source/backup-source.ts';
-import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
+import { isContinuous, openRepository, sourceFlags, type SourceOptions } from '../source/backup-source.ts';
+import { laterLogs } from '../plan/later-log.ts';
+import { planJobs, type PlanFacts, type UnknownJobs } from '../plan/plan-jobs.ts';
+import { planToStderr, showPlan } from '../plan/show-plan.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
+import { copyAll, findExisting, itemsOf, newItem, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
-import type { Item } from '../copy/copy-sender.ts';
+import type { CopyRecords, Item } from '../copy/copy-sender.ts';
 import { DeletionReplay } from './deletion-replay.ts';
 import { DestructiveCommands, type LoggedDeletion } from '../replay/destructive-commands.ts';
 import { notesOn, Receipts } from '../copy/receipts.ts';
-import { importMachine } from '../replay/past-machine.ts';
+import { furtherMachines, importMachine } from '../replay/past-machine.ts';
 import { contentOf, PastState } from '../replay/past-state.ts';
 
 export interface UndoOptions extends ClusterOptions, SourceOptions {
@@ -50,6 +48,7 @@ export interface UndoOptions extends ClusterOptions, SourceOptions {
   readonly acceptStale?: boolean;
   readonly acceptCancelled?: boolean;
   readonly yes?: boolean;
+  readonly unknownJobs?: UnknownJobs;
 }
 
 /** What an undo needs of its process. The simulator has its own. */
@@ -58,6 +57,8 @@ export interface UndoHost {
   newState(): PastState;
   print(line: string): void;
   warn(text: string): void;
+  /** Prints a line of the plan. */
+  inform(text: string): void;
 }
 
 /** The deletion that is to be taken back. */
@@ -91,6 +92,7 @@ export async function undo(url: string, entry: string, options: UndoOptions): Pr
     newState: () => new PastState(),
     print: printLine,
     warn: toStderr,
+    inform: planToStderr,
   });
 }
 
@@ -161,10 +163,11 @@ class Undo {
   readonly #left: string[] = [];
   #leftCount = 0;
   readonly #warnings: string[] = [];
-  /** See `isContinuedBy`. */
-  #isContinued = false;
+  /** See `PlanFacts.isRelated`. */
+  #isRelated = false;
+  #plan: object[] | undefined;
   #caution: string | undefined;
-  #items: (Item & { readonly removed: number })[] = [];
+  #items: (Item & { removed: number })[] = [];
 
   constructor(client: Client, mistake: Mistake, options: UndoOptions, host: UndoHost) {
     this.#host = host;
@@ -175,15 +178,22 @@ class Undo {
   }
 
   async run(): Promise<number> {
-    const { before, deletion, index, namespace, repository, timeMs } = this.#mistake;
+    const { before, deletion, index, key, namespace, repository, timeMs } = this.#mistake;
+    const [client, options] = [this.#client, this.#options];
     this.#checkCluster();
-    this.#isContinued = await isContinuedBy(this.#client.clusterId ?? '', repository, before);
     this.#say(
       'undo',
       `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`,
     );
     if (await this.#isUndone()) return this.#end('undoneBefore', 'this deletion has already been undone');
     const isCurrent = await this.#awaitBackup();
+    const logs = await laterLogs(client, repository, before, {
+      ...options,
+      timeout: isCurrent || options.otherCluster === true ? options.timeout : 0,
+    });
+    const { clusterId } = before.base.about;
+    this.#isRelated = clusterId === client.clusterId || logs.length > 1;
+    const machine = options.machine === undefined ? undefined : await importMachine(options.machine);
     const [past, scratch] = [this.#host.newState(), this.#host.newState()];
     try {
       scratch.beginEmpty(timeMs);
@@ -192,40 +202,75 @@ class Undo {
         scratch,
         onLeft: (what) => this.#leave(what),
       });
-      const source = await this.#plan(past, replay);
+      const source = await this.#findItems(past, replay, machine);
       if (replay.isOpen)
         this.#say(
           'but not',
           'data removed by later batches of this deletion: repeat this command when ' +
             (isCurrent ? 'the deletion has ended' : 'the backup has caught up'),
         );
-      if (this.#items.length === 0)
-        return this.#end('nothing', 'the deletion removed nothing that can be restored');
-      for (const { copy, name, removed } of this.#items)
-        this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
-      if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
-      await this.#previewJobs(source, replay);
-      this.#caution = replay.capture?.caution;
-      if (this.#caution !== undefined) this.#say('beware', this.#caution);
-      if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
-      if (this.#caution !== undefined && this.#options.acceptCancelled !== true) {
-        const commands = Array.from(replay.capture!.childWorkflows ?? [], (name) =>
-          this.#restoreCommand('--workflow', name, '--merge'),
+      const receipts = new Receipts(
+        client,
+        clusterId,
+        namespace,
+        this.#isRelated ? (replay.revision ?? 0) : 0,
+      );
+      const progress = new CopyProgress(client, [key], { clusterId, index });
+      const facts: PlanFacts = {
+        mode: 'undo',
+        client,
+        isRelated: this.#isRelated,
+        receipts,
+        logs,
+        repeats: false,
+        unknownJobs: options.unknownJobs,
+        fromRevision: replay.revision ?? 0,
+        newState: () => this.#host.newState(),
+        newMachine: furtherMachines(options.machine, machine),
+        caughtUp: () => (replay.capture === undefined ? past : scratch).caughtUp(),
+        warn: (text) => {
+          this.#warnings.push(text);
+          this.#host.warn(text);
+        },
+      };
+      const work = async (): Promise<number> => {
+        await this.#makePlan(source, replay, facts);
+        return (
+          (await this.#decline(replay)) ??
+          this.#copy(source, replay, { progress, receipts }).catch((error: unknown) =>
+            partly(error, this.#items),
+          )
         );
-        throw new CordwoodError(
-          'CONFLICT',
-          `${this.#caution}. Nothing was changed. To let the run continue, first delete its ` +
-            `child runs and restore their workflow (${oneLine(commands.join(' && '))}), ` +
-            'and then repeat this command with --accept-cancelled. ' +
-            'To accept that the run fails, only add --accept-cancelled',
-        );
-      }
-      if (this.#options.yes !== true && !(await confirm('Restore this data?')))
-        return this.#end('declined', 'the undo was not confirmed');
-      return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));
+      };
+      return await (options.dryRun === true || this.#items.length === 0
+        ? work()
+        : progress.guarded(this.#items, work));
     } finally {
       await Promise.all([past.close(), scratch.close()]);
     }
+  }
+
+  /** Resolves to the exit status if the plan is not to be executed. */
+  async #decline({ capture }: DeletionReplay): Promise<number | null> {
+    if (this.#items.length === 0)
+      return this.#end('nothing', 'the deletion removed nothing that can be restored');
+    this.#caution = capture?.caution;
+    if (this.#caution !== undefined) this.#say('beware', this.#caution);
+    if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
+    if (this.#caution !== undefined && this.#options.acceptCancelled !== true) {
+      const commands = Array.from(capture!.childWorkflows ?? [], (name) =>
+        this.#restoreCommand('--workflow', name, '--merge'),
+      );
+      throw new CordwoodError(
+        'CONFLICT',
+        `${this.#caution}. Nothing was changed. To let the run continue, first delete its ` +
+          `child runs and restore their workflow (${oneLine(commands.join(' && '))}), ` +
+          'and then repeat this command with --accept-cancelled. ' +
+          'To accept that the run fails, only add --accept-cancelled',
+      );
+    }
+    if (this.#options.yes === true || (await confirm('Restore this data?'))) return null;
+    return this.#end('declined', 'the undo was not confirmed');
   }
 
   #checkCluster(): void {
@@ -259,20 +304,14 @@ class Undo {
     return false;
   }
 
-  #receipts({ revision }: DeletionReplay): Receipts {
-    const { before, namespace } = this.#mistake;
-    return new Receipts(
-      this.#client,
-      before.base.about.clusterId,
-      namespace,
-      this.#isContinued ? revision! : 0,
-    );
-  }
-
   /** Finds the items, and resolves to the state that has them. */
-  async #plan(past: PastState, replay: DeletionReplay): Promise<CopySource> {
+  async #findItems(
+    past: PastState,
+    replay: DeletionReplay,
+    machine: StateMachine | undefined,
+  ): Promise<CopySource> {
     const { before, deletion, index, namespace, repository } = this.#mistake;
-    const { history = before.history.name, machine } = this.#options;
+    const { history = before.history.name } = this.#options;
     const { capture, stash } = replay;
     const point = await findRestorePoint(repository, {
       index: index - 1,
@@ -280,11 +319,7 @@ class Undo {
       skipsJournal: true,
       continues: true,
     });
-    await past.load(
-      contentOf(point),
-      machine === undefined ? undefined : await importMachine(machine),
-      replay,
-    );
+    await past.load(contentOf(point), machine, replay);
     const { kind, name } = deletion;
     if (
       replay.revision === null ||
@@ -295,20 +330,15 @@ class Undo {
       const plain = workflowCopy(kind!, name) ?? (await COPY_IMPORTS[kind!]!()).copy;
       const steps: DataCopy['steps'] = (source, _, options) =>
         capture.steps?.(options) ?? plain.steps(source, name, options);
-      const copy = { ...plain, steps, item: capture.item ?? plain.item };
-      this.#items = [
-        {
-          kind: kind!,
-          copy,
-          name,
-          as: name,
-          removed: capture.count,
-          written: 0,
-          kept: 0,
-          lost: [],
-          notes: [],
-        },
-      ];
+      const jobs = plain.jobs &&
+        capture.jobs && {
+          ...plain.jobs,
+          compare: () => capture.jobs!(),
+          finishedOn: undefined,
+          preview: capture.preview,
+        };
+      const copy = { ...plain, steps, jobs, item: capture.item ?? plain.item };
+      this.#items = [{ ...newItem(kind!, copy, name, name), removed: capture.count }];
       return stash;
     }
     const source = past.source(namespace, Date.now());
@@ -316,49 +346,38 @@ class Undo {
     const items = await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
       noneIfAbsent,
     );
-    await followDrop(before.laterEntries(), source, namespace, items, (what) => this.#leave(what));
-    const isRestored = await this.#receipts(replay).restores();
-    for (const item of items) {
+    await followDrop(before.laterEntries(), { namespace, source, items }, (what) => this.#leave(what));
+    this.#items = items.map((item) => ({ ...item, removed: item.copy.count(source, item.name) }));
+    return source;
+  }
+
+  /** Decides what becomes of each item and job, and prints that. */
+  async #makePlan(source: CopySource, { capture }: DeletionReplay, facts: PlanFacts): Promise<void> {
+    const [client, { deletion, namespace }] = [this.#client, this.#mistake];
+    const isRestored = await facts.receipts!.restores();
+    for (const item of capture === undefined ? this.#items.splice(0) : []) {
       const obstacle =
-        item.copy.accumulates === true && isRestored(item)
+        item.copy.accumulates !== undefined && isRestored(item)
           ? 'has been restored since the deletion'
-          : await item.copy.obstacle?.(source, item.name, this.#client, item.as);
-      if (typeof obstacle !== 'string')
-        this.#items.push({
-          ...item,
-          removed: item.copy.count(source, item.name) - (item.jobs?.spent.size ?? 0),
-        });
+          : await item.copy.obstacle?.(source, item.name, client, item.as);
+      if (typeof obstacle !== 'string') this.#items.push(item);
       else
         this.#leave(
           `the ${item.copy.noun} ${item.name}, which ${obstacle}. To restore it under another name: ${this.#restoreCommand(`--${item.kind}`, item.name, '--as', `${item.name}-restored`)}`,
         );
     }
-    return source;
-  }
-
-  async #skipRestoredJobs(receipts: Receipts): Promise<void> {
-    for (const item of this.#items.filter(({ copy }) => copy.jobs !== undefined)) {
-      item.jobs ??= { live: new Set(), spent: new Set() };
-      for (const id of await receipts.read(item)) item.jobs.spent.add(id);
+    const selections = [{ namespace, source, items: this.#items }];
+    await findExisting(client, this.#items);
+    await planJobs(selections, facts);
+    for (const item of this.#items) {
+      item.removed -= item.jobs?.spent.size ?? 0;
+      this.#say('brings back', `${item.copy.noun} ${item.name}: ${counted(item.removed, item.copy.item)}`);
     }
-  }
-
-  /** Reports the jobs that cannot be restored as the same jobs. */
-  async #previewJobs(source: CopySource, replay: DeletionReplay): Promise<void> {
-    const { capture } = replay;
-    await this.#skipRestoredJobs(this.#receipts(replay));
+    if (deletion.kind === undefined && this.#items.length > 0) this.#say('but not', NEVER_COPIED);
+    this.#plan = showPlan(selections, facts, (text) => this.#host.inform(text));
     for (const { as, copy, jobs, name } of this.#items) {
-      const options = {
-        as,
-        client: this.#client,
-        destination: this.#destination,
-        jobs,
-        keepsIds: this.#isContinued,
-      };
-      const warnings = await (capture === undefined
-        ? copy.jobs?.preview?.(source, name, options)
-        : capture.preview?.(options));
-      for (const warning of warnings ?? []) {
+      const options = { as, client, destination: this.#destination, jobs, keepsIds: this.#isRelated };
+      for (const warning of (await copy.jobs?.preview?.(source, name, options)) ?? []) {
         this.#warnings.push(warning);
         // JSON is printed only at the end, when the change has been made.
         if (this.#options.json === true) this.#host.warn(oneLine(warning));
@@ -367,20 +386,16 @@ class Undo {
     }
   }
 
-  async #copy(source: CopySource, replay: DeletionReplay): Promise<number> {
-    const [client, items] = [this.#client, this.#items];
-    const { before, deletion, index, key } = this.#mistake;
-    const { clusterId } = before.base.about;
-    const progress = new CopyProgress(client, [key], { clusterId, index });
+  async #copy(source: CopySource, replay: DeletionReplay, records: CopyRecords): Promise<number> {
+    const [client, items, { progress }] = [this.#client, this.#items, records];
+    const { deletion, key } = this.#mistake;
     const done = await progress.find(this.#destination);
     if (done === null) await progress.begin();
-    // Somebody else may have undone it while this command was reading, or waiting for its answer.
+    // Somebody else may have undone it before this command took the guard.
     if (await this.#isUndone()) {
       await progress.forget();
       return this.#end('undoneBefore', 'this deletion has already been undone');
     }
-    const receipts = this.#receipts(replay);
-    await this.#skipRestoredJobs(receipts);
     const isNamespace = deletion.kind === undefined;
     await copyAll(
       source,
@@ -389,14 +404,16 @@ class Undo {
         client,
         destination: this.#destination,
         isInPlace: false,
-        keepsIds: this.#isContinued,
+        keepsIds: this.#isRelated,
         isPaused: false,
         skipsIds: isNamespace,
       },
-      { progress, receipts },
+      records,
       done ?? 0,
       ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
     );
+    // Once the undo is noted, no repeat would remove them.
+    await progress.releaseGuards();
     // Without the notes of a dropped namespace, its earlier mistakes could be undone a second time.
     for (const { key: earlier, value } of isNamespace
       ? itemsIn(source, Maps.list, { name: NOTES_MAP, prefix: UNDONE, withValues: true })
@@ -472,6 +489,7 @@ class Undo {
           index,
           namespace,
           items,
+          plan: this.#plan,
           left: this.#left,
           leftCount: this.#leftCount,
           caution: this.#caution,

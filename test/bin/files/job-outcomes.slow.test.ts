@@ -1,6 +1,6 @@
 // A merge keeps the outcome that a job reached after the restore point, in whichever history that is recorded.
 import assert from 'node:assert/strict';
-import { readdirSync, truncateSync } from 'node:fs';
+import { cpSync, readdirSync, truncateSync } from 'node:fs';
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
@@ -64,7 +64,7 @@ for (const removal of ['discard', 'drop', 'namespace', 'retention'])
       await until('the removal', async () => (await queue.status())!.failed === 1);
       await queue.set({ maxFailed: 9 });
     } else await (removal === 'drop' ? queue.drop() : queue.discard());
-    t.equal(await merge(to, removal), '');
+    t.match(await merge(to, removal), /^cordwood: plan: .* 1 finished, .* 0 unknown\n$/);
     t.strictSame(await details(), before);
     await ledger.run(client);
     await ledger.report(client);
@@ -90,6 +90,19 @@ for (const way of ['undo', 'merge'])
       ids.slice(1),
     );
   });
+
+await t.test('a failure that a stale backup records is kept', async (t) => {
+  const client = clientOf('stale');
+  const queue = client.queue('pay');
+  await queue.push('fails', { maxTries: 1 });
+  const to = String(node.status().commitIndex);
+  await new Ledger().run(client);
+  await deletions('stale');
+  cpSync(url, `${url}-stale`, { recursive: true });
+  await queue.discard();
+  await cordwood('restore', `${url}-stale`, '--to', to, '--namespace', 'stale', '--timeout', '2000');
+  t.match(await queue.status(), { failed: 1, waiting: 0 });
+});
 
 await t.test('the last state of a job decides, with or without a command that failed it', async (t) => {
   const [client, ledger] = [clientOf('last'), new Ledger()];

@@ -194,7 +194,7 @@ await t.test('a queue that comes back paused says so', async (t) => {
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
     code: 0,
-    stderr: '',
+    stderr: /^(cordwood: plan: .*\n)+$/,
   });
   t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
   t.strictSame(await copy.popMany('undo', 5), [3, 2, 1]);
@@ -358,7 +358,11 @@ await t.test('a token that is confined restores into its namespace', async (t) =
     stderr: /use a token that may write to default/,
   });
   await shop.map('old').clear();
-  t.match(await withKey(...args, '--queue', 'mails'), { code: 0, stdout: /mails: 4 jobs/, stderr: /^$/ });
+  t.match(await withKey(...args, '--queue', 'mails'), {
+    code: 0,
+    stdout: /mails: 4 jobs/,
+    stderr: /^.*1 unknown\n.*given to a worker.*\n$/,
+  });
   await mails.drop();
 });
 

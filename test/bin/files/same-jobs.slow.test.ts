@@ -127,7 +127,12 @@ for (const kinds of [['counters'], ['counters', 'maps']])
       '--token-file',
       tokenFile,
     );
-    t.match(result, { code: 0, stderr: kinds.includes('maps') ? /^$/ : /^.*is not recorded.*\n$/ });
+    t.match(result, {
+      code: 0,
+      stderr: kinds.includes('maps')
+        ? /^cordwood: plan: .*\n$/
+        : /^.*is not recorded.*\ncordwood: plan: .*\n$/,
+    });
     const resume = /cordwood (queue resume .*)/.exec(result.stdout)![1]!;
     t.equal(resume, `queue resume pay --namespace ${namespace} --addr ${address} --token-file ${tokenFile}`);
     t.match(await cordwood(...resume.split(' ')), { code: 0 });

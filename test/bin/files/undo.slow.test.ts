@@ -207,29 +207,32 @@ for (const mistake of ['clear', 'drop'])
     t.strictSame([await users.count(), await users.get('eve')], [1, 1]);
   });
 
-await t.test('a failure in the log proves no end, so its job comes back with a warning', async (t) => {
-  const client = clientOf('failed');
-  const queue = client.queue('pay');
-  await queue.set({ maxTries: 1, backoffMs: 0 });
-  const old = await queue.push('old');
-  await (await queue.take())!.fail('no');
-  const ids = await queue.pushMany(['batched', 'stale', 'raised']);
-  const to = node.status().commitIndex;
-  const [batched, stale, raised] = [(await queue.take())!, (await queue.take())!, (await queue.take())!];
-  const fail = (fields: Fields): Promise<unknown> =>
-    client.command(encoded(Queues.fail, { name: 'pay', reason: 'no', ...fields }));
-  await fail({ id: batched.id, token: batched.token, together: 2 });
-  await fail({ id: stale.id, token: stale.token + 100, final: true });
-  await queue.set({ maxTries: 5 });
-  await raised.fail('no');
-  t.match(await queue.status(), { failed: 1 }, 'none of them has failed permanently');
-  await queue.drop();
-  t.match(await restore(to, 'failed', '--queue', 'pay'), {
-    stdout: `restored as failed: 1 job (${old})`,
-    stderr: `3 jobs (${ids.join(', ')}) of the queue pay had a failed attempt`,
-  });
-  t.match(await queue.status(), { waiting: 3, failed: 1 });
-});
+await t.test(
+  'a failure in the log proves no end, and a refused one leaves the outcome unknown',
+  async (t) => {
+    const client = clientOf('failed');
+    const queue = client.queue('pay');
+    await queue.set({ maxTries: 1, backoffMs: 0 });
+    const old = await queue.push('old');
+    await (await queue.take())!.fail('no');
+    const ids = await queue.pushMany(['batched', 'stale', 'raised']);
+    const to = node.status().commitIndex;
+    const [batched, stale, raised] = [(await queue.take())!, (await queue.take())!, (await queue.take())!];
+    const fail = (fields: Fields): Promise<unknown> =>
+      client.command(encoded(Queues.fail, { name: 'pay', reason: 'no', ...fields }));
+    await fail({ id: batched.id, token: batched.token, together: 2 });
+    await fail({ id: stale.id, token: stale.token + 100, final: true });
+    await queue.set({ maxTries: 5 });
+    await raised.fail('no');
+    t.match(await queue.status(), { failed: 1 }, 'none of them has failed permanently');
+    await queue.drop();
+    t.match(await restore(to, 'failed', '--queue', 'pay'), {
+      stdout: `restored as failed: 1 job (${old})`,
+      stderr: new RegExp(`3 unfinished, .* 1 unknown\\n.*will run again \\(${ids[1]}\\)`),
+    });
+    t.match(await queue.status(), { waiting: 3, failed: 1 });
+  },
+);
 
 await t.test('from a file, jobs that may have finished come back once, with a warning', async (t) => {
   const queue = clientOf('file').queue('pay');

@@ -6,6 +6,7 @@ import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/data/bullmq/state/bul
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, RaftNode } from '../../../lib/index.ts';
+import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -144,7 +145,12 @@ await t.test('--replace ends although producers go on adding jobs', async (t) =>
 });
 
 await t.test('--replace deletes nothing in a cluster that lacks its commands', async (t) => {
-  const parts = [new MapPart(), new CounterPart(), new RulesPart(COMMANDS_BY_RULES.slice(0, 2))];
+  const parts = [
+    new MapPart(),
+    new CounterPart(),
+    new TransactionPart(),
+    new RulesPart(COMMANDS_BY_RULES.slice(0, 2)),
+  ];
   const machine = combine({ name: 'older', parts });
   const older = kept(
     await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/older`, machine }),

@@ -94,6 +94,21 @@ for (const way of ['undo', 'restore'])
     );
   });
 
+for (const way of ['undo', 'restore'])
+  await t.test(`${way} can restore a job that a worker held as failed`, async (t) => {
+    const namespace = `held-${way}`;
+    const queue = kept(new Queue('mail', optionsOf(namespace)));
+    for (const name of ['held', 'waiting']) await queue.add(name, 0);
+    const to = node.status().commitIndex;
+    await kept(new Worker('mail', null, optionsOf(namespace))).getNextJob('token');
+    await queue.obliterate({ force: true });
+    const [entry] = await deletions(namespace);
+    const flags = ['--unknown-jobs', 'fail'];
+    await (way === 'undo' ? undo(entry!, ...flags) : restore(to, namespace, '--bullmq', 'mail', ...flags));
+    t.match(await queue.getFailed(), [{ name: 'held', failedReason: /unknown whether it had finished/ }]);
+    t.match(await queue.getWaiting(), [{ name: 'waiting' }]);
+  });
+
 // Each command runs the whole history of the backup, so the tests with thousands of jobs come late.
 const REMOVALS: Record<string, (queue: Queue) => Promise<unknown>> = {
   drain: (queue) => queue.drain(true),

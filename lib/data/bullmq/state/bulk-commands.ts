@@ -138,6 +138,7 @@ function importJob(store: Store, queue: QueueRecord, [stored, list, sortMs, clai
     processedBy: optional(texts.processedBy),
   });
   place(store, job, list, whole(sortMs));
+  store.onFate?.(job, 'restored');
   if (claimMs === null) return;
   const key = claimKey(store, queue, text(texts.deduplicationId));
   if (store.lease(key) === undefined)

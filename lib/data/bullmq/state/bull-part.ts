@@ -122,7 +122,12 @@ export class RulesPart extends CollectionPart {
   override readonly versions: readonly never[] = [];
   override readonly features: readonly string[];
   readonly #level: Level;
-  readonly #node: { context: MachineContext | null; ownFloor: number; readonly idFloor: number };
+  readonly #node: {
+    context: MachineContext | null;
+    onFate: Store['onFate'];
+    ownFloor: number;
+    readonly idFloor: number;
+  };
   /** For each level, all commands that exist at it. */
   readonly #commandsAt: readonly Rules[];
   readonly #idle: IdleWorkers;
@@ -134,6 +139,7 @@ export class RulesPart extends CollectionPart {
     const level = new Level(byRules.length);
     const node = {
       context: null as MachineContext | null,
+      onFate: null as Store['onFate'],
       ownFloor: 0,
       get idFloor() {
         return Math.max(this.ownFloor, this.context?.idFloor ?? 0);
@@ -163,6 +169,7 @@ export class RulesPart extends CollectionPart {
       dueMs,
       tick: (tables: Tables, meta: TickMeta): void => {
         const store = new Store(tables, meta, level.inForce, node.idFloor);
+        store.onFate = node.onFate;
         tick(store, meta);
         store.save();
         idle.notice(store.queues);
@@ -295,6 +302,11 @@ export class RulesPart extends CollectionPart {
     return name === null ? 0 : this.look(name, (store, queue) => supplies(store, queue, bytes, start, end));
   }
 
+  /** @internal See `Store.onFate`. */
+  observe(onFate: Store['onFate']): void {
+    this.#node.onFate = onFate;
+  }
+
   /** @internal Reads a queue, and changes nothing. */
   look<T>(name: string, look: (store: Store, queue: QueueRecord) => T): T {
     return this.read((tables) => {
@@ -373,12 +385,13 @@ function callsOf(
   rules: Rules,
   level: Level,
   after?: (store: Store, call: string) => void,
-  node = { idFloor: 0, context: null as MachineContext | null },
+  node = { idFloor: 0, context: null as MachineContext | null, onFate: null as Store['onFate'] },
 ): object {
   const callOf =
     (call: string, rule: Rule) =>
     (tables: Tables, [name, ...inputs]: never[], meta: ApplyMeta = NO_TIME): unknown => {
       const store = new Store(tables, meta, level.inForce, node.idFloor);
+      store.onFate = node.onFate;
       if (node.context?.skipsLostValues === true) store.skipped = new SkippedContents(tables.contents);
       const result = rule(store, store.queue(keyPart(name)), ...inputs);
       after?.(store, call);

@@ -136,6 +136,8 @@ export class Store {
   budget: number;
   /** Set for a command that runs without lost values. */
   skipped: SkippedContents | null = null;
+  /** Set only in the private state that a restore replays. */
+  onFate: ((job: JobRecord, fate: 'removed' | 'restored') => void) | null = null;
   readonly #revision: number;
   /** The queues that were looked at. */
   readonly queues: QueueRecord[] = [];
@@ -278,6 +280,7 @@ export class Store {
    */
   erase(job: JobRecord, sweep: Sweep = 'none'): void {
     const { jobs, logs, children } = this.tables;
+    this.onFate?.(job, 'removed');
     this.#unlist(job);
     jobs.delete(slotKey(job));
     (this.#erased ??= []).push(job);

@@ -287,6 +287,7 @@ export class JobMoves {
 
   /** Removes a job that is done. */
   finish(job: JobCursor, nowMs: number): void {
+    this.#jobs.onFate?.(job, 'finished');
     if (!job.extras.isCancelled) job.queue.increment(Stat.done);
     this.#recordEnd(job, 'done', nowMs);
     this.#remove(job, nowMs);

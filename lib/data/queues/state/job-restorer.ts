@@ -46,6 +46,7 @@ export class JobRestorer {
     // The next take increments the count, which must not overflow.
     const tries = Math.min(original.tries, MAX_TRIES - 1);
     this.#moves.assignId(job, id, nowMs);
+    this.#jobs.onFate?.(job, 'restored');
     this.#jobs.add(job, state, nowMs + delayMs, key, bytes, start, end, tries);
     this.#jobs.runCounts.set(job, JobRuns.free, freeRuns);
     if (attempts.length + omitted > 0)

@@ -77,7 +77,7 @@ export class JobStore {
   /** Is told of each queue that is opened to be changed, and of each job; null without a node. */
   topics: Topics | null = null;
   /** Set only in the private state that a restore replays. The listener must not change the store. */
-  beforeFailedRemoval: ((id: number) => void) | null = null;
+  onFate: ((job: JobCursor, fate: 'finished' | 'removed' | 'restored') => void) | null = null;
   readonly holders: JobHolders = new JobHolders();
 
   readonly store: KeyedStore = new KeyedStore();
@@ -394,7 +394,7 @@ export class JobStore {
    */
   move(job: JobCursor, to: State | null, timeMs = 0, reason: Uint8Array = NOTHING): void {
     const { body } = job;
-    if (job.state === State.failed && to === null) this.beforeFailedRemoval?.(job.key.id);
+    if (to === null) this.onFate?.(job, 'removed');
     this.touchJob(job.key);
     if (job.state === State.taken) this.#release(job.token);
     if ((to !== null || job.isKeyed) && !this.readBodyOrBlank(job) && to !== null) {

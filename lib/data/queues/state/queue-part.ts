@@ -44,6 +44,8 @@ import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
 import { type PastJob, pastJobOf } from './queries/past-job.ts';
+import { findJob, type FoundJob, observeJobs } from './queries/job-standing.ts';
+import type { JobObserver } from '../../../operations/data-copy.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
@@ -291,9 +293,14 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     return isPush ? this.#queries.supplies(op, this.#command) : 0;
   }
 
-  /** @internal See `FailureTracking.beforeRemoval`. */
-  beforeFailedRemoval(listener: (id: number) => void): void {
-    this.#jobs.beforeFailedRemoval = listener;
+  /** @internal See `JobTracking.observe`. */
+  observe(observer: JobObserver): void {
+    observeJobs(this.#jobs, observer);
+  }
+
+  /** @internal See `findJob`. */
+  findJob(name: string, id: number): FoundJob | null {
+    return findJob(this.#jobs, name, id);
   }
 
   /** @internal See `pastJobOf`. */

@@ -4,23 +4,26 @@ import { MapOp, Maps } from '../../data/maps/operations.ts';
 import { readableEntries } from '../../data/maps/readable-entries.ts';
 import { idOf, isHead, workflowCopy } from '../../data/workflows/copy.ts';
 import type { Head } from '../../data/workflows/layout.ts';
-import { tryOn } from '../../operations/data-copy.ts';
+import { type CopySource, tryOn } from '../../operations/data-copy.ts';
 import { counted, oneLine } from '../../util/text.ts';
-import type { JobFacts } from './choose-jobs.ts';
-import { type Item, WINDOW } from '../copy/copy-sender.ts';
+import type { Client } from '../../client/client.ts';
+import type { PlanFacts, Selection } from './plan-jobs.ts';
+import { WINDOW } from '../copy/copy-sender.ts';
 import { elementsOf, opIn, visitCommands } from '../replay/logged-commands.ts';
 
 /**
  * Returns a sentence for each workflow with runs that a restore would take up again although they have, or may have, ended since.
  * They come back all the same: that is how a run that has failed for lost data is mended.
  */
-export async function repeatedRuns(items: readonly Item[], facts: JobFacts): Promise<string[]> {
-  const { isBeside, later, namespace, repeats } = facts;
-  if (repeats || isBeside) return [];
+export async function repeatedRuns(
+  { items, namespace, source }: Selection,
+  { client, logs: [later], repeats }: PlanFacts,
+): Promise<string[]> {
+  if (repeats || client === null) return [];
   const missing = new Map<unknown, Set<unknown>>();
   for (const { kind, name } of items)
     if (kind === 'map' && workflowCopy(kind, name) !== undefined)
-      missing.set(name, await missingHeads(name, facts));
+      missing.set(name, await missingHeads(name, client, source));
   if ([...missing.values()].every(({ size }) => size === 0)) return [];
   const ended = new Map(Array.from(missing.keys(), (name) => [name, new Set<unknown>()]));
   let isCurrent = (await later?.isCurrent()) === true;
@@ -50,7 +53,7 @@ export async function repeatedRuns(items: readonly Item[], facts: JobFacts): Pro
 }
 
 /** Resolves to the keys of the runs that had not ended, and that the running cluster lacks. */
-async function missingHeads(name: string, { client, source }: JobFacts): Promise<Set<unknown>> {
+async function missingHeads(name: string, client: Client, source: CopySource): Promise<Set<unknown>> {
   const open: unknown[] = [];
   for (const entry of readableEntries(source, name, '', () => undefined))
     if (isHead(entry) && (decodeValue(entry['value'] as Uint8Array) as Head).endedMs === undefined)

@@ -1,0 +1,49 @@
+import { messageOf } from '../../../protocol/errors.ts';
+import type { Repository } from '../../backup/repository.ts';
+import type { RestorePoint } from '../../backup/restore-point.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { itemsOf } from '../copy/copy-items.ts';
+import { laterLogs } from '../plan/later-log.ts';
+import { planJobs, type PlanFacts, type Selection } from '../plan/plan-jobs.ts';
+import { planToStderr, showPlan } from '../plan/show-plan.ts';
+import { contentOf, PastState } from '../replay/past-state.ts';
+import type { SourceOptions } from '../source/backup-source.ts';
+
+/** Prints which jobs a new cluster with the state at `point` will repeat. Resolves to null if that cannot be computed. */
+export async function planRewind(
+  repository: Repository,
+  point: RestorePoint,
+  options: SourceOptions,
+): Promise<object[] | null> {
+  let past: PastState | undefined;
+  try {
+    const state = (past = new PastState());
+    await state.load(contentOf(point));
+    const selections: Selection[] = [];
+    for (const namespace of state.namespaces()) {
+      const source = state.source(namespace, Date.now());
+      const items = await itemsOf(source, undefined, {}, toStderr);
+      selections.push({ namespace, source, items: items.filter(({ copy }) => copy.jobs !== undefined) });
+    }
+    const facts: PlanFacts = {
+      mode: 'replace',
+      client: null,
+      isRelated: true,
+      receipts: null,
+      logs: await laterLogs(null, repository, point, options),
+      repeats: true,
+      newState: () => new PastState(),
+      newMachine: () => Promise.resolve(undefined),
+      caughtUp: () => state.caughtUp(),
+      warn: toStderr,
+    };
+    await planJobs(selections, facts);
+    return showPlan(selections, facts);
+  } catch (error) {
+    // The nodes may be able to replay what this command cannot, such as the log of a custom state machine.
+    planToStderr(`not available, so any job may run again: ${messageOf(error).split('. ')[0]!}`);
+    return null;
+  } finally {
+    await past?.close();
+  }
+}

@@ -1,0 +1,142 @@
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Client } from '../../client/client.ts';
+import type { CopySource, JobId } from '../../operations/data-copy.ts';
+import type { Item, JobPlan } from '../copy/copy-sender.ts';
+import type { Receipts } from '../copy/receipts.ts';
+import { type Fate, JobTrace, type TraceDeps, type TracedQueue } from './job-trace.ts';
+import type { LaterLog } from './later-log.ts';
+
+type Verdict = keyof JobPlan;
+export type UnknownJobs = 'run' | 'fail' | 'skip';
+
+/** The data of one namespace that is to be restored. */
+export interface Selection {
+  readonly namespace: string;
+  readonly source: CopySource;
+  readonly items: readonly Item[];
+}
+
+export interface PlanFacts extends TraceDeps {
+  /** `undo` respects later cancellations. `replace` discards the jobs of the running queues, as a new cluster does. */
+  readonly mode: 'undo' | 'merge' | 'replace';
+  /** Null if the jobs go where they have never been: into a new cluster, or under another name. */
+  readonly client: Client | null;
+  /** Whether that cluster is the one of the backup, or descends from it. */
+  readonly isRelated: boolean;
+  /** Null if the token does not permit notes. */
+  readonly receipts: Receipts | null;
+  /** See `laterLogs`. Empty for a file. */
+  readonly logs: readonly LaterLog[];
+  /** Whether finished jobs are restored, too. */
+  readonly repeats: boolean;
+  readonly unknownJobs?: UnknownJobs | undefined;
+  readonly warn: (text: string) => void;
+}
+
+/**
+ * Sets `plan` and `jobs` of each queue, and changes nothing in the cluster. The running queue is queried before the log is
+ * read: in the other order, a job that finishes in between would be in neither.
+ */
+export async function planJobs(selections: readonly Selection[], facts: PlanFacts): Promise<void> {
+  const { client, isRelated, mode } = facts;
+  const queues: TracedQueue[] = [];
+  for (const { items, namespace, source } of selections)
+    for (const item of items.filter(({ copy }) => copy.jobs !== undefined)) {
+      item.jobs = { live: new Set(), spent: new Set(), failures: new Map(), setAside: new Set() };
+      item.plan = {
+        waiting: [],
+        failed: [],
+        cancelled: [],
+        refused: [],
+        held: [],
+        unrecorded: [],
+        finished: [],
+        present: [],
+      };
+      const { as, copy, name } = item;
+      const hasJobs = mode !== 'replace' && client !== null && (await copy.exists(client, as));
+      const fates = new Map<JobId, Fate>();
+      try {
+        for await (const job of copy.jobs!.compare(source, name, hasJobs ? client : null, isRelated))
+          if (job.isLive === true) decide(item, job, 'present', facts);
+          else fates.set(job.id, { ...job, state: 'unrecorded' });
+      } catch (error) {
+        // The copy will end at the same gap.
+        if (!(error instanceof UnreadablePage)) throw error;
+      }
+      if (fates.size > 0) queues.push({ namespace, source, item, fates, dropRevision: 0 });
+    }
+  const isComplete = queues.length > 0 && (await trace(queues, facts));
+  for (const queue of queues) await judge(queue, isComplete, facts);
+}
+
+/** Resolves to whether the record reaches the present. */
+async function trace(queues: readonly TracedQueue[], facts: PlanFacts): Promise<boolean> {
+  let isComplete = (await facts.logs.at(-1)?.isCurrent()) === true;
+  const jobs = new JobTrace(queues, facts);
+  for (const [i, log] of facts.logs.entries())
+    await jobs.replay(log, i > 0).catch(async (error: unknown) => {
+      // Only a transient error is worth a retry. Any other must not make an intact restore point unusable.
+      if (!facts.repeats && CordwoodError.is(error) && error.code === 'BACKUP_UNAVAILABLE') throw error;
+      isComplete = false;
+      await jobs.scan(log).catch((cause: unknown) => i > 0 || facts.repeats || refuse(cause, facts));
+      facts.warn(
+        `the history ${log.history} cannot be replayed after entry ${log.index}: ${messageOf(error).split('. ')[0]!}`,
+      );
+    });
+  return isComplete;
+}
+
+async function judge(
+  { dropRevision, fates, item, source }: TracedQueue,
+  isComplete: boolean,
+  facts: PlanFacts,
+): Promise<void> {
+  const { client, isRelated, mode, receipts, repeats } = facts;
+  const { as, copy, name } = item;
+  const restored = repeats ? undefined : await receipts?.read(item);
+  const isThere =
+    restored?.size &&
+    ((await copy.exists(receipts!.client, as)) || (await copy.isThere!(receipts!.client, as)));
+  const hasFinished =
+    !isComplete && isRelated && client !== null && (await copy.jobs!.finishedOn?.(source, name, client));
+  const verdictOf = ({ failure, hasReturned, id, isCancelled, isFailed, removal, state }: Fate): Verdict => {
+    if (state === 'finished' || (repeats && state === 'failed' && !isFailed)) return 'finished';
+    if (isComplete && hasReturned === true && removal === undefined && mode !== 'replace') return 'present';
+    // The trace cannot follow a copy that got a new ID, or one that was made after the end of the logs.
+    const restoredAt = restored?.get(id) ?? 0;
+    if (restoredAt > (removal?.revision ?? 0) && isThere && restoredAt > dropRevision) return 'finished';
+    if (isCancelled === true && (mode === 'undo' || restoredAt > 0)) return 'finished';
+    if (isFailed || (failure !== undefined && client !== null && copy.jobs!.acceptsFailed(client)))
+      return 'failed';
+    if (restoredAt > (removal?.revision ?? 0) || state === 'failed') return 'unrecorded';
+    if (hasFinished) return hasFinished(id) ? 'finished' : 'waiting';
+    // A copy under another name consists of new jobs by request.
+    if (!isComplete) return client === null && mode === 'merge' ? 'waiting' : 'unrecorded';
+    return isCancelled === true && state === 'waiting' ? 'cancelled' : state;
+  };
+  for (const fate of fates.values()) decide(item, fate, verdictOf(fate), facts);
+}
+
+function decide(
+  { jobs, plan }: Item,
+  { failure, id }: Pick<Fate, 'failure' | 'id'>,
+  verdict: Verdict,
+  { repeats, unknownJobs }: PlanFacts,
+): void {
+  const isUnknown = verdict === 'held' || verdict === 'unrecorded';
+  plan![verdict].push(id);
+  if (verdict === 'present') jobs!.live.add(id);
+  else if (isUnknown ? unknownJobs === 'skip' : verdict === 'finished' && !repeats) jobs!.spent.add(id);
+  else if (isUnknown && unknownJobs === 'fail') jobs!.setAside!.add(id);
+  else if (verdict === 'failed' && failure !== undefined) jobs!.failures!.set(id, failure);
+}
+
+function refuse(error: unknown, { mode }: PlanFacts): never {
+  if (mode === 'undo' || !CordwoodError.is(error) || error.code !== 'BACKUP_DAMAGED') throw error;
+  const advice =
+    'As a result, it is not known which jobs have finished, and nothing was ' +
+    'changed. Use --repeat-jobs to restore all jobs, including finished ones';
+  throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
+}
