@@ -123,9 +123,9 @@ export function sizeOf(
   member: 'heapBytes' | 'storedBytes' | 'unpagedBytes',
 ): number | undefined {
   try {
-    const bytes = machine[member];
-    if (!Number.isNaN(bytes)) return bytes;
-    noteFault(machine, member, 'ignored', 'returned NaN');
+    const bytes: unknown = machine[member] ?? undefined;
+    if (bytes === undefined || (typeof bytes === 'number' && !Number.isNaN(bytes))) return bytes;
+    noteFault(machine, member, 'ignored', `returned ${thrownText(bytes)}, which is not a number`);
   } catch (error) {
     noteThrown(machine, member, 'ignored', error);
   }

@@ -199,8 +199,7 @@ export async function readState(
     const sessions = await readSessions(reader, head, pager);
     const keyed = await readKeyed(reader, head, pager);
     onMachine();
-    machine.restoreFeatures?.(head.features);
-    await restoreMachine(machine, ownedChunks(rest(reader)), head.version);
+    await restoreMachine(machine, ownedChunks(rest(reader)), head);
     if (!(await reader.atEnd())) throw damaged("the state machine's restore() left bytes unread");
     return { head, sessions, keyed };
   } catch (error) {
@@ -221,13 +220,16 @@ export async function readState(
 async function restoreMachine(
   machine: StateMachine,
   chunks: AsyncIterable<Uint8Array>,
-  version: number,
+  { features, version }: StateHead,
 ): Promise<void> {
+  let method = 'restoreFeatures';
   try {
+    machine.restoreFeatures?.(features);
+    method = 'restore';
     await machine.restore(chunks, version);
   } catch (cause) {
     if (CordwoodError.is(cause)) throw cause;
-    const reason = `machine "${machine.name}" threw in restore: ${String(cause)}`;
+    const reason = `machine "${machine.name}" threw in ${method}: ${String(cause)}`;
     throw new CordwoodError('MACHINE_FAILED', reason, { cause });
   }
 }

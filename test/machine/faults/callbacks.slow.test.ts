@@ -21,6 +21,8 @@ import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { PATIENCE_MS } from '../../support/until.ts';
 import { MachineCluster } from '../support/machine-cluster.ts';
+import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import { chunked, collect } from '../support/run-machine.ts';
 
 const mistake = (): never => {
   throw new TypeError('a mistake');
@@ -113,6 +115,15 @@ for (const [member, provoke] of Object.entries(PROVOKE))
       await add(cluster);
       t.ok(cluster.faults().includes(`CALLBACK_FAILED ${member}`));
     });
+
+t.test('an error in restoreFeatures is not taken for a damaged snapshot', async (t) => {
+  const snapshot = collect(new ReplicatedState(notes()).snapshot());
+  const state = new ReplicatedState(wrapMachine(notes(), { restoreFeatures: mistake }));
+  await t.rejects(state.restore(chunked(snapshot)), {
+    code: 'MACHINE_FAILED',
+    message: /threw in restoreFeatures/,
+  });
+});
 
 t.test('a dry run that throws fails only its transaction', async (t) => {
   const base = (): StateMachine =>

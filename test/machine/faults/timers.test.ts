@@ -88,6 +88,25 @@ for (const [form, place] of Object.entries(FORMS)) {
   });
 }
 
+t.test('a new version that corrects tick resumes the timers', async (t) => {
+  let machine = (): StateMachine => loans();
+  const cluster = await MachineCluster.start(() => machine());
+  await cluster.send('lend', { ms: 10 });
+  machine = () =>
+    defineMachine({
+      ...definition(expire),
+      version: 2,
+      oldestVersion: 1,
+      tick: (state, meta) =>
+        meta.version < 2 ? expire(state, meta) : state.ends.delete(state.ends.first()?.[0] ?? ''),
+    });
+  await cluster.restartAll();
+  await cluster.simulation.run(11_000);
+  t.strictSame(await cluster.ask('sizes'), [0, 0]);
+  t.strictSame(cluster.faults(), []);
+  t.ok(await cluster.agree());
+});
+
 const STUCK: Record<string, Tick> = {
   'does nothing': () => undefined,
   'forgets to remove its deadline': ({ done }) => done.set(String(done.size), true),
