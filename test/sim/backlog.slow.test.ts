@@ -182,6 +182,21 @@ t.test('a follower applies the log if its machine is slow to load a snapshot', a
   t.equal(cluster.installs, 1);
 });
 
+t.test('a follower on which writes depend loads no snapshot in place of its log', async (t) => {
+  const [cluster, leader, absent, other] = await SlowCluster.start(WITH_SNAPSHOTS, { restoreMs: 3000 });
+  const { term } = leader.core;
+  await cluster.write(1);
+  absent.crash(false);
+  await cluster.write(300);
+  absent.start();
+  await cluster.simulation.until('the node is back', () => absent.raft?.status().leader === leader.id, 5000);
+  other.crash(false);
+  let longestMs = 0;
+  for (let i = 0; i < 30; i++) longestMs = Math.max(longestMs, await cluster.write(1));
+  t.ok(longestMs < 1000, `a write has waited ${longestMs} ms`);
+  t.strictSame([leader.core.role, leader.core.term, cluster.installs], ['leader', term, 0]);
+});
+
 t.test('a follower that is too slow for the load keeps up by snapshots', async (t) => {
   const [cluster, leader, slow] = await SlowCluster.start(WITH_SNAPSHOTS);
   cluster.costs[slow.id]!.commandMs = 50;

@@ -27,7 +27,16 @@ const MAX_PAUSE = 64;
 
 export interface SnapshotShortcutDeps extends Pick<
   CommonDeps,
-  'connected' | 'core' | 'holds' | 'log' | 'options' | 'registry' | 'state' | 'transport' | 'wake'
+  | 'connected'
+  | 'core'
+  | 'holds'
+  | 'liveness'
+  | 'log'
+  | 'options'
+  | 'registry'
+  | 'state'
+  | 'transport'
+  | 'wake'
 > {
   readonly backlog: Pick<ApplyBacklog, 'entries' | 'msThrough' | 'observedMs'>;
   readonly peerBacklogs: Pick<PeerBacklogs, 'all'>;
@@ -134,12 +143,21 @@ export class SnapshotShortcut {
     const { latest } = log.snapshots;
     if (latest === null || options.catchUpBy === 'log' || core.role !== 'leader') return null;
     if (core.progressOf(peer)?.state !== 'replicate' || !transfers.isFreeFor(peer)) return null;
+    if (!this.#canWriteWithout(peer)) return null;
     if (!this.#isUndisturbed || holds.stopsSending('repair') || holds.stopsSending('catch-up')) return null;
     // During an upgrade, the peer's code may be able to apply the log and yet not to read this node's snapshot.
     if (!options.features.every((feature) => registry.supports(peer, feature))) return null;
     // A node that has never loaded a snapshot of this size knows only how long it takes to produce one.
     const loadMs = Math.round(Math.max(this.#loadedMs, snapshots.encodingMs));
     return { index: latest.meta.index, bytes: streamBytesOf(latest), loadMs, isAccepted: false };
+  }
+
+  /** A node stores no entries while it loads a snapshot, and how long that takes is not known the first time. */
+  #canWriteWithout(peer: NodeId): boolean {
+    const { core, liveness, options, transfers } = this.#deps;
+    const stores = (id: NodeId): boolean =>
+      liveness.canVote(id) && core.progressOf(id)?.state === 'replicate' && transfers.isFreeFor(id);
+    return canWrite(core.config, (id) => id === options.id || (id !== peer && stores(id)));
   }
 
   #consider(from: NodeId, offer: SnapshotOffer): void {

@@ -27,8 +27,9 @@ function rig() {
       progressOf: () => ({ state: 'replicate' }),
     },
     holds: new Holds(),
+    liveness: { canVote: (_id: number): boolean => true },
     log: { snapshots: { latest: { meta: { index: 900 }, sizeBytes: 1 } } },
-    options: { runtime, electionTimeoutMs: 1000, features: ['a'], logger: { info: () => undefined } },
+    options: { id: 2, runtime, electionTimeoutMs: 1000, features: ['a'], logger: { info: () => undefined } },
     registry: { supports: (): boolean => true },
     state: { pager: { bad: { isEmpty: true } } },
     transport: { send: () => calls.push('accept') > 0 },
@@ -39,7 +40,7 @@ function rig() {
       arrival: null as { offset: number; totalBytes: number } | null,
       abandon: () => calls.push('abandon'),
     },
-    transfers: { isFreeFor: () => true, send: () => calls.push('send') },
+    transfers: { isFreeFor: (_id: number): boolean => true, send: () => calls.push('send') },
     applier: { applied: 100 },
     snapshots: { encodingMs: 0 },
     opened: { restoredMs: 0 },
@@ -89,20 +90,25 @@ t.test('a follower declines if the log is faster, or its state must stay', async
   }
 });
 
-t.test('a leader sends only an intact state, and only to code that can read it', async (t) => {
-  const reasons: Record<string, Change> = {
-    ...DISTURBANCES,
-    'older code': ({ registry }) => (registry.supports = () => false),
-    none: () => undefined,
-  };
-  for (const [reason, change] of Object.entries(reasons)) {
-    const { calls, parts, shortcut } = rig();
-    parts.core.role = 'leader';
-    change(parts);
-    shortcut.handle(3, { ...OFFER, isAccepted: true });
-    t.strictSame(calls, reason === 'none' ? ['send'] : [], reason);
-  }
-});
+t.test(
+  'a leader sends only an intact state, to code that can read it, on a node that writes can spare',
+  async (t) => {
+    const reasons: Record<string, Change> = {
+      ...DISTURBANCES,
+      'older code': ({ registry }) => (registry.supports = () => false),
+      'a third node that is down': ({ liveness }) => (liveness.canVote = (id) => id !== 1),
+      'a third node that gets a snapshot': ({ transfers }) => (transfers.isFreeFor = (id) => id !== 1),
+      none: () => undefined,
+    };
+    for (const [reason, change] of Object.entries(reasons)) {
+      const { calls, parts, shortcut } = rig();
+      parts.core.role = 'leader';
+      change(parts);
+      shortcut.handle(3, { ...OFFER, isAccepted: true });
+      t.strictSame(calls, reason === 'none' ? ['send'] : [], reason);
+    }
+  },
+);
 
 t.test('a follower applies nothing during a fast transfer, and stores what commits need', async (t) => {
   const { calls, parts, pass, shortcut } = rig();
