@@ -208,3 +208,15 @@ t.test('the mark of a clean close survives only while the log is unchanged', asy
   t.notOk(isClosed({ isClosed: true }, 4));
   t.notOk(isClosed({ isClosed: true, quarantine: 'loss' }, null));
 });
+
+t.test('an unreadable file is replaced by the first change, and not by a close', async (t) => {
+  const isReplacedBy = (action: (state: NodeState) => void): boolean => {
+    const state = new NodeState(STATE.hardState);
+    state.keepLater(NO_COPY, () => state.keep(new Rig({ quarantine: state.quarantine }).file));
+    action(state);
+    return state.votes !== null;
+  };
+  t.ok(isReplacedBy((state) => state.synced(4)));
+  t.ok(isReplacedBy((state) => state.setQuarantine(null, 4)));
+  t.notOk(isReplacedBy((state) => state.store(4, true)));
+});
