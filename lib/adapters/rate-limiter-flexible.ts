@@ -21,7 +21,7 @@ import { checkOptions, givenOf } from '../util/check-options.ts';
 import { nearName } from '../util/text.ts';
 import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
-import { deleteCounter, isReservedKey, replaceCounter } from './stored-blocks.ts';
+import { deleteCounter, replaceCounter } from './stored-blocks.ts';
 import { CLIENT, lifetime, storedName } from './shared.ts';
 
 /** The base class of limiters with a store. rate-limiter-flexible has its type, but exports only its subclasses. */
@@ -205,10 +205,8 @@ export class RateLimiterCordwood extends StoreLimiter {
   }
 
   /** Without a `keyPrefix`, the key arrives as the program gave it. */
-  #counter(given: string | number): Counter {
-    const key = String(given);
-    // A key with a zero character is stored as its hash.
-    return this.#client.counter(storedName('rate', isReservedKey(key) ? `${key}\0` : key));
+  #counter(key: string | number): Counter {
+    return this.#client.counter(storedName('rate', String(key)));
   }
 }
 

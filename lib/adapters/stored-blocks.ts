@@ -9,7 +9,8 @@ import { readWindow } from './read-window.ts';
  * the mark conflicts with a concurrent block, but not with the hits of a busy key.
  */
 
-const MARK_SUFFIX = '#block';
+/** No key's counter has such a name, because a key with a zero character is stored as its hash. */
+const MARK_SUFFIX = '\0block';
 
 export interface CounterChange {
   readonly value: number;
@@ -17,11 +18,6 @@ export interface CounterChange {
   readonly isBlock: boolean;
   /** Whether `blockDuration` has caused the change, and not a call of `block` or `set`. */
   readonly isAutomatic: boolean;
-}
-
-/** Whether a key's counter could be mistaken for the mark of another key. */
-export function isReservedKey(key: string): boolean {
-  return key.endsWith(MARK_SUFFIX);
 }
 
 /** Replaces a counter's value and lifetime, and resolves to its state. An automatic block never shortens a stored block. */

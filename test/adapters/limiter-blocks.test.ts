@@ -88,6 +88,18 @@ for (const syncMs of [0, SYNC_MS])
     }
   });
 
+t.test(
+  'no key is taken for the mark of a block, and every key keeps the counter of version 0.5.0',
+  async (t) => {
+    const { stored } = open({ duration: 600 });
+    await settle(clients[0]!.counter(`rate:${lastPrefix}:k#block`).add(6, { ttlMs: 1000 * DAY_SECONDS }));
+    await settle(stored.block('k', DAY_SECONDS));
+    t.equal(await settle(stored.get('k\0block')), null);
+    await settle(stored.delete('k'));
+    t.equal((await settle(stored.get('k#block')))?.consumedPoints, 6);
+  },
+);
+
 t.test('after a quiet interval, three replicas agree with the exact mode', async (t) => {
   for (let seed = 1; seed <= 12; seed++) {
     const rng = new Random(seed + 100 * Number(process.env['PROPERTY_SEED'] ?? 1));
