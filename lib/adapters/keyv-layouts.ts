@@ -1,4 +1,5 @@
-import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
+import { type Client, CordwoodError, type MapEntry, type ReplicatedMap } from '../client/index.ts';
+import { NOT_CACHED } from '../data/maps/operations.ts';
 import { warnOnce } from '../util/warn-once.ts';
 import { HASHED, originalKey, type Stored, storedKey, storedName } from './shared.ts';
 
@@ -6,6 +7,9 @@ import { HASHED, originalKey, type Stored, storedKey, storedName } from './share
  * Under Keyv 6, an entry has two possible places. Without `maxBytes`, it is `NAMESPACE::KEY` in the shared map. With
  * `maxBytes`, it is `KEY` in a map of its namespace, because a budget applies to a whole map. During a deployment that adds or
  * removes the option, replicas use both, so every change also deletes the entry in the other place.
+ *
+ * Two stores without a namespace may instead be a cache and the durable store behind it. So there, the store with the budget
+ * deletes only disposable entries.
  *
  * Reads never fall back to the other place: version 0.5.0 has left values there that were deleted since.
  */
@@ -17,6 +21,10 @@ export const SEPARATOR = '::';
 const SHARED_MAP = 'keyv:keyv';
 /** A prefixed key does not say where its namespace ends, so this many separators are tried. */
 const MAX_SEPARATORS = 4;
+const KEPT_ENTRIES =
+  'a Keyv store with maxBytes and without a namespace has kept entries that a store without maxBytes has written, because they ' +
+  'may be durable. If the two stores are unrelated, give the one with maxBytes a namespace. If a deployment has added ' +
+  'maxBytes, the old replicas may serve outdated values: call clear() on a store without maxBytes';
 
 /** Returns the name of the map in which Keyv 6 keeps a namespace that has a budget. */
 export function budgetMapOf(namespace: string | undefined): string {
@@ -45,11 +53,32 @@ export class OtherLayout {
     return (await Promise.all(deletions)).includes(true);
   }
 
-  /** For a store with a budget. Resolves to whether there was an entry. */
-  async deleteFromShared(namespace: string | undefined, key: string): Promise<boolean> {
+  /** For a store with a budget, which has just sent `change`. Resolves to whether an entry was deleted. */
+  async deleteFromShared(
+    namespace: string | undefined,
+    key: string,
+    change: Promise<unknown>,
+  ): Promise<boolean> {
     if (namespace) return this.#delete(SHARED_MAP, namespace + SEPARATOR + key);
-    // Any other key may belong to a named namespace.
-    return !key.includes(SEPARATOR) && this.#delete(SHARED_MAP, key);
+    // Such a key may belong to a named namespace.
+    if (key.includes(SEPARATOR)) return false;
+    // A read can overtake a write, and would then miss the entry of a replica that writes at the same time.
+    await Promise.allSettled([change]);
+    const entry = await this.#map(SHARED_MAP).entry(storedKey(key)).catch(unlessUnauthorized);
+    return entry ? this.#deleteIfDisposable(entry) : false;
+  }
+
+  async #deleteIfDisposable({ key, value, revision, endMs }: MapEntry<Stored<unknown>>): Promise<boolean> {
+    if (endMs === undefined || value[2] === NOT_CACHED) {
+      warnOnce('CORDWOOD_KEYV_LAYOUT', KEPT_ENTRIES, KEPT_ENTRIES);
+      return false;
+    }
+    try {
+      return await this.#map(SHARED_MAP).delete(key, { ifRevision: revision });
+    } catch (error) {
+      // A later write has replaced the entry.
+      return CordwoodError.is(error) && error.code === 'CONFLICT' ? false : unlessUnauthorized(error);
+    }
   }
 
   async clearDefaultBudget(): Promise<void> {
@@ -59,13 +88,20 @@ export class OtherLayout {
   async clearShared(namespace: string | undefined): Promise<void> {
     const shared = this.#map(SHARED_MAP);
     if (!namespace) {
-      await deleteWhere(shared, '', (key) => !key.includes(SEPARATOR)).catch(unlessUnauthorized);
+      await this.#clearDisposable().catch(unlessUnauthorized);
       return;
     }
     const prefix = namespace + SEPARATOR;
     // Long keys are stored as hashes.
     for (const stored of storedKey(prefix) === prefix ? [prefix, HASHED] : [HASHED])
       await deleteWhere(shared, stored, (key) => key.startsWith(prefix)).catch(unlessUnauthorized);
+  }
+
+  async #clearDisposable(): Promise<void> {
+    for await (const { entries } of this.#map(SHARED_MAP).pages()) {
+      const unprefixed = entries.filter((entry) => !originalKey(entry).includes(SEPARATOR));
+      await Promise.all(unprefixed.map((entry) => this.#deleteIfDisposable(entry)));
+    }
   }
 
   /** Yields the keys of a namespace that has a budget, with the prefix that they would have without one. */

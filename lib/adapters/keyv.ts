@@ -170,7 +170,7 @@ export class KeyvCordwood extends EventEmitter {
     const stored = storedKey(key);
     const written = target.writer.complete(stored, target.map.put(stored, entry, options));
     // The deletion is sent second. Otherwise, two replicas that write at once could each keep their own value.
-    const deleted = this.#deleteInOtherLayout(target, key);
+    const deleted = this.#deleteInOtherLayout(target, key, written);
     return deleted === undefined
       ? written
       : Promise.allSettled([written, deleted]).then(() => Promise.all([written, deleted]));
@@ -183,13 +183,17 @@ export class KeyvCordwood extends EventEmitter {
 
   #delete(target: Target, key: string): Promise<boolean> {
     const deleted = target.map.delete(storedKey(key));
-    const other = this.#deleteInOtherLayout(target, key);
+    const other = this.#deleteInOtherLayout(target, key, deleted);
     return other === undefined ? deleted : Promise.all([deleted, other]).then((both) => both.includes(true));
   }
 
   /** Returns undefined if the entry has only one possible place. */
-  #deleteInOtherLayout({ namespace }: Target, key: string): Promise<boolean> | undefined {
-    if (this.#hasBudgetMap) return this.#other.deleteFromShared(namespace, key);
+  #deleteInOtherLayout(
+    { namespace }: Target,
+    key: string,
+    change: Promise<unknown>,
+  ): Promise<boolean> | undefined {
+    if (this.#hasBudgetMap) return this.#other.deleteFromShared(namespace, key, change);
     return this.#sharesMap && namespace === undefined ? this.#other.deleteFromBudgets(key) : undefined;
   }
 

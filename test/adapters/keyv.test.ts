@@ -6,6 +6,7 @@ import { startTestNode } from '../../lib/testing/index.ts';
 
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 const PAGE = 'x'.repeat(1000);
+const DAY_MS = 86_400_000;
 
 /** Keyv 6 does not run on Node 20, so this does what it does to a store before the first call. */
 function underKeyv6(options?: KeyvCordwoodOptions): KeyvCordwood {
@@ -38,6 +39,23 @@ t.test('maxBytes applies to one namespace', async (t) => {
   for (const key of 'abc') await pages!.set(key, PAGE);
   t.strictSame([await pages!.has(['a', 'b', 'c']), await users!.has('a')], [[false, true, true], true]);
   t.throws(() => new KeyvCordwood(client, { maxBytes: -1 }), { code: 'BAD_OPTION' });
+});
+
+t.test('under Keyv 6, a cache without a namespace deletes no durable entry of another store', async (t) => {
+  const warnings = t.capture(process, 'emitWarning');
+  const cache = underKeyv6({ maxBytes: 1e6 });
+  for (const [durable, ttlMs] of [
+    [underKeyv6(), undefined],
+    [underKeyv6({ cache: false }), DAY_MS],
+    [new KeyvCordwood(client), undefined],
+  ] as const) {
+    await durable.set('user', 'only copy', ttlMs);
+    for (const change of [() => cache.set('user', 'copy'), () => cache.delete('user'), () => cache.clear()]) {
+      await change();
+      t.equal(await durable.get('user'), 'only copy');
+    }
+  }
+  t.match(warnings.args(), [[/has kept/, { code: 'CORDWOOD_KEYV_LAYOUT' }]]);
 });
 
 t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the others', async (t) => {
@@ -86,7 +104,7 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
       // Keyv 6 adds the prefix for a store that does not handle namespaces, and clears a namespace key by key.
       const prefixed = {
         get: (key: string) => plain.get(prefix + key),
-        set: (key: string, value: unknown) => plain.set(prefix + key, value),
+        set: (key: string, value: unknown, ttlMs?: number) => plain.set(prefix + key, value, ttlMs),
         delete: (key: string) => plain.delete(prefix + key),
         deleteMany: (keys: string[]) => plain.deleteMany(keys.map((key) => prefix + key)),
         async clear() {
@@ -107,7 +125,7 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
             () => writer.deleteMany([key]),
             () => writer.clear(),
           ]) {
-            await reader.set(key, 40);
+            await reader.set(key, 40, namespace === undefined ? DAY_MS : undefined);
             t.equal(await reader.get(key), 40);
             await change();
             t.equal(await reader.get(key), undefined);
