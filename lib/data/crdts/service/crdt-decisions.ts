@@ -32,6 +32,8 @@ export class CrdtDecisions {
   readonly #census: Census;
   /** The committed configuration whose decisions are carried out. */
   #followed: Config | null = null;
+  /** Whether a member has described its disk while this node was unable to propose decisions. */
+  #isCensusPending = false;
 
   constructor(deps: CrdtDecisionsDeps, stored: StoredCrdts, sync: AntiEntropy) {
     this.#deps = deps;
@@ -43,8 +45,14 @@ export class CrdtDecisions {
   /** Called with a description of what a member has on its disk. */
   heard(member: NodeId, question: Uint8Array): void {
     this.#census.heard(member, question);
-    if (this.#deps.core.role !== 'leader') return;
-    // Clear away what is no longer needed.
+    this.#proposeDue();
+  }
+
+  /** Clears away what is no longer needed. Idle members report only once, which may be before this node is elected. */
+  #proposeDue(): void {
+    const { core } = this.#deps;
+    this.#isCensusPending = core.role !== 'leader' || core.termAt(core.commitIndex) !== core.term;
+    if (this.#isCensusPending) return;
     const found = this.#census.due(this.#members());
     if (found.length > 0) this.#propose(found.slice(0, MAX_WAITING));
   }
@@ -53,8 +61,13 @@ export class CrdtDecisions {
     this.#census.forget(member);
   }
 
-  /** Called in each turn: carries out committed decisions. */
+  /** Called in each turn. */
   turn(): void {
+    this.#followCommitted();
+    if (this.#isCensusPending) this.#proposeDue();
+  }
+
+  #followCommitted(): void {
     const { core } = this.#deps;
     const { data, journal } = this.#stored;
     // A committed drop must not wait for a later configuration: it would remove the changes that are made meanwhile.
@@ -96,7 +109,7 @@ export class CrdtDecisions {
 
   /** Whether a decision after `since` has dropped the name. Dropping it again would remove what was added later. */
   #wasDropped(what: Uint8Array, since: number): boolean {
-    this.turn();
+    this.#followCommitted();
     const { data } = this.#stored;
     const { decisions } = data.state;
     if (decisions.hasDropped(what[0] as MergedKind, what, 1, what.length, since)) return true;
