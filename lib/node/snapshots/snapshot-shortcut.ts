@@ -18,6 +18,11 @@ import type { SnapshotTransfers } from './snapshot-transfers.ts';
 const BYTES_PER_MS = (400 << 20) / 1000;
 /** Each way is measured for this share of the time that the other would take. That bounds the cost of measuring. */
 const TRIAL_SHARE = 1 / 10;
+/**
+ * The log is applied beside the transfer until it has had this share of the transfer's expected time. With cold caches,
+ * the first entries take ten times as long as later ones.
+ */
+const LOG_SHARE = 1 / 4;
 /** A shorter trial of the log would mostly measure V8's compiler, and of a transfer the start of its threads. */
 const MIN_LOG_TRIAL_MS = 100;
 const MIN_TRANSFER_TRIAL_MS = 500;
@@ -55,8 +60,11 @@ export interface SnapshotShortcutDeps extends Pick<
 /** An offer that this node has accepted. */
 interface Attempt {
   readonly index: number;
-  /** How long the log would have taken, less the time for loading the snapshot. */
-  readonly budgetMs: number;
+  readonly loadMs: number;
+  /** Whether the node applies no entries: while the transfer is first measured, and once the log has had its trial. */
+  isHolding: boolean;
+  /** The best average speed so far. Applying entries slows the transfer down, which must not count against it. */
+  bytesPerMs: number;
   /** When the transfer began; `Infinity` until then. */
   beganMs: number;
   offset: number;
@@ -65,8 +73,8 @@ interface Attempt {
 
 /**
  * Lets a follower install the leader's snapshot instead of applying the log, if that is faster. The leader offers its
- * snapshot to followers that are behind. The follower decides, because only it knows its speed. It applies nothing during the
- * transfer, and returns to the log if the transfer turns out to be slower. A wrong estimate therefore costs only time.
+ * snapshot to followers that are behind. The follower decides, because only it knows its speed. It measures both ways, and
+ * continues with the faster one only. A wrong estimate therefore costs only time.
  */
 export class SnapshotShortcut {
   readonly peerFrames: PeerFrames = {
@@ -87,13 +95,13 @@ export class SnapshotShortcut {
       name: 'snapshot shortcut',
       why: () =>
         "this node is fetching the leader's snapshot, which is faster than applying the log; the hold ends when the transfer does",
-      applyLimit: () => (this.#attempt === null ? Infinity : 0),
+      applyLimit: () => (this.#attempt?.isHolding === true ? 0 : Infinity),
     });
   }
 
   /** Whether to drop `message`. Entries that the snapshot covers would compete with it, unless commits depend on this node. */
   refuses(message: Message): boolean {
-    if (this.#attempt === null || message.kind !== 'append') return false;
+    if (this.#attempt?.isHolding !== true || message.kind !== 'append') return false;
     const { connected, core } = this.#deps;
     const isCovered = message.term === core.term && message.last > core.lastIndex;
     return (
@@ -173,7 +181,15 @@ export class SnapshotShortcut {
     if (logMs < Math.max(BEHIND_MS, snapshotMs)) return;
     if (!transport.send(from, Lane.control, [encodeSnapshotOffer({ ...offer, isAccepted: true })])) return;
     const { index } = offer;
-    this.#attempt = { index, budgetMs: logMs - loadMs, beganMs: Infinity, offset: 0, progressMs: nowMs };
+    this.#attempt = {
+      index,
+      loadMs,
+      isHolding: true,
+      bytesPerMs: 0,
+      beganMs: Infinity,
+      offset: 0,
+      progressMs: nowMs,
+    };
     receiver.shortcutIndex = index;
     options.logger.info(
       { index, logMs, snapshotMs: Math.round(snapshotMs) },
@@ -195,32 +211,43 @@ export class SnapshotShortcut {
       attempt.beganMs = Math.min(attempt.beganMs, nowMs);
       if (arrival.offset !== attempt.offset) attempt.progressMs = nowMs;
       attempt.offset = arrival.offset;
-      if (arrival.offset < arrival.totalBytes && this.#isTooSlow(attempt, arrival.totalBytes, nowMs)) {
-        // A transfer without any progress says nothing about the next one.
-        if (attempt.offset > 0) this.#bytesPerMs = attempt.offset / (nowMs - attempt.beganMs);
-        this.#giveUp(nowMs);
-      }
+      if (arrival.offset === arrival.totalBytes) attempt.isHolding = true;
+      else if (nowMs - attempt.progressMs > PATIENCE * options.electionTimeoutMs) this.#giveUp(nowMs);
+      else if (arrival.offset > 0) this.#compare(attempt, arrival.totalBytes, nowMs);
     }
   }
 
-  #isTooSlow({ beganMs, budgetMs, offset, progressMs }: Attempt, totalBytes: number, nowMs: number): boolean {
-    if (nowMs - progressMs > PATIENCE * this.#deps.options.electionTimeoutMs) return true;
+  /** Compares what is left of the two ways, by their measured speeds. */
+  #compare(attempt: Attempt, totalBytes: number, nowMs: number): void {
+    const { backlog, wake } = this.#deps;
+    const { beganMs, index, loadMs, offset } = attempt;
     const tookMs = nowMs - beganMs;
-    if (tookMs < Math.max(MIN_TRANSFER_TRIAL_MS, TRIAL_SHARE * budgetMs)) return false;
-    return (totalBytes - offset) * tookMs > budgetMs * offset;
+    if (tookMs < MIN_TRANSFER_TRIAL_MS) return;
+    attempt.bytesPerMs = Math.max(attempt.bytesPerMs, offset / tookMs);
+    const leftMs = loadMs + (totalBytes - offset) / attempt.bytesPerMs;
+    const logMs = backlog.msThrough(index);
+    if (leftMs > logMs && tookMs >= TRIAL_SHARE * logMs) {
+      this.#bytesPerMs = attempt.bytesPerMs;
+      this.#giveUp(nowMs);
+      return;
+    }
+    const wasHolding = attempt.isHolding;
+    attempt.isHolding = backlog.observedMs >= LOG_SHARE * (tookMs + leftMs);
+    if (wasHolding && !attempt.isHolding) wake();
   }
 
   #giveUp(nowMs: number): void {
-    const { options, receiver } = this.#deps;
+    const { options } = this.#deps;
     this.#retryMs = nowMs + Math.min(2 ** this.#failures++, MAX_PAUSE) * options.electionTimeoutMs;
     options.logger.info({}, "this node no longer waits for the leader's snapshot, and applies the log");
-    receiver.abandon();
     this.#end();
   }
 
   #end(): void {
     this.#attempt = null;
-    this.#deps.receiver.shortcutIndex = Infinity;
-    this.#deps.wake();
+    const { receiver, wake } = this.#deps;
+    receiver.shortcutIndex = Infinity;
+    receiver.abandon();
+    wake();
   }
 }

@@ -114,14 +114,17 @@ t.test('a follower applies nothing during a fast transfer, and stores what commi
   const { calls, parts, pass, shortcut } = rig();
   const refuses = (last: number): boolean => shortcut.refuses({ kind: 'append', term: 1, last } as Message);
   shortcut.handle(1, OFFER);
-  pass(9000, 100);
+  pass(1000, 100);
+  t.strictSame([parts.holds.applyLimit, refuses(900)], [Infinity, false], 'the log is still on trial');
+  parts.backlog.observedMs = 3000;
+  pass(8000, 100);
   t.strictSame([calls, parts.holds.applyLimit], [['accept'], 0]);
   t.strictSame([refuses(900), refuses(901)], [true, false]);
   parts.connected.delete(3);
   t.notOk(refuses(900));
   parts.applier.applied = 900;
   pass(100, null);
-  t.strictSame([calls, parts.holds.applyLimit], [['accept'], Infinity]);
+  t.strictSame([calls, parts.holds.applyLimit], [['accept', 'abandon'], Infinity]);
 });
 
 t.test('a follower returns to the log if the transfer is slow, and remembers its speed', async (t) => {
@@ -133,6 +136,15 @@ t.test('a follower returns to the log if the transfer is slow, and remembers its
   parts.backlog.observedMs = 60_000;
   shortcut.handle(1, OFFER);
   t.equal(calls.length, 2);
+});
+
+t.test('a follower returns to the log if that has become faster with warm caches', async (t) => {
+  const { calls, parts, pass, shortcut } = rig();
+  shortcut.handle(1, OFFER);
+  pass(1000, 100);
+  parts.backlog.msThrough = () => 2000;
+  pass(100, 100);
+  t.strictSame([calls, parts.holds.applyLimit], [['accept', 'abandon'], Infinity]);
 });
 
 t.test('a transfer that never begins is given up, and asked for ever more rarely', async (t) => {
