@@ -198,10 +198,13 @@ async function runSequence(dir: string, seed: number, isBull: boolean, log: stri
   }
   /** Resolves to the entries of the deletions that `remove` has caused. */
   async function deleteBy(what: string, remove: () => Promise<unknown>): Promise<string[]> {
+    for (let left = random.below(4); left > 0; left--) await take();
     log.push(what);
     const before = app.node.status().commitIndex;
     await remove();
     if (what !== 'discard') for (const call of calls) orphans.add(call);
+    // The other handlers end later, some of them after their jobs are back.
+    for (let left = random.below(calls.length + 1); left > 0; left--) await end();
     await shipped(app.node);
     type Listed = { histories: { destructive: { undo: string; repeats?: string[] }[] }[] };
     const listed = await cordwood<Listed>('inspect', url, '--history', histories.at(-1)!);
@@ -213,7 +216,6 @@ async function runSequence(dir: string, seed: number, isBull: boolean, log: stri
     const [entry] = await deleteBy('namespace drop', () =>
       host.run(['namespace', 'drop', namespace, '--addr', app.address]),
     );
-    await end();
     await undo(entry!);
   }
   async function rewind(): Promise<void> {
