@@ -84,7 +84,7 @@ export class SessionStore extends session.Store {
     checkOptions(options, RULES);
     this.#options = options;
     this.#serializer = options.serializer ?? JSON;
-    this.#writes = new OwnWrites(options.maxStalenessMs);
+    this.#writes = new OwnWrites(options.maxStalenessMs, options.client);
     this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'), { grace: false });
   }
 

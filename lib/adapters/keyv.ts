@@ -43,6 +43,9 @@ const SKIPPED_KEYS =
   `clear() of a Keyv without a namespace has kept the keys that contain "${SEPARATOR}", because they may belong ` +
   'to other namespaces: if some are its own, delete them by name, or give this Keyv a namespace';
 
+/** The maps that each client's stores with `cache: false` use. */
+const durableMaps = new WeakMap<Client, Set<string>>();
+
 /** The handles for one Keyv namespace. */
 interface Target {
   readonly namespace: string | undefined;
@@ -83,9 +86,18 @@ export class KeyvCordwood extends EventEmitter {
     this.#disposable = options.cache === false ? 'none' : options.maxBytes === undefined ? 'expiring' : 'all';
     this.#client = client;
     this.#maxBytes = options.maxBytes;
-    this.#own = new OwnWrites(options.maxStalenessMs);
+    this.#own = new OwnWrites(options.maxStalenessMs, client);
     this.#pacer = new WritePacer(client);
     this.#other = new OtherLayout(client);
+    // A cache may write before this store is first used. Keyv assigns the namespace after this constructor has returned.
+    if (options.cache === false)
+      void Promise.resolve().then(() => {
+        if (this.namespace !== undefined) this.#declareDurable(storedName('keyv', this.namespace));
+      });
+  }
+
+  #declareDurable(name: string): void {
+    durableMaps.set(this.#client, (durableMaps.get(this.#client) ?? new Set<string>()).add(name));
   }
 
   /**
@@ -95,7 +107,7 @@ export class KeyvCordwood extends EventEmitter {
    */
   get capabilities(): undefined {
     this.#isUnderKeyv6 = true;
-    if (this.#maxBytes !== undefined) Object.assign(this, methodsForNamespaces(this));
+    if (this.#maxBytes !== undefined) Object.assign(this, methodsForNamespaces(this, this.#client));
     return undefined;
   }
 
@@ -113,12 +125,14 @@ export class KeyvCordwood extends EventEmitter {
     const { namespace } = this;
     if (this.#lastTarget !== null && this.#lastTarget.namespace === namespace) return this.#lastTarget;
     const name = this.#hasBudgetMap ? budgetMapOf(namespace) : storedName('keyv', namespace ?? 'keyv');
+    if (this.#disposable === 'none') this.#declareDurable(name);
     return (this.#lastTarget = {
       namespace,
       map: this.#client.map(name, { grace: false }),
       writer: new CacheWriter(this.#client.partCalls, name, {
         maxBytes: this.#maxBytes,
         disposable: this.#disposable,
+        hasDurableEntries: () => durableMaps.get(this.#client)?.has(name) === true,
         isRefusal,
       }),
     });
@@ -264,13 +278,16 @@ function withoutForeignOptions(given: unknown): KeyvCordwoodOptions {
   return options;
 }
 
-function methodsForNamespaces(store: KeyvCordwood): object {
+function methodsForNamespaces(store: KeyvCordwood, client: Client): object {
   const has = async (key: string): Promise<boolean> => (await store.get(key)) !== undefined;
   return {
     has,
     hasMany: (keys: readonly string[]) => inBatches(keys, has),
-    setMany: (entries: readonly { key: string; value: unknown; ttl?: number }[]) =>
-      inBatches(entries, ({ key, value, ttl }) => store.set(key, value, ttl)),
+    setMany: (entries: readonly { key: string; value: unknown; ttl?: number }[]) => {
+      const written = inBatches(entries, ({ key, value, ttl }) => store.set(key, value, ttl));
+      client.includeInDrain(written);
+      return written;
+    },
   };
 }
 

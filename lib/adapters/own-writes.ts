@@ -1,4 +1,4 @@
-import type { QueryOptions } from '../client/index.ts';
+import type { Client, QueryOptions } from '../client/index.ts';
 import { type Rule, wholeNumber } from '../util/check-options.ts';
 import { systemRuntime } from '../util/runtime.ts';
 
@@ -16,6 +16,7 @@ const SLOTS = 4096;
  */
 export class OwnWrites {
   readonly #maxStalenessMs: number;
+  readonly #client: Pick<Client, 'includeInDrain'> | undefined;
   /** Has an entry only while a write to the key is pending. It resolves when all of them have settled. */
   readonly #pending = new Map<string, Promise<void>>();
   /** The same for writes to all keys. */
@@ -25,8 +26,9 @@ export class OwnWrites {
   /** When the latest write to any key of a slot settled. Empty if all reads are linearizable. */
   readonly #settledMs: Float64Array;
 
-  /** With a `maxStalenessMs` of 0, all reads are linearizable. */
-  constructor(maxStalenessMs = 0) {
+  /** With a `maxStalenessMs` of 0, all reads are linearizable. The `drain` of `client` waits for `writeAll`. */
+  constructor(maxStalenessMs = 0, client?: Pick<Client, 'includeInDrain'>) {
+    this.#client = client;
     this.#maxStalenessMs = maxStalenessMs;
     this.#settledMs = new Float64Array(maxStalenessMs === 0 ? 0 : SLOTS).fill(-Infinity);
   }
@@ -34,8 +36,9 @@ export class OwnWrites {
   /** Executes a write to one key: immediately, unless a pending `writeAll` could otherwise undo it. */
   write<T>(key: string | number, execute: () => Promise<T>): Promise<T> {
     const name = String(key);
-    const result =
-      this.#pendingClear === undefined && this.#delayed === 0 ? execute() : this.#afterClear(execute);
+    const isDelayed = this.#pendingClear !== undefined || this.#delayed > 0;
+    const result = isDelayed ? this.#afterClear(execute) : execute();
+    if (isDelayed) this.#client?.includeInDrain(result);
     const settled = Promise.allSettled([this.#pending.get(name), result]).then(() => {
       if (this.#maxStalenessMs > 0) this.#settledMs[slotOf(name)] = systemRuntime.now();
       if (this.#pending.get(name) === settled) this.#pending.delete(name);
@@ -57,6 +60,7 @@ export class OwnWrites {
   writeAll<T>(execute: () => Promise<T>): Promise<T> {
     const isIdle = this.#pendingClear === undefined && this.#pending.size === 0;
     const result = isIdle ? execute() : this.settled().then(execute);
+    this.#client?.includeInDrain(result);
     const settled = Promise.allSettled([result]).then(() => {
       this.#settledMs.fill(systemRuntime.now());
       if (this.#pendingClear === settled) this.#pendingClear = undefined;

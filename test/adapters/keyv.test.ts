@@ -2,15 +2,16 @@
 import { Keyv } from 'keyv';
 import t from '../support/tap.ts';
 import { KeyvCordwood, type KeyvCordwoodOptions } from '../../lib/adapters/keyv.ts';
+import { Client } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
 
-const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
 const PAGE = 'x'.repeat(1000);
 const DAY_MS = 86_400_000;
 
 /** Keyv 6 does not run on Node 20, so this does what it does to a store before the first call. */
-function underKeyv6(options?: KeyvCordwoodOptions): KeyvCordwood {
-  const store = new KeyvCordwood(client, options);
+function underKeyv6(options?: KeyvCordwoodOptions, owner = client): KeyvCordwood {
+  const store = new KeyvCordwood(owner, options);
   Reflect.get(store, 'capabilities');
   return store;
 }
@@ -44,9 +45,12 @@ t.test('maxBytes applies to one namespace', async (t) => {
 t.test('under Keyv 6, a cache without a namespace deletes no durable entry of another store', async (t) => {
   const warnings = t.capture(process, 'emitWarning');
   const cache = underKeyv6({ maxBytes: 1e6 });
+  // With the shared client, this store would suspend the budget of the default namespace in later tests.
+  const own = Client.local(node);
+  t.teardown(() => own.close());
   for (const [durable, ttlMs] of [
     [underKeyv6(), undefined],
-    [underKeyv6({ cache: false }), DAY_MS],
+    [underKeyv6({ cache: false }, own), DAY_MS],
     [new KeyvCordwood(client), undefined],
   ] as const) {
     await durable.set('user', 'only copy', ttlMs);
@@ -56,6 +60,18 @@ t.test('under Keyv 6, a cache without a namespace deletes no durable entry of an
     }
   }
   t.match(warnings.args(), [[/has kept/, { code: 'CORDWOOD_KEYV_LAYOUT' }]]);
+});
+
+t.test('a budget evicts nothing from a namespace that a store with cache: false uses', async (t) => {
+  const options = { namespace: 'mixed' };
+  // This entry is from an earlier run of the program, so the durable store is not used before the cache.
+  await client.map('keyv:mixed').put('mixed:setting', ['{"value":"only copy"}']);
+  const cache = new Keyv(new KeyvCordwood(client, { maxBytes: 2500 }), options);
+  const durable = new Keyv(new KeyvCordwood(client, { cache: false }), options);
+  const warnings = t.capture(process, 'emitWarning');
+  for (const key of 'abc') await cache.set(key, PAGE);
+  t.equal(await durable.get('setting'), 'only copy');
+  t.match(warnings.args(), [[/cache: false/, { code: 'CORDWOOD_CACHE_BUDGET' }]]);
 });
 
 t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the others', async (t) => {

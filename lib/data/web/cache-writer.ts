@@ -21,6 +21,8 @@ export interface CachePolicy {
   readonly maxBytes: number | undefined;
   /** The entries that the program has declared disposable. Only those are deleted when their replacement is refused. */
   readonly disposable: 'all' | 'expiring' | 'none';
+  /** Whether the program also keeps durable entries in the map. A budget covers a whole map, so it cannot be enforced then. */
+  readonly hasDurableEntries?: () => boolean;
   /** Whether an error is a refusal after which the old value is outdated. */
   readonly isRefusal: (error: unknown) => boolean;
 }
@@ -127,6 +129,10 @@ export class CacheWriter {
    */
   async trim(key: string, options?: CallOptions): Promise<void> {
     if (this.#policy.maxBytes === undefined) return;
+    if (this.#policy.hasDurableEntries?.()) {
+      this.#warn('a Keyv store with cache: false has the same namespace, so give the cache another one');
+      return;
+    }
     const limits = { signal: options?.signal, timeoutMs: options?.timeoutMs };
     const levels = this.#calls.whenLevelsKnown(limits.timeoutMs);
     if (levels !== null) await levels;
