@@ -10,6 +10,8 @@ const [BUSY, READONLY] = [5, 8];
 const STATEMENT = /^\s*(SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|CREATE|ALTER|DROP)\b/i;
 // Each date function reads the clock or the time zone if an argument says so, even one from a client.
 const NONDETERMINISTIC = 'random randomblob date time datetime julianday unixepoch strftime timediff';
+const RUNS_ONCE =
+  'A list of statements is a migration: it runs once, belongs in upgrades, and takes no parameters.';
 const TABLES = `SELECT format('"%w"', t.name) AS id, group_concat(format('new."%w"', c.name)) AS columns FROM
   pragma_table_list t, pragma_table_info(t.name) c WHERE t.type = 'table' AND t.name NOT GLOB 'sqlite_*' GROUP BY 1`;
 
@@ -17,6 +19,7 @@ const TABLES = `SELECT format('"%w"', t.name) AS id, group_concat(format('new."%
 export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {} }) {
   for (const sql of [commands, queries, ...Object.values(upgrades)].flatMap(Object.values).flat())
     if (!STATEMENT.test(sql)) refuse(`The machine manages pragmas and transactions. Remove: ${sql}`);
+  if (Object.values(commands).some(Array.isArray)) refuse(RUNS_ONCE);
   const work = claimEmptyFile(workDir);
   const features = Object.keys(upgrades);
   let [active, snapshots] = [[], 0];
@@ -71,10 +74,11 @@ function transact(db, key, sql, parameters) {
   const note = (...row) => (result.checksum = (result.checksum + crc32(encodeValue(row))) >>> 0);
   db.function('note', { varargs: true, useBigIntArguments: true }, note);
   if (Array.isArray(sql) || /^\s*(CREATE|ALTER|DROP)/i.test(sql)) {
+    if (parameters.length > 0) refuse(RUNS_ONCE); // A second call would succeed without storing them.
     // With foreign keys on, rebuilding a table would delete the rows that refer to it. They are checked afterwards.
     db.exec('PRAGMA foreign_keys = OFF; BEGIN; CREATE TABLE IF NOT EXISTS _migrations (key TEXT UNIQUE)');
     if (db.prepare('INSERT OR IGNORE INTO _migrations VALUES (?)').run(key).changes === 0) return result;
-    for (const step of [sql].flat()) run(db, step, parameters);
+    for (const step of [sql].flat()) run(db, step, []);
     if (db.prepare('PRAGMA foreign_key_check').get()) refuse('The migration would violate a foreign key.');
     for (const { id, columns } of db.prepare(TABLES).all()) db.exec(`SELECT note(${columns}) FROM ${id} new`);
   } else {

@@ -101,6 +101,18 @@ t.test('a statement that the machine cannot honour is refused at the start', { s
   t.strictSame(output, Array<string>(4).fill('true'));
 });
 
+t.test('a list of statements cannot pass for a repeatable command', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    const twice = [sql.commands.add, sql.commands.add];
+    try {
+      sqliteMachine({ ...sql, commands: { twice }, workDir: 'work' });
+    } catch (error) { console.log(error.message.includes('runs once')); }
+    sql.upgrades = { second: { twice } };
+    await open(); await send('twice', 'a'); await send('twice', 'b'); await ask('count'); await close();`);
+  t.strictSame(output, ['true', 'BAD_COMMAND', 'BAD_COMMAND', '[{"notes":0}]']);
+});
+
 t.test('a migration keeps child rows, and runs completely, once or not at all', { skip }, async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
@@ -164,7 +176,9 @@ for (const [what, statement] of [
       sql.schema = 'CREATE TABLE plain (n); INSERT INTO plain VALUES (1), (2)';
       const replies = [${[1, 1, 2].map((id) => statement.replace('ID', `${id}`)).join()}].map((change) => {
         const [bytes, out] = [encodeValue(['change']), new ByteWriter()];
-        sqliteMachine({ ...sql, commands: { change }, workDir: 'work' }).apply(bytes, 0, bytes.length, out, { timeMs: 1 });
+        const replica = sqliteMachine({ ...sql, upgrades: { second: { change } }, workDir: 'work' });
+        replica.activate('second');
+        replica.apply(bytes, 0, bytes.length, out, { timeMs: 1 });
         return out.take().join();
       });
       console.log(replies[0] === replies[1], replies[0] === replies[2]);`);
