@@ -207,7 +207,11 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
         const [name, input] = this.#callIn(bytes, start, end) as [string, unknown];
         if (!Object.hasOwn(waits, name)) return 0;
         try {
-          return this.#with('read', () => synchronous('a wait', waits[name]!(this.#state, input)));
+          const waitMs = this.#with('read', () => synchronous('a wait', waits[name]!(this.#state, input)));
+          // Both are meant to wait but do not, so the client would poll without a pause and without a sign.
+          if (Number.isNaN(waitMs) || (waitMs as unknown) === true)
+            throw new TypeError(`a wait must return milliseconds, not ${waitMs}`);
+          return waitMs;
         } catch (error) {
           throw blame(error, { machine: this, callback: `waits.${name}` });
         }

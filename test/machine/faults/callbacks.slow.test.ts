@@ -60,6 +60,21 @@ t.test('a command, query or wait that throws costs one request, and is reported 
   t.strictSame(cluster.faults(), []);
 });
 
+t.test('a wait that returns no duration is reported', async (t) => {
+  const machine = (): StateMachine =>
+    defineMachine({
+      name: 'waits',
+      collections: { notes: collection() },
+      commands: { add: () => null },
+      queries: { nan: () => 1, yes: () => 1, no: () => 1 },
+      waits: { nan: () => NaN, yes: () => true as never, no: () => false as never },
+    });
+  const cluster = await MachineCluster.start(machine, { nodes: 1 });
+  for (const name of ['nan', 'yes', 'no'])
+    t.equal(await cluster.settle(cluster.client.ask([name], { level: 'local' })), 1);
+  t.strictSame(cluster.faults(), ['CALLBACK_FAILED waits.nan', 'CALLBACK_FAILED waits.yes']);
+});
+
 type Member = keyof typeof MEMBER_FORMS;
 type Provoke = (cluster: MachineCluster) => unknown;
 
