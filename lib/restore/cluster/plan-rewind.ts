@@ -1,3 +1,4 @@
+import { getHeapStatistics } from 'node:v8';
 import { messageOf } from '../../../protocol/errors.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { RestorePoint } from '../../backup/restore-point.ts';
@@ -8,6 +9,9 @@ import { planJobs, type PlanFacts, type Selection } from '../plan/plan-jobs.ts';
 import { planToStderr, showPlan } from '../plan/show-plan.ts';
 import { contentOf, PastState } from '../replay/past-state.ts';
 import type { SourceOptions } from '../source/backup-source.ts';
+
+/** An upper bound for the heap that a plan needs for each job. */
+const JOB_BYTES = 1024;
 
 /** Prints which jobs a new cluster with the state at `point` will repeat. Resolves to null if that cannot be computed. */
 export async function planRewind(
@@ -20,11 +24,16 @@ export async function planRewind(
     const state = (past = new PastState());
     await state.load(contentOf(point));
     const selections: Selection[] = [];
+    let jobs = 0;
     for (const namespace of state.namespaces()) {
       const source = state.source(namespace, Date.now());
-      const items = await itemsOf(source, undefined, {}, toStderr);
-      selections.push({ namespace, source, items: items.filter(({ copy }) => copy.jobs !== undefined) });
+      const items = (await itemsOf(source, undefined, {}, toStderr)).filter(({ copy }) => copy.jobs);
+      selections.push({ namespace, source, items });
+      for (const { copy, name } of items) jobs += copy.count(source, name);
     }
+    // A full heap would end the process, and the restore itself needs no memory for jobs.
+    if (jobs * JOB_BYTES > getHeapStatistics().heap_size_limit)
+      throw new Error(`a plan for ${jobs} jobs needs a larger --max-old-space-size in NODE_OPTIONS`);
     const facts: PlanFacts = {
       mode: 'replace',
       client: null,

@@ -25,6 +25,8 @@ export interface Origin {
   readonly gaps?: number;
 }
 
+const ONLY_MISSING = ':only-missing:';
+
 type Target = { readonly kind: string; readonly as: string; readonly copy: DataCopy; existing?: string };
 
 /**
@@ -41,11 +43,19 @@ export class CopyProgress {
   #guards: string[] = [];
   readonly #ticket = randomInt(1, 2 ** 47);
 
-  /** `target` says what is restored, and under which name. */
-  constructor(client: Client, target: readonly unknown[], { clusterId, index, gaps }: Origin) {
+  /**
+   * `target` says what is restored, and under which name. A restore cannot be continued with another value of `onlyMissing`:
+   * it would add to counters that were to be kept, or keep a stack that is half restored.
+   */
+  constructor(
+    client: Client,
+    target: readonly unknown[],
+    { clusterId, index, gaps }: Origin,
+    onlyMissing = false,
+  ) {
     this.#client = client;
     this.#prefix = `${PROGRESS_PREFIX}${hashOf(target)}:`;
-    this.name = `${this.#prefix}${hashOf(gaps ? [clusterId, gaps] : clusterId)}:${index}`;
+    this.name = `${this.#prefix}${hashOf(gaps ? [clusterId, gaps] : clusterId)}${onlyMissing ? ONLY_MISSING : ':'}${index}`;
   }
 
   /**
@@ -89,11 +99,16 @@ export class CopyProgress {
     if (name === undefined) return null;
     if (name === this.name)
       return ((await tryOn(this.#client, Counters.get, { name }))!['value'] as number) - 1;
+    const hadOption = name.includes(ONLY_MISSING);
+    const option =
+      hadOption === this.name.includes(ONLY_MISSING)
+        ? ''
+        : `, and run the command ${hadOption ? 'with' : 'without'} --only-missing`;
     throw new CordwoodError(
       'CONFLICT',
       `an earlier restore of this data from entry ${name.split(':').at(-1)!} was interrupted, and ` +
         'nothing was changed by this command. To complete the earlier restore, select that entry again ' +
-        `with --to. To abandon it, run: ${commandIn(destination, 'counter', 'delete', name)}`,
+        `with --to${option}. To abandon it, run: ${commandIn(destination, 'counter', 'delete', name)}`,
     );
   }
 

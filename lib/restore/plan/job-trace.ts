@@ -115,7 +115,7 @@ export class JobTrace {
       isStarted = true;
       for (const queue of all) {
         observe(queue.namespace);
-        if (isHeir) this.#inherit(queue, stateOf(queue), log.forkIndex);
+        if (isHeir) this.#inherit(queue, stateOf(queue), log);
       }
     };
     try {
@@ -164,12 +164,13 @@ export class JobTrace {
   }
 
   /** Carries the jobs over into the first state of a restored cluster, which lacks all that happened after the fork. */
-  #inherit(queue: TracedQueue, state: CopySource | null, forkIndex = Infinity): void {
+  #inherit(queue: TracedQueue, state: CopySource | null, { forkIndex = Infinity, index }: LaterLog): void {
     for (const fate of queue.fates.values()) {
       const isAbandoned = fate.removal === undefined || fate.removal.index > forkIndex;
       if (isAbandoned && fate.state !== 'finished' && fate.state !== 'failed') fate.state = 'unrecorded';
       else if (isAbandoned && fate.state === 'finished' && fate.removal?.isTransaction === true)
-        fate.state = 'refused';
+        // The restored cluster may have run it again before its first base.
+        fate.state = index > forkIndex ? 'unrecorded' : 'refused';
       fate.removal ??= this.#at;
       this.#rejoin(queue, fate, state);
     }

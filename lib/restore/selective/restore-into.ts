@@ -141,7 +141,7 @@ async function restorePart(
         return await restoreLost(read, { namespace: to, needsPin, json: options.json === true });
       }
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
-      const progress = new CopyProgress(client, target, origin);
+      const progress = new CopyProgress(client, target, origin, options.onlyMissing);
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
       const isRelated = origin.clusterId === client.clusterId || origin.logs.length > 1;

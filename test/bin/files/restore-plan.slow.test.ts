@@ -1,12 +1,18 @@
 // The plan that undo and restore print before they act, and the options that change it.
-import { existsSync } from 'node:fs';
+import { execFile } from 'node:child_process';
+import { existsSync, readdirSync } from 'node:fs';
+import { promisify } from 'node:util';
 import t from '../../support/tap.ts';
 import { PROGRESS_PREFIX } from '../../../lib/operations/data-copy.ts';
 import { CopyProgress } from '../../../lib/restore/copy/copy-progress.ts';
 import { copy } from '../../../lib/data/queues/copy.ts';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { until } from '../../support/until.ts';
+import { modulePath } from '../../support/module-path.ts';
 import { mistakes } from './mistakes.ts';
 
-const { clientOf, cordwood, deletions, node, restore, undo, url } = await mistakes(t);
+const { clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
 const leaseMs = 600_000;
 const AFTERWARDS = {
   run: { waiting: 2, failed: 0 },
@@ -112,5 +118,88 @@ await t.test('a plan cannot be executed once another command has restored its qu
     await slow.checkGuards();
     await undo(entry!);
     await t.rejects(slow.begin(), { code: 'CONFLICT' });
+  });
+});
+
+await t.test('a debounced push keeps a job in its queue, so the end of the job counts', async (t) => {
+  const queue = clientOf('debounced').queue('index');
+  const push = (key: string, value: string): Promise<number> => queue.push(value, { key, debounce: true });
+  for (const key of ['done', 'dropped']) await push(key, key);
+  const to = node.status().commitIndex;
+  await push('done', 'new');
+  await push('dropped', 'new');
+  await (await queue.take())!.ack();
+  await queue.drop();
+  await deletions('debounced');
+  t.match(await restore(to, 'debounced', '--queue', 'index'), { code: 0, stderr: /1 finished/ });
+  t.strictSame(
+    (await queue.takeMany(9)).map(({ value }) => value),
+    ['dropped'],
+  );
+});
+
+for (const [first, second] of [
+  ['--merge', '--only-missing'],
+  ['--only-missing', '--merge'],
+] as const)
+  await t.test(`${second} does not continue an interrupted ${first}`, async (t) => {
+    const namespace = `after${first}`;
+    const queue = clientOf(namespace).queue('pay');
+    await queue.pushMany([1, 2]);
+    const to = node.status().commitIndex;
+    await Promise.all([queue.drop(), queue.set({ maxJobs: 1 })]);
+    await deletions(namespace);
+    t.match(await restore(to, namespace, first), { stderr: /Some data may have been restored/ });
+    await queue.set({ maxJobs: 9 });
+    t.match(await restore(to, namespace, second), {
+      stderr: first === '--merge' ? /CONFLICT.*without --only-missing/ : /CONFLICT.*with --only-missing/,
+    });
+    t.match(await restore(to, namespace, first), { code: 0 });
+    t.match(await queue.status(), { waiting: 2 });
+  });
+
+await t.test('a rewind does without a plan that would not fit in memory', async (t) => {
+  const queue = clientOf('backlog').queue('pay');
+  for (let i = 0; i < 50; i++) await queue.pushMany(Array.from({ length: 1000 }, () => 0));
+  const to = String(node.status().commitIndex);
+  await deletions('backlog');
+  const words = ['restore', url, '--to', to, '--voters', '1', '--data', `${url}-large`, '--json'];
+  const heap = ['--max-old-space-size=44', '--max-semi-space-size=1'];
+  const { stderr, stdout } = await promisify(execFile)(process.execPath, [
+    ...heap,
+    modulePath('bin/cordwood.ts'),
+    ...words,
+  ]);
+  t.match(stderr, /plan: not available.*max-old-space-size/);
+  t.match(JSON.parse(stdout), { plan: null });
+  await queue.drop();
+});
+
+// The second history comes last, because the other tests name none.
+await t.test('a job that a rewound cluster ran before its first base is unknown', async (t) => {
+  const namespace = 'gap';
+  const book = async (client: Client): Promise<void> => {
+    const job = (await client.queue('pay').take())!;
+    await client.transaction((tx) => tx.ack(job));
+  };
+  const client = clientOf(namespace);
+  const id = await client.queue('pay').push('once');
+  const to = node.status().commitIndex;
+  await book(client);
+  await deletions(namespace);
+  const history = readdirSync(`${url}/histories`)[0]!.split('.')[0]!;
+  const options = { autopilot: true, voters: 1, dataDir: `${url}-heir` } as const;
+  await cordwood('restore', url, '--to', String(to), '--voters', '1', '--data', options.dataDir);
+  const unprotected = kept(await RaftNode.start(options));
+  await book(kept(Client.local(unprotected, { namespace })));
+  await unprotected.takeSnapshot();
+  await unprotected.close();
+  const heir = kept(await RaftNode.start({ ...options, backupTo: { url, intervalMs: 50 } }));
+  const { address } = kept(await startServer({ node: heir, listen: { port: 0 } }));
+  await until('the first base', () => heir.metrics().backup!.shippedIndex > 0);
+  const flags = ['--history', history, '--addr', address, '--unknown-jobs', 'skip', '--json'];
+  t.match(JSON.parse((await restore(to, namespace, ...flags)).stdout), {
+    plan: [{ jobs: { unknownIds: [id] } }],
+    restored: [{ written: 0 }],
   });
 });

@@ -121,7 +121,10 @@ export class JobMoves {
    */
   vacate(job: JobCursor): number {
     if (job.state === State.taken) this.#jobs.setKey(job, null);
-    else this.#jobs.move(job, null);
+    else {
+      this.#jobs.onFate?.(job, 'replaced');
+      this.#jobs.move(job, null);
+    }
     return job.state === null ? 0 : job.key.id;
   }
 

@@ -77,7 +77,7 @@ export class JobStore {
   /** Is told of each queue that is opened to be changed, and of each job; null without a node. */
   topics: Topics | null = null;
   /** Set only in the private state that a restore replays. The listener must not change the store. */
-  onFate: ((job: JobCursor, fate: 'finished' | 'removed' | 'restored') => void) | null = null;
+  onFate: ((job: JobCursor, fate: 'finished' | 'removed' | 'replaced' | 'restored') => void) | null = null;
   readonly holders: JobHolders = new JobHolders();
 
   readonly store: KeyedStore = new KeyedStore();

@@ -32,7 +32,13 @@ export function findJob(jobs: JobStore, name: string, id: number): FoundJob | nu
 
 export function observeJobs(jobs: JobStore, observer: JobObserver): void {
   const text = new ByteWriter(256);
+  let isReplaced = false;
   jobs.onFate = (job, fate) => {
+    // A debounced push removes a job only to add its new value under the same ID.
+    if (fate === 'replaced' || isReplaced) {
+      isReplaced = fate === 'replaced';
+      return;
+    }
     text.clear();
     jobs.names.get(text, job.key.bytes, JOB_AT, ID_AT);
     const name = text.buffer.toString('utf8', 0, text.position);
