@@ -78,3 +78,8 @@ function mistakesBetween(a: string, b: string): number {
 export function namedNodes(ids: readonly number[]): string {
   return ids.length === 1 ? `node ${ids[0]!}` : `nodes ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)!}`;
 }
+
+/** Lists the first `most` IDs. The default suits scripts, which often read the output into a buffer of 1 MiB. */
+export function idsText(ids: readonly (number | string)[], most: number = 2000): string {
+  return `${ids.slice(0, most).join(', ')}${ids.length > most ? ', …' : ''}`;
+}

@@ -8,6 +8,7 @@ import type {
   Elements,
   Stash,
 } from '../../operations/data-copy.ts';
+import { counted, idsText } from '../../util/text.ts';
 import {
   jobOn,
   jobSteps,
@@ -92,7 +93,27 @@ function capture(stash: Stash, command: string, name: string): Capture {
     return { id, key };
   }
 
+  function* pages(): Generator<Kept[]> {
+    const page: Kept[] = [];
+    for (const job of stash.values() as Iterable<Kept>)
+      if (removed.has(job.key) && page.push(job) === PAGE) yield page.splice(0);
+    yield page;
+  }
+
   return {
+    async preview(_source, _name, { client, jobs }) {
+      const blocked: string[] = [];
+      for (const page of pages()) {
+        const wanted = page.filter(({ id }) => jobs?.spent.has(id) !== true && jobs?.live.has(id) !== true);
+        const others = await Promise.all(wanted.map(({ id }) => jobOn(client, name, id)));
+        for (const [i, { id, timestamp }] of wanted.entries())
+          if (others[i] !== null && others[i]![4] !== timestamp) blocked.push(id);
+      }
+      const why = `cannot be restored yet, because newer jobs have their IDs (${idsText(blocked)})`;
+      return blocked.length === 0
+        ? []
+        : [`${counted(blocked.length, 'job')} of the BullMQ queue ${name} ${why}`];
+    },
     get count() {
       return removed.size;
     },
@@ -150,11 +171,8 @@ function capture(stash: Stash, command: string, name: string): Capture {
       // A job must not end before its log and its links are there.
       yield setup('pause', name, true);
       yield* whole?.schedulers ?? [];
-      const [page, awaited]: [Kept[], PendingLink[]] = [[], []];
-      for (const job of stash.values() as Iterable<Kept>)
-        if (removed.has(job.key) && page.push(job) === PAGE)
-          yield* importSteps(page.splice(0), options, awaited, stash.source.nowMs);
-      yield* importSteps(page, options, awaited, stash.source.nowMs);
+      const awaited: PendingLink[] = [];
+      for (const page of pages()) yield* importSteps(page, options, awaited, stash.source.nowMs);
       yield* settlingSteps(name, awaited, options.onNote);
       if (!resumes) return;
       yield { ...setup('pause', name, false), isLast: true };
@@ -175,11 +193,12 @@ async function* importSteps(
     const isBack = others[i]?.[4] === timestamp;
     if (!isBack && (jobs?.spent.has(id) === true || jobs?.live.has(id) === true))
       onLeft(`the job ${id}, which has ended since, or was already restored`);
-    else if (!isBack && others[i] !== null)
+    else if (!isBack && others[i] !== null) {
+      if (jobs !== undefined) jobs.hasDeferred = true;
       onLeft(
-        `the job ${id}, whose ID is in use by a newer job: use cordwood restore --as to restore it into a separate queue`,
+        `the job ${id}, whose ID is in use by a newer job; it can be restored once the newer job has been removed`,
       );
-    else {
+    } else {
       for (const link of links) awaited.push(link);
       const [, , [, [imported]]] = decodeValue(job!) as [number, string, [string, [ImportedJob]]];
       const step = setup('importJobs', as, [withLaterFailure(imported, jobs, nowMs)]);

@@ -2,7 +2,8 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { type PreviewOptions, tryOn } from '../../operations/data-copy.ts';
-import { counted, shellCommand } from '../../util/text.ts';
+import { counted, idsText, shellCommand } from '../../util/text.ts';
+import { isKeyInUse } from './job-pushes.ts';
 import { QueueLevel } from './levels.ts';
 import { Queues } from './operations.ts';
 import type { PastJob } from './state/queries/past-job.ts';
@@ -15,13 +16,19 @@ export async function previewJobs(
   past: Iterable<PastJob>,
   { as: name, client, destination, jobs, keepsIds, replaces }: PreviewOptions,
 ): Promise<string[]> {
-  const mayCollide = keepsIds && replaces !== true && (await tryOn(client, Queues.info, { name })) !== null;
+  const isThere = replaces !== true && (await tryOn(client, Queues.info, { name })) !== null;
+  const mayCollide = keepsIds && isThere;
+  const blocked: number[] = [];
   const counts = { restored: 0, reported: 0, unconfirmed: 0, colliding: 0 };
   const examine = async ({ id, isBeingReported, original, push }: PastJob): Promise<void> => {
     if (jobs?.live.has(id) === true || jobs?.spent.has(id) === true) return;
     const holder = mayCollide ? await holderOf(client, name, id) : null;
     if (holder !== null && isSameJob(holder, push['value'] as Uint8Array)) {
       jobs?.live.add(id);
+      return;
+    }
+    if (isThere && (await isKeyInUse(client, name, push))) {
+      blocked.push(id);
       return;
     }
     counts.restored++;
@@ -57,6 +64,10 @@ export async function previewJobs(
       counts.restored,
       `will get new ids, ${NO_DEDUPLICATION}: the backup is from another cluster or queue`,
     );
+  warn(
+    blocked.length,
+    `will be skipped, because newer jobs have their keys (${idsText(blocked.toSorted((a, b) => a - b))})`,
+  );
   warn(counts.unconfirmed, 'had an unconfirmed call of onFailed, which will be repeated');
   return warnings;
 }

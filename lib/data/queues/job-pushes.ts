@@ -29,13 +29,7 @@ export async function* pushSteps(
       return without(0);
     }
     const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;
-    // The push would be dropped without a word, or, if it is debounced, replace the newer job.
-    if (
-      mayHaveKeys &&
-      hasLevel &&
-      push['waitsForKey'] !== true &&
-      (await isHeld(client, name, push['key']))
-    ) {
+    if (mayHaveKeys && (await isKeyInUse(client, name, push))) {
       const what = `the job ${id}, whose key ${JSON.stringify(push['key'])} is in use by a newer job`;
       if (push['failedTries'] === undefined || jobs === undefined) {
         onLeft(what);
@@ -73,7 +67,13 @@ export async function* pushSteps(
   yield* await Promise.all(asked.map(stepOf));
 }
 
-async function isHeld(client: Client, name: string, key: unknown): Promise<boolean> {
+/** Whether the push of a restored job would be dropped without a word, or, if it is debounced, replace a newer job. */
+export async function isKeyInUse(
+  client: Client,
+  name: string,
+  { key, waitsForKey }: PastJob['push'],
+): Promise<boolean> {
+  if (waitsForKey === true || client.partCalls.level('queue') < QueueLevel.attempts) return false;
   for (let from: unknown = 1; key !== undefined && from !== undefined;) {
     const page = await tryOn(client, Queues.findStep, { name, key, from, limit: 100 });
     const found = (page?.['jobs'] ?? []) as Result[];

@@ -22,6 +22,8 @@ export interface PlanFacts extends TraceDeps {
   readonly mode: 'undo' | 'merge' | 'replace';
   /** Null if the jobs go where they have never been: into a new cluster, or under another name. */
   readonly client: Client | null;
+  /** Whether the jobs go to another name. Such a copy has all of them, so the logs only say which ones it repeats. */
+  readonly isBeside?: boolean;
   /** Whether that cluster is the one of the backup, or descends from it. */
   readonly isRelated: boolean;
   /** Null if the token does not permit notes. */
@@ -75,12 +77,13 @@ export async function planJobs(selections: readonly Selection[], facts: PlanFact
 async function trace(queues: readonly TracedQueue[], facts: PlanFacts): Promise<boolean> {
   let isComplete = (await facts.logs.at(-1)?.isCurrent()) === true;
   const jobs = new JobTrace(queues, facts);
+  const skipsFinished = !facts.repeats && facts.isBeside !== true;
   for (const [i, log] of facts.logs.entries())
     await jobs.replay(log, i > 0).catch(async (error: unknown) => {
       // Only a transient error is worth a retry. Any other must not make an intact restore point unusable.
-      if (!facts.repeats && CordwoodError.is(error) && error.code === 'BACKUP_UNAVAILABLE') throw error;
+      if (skipsFinished && CordwoodError.is(error) && error.code === 'BACKUP_UNAVAILABLE') throw error;
       isComplete = false;
-      await jobs.scan(log).catch((cause: unknown) => i > 0 || facts.repeats || refuse(cause, facts));
+      await jobs.scan(log).catch((cause: unknown) => i > 0 || !skipsFinished || refuse(cause, facts));
       facts.warn(
         `the history ${log.history} cannot be replayed after entry ${log.index}: ${messageOf(error).split('. ')[0]!}`,
       );
@@ -99,6 +102,13 @@ async function judge(
   const isThere =
     restored?.size &&
     ((await copy.exists(receipts!.client, as)) || (await copy.isThere!(receipts!.client, as)));
+  if (facts.isBeside === true) {
+    for (const fate of fates.values())
+      if (restored?.has(fate.id) === true && (isThere || !fate.isFailed))
+        decide(item, fate, isThere ? 'finished' : 'unrecorded', facts);
+      else copyBeside(item, fate, isComplete, facts);
+    return;
+  }
   const hasFinished =
     !isComplete && isRelated && client !== null && (await copy.jobs!.finishedOn?.(source, name, client));
   const verdictOf = ({ failure, hasReturned, id, isCancelled, isFailed, removal, state }: Fate): Verdict => {
@@ -112,11 +122,20 @@ async function judge(
       return 'failed';
     if (restoredAt > (removal?.revision ?? 0) || state === 'failed') return 'unrecorded';
     if (hasFinished) return hasFinished(id) ? 'finished' : 'waiting';
-    // A copy under another name consists of new jobs by request.
-    if (!isComplete) return client === null && mode === 'merge' ? 'waiting' : 'unrecorded';
+    if (!isComplete) return 'unrecorded';
     return isCancelled === true && state === 'waiting' ? 'cancelled' : state;
   };
   for (const fate of fates.values()) decide(item, fate, verdictOf(fate), facts);
+}
+
+/** Classifies a job by what has become of its original. */
+function copyBeside(item: Item, fate: Fate, isComplete: boolean, facts: PlanFacts): void {
+  const { id, isFailed, removal, state } = fate;
+  if (isFailed) item.plan!.failed.push(id);
+  else if (state === 'finished' || state === 'failed') item.plan!.finished.push(id);
+  else if (!isComplete) decide(item, fate, 'unrecorded', facts);
+  else if (removal === undefined) item.plan!.present.push(id);
+  else decide(item, fate, state, facts);
 }
 
 function decide(

@@ -1,15 +1,9 @@
 import { printLine } from '../../command-line/print.ts';
 import type { JobId } from '../../operations/data-copy.ts';
-import { counted, oneLine } from '../../util/text.ts';
+import { counted, idsText, oneLine } from '../../util/text.ts';
 import type { PlanFacts, Selection } from './plan-jobs.ts';
 
-/** Scripts often read the output into a buffer of 1 MiB. */
-const MOST_IDS = 2000;
 const ACTIONS = { run: 'will run again', fail: 'will be restored as failed', skip: 'will be skipped' };
-
-export function idsText(ids: readonly JobId[], most: number = MOST_IDS): string {
-  return `${ids.slice(0, most).join(', ')}${ids.length > most ? ', …' : ''}`;
-}
 
 export function planToStderr(text: string): void {
   process.stderr.write(`cordwood: plan: ${text}\n`);
@@ -18,11 +12,11 @@ export function planToStderr(text: string): void {
 /** Prints what a command is about to do, and returns the same for `--json`, which has all job IDs. */
 export function showPlan(
   selections: readonly Selection[],
-  { mode, repeats, unknownJobs = 'run', warn }: PlanFacts,
+  { mode, unknownJobs = 'run', warn }: PlanFacts,
   inform: (text: string) => void = planToStderr,
 ): object[] {
   return selections.flatMap(({ items, namespace }) =>
-    items.map(({ as, copy, existing, kind, name, plan }) => {
+    items.map(({ as, copy, existing, jobs, kind, name, plan }) => {
       const what = oneLine(
         `the ${copy.noun} ${as}${selections.length > 1 ? ` in the namespace ${namespace}` : ''}`,
       );
@@ -36,6 +30,8 @@ export function showPlan(
       }
       const { cancelled, failed, finished, held, present, refused, unrecorded, waiting } = plan;
       const unknownIds = [...held, ...unrecorded];
+      const again = finished.filter((id) => !jobs!.spent.has(id));
+      const doubled = present.filter((id) => !jobs!.live.has(id));
       const counts = {
         unfinished: waiting.length + failed.length + cancelled.length + refused.length,
         finished: finished.length,
@@ -54,16 +50,13 @@ export function showPlan(
       list(held, 'had been given to a worker that has not reported success', ACTIONS[unknownJobs]);
       list(unrecorded, 'may have finished since the backup', ACTIONS[unknownJobs]);
       list(refused, 'had a transaction that was refused or rolled back');
-      list(repeats ? finished : [], 'finished after the restore point');
+      list(again, 'finished after the restore point');
+      list(doubled, 'remained in the original queue', 'will exist in both');
       if (cancelled.length > 0)
         warn(
           `this restore reverses the cancellation of ${counted(cancelled.length, 'job')} (${oneLine(idsText(cancelled))}) in ${what}`,
         );
-      const repeatedIds = [
-        ...(unknownJobs === 'run' ? unknownIds : []),
-        ...refused,
-        ...(repeats ? finished : []),
-      ];
+      const repeatedIds = [...(unknownJobs === 'run' ? unknownIds : []), ...refused, ...again, ...doubled];
       return { namespace, kind, name, as, jobs: { ...counts, unknownIds, repeatedIds } };
     }),
   );

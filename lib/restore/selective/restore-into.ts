@@ -17,7 +17,7 @@ import type { BackupFile } from '../../log/snapshots/backup-file.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
 import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
 import { commandIn, type CopySource, type JobId } from '../../operations/data-copy.ts';
-import { counted, oneLine, shellCommand } from '../../util/text.ts';
+import { counted, idsText, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
 import { openBackup } from '../source/open-backup.ts';
@@ -41,7 +41,7 @@ import { ProgressDisk } from '../source/progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
 import { type LaterLog, laterLogs } from '../plan/later-log.ts';
 import { planJobs, type PlanFacts, type UnknownJobs } from '../plan/plan-jobs.ts';
-import { endDryRun, idsText, showPlan } from '../plan/show-plan.ts';
+import { endDryRun, showPlan } from '../plan/show-plan.ts';
 import { copyAll, findExisting, forAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
 import { repeatedRuns } from '../plan/repeated-runs.ts';
@@ -156,7 +156,8 @@ async function restorePart(
         client: isBeside ? null : client,
         isRelated,
         receipts,
-        logs: isBeside ? [] : origin.logs,
+        isBeside,
+        logs: origin.logs,
         repeats: options.repeatJobs === true || replaces,
         unknownJobs: options.unknownJobs,
         newState: () => new PastState(),
@@ -204,7 +205,7 @@ async function restorePart(
         const added = items.filter(
           ({ copy, existing }) => copy.accumulates !== undefined && existing !== 'kept',
         );
-        if (origin.clusterId === client.clusterId && facts.logs.length > 0 && added.length > 0)
+        if (origin.clusterId === client.clusterId && !isBeside && origin.logs.length > 0 && added.length > 0)
           await (
             kind === undefined && options.onlyMissing !== true
               ? receipts?.noteRestore()
@@ -431,7 +432,7 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   });
 }
 
-function* notesOf({ plan, written }: Item, { client, mode, repeats }: PlanFacts): Generator<string> {
+function* notesOf({ jobs, plan, written }: Item, { client, mode, repeats }: PlanFacts): Generator<string> {
   const text = (ids: readonly JobId[]): string =>
     `${counted(ids.length, 'job')} (${oneLine(idsText(ids, 10))})`;
   if (plan === undefined) return;
@@ -440,8 +441,9 @@ function* notesOf({ plan, written }: Item, { client, mode, repeats }: PlanFacts)
   if (repeats) return;
   if (plan.failed.length > 0 && client !== null)
     yield `removed after the restore point, and restored as failed: ${text(plan.failed)}`;
-  if (plan.finished.length > 0)
-    yield `skipped, because already finished or restored earlier: ${text(plan.finished)}. Use --repeat-jobs to restore these jobs too`;
+  const skipped = plan.finished.filter((id) => jobs!.spent.has(id));
+  if (skipped.length > 0)
+    yield `skipped, because already finished or restored earlier: ${text(skipped)}. Use --repeat-jobs to restore these jobs too`;
 }
 
 function report(

@@ -194,7 +194,7 @@ await t.test('a queue that comes back paused says so', async (t) => {
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
     code: 0,
-    stderr: /^(cordwood: plan: .*\n)+$/,
+    stderr: /^(cordwood: plan: .*\n)+cordwood: warning: 1 job .* given to a worker .*\(2\)\n$/,
   });
   t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
   t.strictSame(await copy.popMany('undo', 5), [3, 2, 1]);

@@ -1,0 +1,71 @@
+// Jobs that cannot return to their queue because newer ones have their IDs or keys, and copies under another name.
+import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
+import t from '../../support/tap.ts';
+import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
+import { mistakes } from './mistakes.ts';
+
+setDefaultBackendFactory(createCordwoodBackend);
+const { address, clientOf, deletions, kept, node, restore, undo } = await mistakes(t);
+
+await t.test('a repeated undo restores a BullMQ job once its ID is free', async (t) => {
+  const options = { connection: { addresses: [address], namespace: 'ids' } as never };
+  const queue = kept(new Queue('mail', { ...options, defaultJobOptions: { removeOnComplete: true } }));
+  const worker = kept(new Worker('mail', null, options));
+  const ran: string[] = [];
+  const runAll = async (): Promise<void> => {
+    while ((await queue.getWaitingCount()) > 0) {
+      const job = await worker.getNextJob('token');
+      ran.push(job.name);
+      await job.moveToCompleted(1, 'token', false);
+    }
+  };
+  for (const name of ['blocked', 'free']) await queue.add(name, 0);
+  const to = node.status().commitIndex;
+  await queue.obliterate();
+  const [entry] = await deletions('ids');
+  await queue.add('newer', 0);
+  t.match(await undo(entry!, '--dry-run'), { warnings: [/^1 job .* newer jobs have their IDs \(1\)/] });
+  t.match(await undo(entry!), { outcome: 'partly', items: [{ written: 1 }] });
+  await runAll();
+  const { stdout } = await restore(to, 'ids', '--bullmq', 'mail', '--as', 'copy', '--dry-run', '--json');
+  t.strictSame(repeatedIn(stdout), ['2']);
+  t.match(await undo(entry!), { outcome: /^undone$/ });
+  await runAll();
+  t.strictSame(ran.sort(), ['blocked', 'free', 'newer']);
+});
+
+await t.test('a plan lists the jobs that are skipped for their keys', async (t) => {
+  const queue = clientOf('keys').queue('pay');
+  const blocked = await queue.push('old', { key: 'a' });
+  await queue.push('free', { key: 'b' });
+  const to = node.status().commitIndex;
+  await queue.drop();
+  await queue.push('newer', { key: 'a' });
+  const [entry] = await deletions('keys');
+  const listed = new RegExp(`1 job of the queue pay will be skipped.* keys \\(${blocked}\\)`);
+  t.match(await undo(entry!, '--dry-run'), { warnings: [listed] });
+  t.match(await restore(to, 'keys', '--queue', 'pay', '--only-missing'), { code: 0, stderr: listed });
+  t.match(await queue.status(), { waiting: 2 });
+});
+
+await t.test('a copy under another name has all jobs, and lists those that it repeats', async (t) => {
+  const client = clientOf('copy');
+  const queue = client.queue('pay');
+  const [done, discarded, waiting] = await queue.pushMany(['done', 'discarded', 'waiting']);
+  const to = node.status().commitIndex;
+  await (await queue.take())!.ack();
+  await queue.discard(discarded);
+  const flags = ['--queue', 'pay', '--as', 'old', '--json'];
+  const { stderr, stdout } = await restore(to, 'copy', ...flags);
+  t.match(JSON.parse(stdout), { plan: [{ jobs: { unfinished: 1, finished: 1, present: 1 } }] });
+  t.strictSame(repeatedIn(stdout), [done, waiting]);
+  t.match(stderr, /1 job .* finished after the restore point[^]*1 job .* in the original queue/);
+  t.notMatch(stdout, /skipped/);
+  const again = await restore(to, 'copy', ...flags, '--only-missing');
+  t.strictSame(repeatedIn(again.stdout), []);
+  t.match(await client.queue('old').status(), { waiting: 3 });
+});
+
+function repeatedIn(json: string): unknown {
+  return (JSON.parse(json) as { plan: [{ jobs: { repeatedIds: unknown } }] }).plan[0].jobs.repeatedIds;
+}
