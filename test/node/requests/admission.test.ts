@@ -166,7 +166,7 @@ t.test('a cache limit refuses only disposable writes', async (t) => {
   const rig = new Rig();
   rig.shortage.cacheLimit = { of: 'disk', roomBytes: 0 };
   t.strictSame(rig.submit(GOOD), ['batch: 1']);
-  Object.assign(rig.machine, { [IS_DISPOSABLE]: () => true, makesRoom: () => false });
+  Object.assign(rig.machine, { [IS_DISPOSABLE]: () => 'The map is a cache', makesRoom: () => false });
   t.strictSame(rig.submit(GOOD), ['diskFull: 2']);
 });
 

@@ -9,6 +9,6 @@ t.test('random runs of cores', async (t) => {
 });
 
 t.test('random runs of whole clusters', async (t) => {
-  const happened = await runSeeds(t, 'cluster', 1, 4);
-  t.ok(happened.get('operations')! > 4 * 40, `${happened.get('operations')} operations`);
+  const happened = await runSeeds(t, 'cluster', 1, 8);
+  t.ok(happened.get('operations')! > 8 * 40, `${happened.get('operations')} operations`);
 });
