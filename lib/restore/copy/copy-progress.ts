@@ -41,6 +41,8 @@ export class CopyProgress {
   readonly #prefix: string;
   /** The counters of `guarded`, and the value that shows that they are still this command's. */
   #guards: string[] = [];
+  /** Set if the cluster was too full to store the guards. */
+  #refusal: CordwoodError | null = null;
   readonly #ticket = randomInt(1, 2 ** 47);
 
   /**
@@ -62,16 +64,33 @@ export class CopyProgress {
    * Runs `work`, which plans and copies. A plan is valid only while no other command restores the same target or one of its
    * queues, so the command that begins last takes over the guards, and earlier ones can add nothing more. Unlike a lock, a
    * guard needs no timeout after a crash.
+   *
+   * A full cluster refuses the guards. `work` then runs without them, and must call `requireGuards` before it adds anything.
    */
   async guarded<T>(items: readonly Target[], work: () => Promise<T>): Promise<T> {
-    // With three digits, the guards of any number of queues fit into one transaction.
-    const queues = items.filter(({ copy }) => copy.jobs).map(({ as, kind }) => hashOf([kind, as], 3));
-    this.#guards = [hashOf(this.#prefix), ...new Set(queues)].map((key) => `${PROGRESS_PREFIX}guard:${key}`);
-    const removals = this.#guards.map((name) => encoded(Counters.delete, { name }));
-    const claims = this.#guards.map((name) => encoded(Counters.add, { name, by: this.#ticket }));
-    await this.#commit(transaction([], [...removals, ...claims]));
+    await this.claimGuards(items).catch((error: unknown) => {
+      if (!CordwoodError.is(error) || !['DISK_FULL', 'MEMORY_FULL'].includes(error.code)) throw error;
+      this.#refusal = error;
+    });
     // A guard that is left over is harmless, because the next command takes it over.
     return work().finally(() => this.releaseGuards().catch(() => undefined));
+  }
+
+  /** Does nothing if this command has the guards already. */
+  async claimGuards(items: readonly Target[]): Promise<void> {
+    if (this.#guards.length > 0) return;
+    // With three digits, the guards of any number of queues fit into one transaction.
+    const queues = items.filter(({ copy }) => copy.jobs).map(({ as, kind }) => hashOf([kind, as], 3));
+    const guards = [hashOf(this.#prefix), ...new Set(queues)].map((key) => `${PROGRESS_PREFIX}guard:${key}`);
+    const removals = guards.map((name) => encoded(Counters.delete, { name }));
+    const claims = guards.map((name) => encoded(Counters.add, { name, by: this.#ticket }));
+    await this.#commit(transaction([], [...removals, ...claims]));
+    [this.#guards, this.#refusal] = [guards, null];
+  }
+
+  /** @throws CordwoodError `DISK_FULL` or `MEMORY_FULL` if the cluster has refused the guards */
+  requireGuards(): void {
+    if (this.#refusal !== null) throw this.#refusal;
   }
 
   async releaseGuards(): Promise<void> {
@@ -84,8 +103,8 @@ export class CopyProgress {
   }
 
   /** @throws CordwoodError `CONFLICT` if another command has taken over a guard */
-  checkGuards(): Promise<void> {
-    return this.#commit(transaction(this.#conditions(), []));
+  async checkGuards(): Promise<void> {
+    if (this.#guards.length > 0) await this.#commit(transaction(this.#conditions(), []));
   }
 
   /**

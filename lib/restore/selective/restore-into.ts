@@ -199,7 +199,10 @@ async function restorePart(
         const shown = await makePlan(done);
         await progress.checkGuards();
         if (replaces) await progress.forget();
+        else progress.requireGuards();
         if (done === null) await makeRoom(client, source, items, replaces, failed);
+        // A replacement may have freed the space for the guards. Its plan does not depend on what it has deleted.
+        await progress.claimGuards(items).catch(failed);
         if (done === null) await progress.begin(options.onlyMissing === true ? items : []).catch(failed);
         // An undo must still bring back what a deletion has taken from a counter that is kept.
         const added = items.filter(

@@ -389,6 +389,7 @@ class Undo {
   async #copy(source: CopySource, replay: DeletionReplay, records: CopyRecords): Promise<number> {
     const [client, items, { progress }] = [this.#client, this.#items, records];
     const { deletion, key } = this.#mistake;
+    progress.requireGuards();
     const done = await progress.find(this.#destination);
     if (done === null) await progress.begin();
     // Somebody else may have undone it before this command took the guard.

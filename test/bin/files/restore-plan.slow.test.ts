@@ -1,6 +1,6 @@
 // The plan that undo and restore print before they act, and the options that change it.
 import { execFile } from 'node:child_process';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import t from '../../support/tap.ts';
 import { PROGRESS_PREFIX } from '../../../lib/operations/data-copy.ts';
@@ -202,4 +202,24 @@ await t.test('a job that a rewound cluster ran before its first base is unknown'
     plan: [{ jobs: { unknownIds: [id] } }],
     restored: [{ written: 0 }],
   });
+});
+
+await t.test('a replacement makes room in a namespace that is full', async (t) => {
+  const authFile = `${url}-quota.json`;
+  const anonymous = { rights: ['read', 'write', 'admin', 'backup'] };
+  writeFileSync(authFile, JSON.stringify({ users: {}, anonymous, namespaces: { full: { maxBytes: 1e6 } } }), {
+    mode: 0o600,
+  });
+  const queue = clientOf('full').queue('pay');
+  await queue.push('good');
+  const to = node.status().commitIndex;
+  for (let i = 0; i < 40; i++) await queue.push('x'.repeat(100_000));
+  const { address } = kept(await startServer({ node, listen: { port: 0 }, auth: authFile }));
+  const limited = kept(await Client.connect({ addresses: [address], namespace: 'full' }));
+  await t.rejects(limited.queue('pay').push('more'), { code: 'MEMORY_FULL' });
+  await deletions('full');
+  // The dropped jobs are freed in the background, so the first attempt may still find the namespace full.
+  const replace = () => restore(to, 'full', '--queue', 'pay', '--replace', '--addr', address);
+  await until('the replacement', async () => (await replace()).code === 0);
+  t.match(await queue.status(), { waiting: 1 });
 });
