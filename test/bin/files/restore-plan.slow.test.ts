@@ -44,6 +44,26 @@ for (const way of ['undo', 'restore'])
       t.match(await queue.status(), status);
     });
 
+await t.test('a replacement makes room in a namespace that is full', async (t) => {
+  const authFile = `${url}-quota.json`;
+  const anonymous = { rights: ['read', 'write', 'admin', 'backup'] };
+  writeFileSync(authFile, JSON.stringify({ users: {}, anonymous, namespaces: { full: { maxBytes: 1e6 } } }), {
+    mode: 0o600,
+  });
+  const queue = clientOf('full').queue('pay');
+  await queue.push('good');
+  const to = node.status().commitIndex;
+  for (let i = 0; i < 40; i++) await queue.push('x'.repeat(100_000));
+  const { address } = kept(await startServer({ node, listen: { port: 0 }, auth: authFile }));
+  const limited = kept(await Client.connect({ addresses: [address], namespace: 'full' }));
+  await t.rejects(limited.queue('pay').push('more'), { code: 'MEMORY_FULL' });
+  await deletions('full');
+  // The dropped jobs are freed in the background, so the first attempt may still find the namespace full.
+  const replace = () => restore(to, 'full', '--queue', 'pay', '--replace', '--addr', address);
+  await until('the replacement', async () => (await replace()).code === 0);
+  t.match(await queue.status(), { waiting: 1 });
+});
+
 await t.test('a replacement and a rewind list the jobs that they repeat, also in a dry run', async (t) => {
   const queue = clientOf('again').queue('pay');
   const [done, held] = await queue.pushMany(['done', 'held', 'waiting']);
@@ -202,24 +222,4 @@ await t.test('a job that a rewound cluster ran before its first base is unknown'
     plan: [{ jobs: { unknownIds: [id] } }],
     restored: [{ written: 0 }],
   });
-});
-
-await t.test('a replacement makes room in a namespace that is full', async (t) => {
-  const authFile = `${url}-quota.json`;
-  const anonymous = { rights: ['read', 'write', 'admin', 'backup'] };
-  writeFileSync(authFile, JSON.stringify({ users: {}, anonymous, namespaces: { full: { maxBytes: 1e6 } } }), {
-    mode: 0o600,
-  });
-  const queue = clientOf('full').queue('pay');
-  await queue.push('good');
-  const to = node.status().commitIndex;
-  for (let i = 0; i < 40; i++) await queue.push('x'.repeat(100_000));
-  const { address } = kept(await startServer({ node, listen: { port: 0 }, auth: authFile }));
-  const limited = kept(await Client.connect({ addresses: [address], namespace: 'full' }));
-  await t.rejects(limited.queue('pay').push('more'), { code: 'MEMORY_FULL' });
-  await deletions('full');
-  // The dropped jobs are freed in the background, so the first attempt may still find the namespace full.
-  const replace = () => restore(to, 'full', '--queue', 'pay', '--replace', '--addr', address);
-  await until('the replacement', async () => (await replace()).code === 0);
-  t.match(await queue.status(), { waiting: 1 });
 });
