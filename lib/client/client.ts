@@ -14,16 +14,17 @@ const FENCE_RULES = {
   ifTerm: wholeNumber(1, Number.MAX_SAFE_INTEGER),
 };
 
-interface FenceOptions {
-  /**
-   * Fences all commands of the client: they are refused with `TERM_ENDED` unless its node leads in this term. So none of them
-   * is applied after a command that a later leader has accepted. `node.whileLeader` supplies the term.
-   */
-  readonly ifTerm?: number | undefined;
-}
-
 /** Options of `Client.local`. */
-export type LocalClientOptions = Omit<ClientOptions & FenceOptions, 'addresses' | 'signal'>;
+export type LocalClientOptions = Omit<
+  ClientOptions & {
+    /**
+     * Fences all commands of the client: they are refused with `TERM_ENDED` unless its node leads in this term. So none of them
+     * is applied after a command that a later leader has accepted. `node.whileLeader` supplies the term.
+     */
+    readonly ifTerm?: number | undefined;
+  },
+  'addresses' | 'signal'
+>;
 
 type Subclass<Made> = new (options: ClientOptions, openChannel: OpenChannel) => Made;
 
