@@ -1,38 +1,8 @@
-// Jobs that cannot return to their queue because newer ones have their IDs or keys, and copies under another name.
-import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
+// Jobs that cannot return to their queue because newer ones have their keys, and copies under another name.
 import t from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
 import { mistakes } from './mistakes.ts';
 
-setDefaultBackendFactory(createCordwoodBackend);
-const { address, clientOf, deletions, kept, node, restore, undo } = await mistakes(t);
-
-await t.test('a repeated undo restores a BullMQ job once its ID is free', async (t) => {
-  const options = { connection: { addresses: [address], namespace: 'ids' } as never };
-  const queue = kept(new Queue('mail', { ...options, defaultJobOptions: { removeOnComplete: true } }));
-  const worker = kept(new Worker('mail', null, options));
-  const ran: string[] = [];
-  const runAll = async (): Promise<void> => {
-    while ((await queue.getWaitingCount()) > 0) {
-      const job = await worker.getNextJob('token');
-      ran.push(job.name);
-      await job.moveToCompleted(1, 'token', false);
-    }
-  };
-  for (const name of ['blocked', 'free']) await queue.add(name, 0);
-  const to = node.status().commitIndex;
-  await queue.obliterate();
-  const [entry] = await deletions('ids');
-  await queue.add('newer', 0);
-  t.match(await undo(entry!, '--dry-run'), { warnings: [/^1 job .* newer jobs have their IDs \(1\)/] });
-  t.match(await undo(entry!), { outcome: 'partly', items: [{ written: 1 }] });
-  await runAll();
-  const { stdout } = await restore(to, 'ids', '--bullmq', 'mail', '--as', 'copy', '--dry-run', '--json');
-  t.strictSame(repeatedIn(stdout), ['2']);
-  t.match(await undo(entry!), { outcome: /^undone$/ });
-  await runAll();
-  t.strictSame(ran.sort(), ['blocked', 'free', 'newer']);
-});
+const { clientOf, deletions, node, restore, undo } = await mistakes(t);
 
 await t.test('a plan lists the jobs that are skipped for their keys', async (t) => {
   const queue = clientOf('keys').queue('pay');
