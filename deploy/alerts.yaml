@@ -1,4 +1,4 @@
-# Alerts for Prometheus: list this file under rule_files. docs/monitoring.md explains the metrics.
+# Alerts for Prometheus: list this file under rule_files. docs/metrics.md explains the metrics.
 groups:
   - name: cordwood
     rules:

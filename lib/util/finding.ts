@@ -3,7 +3,7 @@ import type { NodeId } from '../core/types.ts';
 
 /**
  * Every code that a finding can have, except those of errors that stopped the node or keep it out of the cluster. Codes
- * are stable; messages are not. docs/monitoring.md explains each of them.
+ * are stable; messages are not. docs/findings.md explains each of them.
  */
 export const FindingCodes = [
   // node

@@ -62,11 +62,11 @@ async function kill(): Promise<void> {
 t.teardown(kill);
 
 async function shell(code: string): Promise<string> {
-  const script = `cordwood() { "${process.execPath}" "${dist}/bin/cordwood.js" "$@"; }\n${code}`;
+  const script = `npx() { shift; "${process.execPath}" "${dist}/bin/cordwood.js" "$@"; }\n${code}`;
   return (await promisify(execFile)('sh', ['-ec', script], { cwd, env })).stdout;
 }
 const block = (words: string): string =>
-  blocks.find(({ code }) => code.startsWith(`cordwood ${words}`))!.code;
+  blocks.find(({ code }) => code.startsWith(`npx cordwood ${words}`))!.code;
 
 async function buy(): Promise<void> {
   const n = acknowledged.length;

@@ -36,8 +36,22 @@ t.test('links', async (t) => {
 
 t.test('the index names every page', async (t) => {
   const index = readDocument('docs/README.md');
+  // The pages about older versions are reached through the page on upgrading.
+  const upgrading = readDocument('docs/upgrading.md');
   for (const file of documents('docs').filter((name) => name !== 'docs/README.md'))
-    t.match(index, `](${file.slice('docs/'.length)})`, file);
+    t.match(file.startsWith('docs/upgrading/') ? upgrading : index, `](${file.slice('docs/'.length)})`, file);
+});
+
+t.test('examples work in a clone, unless their page says to install the command', async (t) => {
+  const bare = documents()
+    .filter((file) => !readDocument(file).includes('The examples assume that you have [installed'))
+    .flatMap((file) => fences(file))
+    .filter(({ language, code }) => language === 'sh' && /(^|[|;&(] *)cordwood /m.test(code));
+  t.strictSame(
+    bare.map(({ name }) => name),
+    [],
+    'write `npx cordwood`',
+  );
 });
 
 t.test('tarballs and images are named with this version', async (t) => {

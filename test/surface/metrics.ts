@@ -10,7 +10,7 @@ import { TestAuthority } from '../transport/support/peer-certificates.ts';
 
 /** The metrics that the manual names. */
 export function documentedMetrics(): string[] {
-  return [...new Set(readDocument('docs/monitoring.md').match(/(?<=`)cordwood_\w+(?=[`{])/g))];
+  return [...new Set(readDocument('docs/metrics.md').match(/(?<=^\| `)cordwood_\w+/gm))];
 }
 
 /** Resolves to the type of each metric, from a leader that has everything that brings metrics of its own. */

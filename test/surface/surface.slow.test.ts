@@ -14,9 +14,9 @@ const FILE = path.join(root, 'test/surface/surface.json');
 t.test('everything that was ever published is still there', async (t) => {
   const now = readSurface(await readMetrics(t), testDir(t));
   t.strictSame(
-    documentedMetrics().filter((name) => !(name in now.metrics)),
-    [],
-    'every documented metric is guarded',
+    documentedMetrics().sort(),
+    Object.keys(now.metrics).sort(),
+    'docs/metrics.md lists the metrics',
   );
   const before = JSON.parse(readFileSync(FILE, 'utf8')) as Surface;
   t.strictSame(missing(before, now), []);

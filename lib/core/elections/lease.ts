@@ -7,7 +7,7 @@
  * would break this promise in three cases in which a voter with leases keeps it:
  * - It restarts. A voter that has just started does not vote for one timeout, because it may have promised something
  *   before. It waits for its own timeout, so a node that is started with a shorter one must have been down for the old
- *   one (docs/operations.md).
+ *   one (docs/operations.md, "Leases").
  * - The leader's port refuses connections. That may be a firewall.
  * - It learns of a higher term.
  *

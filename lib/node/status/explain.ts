@@ -11,7 +11,7 @@ import { JoinAdvice } from '../options/join-advice.ts';
 import { movedAddress } from '../peers/cluster-list.ts';
 import type { DescribedNode } from './described-node.ts';
 
-/** What `node.explain` returns. docs/monitoring.md lists the findings. */
+/** What `node.explain` returns. docs/findings.md lists the findings. */
 export interface Explanation {
   readonly id: NodeId;
   /** True if no finding is a problem. */

@@ -43,7 +43,10 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
     'restore "$BACKUP" --to 8811302 --map orders --as orders-before',
   ].map(
     (command) =>
-      [`docs/backup.md: cordwood ${command}`, 'needs an app with a backup: test/docs/backup-drills'] as const,
+      [
+        `docs/backup.md: npx cordwood ${command}`,
+        'needs an app with a backup: test/docs/backup-drills',
+      ] as const,
   ),
   ['CONTRIBUTING.md: npm ci', 'this test would run itself: .ci/run'],
 ]);
