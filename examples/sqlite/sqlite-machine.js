@@ -61,10 +61,8 @@ export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {
       fs.copyFileSync(work.file, copy, fs.constants.COPYFILE_FICLONE);
       return { chunks: () => fs.createReadStream(copy), release: () => fs.rmSync(copy, { force: true }) };
     },
-    async restore(chunks) {
-      await fs.promises.writeFile(`${work.file}.new`, chunks);
-      fs.renameSync(`${work.file}.new`, work.file);
-    },
+    // The node runs no command, query or snapshot meanwhile, and stops if this fails.
+    restore: (chunks) => fs.promises.writeFile(work.file, chunks),
   };
 }
 
@@ -84,12 +82,10 @@ function transact(db, key, sql, parameters) {
   } else {
     db.exec('BEGIN');
     for (const [i, { id, columns }] of db.prepare(TABLES).all().entries())
-      for (const [event, row] of [
-        ['INSERT', columns],
-        ['UPDATE', columns],
-        ['DELETE', columns.replaceAll('new."', 'old."')],
-      ])
+      for (const event of ['INSERT', 'UPDATE', 'DELETE']) {
+        const row = event === 'DELETE' ? columns.replaceAll('new."', 'old."') : columns;
         db.exec(`CREATE TEMP TRIGGER ${event}${i} AFTER ${event} ON ${id} BEGIN SELECT note(${row}); END`);
+      }
     result.rows = run(db, sql, parameters);
   }
   db.exec('COMMIT'); // After an error, closing the connection rolls back.
