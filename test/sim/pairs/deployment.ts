@@ -59,6 +59,8 @@ export class Deployment {
   readonly codes: Map<number, () => StateMachine> = new Map();
   /** When a node last learned of another leader, or that there is none. */
   leaderChangedMs = 0;
+  /** Called in the process of each node that has started. */
+  onStart: ((node: RaftNode) => void) | undefined;
   readonly #replacements = new Replacements();
   readonly #places = new Map<SimRuntime, number>();
   readonly #operator: Endpoint;
@@ -266,6 +268,7 @@ export class Deployment {
     const runtime = SimRuntime.current!;
     this.#places.set(runtime, node.id);
     node.raft!.onLeader(() => (this.leaderChangedMs = this.simulation.nowMs));
+    this.onStart?.(node.raft!);
     void startServer({
       node: node.raft!,
       listen: { host, port },

@@ -69,6 +69,7 @@ export class PairRun implements ProgramDeps {
     this.deployment = deployment;
     this.costs = event;
     this.#workload = workload.create();
+    deployment.onStart = (node) => this.#workload.besideNode?.(node);
     const { since } = workload;
     this.awaitsUpgrade = since !== undefined && event.release !== undefined && isBefore(event.release, since);
     this.#goal = workload.steps ?? 10;

@@ -2,6 +2,7 @@ import type { ClusterEvent } from './pair-run.ts';
 import type { Program } from './program.ts';
 import type { Version } from './releases.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
+import type { RaftNode } from '../../../lib/node/node.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 
 /** What users do with a cluster, and what they may rely on. Any file `test/…/x.workload.ts` exports `workloads`. */
@@ -35,6 +36,8 @@ export interface WorkloadRun {
    * `program.progress()` whenever it has got something done, and closes what it has opened once `program.stopping` aborts.
    */
   main(program: Program): Promise<void>;
+  /** The part of an application that runs beside every node. It is called in the node's process, at each start. */
+  besideNode?(node: RaftNode): void;
   /** Runs when all replicas have ended. Compares the data with what they were told, and then deletes it. */
   verify(program: Program): Promise<void>;
 }
