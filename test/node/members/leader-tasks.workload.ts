@@ -125,7 +125,9 @@ class SchedulerRun implements WorkloadRun {
     const assign = async (): Promise<void> => {
       const attempt = ++this.#attempts;
       const sent = client.send(['assign', [run, attempt]]);
-      sent.catch(({ outcome }: CordwoodError) => outcome === 'not_applied' && this.#refused.add(attempt));
+      sent.catch((error: unknown) => {
+        if (CordwoodError.is(error) && error.outcome === 'not_applied') this.#refused.add(attempt);
+      });
       await tolerate(sent);
     };
     while (!signal.aborted && !this.#isOver)
