@@ -10,12 +10,18 @@ export interface MemberSettings {
   /** `commands`: each takes `COMMAND_MS`, and the state is one number. `maps`: each puts 1 KiB under a random key. */
   readonly kind: 'commands' | 'maps';
   readonly memoryMb: number;
+  /** Whether the node writes its log to standard error. */
+  readonly isVerbose: boolean;
 }
 
 export interface MemberCalls {
   start(settings: MemberSettings): Promise<void>;
   /** Resolves when the node has caught up. */
   ready(): Promise<{ readonly leader: number; readonly installed: number }>;
+  /** Takes a snapshot, after which the node compacts its log as `catchUpBy` says. */
+  compact(): Promise<void>;
+  /** Returns the CPU time that the process has used. */
+  cpuMs(): Promise<number>;
   write(range: { readonly from: number; readonly to: number }): Promise<void>;
   /** Returns the number of writes that the node's state contains. */
   count(): Promise<number>;
@@ -50,10 +56,16 @@ const writeOne = (n: number): Promise<unknown> =>
   isMaps ? client.map('m').put(`k${Math.imul(n, 0x9e3779b1) >>> 0}`, VALUE) : client.send(['work']);
 
 const calls: MemberCalls = {
-  async start({ kind, memoryMb, ...settings }) {
+  async start({ kind, memoryMb, isVerbose, ...settings }) {
     isMaps = kind === 'maps';
+    const startedMs = performance.now();
+    const print = (fields: object, message: string): void => {
+      const ms = Math.round(performance.now() - startedMs);
+      process.stderr.write(`${ms} ms: ${message} ${JSON.stringify(fields)}\n`);
+    };
     node = await RaftNode.start({
       ...settings,
+      logger: isVerbose ? { debug() {}, info: print, warn: print, error: print } : undefined,
       ...(isMaps ? { maxMemoryBytes: memoryMb * 2 ** 20 } : { machine: tally }),
     });
     client = Client.local(node, PATIENT);
@@ -61,6 +73,13 @@ const calls: MemberCalls = {
   async ready() {
     await node.ready(PATIENT);
     return { leader: node.leader?.id ?? 0, installed };
+  },
+  async compact() {
+    await node.takeSnapshot(PATIENT);
+  },
+  cpuMs() {
+    const { user, system } = process.cpuUsage();
+    return Promise.resolve((user + system) / 1000);
   },
   async write({ from, to }) {
     let next = from;
