@@ -32,10 +32,10 @@ export class Histogram {
     return sum;
   }
 
-  record(ms: number): void {
+  record(ms: number, count = 1): void {
     const units = Math.min(MAX_UNITS, ms * UNITS_PER_MS) | 0;
     const at = classOf(units);
-    this.counts[at] = this.counts[at]! + 1;
+    this.counts[at] = this.counts[at]! + count;
     if (ms > this.maxMs) this.maxMs = ms;
   }
 

@@ -14,6 +14,8 @@ export interface LoadTarget {
 
 /** Prevents a busy loop if operations fail immediately. */
 const RETRY_DELAY_MS = 10;
+/** The waiting times of missed operations, which may be billions, are recorded in this many groups. */
+const MISSED_GROUPS = 10_000;
 const USES_PER_CLOCK_READING = 256;
 
 /**
@@ -24,16 +26,20 @@ const USES_PER_CLOCK_READING = 256;
  * therefore shows in every operation that it delays, which avoids coordinated omission.
  */
 export class LoadGenerator {
-  /** `operations` and `latencies` change only while this is true. */
+  /** `operations`, `latencies` and `failed` change only while this is true. */
   isMeasuring = false;
   /** The first response after this time stops the load, even if a saturated event loop delays the caller's timer. */
   deadlineMs: number = Infinity;
   operations = 0;
   readonly latencies: Histogram = new Histogram();
+  /** Operations that ended with an error. */
+  failed = 0;
   /** Operations that were due, but still waiting for a free slot, when the load stopped. */
   missed = 0;
   /** The longest time in which operations were attempted and none succeeded. Includes the warm-up. */
   longestGapMs = 0;
+  /** The time from the intended send time to the error. */
+  readonly #failedLatencies = new Histogram();
   readonly #target: LoadTarget;
   readonly #slots: number;
   /** The time between two intended send times, or 0 in a closed loop. */
@@ -91,6 +97,27 @@ export class LoadGenerator {
     this.latencies.record(this.#now() - startMs);
   }
 
+  /**
+   * Returns the latencies to report. With a rate, they cover every operation that was due: a failed one counts until its
+   * error, and a missed one until the load stopped. Otherwise an outage that lasts until the end would leave no trace.
+   */
+  reportedLatencies(): Histogram {
+    if (this.#intervalMs === 0) return this.latencies;
+    const all = new Histogram();
+    all.merge(this.latencies);
+    all.merge(this.#failedLatencies);
+    const groupSize = Math.ceil(this.missed / MISSED_GROUPS);
+    for (let left = this.isMeasuring ? this.missed : 0; left > 0; left -= groupSize)
+      all.record(left * this.#intervalMs, Math.min(left, groupSize));
+    return all;
+  }
+
+  #recordFailure(startMs: number): void {
+    if (!this.isMeasuring) return;
+    this.failed++;
+    this.#failedLatencies.record(this.#now() - startMs);
+  }
+
   #nextDueMs(): number {
     return this.#intervalMs === 0 ? this.#now() : this.#startMs + this.#sent * this.#intervalMs;
   }
@@ -122,6 +149,7 @@ export class LoadGenerator {
           response = await this.#target.send(slot, startMs);
         } catch (error) {
           if (!CordwoodError.is(error)) throw error;
+          this.#recordFailure(startMs);
           this.#target.onFailure(slot, error);
           await sleep(RETRY_DELAY_MS);
           continue;

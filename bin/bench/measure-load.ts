@@ -83,7 +83,8 @@ export async function measureLoad(
     generator.deadlineMs = startMs + plan.durationMs;
     let previous = { elapsedMs: 0, operations: 0 };
     const report = (): void => {
-      const { operations, latencies } = generator;
+      const { operations } = generator;
+      const latencies = generator.reportedLatencies();
       const elapsedMs = performance.now() - startMs;
       const operationsPerSecond =
         (1000 * (operations - previous.operations)) / (elapsedMs - previous.elapsedMs);

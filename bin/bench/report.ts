@@ -19,9 +19,11 @@ export interface LoadSummary {
   readonly drift: number | null;
   /** Operations that were due at the fixed rate, but had not been sent by the end. */
   readonly unsent: number;
-  /** Null if no operation was measured. */
+  /** Operations that ended with an error after the warm-up. */
+  readonly failed: number;
+  /** Null if no operation succeeded. At a fixed rate, it includes the failed and the unsent operations. */
   readonly latencyMs: Readonly<Record<'p50' | 'p90' | 'p99' | 'p999' | 'max', number>> | null;
-  /** The counts are not cumulative, and add up to `operations`. */
+  /** The successful operations. The counts are not cumulative, and add up to `operations`. */
   readonly histogram: readonly { readonly upToMs: number; readonly count: number }[];
   readonly errors: ErrorCounts;
   readonly longestGapMs: number;
@@ -39,6 +41,8 @@ export interface BenchReport extends BenchPlan, LoadSummary {
 const BAR_WIDTH = 40;
 /** A larger change of the throughput during the run is reported. */
 const MAX_DRIFT = 0.15;
+/** A shorter gap is not called an outage. */
+const MIN_OUTAGE_MS = 1000;
 /** Bucket limits from 0.1 ms to 500 s, which is above the range of `Histogram`. */
 const BUCKETS_MS = [0.1, 1, 10, 100, 1e3, 1e4, 1e5].flatMap((decade) => [decade, 2 * decade, 5 * decade]);
 
@@ -48,7 +52,8 @@ const grouped = (value: number): string =>
 const milliseconds = (ms: number): string => `${ms < 10 ? ms.toFixed(2) : grouped(ms)} ms`;
 
 export function summarize({ generator, elapsedMs, drift, errors }: Measurement): LoadSummary {
-  const { operations, latencies } = generator;
+  const { operations, failed } = generator;
+  const latencies = generator.reportedLatencies();
   const at = (share: number): number => rounded(latencies.percentile(share));
   return {
     elapsedMs: rounded(elapsedMs),
@@ -56,11 +61,12 @@ export function summarize({ generator, elapsedMs, drift, errors }: Measurement):
     operationsPerSecond: operations === 0 ? 0 : rounded((1000 * operations) / elapsedMs),
     drift: drift === null ? null : rounded(drift),
     unsent: generator.missed,
+    failed,
     latencyMs:
       operations === 0
         ? null
         : { p50: at(0.5), p90: at(0.9), p99: at(0.99), p999: at(0.999), max: rounded(latencies.maxMs) },
-    histogram: bucketsOf(latencies),
+    histogram: bucketsOf(generator.latencies),
     errors,
     longestGapMs: rounded(generator.longestGapMs),
   };
@@ -91,7 +97,7 @@ export function formatProgress(
 }
 
 export function formatReport(report: BenchReport): string {
-  const { errors, rate, unsent } = report;
+  const { errors, failed, operations, rate, unsent } = report;
   const lines: string[] = [];
   const add = (label: string, text: string): void => void lines.push(`${label.padEnd(14)}${text}`);
   add(
@@ -106,11 +112,19 @@ export function formatReport(report: BenchReport): string {
     add('Not steady', formatDrift(report.drift));
   if (rate !== null)
     add('Target rate', `${grouped(rate)} operations/s; latency counts from the intended send time`);
-  if (unsent > 0) add('Not sent', `${grouped(unsent)} operations; lower --rate or raise --concurrency`);
+  const isIncomplete = rate !== null && failed + unsent > 0;
+  if (isIncomplete)
+    add(
+      'Scheduled',
+      `${grouped(operations + failed + unsent)} operations: ${grouped(operations)} succeeded, ${grouped(failed)} failed, ${grouped(unsent)} not sent`,
+    );
+  if (rate !== null && unsent > 0) add('Not sent', `${grouped(unsent)} operations${whyUnsent(report, rate)}`);
   const percentiles = Object.entries(report.latencyMs ?? {}).map(
     ([name, ms]) => `${name.replace('999', '99.9')} ${milliseconds(ms)}`,
   );
   add('Latency', percentiles.join(', ') || 'no operation was measured');
+  if (isIncomplete && percentiles.length > 0)
+    add('', 'includes failed operations until their error, and unsent ones until the end');
   const codes = Object.entries(errors.byCode).map(([code, count]) => `${grouped(count)} ${code}`);
   add(
     'Errors',
@@ -125,6 +139,14 @@ export function formatReport(report: BenchReport): string {
   add('Verification', formatVerification(report.verification));
   add('Cleanup', report.cleanedUp ? `removed ${report.name}` : `FAILED: ${report.name} may still exist`);
   return [...lines, ...formatHistogram(report)].join('\n');
+}
+
+/** A lower rate helps only if the cluster was responding, but too slowly. */
+function whyUnsent({ failed, longestGapMs, unsent }: LoadSummary, rate: number): string {
+  const backlogMs = (1000 * unsent) / rate;
+  return longestGapMs >= MIN_OUTAGE_MS && (failed > 0 || longestGapMs >= backlogMs / 2)
+    ? `, after an outage: no operation succeeded for ${grouped(longestGapMs / 1000)} s`
+    : '; lower --rate or raise --concurrency';
 }
 
 function formatDrift(drift: number): string {
@@ -149,7 +171,7 @@ function formatVerification({
   return `passed: ${grouped(verified)} writes verified, ${rest}`;
 }
 
-function formatHistogram({ histogram, operations }: LoadSummary): string[] {
+function formatHistogram({ failed, histogram, operations, unsent }: LoadSummary): string[] {
   if (operations === 0) return [];
   const largest = Math.max(...histogram.map(({ count }) => count));
   let total = 0;
@@ -159,5 +181,6 @@ function formatHistogram({ histogram, operations }: LoadSummary): string[] {
     const bar = '#'.repeat(Math.ceil((BAR_WIDTH * count) / largest));
     return `${`<= ${grouped(upToMs)} ms`.padStart(13)}${grouped(count).padStart(13)}${share.padStart(12)}  ${bar}`.trimEnd();
   });
-  return ['', 'Latency histogram', '      latency   operations  cumulative', ...rows];
+  const title = `Latency histogram${failed + unsent > 0 ? ' of the successful operations' : ''}`;
+  return ['', title, '      latency   operations  cumulative', ...rows];
 }
