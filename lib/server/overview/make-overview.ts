@@ -6,6 +6,7 @@ import type { ServiceStatus } from '../../node/services/node-service.ts';
 import type { MembersView, MemberView, NodeStatus } from '../../node/status/status.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';
 import { adviceFor, type LocalFaults } from '../../node/status/finding-advice.ts';
+import { namedNodes } from '../../util/text.ts';
 import type {
   Overview,
   OverviewClients,
@@ -135,11 +136,13 @@ function sentenceFor(
   canWrite: boolean,
   worst: OverviewFinding | undefined,
 ): string {
+  const cutOff = canRead || worst?.node !== own.id ? null : cutOffSentence(own, worst.code);
+  if (cutOff !== null) return cutOff;
   const works = canWrite
     ? 'Reads and writes work'
     : canRead
       ? 'Reads work, but writes do not'
-      : 'Neither reads nor writes work';
+      : 'Neither reads nor writes work on this node';
   if (worst === undefined) {
     const all = members.length === 1 ? '' : `, and all ${members.length} nodes are healthy`;
     return leader === 0 ? `${works}.` : `${works}: node ${leader} leads${all}.`;
@@ -148,6 +151,20 @@ function sentenceFor(
   // Screen readers read the sentence out whenever it changes, and a backlog changes every second.
   const message = worst.message.replace(/: \d+ jobs? waiting, the oldest for \d+ \w+/, '');
   return `${works}${canWrite ? ', but ' : ': '}${whose}${message}.`;
+}
+
+/** A node cannot tell whether the nodes that it does not reach are down or are serving, so it speaks only for itself. */
+function cutOffSentence({ id, findings }: NodeSummary, code: string): string | null {
+  const data = findings.find((finding) => finding.code === code)?.data;
+  const from = (whom: string): string =>
+    `This node (node ${id}) is cut off from ${whom}, so it cannot serve reads or writes.`;
+  const mayServe = ' The rest of the cluster may still be serving.';
+  if (data === undefined) return null;
+  if (code === 'LEADER_UNREACHABLE')
+    return from(`the last leader, node ${data['leader'] as NodeId}`) + mayServe;
+  if (code !== 'QUORUM_UNREACHABLE') return null;
+  const { missing, needed } = data as { missing: readonly NodeId[]; needed: number };
+  return from(namedNodes(missing)) + (missing.length >= needed ? mayServe : '');
 }
 
 function overviewNode(member: KnownMember, leader: NodeId, telemetry: Telemetry): OverviewNode {

@@ -66,7 +66,12 @@ t.test('the overview is right when one node after the other is lost', async (t) 
   const one = await untilOverview(server, 'the loss of the majority', ({ findings }) =>
     findings.some(({ code }) => code === 'QUORUM_UNREACHABLE'),
   );
-  t.match(one.health, { level: 'problem', canWrite: false, sentence: /^Neither reads nor writes work: / });
+  t.match(one.health, { level: 'problem', canWrite: false });
+  t.equal(
+    one.health.sentence,
+    `This node (node ${asked.id}) is cut off from nodes ${[1, 2, 3].filter((id) => id !== asked.id).join(' and ')}, ` +
+      'so it cannot serve reads or writes. The rest of the cluster may still be serving.',
+  );
   t.equal(one.findings[0]!.level, 'problem', 'the worst comes first');
   t.match(one.mayFail, { voters: 0, text: '1 more must come back' });
   const history = JSON.parse((await ask(server.port, '/v1/overview/history')).text) as OverviewHistory;

@@ -26,7 +26,7 @@ export function symbolOf(level) {
 export function verdictView({ health: { level, sentence, canWrite, canRead, since }, time }) {
   const facts = [
     canWrite ? 'Writes available' : 'Writes unavailable',
-    canRead ? 'reads available' : 'reads unavailable',
+    canRead ? 'reads available' : 'reads unavailable on this node',
     since !== null && `since ${moment(since, time)}`,
   ];
   return [
