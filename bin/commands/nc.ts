@@ -66,12 +66,13 @@ send and ask pass a command or a query to a custom state machine. help COMMAND
 describes one command.
 Lists, and values that are not one line of text, are printed as JSON.
 A command that fails prints ERR CODE message; a value that begins like that is
-printed as a JSON string. Empty lines are skipped.
+printed as a JSON string. Empty lines and lines that begin with # are skipped.
 For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with --json.
 
   seq 100000 | sed 's/^/push 1 /' | cordwood nc | tail -1
 
-In a terminal, Tab completes commands and options, and Ctrl-C cancels a wait.
+In a terminal, Tab completes commands and options, Ctrl-R searches the history,
+and Ctrl-C cancels a wait. status prints JSON only in a pipe or with --json.
 Lines are saved in ~/.cordwood_history, or in $CORDWOOD_HISTORY (empty: nowhere).
 A line is not saved if it begins with a space or appears to contain a secret.
 

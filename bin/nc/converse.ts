@@ -7,6 +7,7 @@ import { GRACE_MS } from '../../lib/command-line/with-client.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { inUtf8 } from '../../lib/command-line/input.ts';
 import { History, MAX_HISTORY_LINES } from './history.ts';
+import { HistorySearch } from './history-search.ts';
 import { complete } from './line-help.ts';
 import { type LineOptions, LineRunner } from './line-runner.ts';
 
@@ -81,15 +82,18 @@ async function* typedLines(
   onInterrupt: () => void,
 ): AsyncGenerator<Buffer[], void, undefined> {
   const history = new History();
+  const saved = history.load();
   const editor = createInterface({
     input,
     output,
     prompt: 'cordwood> ',
     terminal: true,
-    history: history.load(),
+    history: saved,
     historySize: MAX_HISTORY_LINES,
     completer: (line: string) => complete(line, isShellStyle),
   });
+  // The editor cannot redraw a line on a dumb terminal.
+  if (process.env['TERM'] !== 'dumb') HistorySearch.attach(editor, input, saved);
   let isCancelling = false;
   let isOpen = true;
   const prompt = (): void => {
@@ -110,7 +114,8 @@ async function* typedLines(
   editor.prompt();
   try {
     for await (const line of editor) {
-      if (line.trim() === '') prompt();
+      // Empty lines and comments have no reply.
+      if (/^\s*(#|$)/.test(line)) prompt();
       history.add(line);
       yield [Buffer.from(line)];
     }

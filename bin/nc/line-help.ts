@@ -45,7 +45,7 @@ export function helpOn(topic: string, isInteractive: boolean): string {
     rows.push(
       '',
       `More commands: help ${GROUPS.join(' | ')}`,
-      'Tab completes commands and options. Ctrl-C cancels a wait.',
+      'Tab completes commands and options. Ctrl-R searches the history. Ctrl-C cancels a wait.',
     );
   return rows.join('\n');
 }

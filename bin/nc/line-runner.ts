@@ -17,6 +17,7 @@ import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts'
 import { TO_UTF8 } from '../../lib/command-line/input.ts';
 import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
 import { ALL_LINES, helpOn } from './line-help.ts';
+import { statusText } from './status-text.ts';
 
 export interface LineOptions {
   readonly timeout: number;
@@ -244,6 +245,7 @@ export class LineRunner {
     if (word === '') return null;
     if (line.includes(0x0d) && LOST_LINE.test(line.toString('latin1')))
       throw malformed("the lines end with carriage returns only: convert them, with tr '\\r' '\\n'");
+    if (word.startsWith('#')) return null;
     if (word === 'send' || word === 'ask') return this.#machineLine(word, rest);
     const request = shell ? VOCABULARY.parseShellLine(line) : VOCABULARY.parseLine(line);
     if (request !== undefined) {
@@ -261,18 +263,18 @@ export class LineRunner {
         run: async (signal) => replyOf(request, await runWhole(client, request, { timeoutMs, signal }), json),
       };
     }
-    if (word === 'status')
-      return {
-        right: 'read',
-        run: async () => ({ text: JSON.stringify(await client.status({ timeoutMs })) }),
-      };
+    const isForPerson = this.#cancel !== null && !json;
+    if (word === 'status') {
+      const format = isForPerson ? statusText : JSON.stringify;
+      return { right: 'read', run: async () => ({ text: format(await client.status({ timeoutMs })) }) };
+    }
     if (word === 'help') {
       const topic = rest.toString('utf8', 0, 100).trim().toLowerCase().replace(/ +/g, ' ');
-      const help = helpOn(topic, this.#cancel !== null && !json);
+      const help = helpOn(topic, isForPerson);
       return { run: async () => ({ text: json ? JSON.stringify({ help }) : help }) };
     }
     if (word !== 'quit' && word !== 'exit')
-      throw malformed(`unknown command ${JSON.stringify(word)}; try help`);
+      throw malformed(`unknown command ${JSON.stringify(shownWord(word, line))}; try help`);
     this.#isStopped = true;
     return null;
   }
@@ -315,6 +317,12 @@ export class LineRunner {
     if (this.#options.json === true) return { text: JSON.stringify({ error: { code, message, outcome } }) };
     return { text: `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}` };
   }
+}
+
+/** `firstWordOf` decodes single bytes, which is sufficient to find a command but garbles other words than ASCII. */
+function shownWord(word: string, line: Buffer): string {
+  if (!/[^\0-\x7f]/.test(word)) return word;
+  return /[^ \t]{1,40}/u.exec(line.toString('utf8', 0, 4096))?.[0] ?? word;
 }
 
 /** Names a character that looks like a space or like nothing, as text from a web page or a chat often has. */

@@ -9,7 +9,7 @@ import { Client, defineMachine } from '../../lib/index.ts';
 import { shellWords } from '../../lib/operations/shell-words.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
-import t from '../support/tap.ts';
+import t, { type Test } from '../support/tap.ts';
 import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
 import { run } from './support/run-command.ts';
@@ -48,6 +48,69 @@ t.test('Ctrl-C cancels a wait, and the next session has the history without secr
   second.input.write('\x1b[A\rexit\r');
   t.equal(await second.ended, 0);
   await second.shows(/oak\n/);
+});
+
+/** Starts an interactive session without a history file. */
+function session(t: Test, json = false) {
+  const { env } = process;
+  t.intercept(process, 'env', { value: { ...env, TERM: 'xterm', CORDWOOD_HISTORY: '' } });
+  const [input, output] = [new PassThrough(), new PassThrough()];
+  let shown = '';
+  output.setEncoding('utf8').on('data', (chunk: string) => (shown += chunk));
+  const own = Client.local(node);
+  const ended = converse(own, input, output, { timeout: 60_000, window: 16, json }, true);
+  t.teardown(async () => {
+    input.end();
+    await ended;
+    await own.close();
+  });
+  /** Types keys, and waits until the output that follows them matches. */
+  return async (keys: string, expected: RegExp): Promise<void> => {
+    shown = '';
+    input.write(keys);
+    await until(
+      () => `${expected} in ${JSON.stringify(shown)}`,
+      () => expected.test(shown),
+    );
+  };
+}
+
+t.test('Ctrl-R searches the history', async (t) => {
+  const type = session(t);
+  await type('push found 薪 1\rpush found oak\rpush found 薪 2\r', /^3$/m);
+  await type('\x12薪', /\(reverse-i-search\)'薪': \S*push found 薪 2$/);
+  await type('\x12', /push found 薪 1$/);
+  await type('\x12', /\(failed reverse-i-search\)'薪': \S*push found 薪 1$/);
+  await type('\r', /^4$/m);
+  // Backspace corrects the query, and an arrow key ends the search so that the line can be edited.
+  await type('\x12oax\x7f\x1b[Dr\r', /^5$/m);
+  await type('push found \x12oa\x03ash\r', /^6$/m);
+  t.strictSame(await client.stack('found').popMany(3), ['ash', 'oark', '薪 1']);
+});
+
+t.test('status is formatted for a person, and is JSON for a program', async (t) => {
+  await session(t)('status\r', /^Role +leader in term \d+\nLeader +this node\nLog +last index \d+/m);
+  await session(t, true)('status\r', /^\{"id":1,.*\}$/m);
+  t.match(JSON.parse((await run(['nc', server.address], { input: 'status\n' })).stdout), { role: 'leader' });
+});
+
+t.test('comment lines have no reply', async (t) => {
+  const input = '# fill the stack\n \t#indented\npush notes # a value\npop notes\n';
+  for (const flags of [[], ['--shell']]) {
+    const lines = flags.length === 0 ? input : input.replace('# a value', "'# a value'");
+    const { code, stdout, stderr } = await run(['nc', server.address, ...flags], { input: lines });
+    t.strictSame([code, stdout, stderr], [0, '1\n# a value\n', '']);
+  }
+  const lost = await run(['nc', server.address], { input: '# old line ends\rpush notes 1\r' });
+  t.match(lost.stdout, /^ERR MALFORMED the lines end with carriage returns/);
+  await session(t)('# a note\r', /\n.*cordwood> /);
+});
+
+t.test('words beyond ASCII are echoed as they were typed', async (t) => {
+  const { stdout } = await run(['nc', server.address], {
+    input: `Größe a\n プッシュ\n${'薪'.repeat(41)}\npop a --待つ\n`,
+  });
+  t.match(stdout.split('\n'), ['"Größe"', '"プッシュ"', `"${'薪'.repeat(40)}"`, '--待つ', '']);
 });
 
 t.test('completion and help', async (t) => {
