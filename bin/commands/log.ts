@@ -2,17 +2,19 @@ import { type Command, Option } from 'commander';
 import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { integer } from '../../lib/command-line/numbers.ts';
 import { oneLine } from '../../lib/util/text.ts';
-import { DEFAULT_LOG_ENTRIES, MAX_LOG_ENTRIES } from '../../protocol/client/log-report.ts';
+import { DEFAULT_LOG_ENTRIES, type LogReport, MAX_LOG_ENTRIES } from '../../protocol/client/log-report.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { ClusterLogs, VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
 import { LogChanges, type SkippedEntries } from '../log/log-changes.ts';
-import { logsIn, logTable, styleOfStdout } from '../log/log-table.ts';
+import { logTable } from '../log/log-table.ts';
+import { eventLine, type LogStyle, logsIn, nodeLine, styleOfStdout, timelineOf } from '../log/log-text.ts';
 import { printRepeatedly } from '../log/print-repeatedly.ts';
 
 const SHOWN_EVENTS = 20;
 
 interface LogOptions extends ClusterOptions {
   readonly follow?: boolean;
+  readonly commands?: boolean;
   readonly limit: number;
   readonly from?: number;
 }
@@ -37,6 +39,11 @@ export function register(program: Command): void {
       new Option('--from <index>', 'show the entries starting at this index')
         .argParser(integer('--from', 1, 10 ** 15 - 1))
         .conflicts('follow'),
+    )
+    .addOption(
+      new Option('--commands', 'list the first 8 commands of each batch, and do not shorten lines').conflicts(
+        'json',
+      ),
     );
   clusterOptions(log, VIEW_TIMEOUT_MS).action(showLog);
 }
@@ -54,12 +61,10 @@ async function showLog(options: LogOptions): Promise<void> {
     );
   // A node that has compacted its log starts later, and its entries must not displace the requested ones.
   const entries = from === undefined ? limit : Infinity;
-  const style = styleOfStdout();
+  const style = { ...styleOfStdout(), listsCommands: options.commands };
   const asJson = (skipped: readonly SkippedEntries[] = []): string =>
     oneLine(JSON.stringify({ nodes: logs.reports, ...(follow && { skipped }) }));
-  process.stdout.write(
-    `${json ? asJson() : logTable(logs.reports, { entries, events: SHOWN_EVENTS }, style)}\n`,
-  );
+  process.stdout.write(`${json ? asJson() : logView(logs.reports, entries, style)}\n`);
   if (!follow) return;
   const changes = new LogChanges(logs.reports, style);
   await printRepeatedly(() => {
@@ -69,4 +74,12 @@ async function showLog(options: LogOptions): Promise<void> {
     void logs.refresh();
     return text;
   });
+}
+
+function logView(reports: readonly LogReport[], entries: number, style: LogStyle): string {
+  const { head, rows, legend } = logTable(reports, entries, style);
+  const events = timelineOf(reports)
+    .slice(-SHOWN_EVENTS)
+    .map((event) => eventLine(event, { ...style, columns: Infinity }));
+  return [...reports.map(nodeLine), '', head, ...rows, ...legend, '', ...events].join('\n');
 }

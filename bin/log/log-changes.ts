@@ -1,6 +1,18 @@
 import { namedNodes, oneLine } from '../../lib/util/text.ts';
-import type { LogReport, NodeLog, RaftEvent } from '../../protocol/client/log-report.ts';
-import { entryLines, eventLine, inTermColour, logsIn, nodeFacts, type TableStyle } from './log-table.ts';
+import type { LogReport, NodeLog, RaftEvent, ReportedEntry } from '../../protocol/client/log-report.ts';
+import { clipToWidth } from './display-width.ts';
+import {
+  entryLines,
+  entrySummary,
+  eventLine,
+  inTermColour,
+  type LogStyle,
+  logsIn,
+  nodeLine,
+} from './log-text.ts';
+
+/** In a narrow terminal, a line wraps rather than lose the whole description of its entry. */
+const MIN_SUMMARY_COLUMNS = 30;
 
 /** An inclusive range of one node's log that was missed between two reports. */
 export interface SkippedEntries {
@@ -11,20 +23,23 @@ export interface SkippedEntries {
 
 /** Turns successive reports into the lines of `cordwood log --follow`. */
 export class LogChanges {
-  readonly #style: TableStyle;
+  readonly #columns: number;
+  /** Clips nothing: only the summary of an entry is shortened. */
+  readonly #style: LogStyle;
   /** The last log of each node is retained while the node is unavailable, so that nothing is repeated on its return. */
   readonly #logs = new Map<number, NodeLog>();
   #nodeLines: readonly string[] = [];
 
-  constructor(printed: readonly LogReport[], style: TableStyle) {
-    this.#style = style;
+  constructor(printed: readonly LogReport[], style: LogStyle) {
+    this.#columns = style.columns;
+    this.#style = { ...style, columns: Infinity };
     this.next(printed);
   }
 
   /** Returns an escaped line for each change since the previous call. */
   next(reports: readonly LogReport[]): string[] {
     const logs = logsIn(reports);
-    const nodeLines = reports.map((report) => oneLine(`node ${report.id}: ${nodeFacts(report).join(', ')}`));
+    const nodeLines = reports.map(nodeLine);
     const events = logs.flatMap((log) => this.#newEvents(log)).sort((a, b) => a.time - b.time);
     const lines = [
       ...events.map((event) => eventLine(event, this.#style)),
@@ -62,7 +77,7 @@ export class LogChanges {
 
   /** Nodes on which the same entry has reached the same state share a line. */
   #changedEntries(logs: readonly NodeLog[]): string[] {
-    const changes = new Map<string, { index: number; term: number; ids: number[] }>();
+    const changes = new Map<string, { entry: ReportedEntry; ids: number[] }>();
     for (const { id, entries } of logs) {
       const known = new Map(this.#logs.get(id)?.entries.map((entry) => [entry.index, entry]));
       for (const entry of entries) {
@@ -70,12 +85,22 @@ export class LogChanges {
         const old = known.get(index);
         if (old?.term === term && old.state === state && (old.kind !== 'unread' || entry.kind === 'unread'))
           continue;
-        const text = `${index} t${term} ${entryLines(entry).join('; ')}  ${state}`;
-        changes.set(text, { index, term, ids: [...(changes.get(text)?.ids ?? []), id] });
+        const key = `${index} ${term} ${state} ${entry.kind}`;
+        changes.set(key, { entry, ids: [...(changes.get(key)?.ids ?? []), id] });
       }
     }
-    return [...changes]
-      .sort(([, a], [, b]) => a.index - b.index)
-      .map(([text, { term, ids }]) => inTermColour(`${text} on ${namedNodes(ids)}`, term, this.#style));
+    return [...changes.values()]
+      .sort((a, b) => a.entry.index - b.entry.index)
+      .map(({ entry, ids }) => this.#entryLine(entry, ids));
+  }
+
+  #entryLine(entry: ReportedEntry, ids: readonly number[]): string {
+    const before = `${entry.index} t${entry.term} `;
+    const after = `  ${entry.state} on ${namedNodes(ids)}`;
+    const columns = Math.max(MIN_SUMMARY_COLUMNS, this.#columns - before.length - after.length);
+    const content = this.#style.listsCommands
+      ? entryLines(entry).join('; ')
+      : clipToWidth(oneLine(entrySummary(entry)), columns);
+    return inTermColour(`${before}${content}${after}`, entry.term, this.#style);
   }
 }

@@ -1,12 +1,5 @@
-import Table from 'cli-table3';
-import { oneLine } from '../../lib/util/text.ts';
-import type {
-  EntryState,
-  LogReport,
-  NodeLog,
-  RaftEvent,
-  ReportedEntry,
-} from '../../protocol/client/log-report.ts';
+import type { EntryState, LogReport, NodeLog, ReportedEntry } from '../../protocol/client/log-report.ts';
+import { entryLines, entrySummary, inTermColour, type LogStyle, logsIn } from './log-text.ts';
 
 const STATE_MARKS: Readonly<Record<EntryState, string>> = {
   writing: 'W',
@@ -14,91 +7,65 @@ const STATE_MARKS: Readonly<Record<EntryState, string>> = {
   committed: 'C',
   applied: 'A',
 };
-const LEGEND = 't2: term 2   W: being written   S: stored   C: committed   A: applied';
-/** ANSI colours in the order of the Raft page: blue, yellow, green, magenta, cyan, red. */
-const TERM_COLOURS = [34, 33, 32, 35, 36, 31];
+const LEGEND = '2A: term 2, applied   C: committed   S: stored   W: being written';
+const [ABSENT, COMPACTED, UNKNOWN, CONFLICT] = ['-', '*', '?', '!'];
+/** These symbols are explained only if the table contains them. */
+const SYMBOLS = new Map([
+  [CONFLICT, 'the logs disagree'],
+  [ABSENT, 'not in this log'],
+  [COMPACTED, 'in a snapshot'],
+  [UNKNOWN, 'unknown'],
+]);
 /** The last entries of a node that is far behind are shown in addition to the newest entries of the cluster. */
 const MIN_ENTRIES_PER_NODE = 3;
-const MIN_COLUMN_WIDTH = 10;
-const MAX_COLUMN_WIDTH = 42;
-/** Only commands may widen a column beyond this. */
-const MAX_NOTE_WIDTH = 24;
 
-export interface TableStyle {
-  /** The width of the terminal; Infinity for a pipe. */
-  readonly columns: number;
-  readonly hasColours: boolean;
+/** The lines of the table. All text from the nodes is escaped. */
+export interface LogTable {
+  readonly head: string;
+  readonly rows: readonly string[];
+  readonly legend: readonly string[];
 }
 
-export function styleOfStdout(): TableStyle {
-  const { stdout } = process;
-  return { columns: stdout.columns || Infinity, hasColours: stdout.isTTY && stdout.hasColors() };
+/** One entry, which its index and term identify. */
+interface Row {
+  readonly entry: ReportedEntry;
+  /** Whether some node has an entry of another term at this index. */
+  readonly isConflict: boolean;
+  /** One for each node. */
+  readonly marks: readonly string[];
 }
 
-/** Escapes text for a terminal, and gives it the colour of a term. */
-export function inTermColour(text: string, term: number, { hasColours }: TableStyle): string {
-  const colour = TERM_COLOURS.at((term - 1) % TERM_COLOURS.length)!;
-  return hasColours ? `\x1b[${colour}m${oneLine(text)}\x1b[39m` : oneLine(text);
-}
+/** Formats the last `limit` indexes of the logs: one row for each entry, with a mark for each node. */
+export function logTable(reports: readonly LogReport[], limit: number, style: LogStyle): LogTable {
+  const rows = shownIndexes(logsIn(reports), limit).flatMap((index) => rowsAt(index, reports));
+  const names = reports.map(({ id }) => `n${id}`);
+  const indexWidth = Math.max('index'.length, String(rows.at(-1)?.entry.index ?? 0).length);
+  const widths = names.map((name, i) =>
+    rows.reduce((width, { marks }) => Math.max(width, marks[i]!.length), name.length),
+  );
+  const prefixOf = (index: string, flag: string, marks: readonly string[]): string =>
+    `${index.padStart(indexWidth)}${flag} ${marks.map((mark, i) => mark.padStart(widths[i]!)).join(' ')}  `;
+  const head = prefixOf('index', ' ', names);
+  const columns = style.listsCommands ? Infinity : style.columns;
 
-export function logsIn(reports: readonly LogReport[]): NodeLog[] {
-  return reports.filter((report) => report.state === 'up');
-}
-
-/** Returns a node's role, term and vote, or the reason why they are unknown. */
-export function nodeFacts(report: LogReport): string[] {
-  if (report.state !== 'up') return [report.problem];
-  const { role, term, vote } = report;
-  return [
-    role === 'preCandidate' ? 'pre-candidate' : role,
-    `term ${term}`,
-    vote === null ? 'no vote' : `voted for ${vote}`,
-  ];
-}
-
-export function entryLines({ lines, more }: ReportedEntry): readonly string[] {
-  return more === 0 ? lines : [...lines, `+${more} more`];
-}
-
-/** Returns the events of all nodes, oldest first. */
-function timelineOf(reports: readonly LogReport[]): RaftEvent[] {
-  return logsIn(reports)
-    .flatMap(({ events }) => events)
-    .sort((a, b) => a.time - b.time);
-}
-
-export function eventLine({ time, term, text }: RaftEvent, style: TableStyle): string {
-  const clock = `${new Date(time).toTimeString().slice(0, 8)}.${String(time % 1000).padStart(3, '0')}`;
-  return `${clock}  ${inTermColour(text, term, style)}`;
-}
-
-/** Formats the logs side by side, followed by the timeline. All text from the nodes is escaped. */
-export function logTable(
-  reports: readonly LogReport[],
-  limits: { readonly entries: number; readonly events: number },
-  style: TableStyle,
-): string {
-  const indexes = shownIndexes(logsIn(reports), limits.entries);
-  const indexWidth = Math.max('index'.length, String(indexes.at(-1) ?? 0).length) + 2;
-  const available = Math.floor((style.columns - indexWidth - 2) / reports.length) - 3;
-  const width = Math.min(MAX_COLUMN_WIDTH, Math.max(MIN_COLUMN_WIDTH, available));
-  const table = new Table({
-    head: [
-      'index',
-      ...reports.map((report) =>
-        wrap([`node ${report.id}`, ...nodeFacts(report)], Math.min(width, MAX_NOTE_WIDTH)).join('\n'),
-      ),
-    ],
-    style: { head: [], border: [], compact: true },
+  const lines = rows.flatMap(({ entry, isConflict, marks }, i) => {
+    const [first, ...rest] = style.listsCommands ? entryLines(entry) : [entrySummary(entry)];
+    const shown = [
+      `${prefixOf(String(entry.index), isConflict ? CONFLICT : ' ', marks)}${first ?? ''}`,
+      ...rest.map((line) => `${' '.repeat(head.length)}${line}`),
+    ].map((line) => inTermColour(line, entry.term, { ...style, columns }));
+    const isAfterGap = i > 0 && rows[i - 1]!.entry.index < entry.index - 1;
+    return isAfterGap ? ['…'.padStart(indexWidth), ...shown] : shown;
   });
-  for (const [row, index] of indexes.entries()) {
-    if (row > 0 && indexes[row - 1] !== index - 1) table.push(['…', ...reports.map(() => '')]);
-    table.push([index, ...reports.map((report) => cellOf(report, index, width, style))]);
-  }
-  const events = timelineOf(reports)
-    .slice(-limits.events)
-    .map((event) => eventLine(event, style));
-  return [table.toString(), LEGEND, '', ...events].join('\n');
+  const used = new Set(rows.flatMap(({ isConflict, marks }) => (isConflict ? [CONFLICT, ...marks] : marks)));
+  const symbols = [...SYMBOLS].flatMap(([symbol, meaning]) =>
+    used.has(symbol) ? `${symbol}: ${meaning}` : [],
+  );
+  return {
+    head: `${head}entry`,
+    rows: lines,
+    legend: symbols.length === 0 ? [LEGEND] : [LEGEND, symbols.join('   ')],
+  };
 }
 
 function shownIndexes(logs: readonly NodeLog[], limit: number): number[] {
@@ -111,22 +78,29 @@ function shownIndexes(logs: readonly NodeLog[], limit: number): number[] {
   ]);
 }
 
-function cellOf(report: LogReport, index: number, width: number, style: TableStyle): string {
-  if (report.state !== 'up') return '?';
-  if (index > report.lastIndex) return '';
-  const entry = report.entries.find((one) => one.index === index);
-  if (entry === undefined) return index < report.firstIndex ? '(snapshot)' : '…';
-  const [first = '', ...rest] = entryLines(entry);
-  return wrap(
-    [`t${entry.term} ${STATE_MARKS[entry.state]} ${first}`, ...rest.map((line) => `  ${line}`)],
-    entry.kind === 'commands' ? width : Math.min(width, MAX_NOTE_WIDTH),
-  )
-    .map((line) => inTermColour(line, entry.term, style))
-    .join('\n');
-}
-
-/** Escapes lines, and breaks them at spaces where possible. */
-function wrap(lines: readonly string[], width: number): string[] {
-  const piece = new RegExp(`.{1,${width}}(?: |$)|.{${width}}`, 'gu');
-  return lines.flatMap((line) => oneLine(line).match(piece) ?? []).map((line) => line.trimEnd());
+function rowsAt(index: number, reports: readonly LogReport[]): Row[] {
+  const copies = reports.map((report) =>
+    report.state === 'up' ? report.entries.find((entry) => entry.index === index) : undefined,
+  );
+  const terms = [...new Set(copies.flatMap((copy) => copy?.term ?? []))].sort((a, b) => a - b);
+  return terms.map((term) => {
+    const same = copies.flatMap((copy) => (copy?.term === term ? copy : []));
+    const isCommitted = same.some(({ state }) => state === 'committed' || state === 'applied');
+    const marks = reports.map((report, i) => {
+      const copy = copies[i];
+      if (copy !== undefined) return copy.term === term ? `${term}${STATE_MARKS[copy.state]}` : ABSENT;
+      if (report.state !== 'up') return UNKNOWN;
+      if (index > report.lastIndex) return ABSENT;
+      // On a busy cluster, the nodes report different ranges. But all nodes commit the same entry at an index, whereas an
+      // uncommitted entry may differ from what this node has there.
+      if (!isCommitted || index > report.commitIndex) return UNKNOWN;
+      if (index < report.firstIndex) return COMPACTED;
+      return `${term}${STATE_MARKS[index <= report.appliedIndex ? 'applied' : 'committed']}`;
+    });
+    return {
+      entry: same.find(({ kind }) => kind !== 'unread') ?? same[0]!,
+      isConflict: terms.length > 1,
+      marks,
+    };
+  });
 }

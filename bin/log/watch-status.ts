@@ -1,13 +1,17 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { visibleText } from '../../lib/command-line/print.ts';
 import { oneLine } from '../../lib/util/text.ts';
-import type { LogReport } from '../../protocol/client/log-report.ts';
 import { findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
 import { ClusterLogs } from './cluster-logs.ts';
-import { logsIn, logTable, styleOfStdout } from './log-table.ts';
-import { printRepeatedly } from './print-repeatedly.ts';
+import { logsIn, styleOfStdout } from './log-text.ts';
+import { INTERVAL_MS, printRepeatedly } from './print-repeatedly.ts';
+import { WATCHED_ENTRIES, WatchScreen } from './watch-screen.ts';
 
-const MAX_ENTRIES = 12;
+const VIEWS_UNTIL_IDLE = 5;
+const IDLE_INTERVAL_MS = 2_000;
+/** A node that responds later appears in the following view, so that a paused node does not delay the others. */
+const RESPONSE_WAIT_MS = 100;
 const [CURSOR_HOME, CLEAR_LINE, CLEAR_BELOW] = ['\x1b[H', '\x1b[K', '\x1b[J'];
 
 /**
@@ -19,7 +23,7 @@ export async function watchStatus(
   statusTable: (found: readonly FoundNode[]) => string,
 ): Promise<void> {
   const { json = false, timeout } = options;
-  const logs = new ClusterLogs(options, { limit: MAX_ENTRIES });
+  const logs = new ClusterLogs(options, { limit: WATCHED_ENTRIES });
   const hasLogs = (): boolean => logsIn(logs.reports).length > 0;
   let found: readonly FoundNode[] = [];
   let isFinding = false;
@@ -30,9 +34,23 @@ export async function watchStatus(
     isFinding = true;
     ({ found } = await findCluster(options, timeout).finally(() => (isFinding = false)));
   };
+  const screen = new WatchScreen();
+  /** What `drawn` was made from. */
+  let drawnFrom = '';
+  let drawn = '';
+  const raftView = (): string => {
+    const { reports } = logs;
+    const style = styleOfStdout();
+    // The cursor rests on the last row.
+    const rows = Math.max(1, (process.stdout.rows || Infinity) - 1);
+    const source = JSON.stringify([reports, rows, style]);
+    if (source !== drawnFrom) [drawnFrom, drawn] = [source, screen.draw(reports, rows, style).join('\n')];
+    return drawn;
+  };
   const view = (): string => {
     if (json) return oneLine(JSON.stringify({ nodes: found }));
-    if (hasLogs()) return fitToScreen(logs.reports);
+    // The timeline stays while all nodes are down.
+    if (hasLogs() || (drawn !== '' && found.every(isDown))) return raftView();
     return visibleText(
       `${statusTable(found)}\nLogs, votes and the timeline are unavailable: ${logs.failure.message}`,
     );
@@ -41,23 +59,29 @@ export async function watchStatus(
   if (found.some(({ refusal }) => refusal !== undefined) && found.every(({ status }) => status === null))
     throw noAnswer(found);
   let shown = '';
+  let unchangedViews = 0;
   let failure: Error | undefined;
-  await printRepeatedly(() => {
+  const next = (): string => {
     if (failure !== undefined) throw failure;
     const text = view();
-    refresh().catch((error: unknown) => (failure = error as Error));
+    unchangedViews = text === shown ? unchangedViews + 1 : 0;
     if (text === shown) return '';
     shown = text;
     if (json || !process.stdout.isTTY) return `${text}\n`;
     return `${CURSOR_HOME}${CLEAR_LINE}${text.replaceAll('\n', `\n${CLEAR_LINE}`)}\n${CLEAR_BELOW}`;
+  };
+  await printRepeatedly(next, async () => {
+    await delay(json ? INTERVAL_MS : refreshIntervalMs(unchangedViews));
+    const refreshed = refresh().catch((error: unknown) => (failure = error as Error));
+    await Promise.race([refreshed, delay(RESPONSE_WAIT_MS)]);
   });
 }
 
-/** Shows fewer entries and events in a short terminal, so that the roles at the top remain visible. */
-function fitToScreen(reports: readonly LogReport[]): string {
-  const rows = (process.stdout.rows || Infinity) - 1;
-  for (let entries = MAX_ENTRIES; ; entries--) {
-    const lines = logTable(reports, { entries, events: Math.max(3, entries) }, styleOfStdout()).split('\n');
-    if (lines.length <= rows || entries === 1) return lines.slice(0, rows).join('\n');
-  }
+/** Returns the pause before the next requests. Nearly all CPU time goes into requests, so an idle cluster is asked less often. */
+export function refreshIntervalMs(unchangedViews: number): number {
+  return unchangedViews < VIEWS_UNTIL_IDLE ? INTERVAL_MS : IDLE_INTERVAL_MS;
+}
+
+function isDown({ status, refusal }: FoundNode): boolean {
+  return status === null && refusal === undefined;
 }

@@ -64,7 +64,7 @@ t.test('1. replication', async (t) => {
   await runThrough(t, '-d 1,20');
   const entries = await applied(ALL, 'push 1 20');
   t.equal(new Set(entries.map(({ index, term }) => `${index}/${term}`)).size, 1, 'all logs agree');
-  await nextPrints(/(A push 1 10.*){5}[^]*(A push 1 20.*){5}/);
+  await nextPrints(/( +\d+A){5} +push 1 10\n[^]*( +\d+A){5} +push 1 20\n/);
 });
 
 t.test('2. a killed leader', async (t) => {
@@ -110,7 +110,7 @@ t.test('4. an isolated leader', async (t) => {
   });
   t.match(response, /"TIMEOUT".*"outcome":"unknown"/);
   await runThrough(t, '-d 4,40');
-  await nextPrints(/^(?=[^]*S push 4 30)(?=[^]*A push 4 40)/);
+  await nextPrints(/^(?=[^]*\dS .* push 4 30)(?=[^]*\dA +push 4 40)/);
   await runThrough(t, 'heal');
   await applied(ALL, 'push 4 40');
   await runThrough(t, 'sPop');
@@ -121,7 +121,7 @@ t.test('4. an isolated leader', async (t) => {
     events.some(({ kind }) => kind === 'truncation'),
     'the timeline shows the truncation',
   );
-  await nextPrints(/(A push 4 40.*){5}/);
+  await nextPrints(/( +\d+A){5} +push 4 40/);
 });
 
 t.test('5. a retried request', async (t) => {

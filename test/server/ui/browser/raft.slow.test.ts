@@ -31,7 +31,7 @@ t.test('an uncommitted push is shown, and then overwritten', async (t) => {
   await page?.getByRole('link', { name: 'Raft', exact: true }).click();
 
   for (const running of [follow, watch])
-    for (const pattern of [/t\d+ S push 1 30/, /push 1 40/, /voted for \d/]) await prints(running, pattern);
+    for (const pattern of [/\dS .*push 1 30/, /push 1 40/, /voted for \d/]) await prints(running, pattern);
   await shows('.raft-entry.stored', /push 1 30.*stored.*will be overwritten/);
   await shows('.raft-entry.applied', 'push 1 40');
 
