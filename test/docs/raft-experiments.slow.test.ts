@@ -11,7 +11,9 @@ import { LocalCluster, runBlock } from './support/shell-blocks.ts';
 import { shellCommands } from './support/shell-commands.ts';
 
 const ALL = [1, 2, 3, 4, 5];
-const commands = fences('docs/raft-experiments.md').flatMap(({ code }) => shellCommands(code));
+const commands = fences('docs/raft-experiments.md')
+  .filter(({ language }) => language === 'sh')
+  .flatMap(({ code }) => shellCommands(code));
 const cluster = await LocalCluster.start(t, ALL.length);
 const { ports, place } = cluster;
 const urlOf = (id: number): string => `http://${ports.addresses[id - 1]}`;
