@@ -69,7 +69,8 @@ export class TcpChannel implements Channel {
   }
 
   get lookingUp(): boolean {
-    return this.#lookingUp;
+    // Without the event 'lookup', a connection that gets no welcome would never time out.
+    return this.#lookingUp && this.#socket?.connecting !== false;
   }
 
   get inHandshake(): boolean {
