@@ -9,7 +9,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
  * Clock, timers and random numbers of a node, so that the same node runs on the host's clock and on a simulated one.
  */
 export interface Runtime {
-  /** Monotonic milliseconds, with fractions. */
+  /** Monotonic milliseconds, with fractions. Never negative, because 0 stands for a time that has passed. */
   now(): number;
   /** Wall clock, milliseconds since 1970; may be set while the node runs. */
   wallNow(): number;

@@ -4,11 +4,19 @@ const TICK_MS = 10;
 /** Less than a quarter of the election timeouts in these tests, at which a node counts a stall. */
 const MAX_STEP_MS = 40;
 
+/**
+ * A simulation in the same process replaces `performance.now`. Its time would set this clock back, below zero, where a
+ * leader proposes nothing.
+ */
+function hostNow(): number {
+  return Number(process.hrtime.bigint()) / 1e6;
+}
+
 let steadyMs = 0;
-let readAtMs = systemRuntime.now();
+let readAtMs = hostNow();
 
 function now(): number {
-  const realMs = systemRuntime.now();
+  const realMs = hostNow();
   steadyMs += Math.min(realMs - readAtMs, MAX_STEP_MS);
   readAtMs = realMs;
   return steadyMs;
