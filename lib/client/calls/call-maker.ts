@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   beginFrame,
@@ -18,7 +19,7 @@ import type { Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
 import { Call, type Decode, type CallRoute } from './call.ts';
 import { faultOfCall } from './check-call.ts';
-import { commandWatch } from './command-watch.ts';
+import { type CommandListener, commandWatch } from './command-watch.ts';
 
 /** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
 const NESTED =
@@ -61,6 +62,9 @@ export class CallMaker {
   /**
    * Makes a call and queues it. `writeBody` is called at once and writes the body directly to the memory from which it
    * is sent. If it throws, no call is made, and the promise rejects with its error.
+   *
+   * A call also starts work that all callers share: deferred commands, timers, connections, and the turns of a local node.
+   * These would inherit the context of a watched caller, which would then be blamed for the commands of others.
    */
   make<T>(
     route: CallRoute,
@@ -68,6 +72,31 @@ export class CallMaker {
     writeBody: (out: ByteWriter) => void,
     decode: Decode<T>,
     options: CallOptions | undefined,
+  ): Promise<T> {
+    const listener = commandWatch.watcher?.listener();
+    if (listener === undefined) return this.#make(route, bodyBytes, writeBody, decode, options, undefined);
+    return this.#makeWatched(route, bodyBytes, writeBody, decode, options, listener);
+  }
+
+  /** Separate from `make`, so that other calls do not allocate the scope of a closure. */
+  #makeWatched<T>(
+    route: CallRoute,
+    bodyBytes: number,
+    writeBody: (out: ByteWriter) => void,
+    decode: Decode<T>,
+    options: CallOptions | undefined,
+    listener: CommandListener,
+  ): Promise<T> {
+    return unwatched(() => this.#make(route, bodyBytes, writeBody, decode, options, listener));
+  }
+
+  #make<T>(
+    route: CallRoute,
+    bodyBytes: number,
+    writeBody: (out: ByteWriter) => void,
+    decode: Decode<T>,
+    options: CallOptions | undefined,
+    listener: CommandListener | undefined,
   ): Promise<T> {
     if (this.#deferred !== null) this.makeDeferred();
     const out = this.#begin(route, bodyBytes);
@@ -77,7 +106,7 @@ export class CallMaker {
       this.#cancel(route);
       return Promise.reject(unwritable(error));
     }
-    return this.#commit(route, decode, options);
+    return this.#commit(route, decode, options, listener);
   }
 
   /**
@@ -90,6 +119,18 @@ export class CallMaker {
     writeBody: (out: ByteWriter, item: Item) => void,
     decode: Decode<T>,
     options: CallOptions | undefined,
+  ): Promise<T[]> {
+    const listener = commandWatch.watcher?.listener();
+    return unwatched(() => this.#makeMany(route, items, writeBody, decode, options, listener));
+  }
+
+  #makeMany<Item, T>(
+    route: CallRoute,
+    items: readonly Item[],
+    writeBody: (out: ByteWriter, item: Item) => void,
+    decode: Decode<T>,
+    options: CallOptions | undefined,
+    listener: CommandListener | undefined,
   ): Promise<T[]> {
     this.makeDeferred();
     const { frames } = route.queue;
@@ -115,7 +156,7 @@ export class CallMaker {
       const results = new ManyResults(items.length, decode, resolve as (value: unknown) => void);
       let first = 0;
       for (const { chunk, start, offsets, end } of runs) {
-        if (route.kind === Kind.command) commandWatch.listener?.(chunk.writer.buffer, start, end);
+        if (route.kind === Kind.command) listener?.(chunk.writer.buffer, start, end);
         const batch = new CallBatch(results, first, offsets);
         const order = this.#calls.nextOrder;
         this.#calls.add(
@@ -133,7 +174,8 @@ export class CallMaker {
    */
   defer(makeCall: () => void): void {
     this.makeDeferred();
-    this.#deferred = makeCall;
+    // The command belongs to this caller, whichever caller makes the next call.
+    this.#deferred = commandWatch.watcher?.listener() === undefined ? makeCall : AsyncResource.bind(makeCall);
     soon(() => this.makeDeferred());
   }
 
@@ -141,7 +183,7 @@ export class CallMaker {
     const makeCall = this.#deferred;
     if (makeCall === null || this.#making) return;
     this.#deferred = null;
-    makeCall();
+    unwatched(makeCall);
   }
 
   #begin({ queue, kind, flags }: CallRoute, bodyBytes: number): ByteWriter {
@@ -163,7 +205,12 @@ export class CallMaker {
   }
 
   /** Completes the frame and queues the call. */
-  #commit<T>(route: CallRoute, decode: Decode<T>, options: CallOptions | undefined): Promise<T> {
+  #commit<T>(
+    route: CallRoute,
+    decode: Decode<T>,
+    options: CallOptions | undefined,
+    listener: CommandListener | undefined,
+  ): Promise<T> {
     this.#making = false;
     const calls = this.#calls;
     const chunk = this.#chunk!;
@@ -177,8 +224,8 @@ export class CallMaker {
     endFrame(chunk.writer, start);
     const answered = needsNoQuorum(route) ? this.#answerNow(route, decode) : null;
     if (answered !== null) return answered;
-    if (commandWatch.listener !== null && route.kind === Kind.command)
-      commandWatch.listener(chunk.writer.buffer, start, start + bytes);
+    if (listener !== undefined && route.kind === Kind.command)
+      listener(chunk.writer.buffer, start, start + bytes);
     const promise = new Promise<T>(this.#takeResolve);
     // A call with options has its own signal or deadline, so it cannot join a batch.
     const deadline = options === undefined ? calls.sharedDeadline() : null;
@@ -260,6 +307,11 @@ export class CallMaker {
     }
     return largest;
   }
+}
+
+function unwatched<T>(run: () => T): T {
+  const { watcher } = commandWatch;
+  return watcher === null ? run() : watcher.outside(run);
 }
 
 /** Pinned reads are excluded, because their views belong to the sink of their connection. */

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { commandWatch } from '../../../client/calls/command-watch.ts';
+import { commandWatch, type CommandWatcher } from '../../../client/calls/command-watch.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import type { Step } from './steps.ts';
 
@@ -12,7 +12,7 @@ const MAX_HEADS = 100;
 const MAX_OWN_CONFLICTS = 10;
 const USE_TX = 'Make the change through tx, give it an idempotencyKey, or make it after the transaction';
 
-const current = new AsyncLocalStorage<SideEffects>();
+const current = new AsyncLocalStorage<SideEffects | undefined>();
 let watched = 0;
 
 /**
@@ -74,7 +74,7 @@ export class SideEffects {
     this.#hasSafeNested = false;
     this.#isWatched = true;
     watched++;
-    commandWatch.listener = SideEffects.#onCommand;
+    commandWatch.watcher = SideEffects.#watcher;
     return current.run(this, work);
   }
 
@@ -82,7 +82,7 @@ export class SideEffects {
     if (!this.#isWatched) return;
     this.#isWatched = false;
     if (--watched > 0) return;
-    commandWatch.listener = null;
+    commandWatch.watcher = null;
     current.disable();
   }
 
@@ -124,13 +124,19 @@ export class SideEffects {
     if (this.#heads.some((head) => head.includes(subject))) this.#ownConflicts++;
   }
 
-  static readonly #onCommand = (bytes: Uint8Array, start: number, end: number): void => {
-    const effects = current.getStore();
-    if (effects === undefined || !effects.#isWatched || effects.#heads.length === MAX_HEADS) return;
-    if (effects.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1)
-      return;
-    effects.#writingAttempts++;
-    if (effects.#isDeclared) return;
+  static readonly #watcher: CommandWatcher = {
+    listener: () => {
+      const effects = current.getStore();
+      return effects !== undefined && effects.#isWatched ? effects.#onCommand : undefined;
+    },
+    outside: (run) => current.run(undefined, run),
+  };
+
+  readonly #onCommand = (bytes: Uint8Array, start: number, end: number): void => {
+    if (this.#heads.length === MAX_HEADS) return;
+    if (this.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1) return;
+    this.#writingAttempts++;
+    if (this.#isDeclared) return;
     warnOnce(
       'CORDWOOD_WRITE_IN_TRANSACTION',
       'a transaction is being retried, and its function writes through a client ' +
