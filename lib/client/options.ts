@@ -94,6 +94,8 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /** @internal The command renews a lease, so it overtakes the calls that a rate holds back. */
   readonly isRenewal?: boolean | undefined;
+  /** @internal The program cannot await this command, and loses nothing if a close drops it. */
+  readonly isUpkeep?: boolean | undefined;
   /** @internal Once the command may have run, its timeout does not end the call: the answer exists nowhere else. */
   readonly awaitsAnswer?: boolean | undefined;
   /** @internal The leader may hold the command back for a moment. It needs `DEFERRABLE_LEVEL`. */

@@ -117,6 +117,7 @@ export class CallRegistry {
     if (call.wantsSession && call.route.flags !== DEFERRABLE) call.urgentMs = urgentMsOf(timeoutMs);
     this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
     call.awaitsAnswer = options?.awaitsAnswer === true;
+    call.isUpkeep = options?.isRenewal === true || options?.isUpkeep === true;
     if (call.route.isBackground === true) this.#background++;
     queue.append(call);
     if (!this.#ticking) this.#tick();

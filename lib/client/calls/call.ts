@@ -87,6 +87,8 @@ export class Call implements Queued<Call>, Watched<Call> {
   uncertain = false;
   /** See `CallOptions.awaitsAnswer`. */
   awaitsAnswer = false;
+  /** See `CallOptions.isUpkeep`. Renewals count, too. */
+  isUpkeep = false;
   /** Why the last copy was refused, if it was. */
   refusal: ErrorCode | null = null;
 

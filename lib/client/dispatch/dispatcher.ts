@@ -150,8 +150,8 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     let dropped = 0;
     const end = (call: Call): void => {
       if (!all && call.mayHaveRun) return;
-      // The take of a worker awaits its answer, and is no change that the program has asked for.
-      if (call.isWrite && !call.awaitsAnswer) dropped += call.queue.weight * call.count;
+      // The take of a worker awaits its answer. Like a renewal, it is no change that the program has asked for.
+      if (call.isWrite && !call.awaitsAnswer && !call.isUpkeep) dropped += call.queue.weight * call.count;
       this.#outcomes.end(call, call.failure('CLOSED', reason.message, reason.cause));
     };
     for (const connection of this.link.connections())

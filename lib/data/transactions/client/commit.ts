@@ -54,7 +54,7 @@ export function submit(
 /** Lets the rivals of a transaction go on when it ends without a commit. If this fails, they wait until its hold is over. */
 export function endHold(calls: PartCalls, ticket: number): void {
   const writeBody = (out: ByteWriter): void => writeValue(out, [TransactionOp.commit, [], [], true, ticket]);
-  calls.write(undefined, () => undefined, writeBody).catch(() => undefined);
+  calls.write({ isUpkeep: true }, () => undefined, writeBody).catch(() => undefined);
 }
 
 function send(
