@@ -1,5 +1,6 @@
 import type { status } from '@grpc/grpc-js';
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
+import { forRemoteCaller } from '../util/remote-error.ts';
 
 /** A status code of gRPC. */
 export type GrpcStatus = keyof typeof status;
@@ -9,7 +10,6 @@ const STATUS_OF: ReadonlyMap<ErrorCode, GrpcStatus> = new Map<ErrorCode, GrpcSta
   ['BAD_COMMAND', 'INVALID_ARGUMENT'],
   ['BAD_OPTION', 'INVALID_ARGUMENT'],
   ['BUSY', 'RESOURCE_EXHAUSTED'],
-  ['CLOSED', 'UNAVAILABLE'],
   ['CONFLICT', 'FAILED_PRECONDITION'],
   ['CONNECTION_LOST', 'UNAVAILABLE'],
   ['DISK_FULL', 'RESOURCE_EXHAUSTED'],
@@ -55,7 +55,8 @@ export function etagError(kind: 'mismatch' | 'invalid', message: string): CallEr
 /** Converts any error of a call. The text says whether the operation may have been carried out. */
 export function toCallError(error: unknown): CallError {
   if (error instanceof CallError) return error;
-  const { code, message, outcome } = error as Partial<CordwoodError> & Error;
+  const told = CordwoodError.is(error) ? forRemoteCaller(error) : error;
+  const { code, message, outcome } = told as Partial<CordwoodError> & Error;
   if (!CordwoodError.is(error) && code === undefined) return new CallError('INTERNAL', message);
   return new CallError(STATUS_OF.get(code!) ?? 'UNKNOWN', `${message} (${code}, ${outcome})`);
 }

@@ -430,7 +430,7 @@ t.test('HTTP requests that cannot be carried out are answered before the server 
   const closed = server.close();
   const { status, text } = await sent;
   t.equal(status, 504);
-  t.match(JSON.parse(text), { error: { code: 'CLOSED', outcome: 'unknown' } });
+  t.match(JSON.parse(text), { error: { code: 'SHUTTING_DOWN', outcome: 'unknown' } });
   await closed;
 });
 

@@ -11,6 +11,7 @@ import { decoded, jsonBytes, operationRoutes } from '../../server/http/operation
 import { refuseStray } from '../../server/http/request-fields.ts';
 import type { Route } from '../../server/http/http-routes.ts';
 import type { LiveMessages } from '../../server/http/data-routes.ts';
+import { forRemoteCaller } from '../../util/remote-error.ts';
 
 /** Maps over HTTP. The `ETag` of an entry is its revision. */
 export function routes(): Route[] {
@@ -83,7 +84,7 @@ async function* events(
       yield next.length === 0 ? Buffer.from(progress()) : Buffer.concat(chunks);
     } catch (error) {
       if (!CordwoodError.is(error) || error.code === 'ABORTED') return;
-      const { code, message, outcome } = error;
+      const { code, message, outcome } = forRemoteCaller(error);
       yield Buffer.from(`event: error\ndata: ${JSON.stringify({ error: { code, message, outcome } })}\n\n`);
       // When a stream ends, a browser reconnects at once.
       if (code === 'COMPACTED') await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);

@@ -25,6 +25,7 @@ import { beginWait } from '../requests/wait-ops.ts';
 import type { AdminOp } from '../services/node-service.ts';
 import { adminOps, adminOpsOf, type AdminDeps } from './admin-ops.ts';
 import { AdminReceipts, type AdminReceiptsDeps } from './admin-receipts.ts';
+import { forRemoteCaller } from '../../util/remote-error.ts';
 
 /** The longest time for which the leader's answer is held back. */
 const CATCH_UP_MS = 2_000;
@@ -212,7 +213,7 @@ function requestIn(bytes: Uint8Array, start: number, end: number): DecodedMap | 
 /** Blames mistakes in a request's fields on the client that sent it, not on another node. */
 function errorForClient(error: unknown): CordwoodError {
   if (!CordwoodError.is(error)) return new CordwoodError('OUTCOME_UNKNOWN', `admin: ${messageOf(error)}`);
-  if (error.code !== 'PROTOCOL_ERROR') return error;
+  if (error.code !== 'PROTOCOL_ERROR') return forRemoteCaller(error);
   return new CordwoodError('MALFORMED', error.message, { cause: error });
 }
 

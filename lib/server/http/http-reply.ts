@@ -4,6 +4,7 @@ import { CordwoodError, type ErrorCode, type Outcome } from '../../../protocol/e
 import { writeJson } from './json/json-thread.ts';
 import { scalarOf } from '../../operations/encoded-value.ts';
 import { BYTES, type Form, JSON_TYPE, TEXT } from './content-types.ts';
+import { forRemoteCaller } from '../../util/remote-error.ts';
 
 export interface Reply {
   readonly status: number;
@@ -137,7 +138,7 @@ export function failureReply(error: unknown): Reply {
       undefined,
       'unknown',
     );
-  const { code, message, outcome } = error;
+  const { code, message, outcome } = forRemoteCaller(error);
   // All other errors happened on the way to the cluster: the client can try again, at this node or another.
   const status = outcome === 'unknown' ? 504 : (STATUS_OF_CODE[code] ?? 503);
   return errorReply(status, code, message, status === 503 || status === 429 ? RETRY : undefined, outcome);

@@ -3,6 +3,7 @@ import { CordwoodError, type Outcome } from '../../../protocol/errors.ts';
 import type { Datum } from '../../../protocol/operations/operation.ts';
 import { oneLine } from '../../util/text.ts';
 import { valueBytes } from '../../operations/encoded-value.ts';
+import { forRemoteCaller } from '../../util/remote-error.ts';
 
 /** A reply of one line, with its first character: `+OK`, `-ERR …`. */
 export class Line {
@@ -31,7 +32,7 @@ export function errorLine(error: { code: string; message: string; outcome?: Outc
 
 /** Like `errorLine`, for whatever was thrown. */
 export function failureLine(error: unknown): Line {
-  if (CordwoodError.is(error)) return errorLine(error);
+  if (CordwoodError.is(error)) return errorLine(forRemoteCaller(error));
   // The client library refuses wrong arguments with these, before it sends anything.
   if (error instanceof TypeError || error instanceof RangeError)
     return errorLine({ code: 'MALFORMED', message: error.message });

@@ -18,6 +18,7 @@ import { refuseConfined } from '../../access/http-access.ts';
 import type { SharedClients } from '../../shared-clients.ts';
 import { type Caller, reachesAllOf } from '../../access/caller.ts';
 import { WatcherPlaces } from './watcher-places.ts';
+import { forRemoteCaller } from '../../../util/remote-error.ts';
 
 export const loadWebSockets: () => Promise<typeof import('ws')> = loadOnce(async () => {
   requireAhead('ws');
@@ -254,7 +255,7 @@ async function sendAll(watcher: WebSocket, messages: AsyncIterable<Uint8Array>):
   } catch (error) {
     if (watcher.readyState !== watcher.OPEN) return;
     const known = CordwoodError.is(error) ? error : new CordwoodError('OUTCOME_UNKNOWN', String(error));
-    const { code, message, outcome } = known;
+    const { code, message, outcome } = forRemoteCaller(known);
     watcher.send(JSON.stringify({ type: 'error', error: { code, message, outcome } }));
     watcher.close(FAILED, code);
   }

@@ -1,0 +1,48 @@
+// @shares-process
+// What callers are told when the node stops before its server does.
+import { once } from 'node:events';
+import { get, type IncomingMessage } from 'node:http';
+import { text } from 'node:stream/consumers';
+import t from '../support/tap.ts';
+import { toCallError } from '../../lib/dapr/call-error.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { until } from '../support/until.ts';
+import { RespClient } from './resp/support/resp-client.ts';
+import { ask, errorOf } from './support/http.ts';
+import { openServer } from './support/open-server.ts';
+import { serveOneNode } from './support/serve-one-node.ts';
+
+for (const [outcome, status] of [
+  ['unknown', 504],
+  ['not_applied', 503],
+] as const)
+  t.test(`HTTP and RESP say that the node is stopping, with the outcome ${outcome}`, async (t) => {
+    const { node, port } = await openServer(t, { closeGraceMs: 10_000 });
+    const resp = new RespClient(port);
+    t.teardown(() => resp.socket.destroy());
+    const push = () => Promise.all([ask(port, '/sPush', { body: 'a,1' }), resp.say('push a 1')]);
+    // Without a session, a command is not sent.
+    if (outcome === 'unknown') await push();
+    node.holding = true;
+    const answers = push();
+    await until('the node has both requests', () => node.waiting === 2);
+    node.end();
+    const [overHttp, overResp] = await answers;
+    t.match(errorOf(overHttp), { code: 'SHUTTING_DOWN', outcome });
+    t.equal(overHttp.status, status);
+    t.match(overResp, new RegExp(`^-SHUTTING_DOWN [^(]*\\(${outcome}\\)`));
+  });
+
+t.test('so does a stream of changes', async (t) => {
+  const { node, server } = await serveOneNode(t);
+  const [events] = (await once(get(`http://${server.address}/v1/maps/m?watch`), 'response')) as [
+    IncomingMessage,
+  ];
+  await node.close();
+  t.match(await text(events), /event: error\ndata: \{"error":\{"code":"SHUTTING_DOWN"/);
+});
+
+t.test('so does the component for Dapr', async (t) => {
+  const closed = new CordwoodError('CLOSED', 'the client was closed', { outcome: 'unknown' });
+  t.match(toCallError(closed), { status: 'UNAVAILABLE', message: /\(SHUTTING_DOWN, unknown\)$/ });
+});
