@@ -19,8 +19,9 @@ const BYTES_PER_MS = (400 << 20) / 1000;
 /** Each way is measured for this share of the time that the other would take. That bounds the cost of measuring. */
 const TRIAL_SHARE = 1 / 10;
 /**
- * The log is applied beside the transfer until it has had this share of the transfer's expected time. With cold caches,
- * the first entries take ten times as long as later ones.
+ * The log is applied for up to this share of the time that the transfer has taken, because with cold caches the first
+ * entries take ten times as long as later ones. A share of the expected time would not do: applying slows the transfer
+ * down, which raises that estimate, so the transfer would never be measured at its full speed.
  */
 const LOG_SHARE = 1 / 4;
 /** A shorter trial of the log would mostly measure V8's compiler, and of a transfer the start of its threads. */
@@ -61,7 +62,7 @@ export interface SnapshotShortcutDeps extends Pick<
 interface Attempt {
   readonly index: number;
   readonly loadMs: number;
-  /** Whether the node applies no entries: while the transfer is first measured, and once the log has had its trial. */
+  /** Whether the node applies no entries, which is so except while the log has a turn. */
   isHolding: boolean;
   /** The best average speed so far. Applying entries slows the transfer down, which must not count against it. */
   bytesPerMs: number;
@@ -232,7 +233,8 @@ export class SnapshotShortcut {
       return;
     }
     const wasHolding = attempt.isHolding;
-    attempt.isHolding = backlog.observedMs >= LOG_SHARE * (tookMs + leftMs);
+    // The log gets a turn whenever the time has doubled. Shorter turns would hide the cost of writing its pages.
+    attempt.isHolding = backlog.observedMs >= LOG_SHARE * 2 ** Math.floor(Math.log2(tookMs));
     if (wasHolding && !attempt.isHolding) wake();
   }
 

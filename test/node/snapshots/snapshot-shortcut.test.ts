@@ -114,10 +114,12 @@ t.test('a follower applies nothing during a fast transfer, and stores what commi
   const { calls, parts, pass, shortcut } = rig();
   const refuses = (last: number): boolean => shortcut.refuses({ kind: 'append', term: 1, last } as Message);
   shortcut.handle(1, OFFER);
-  pass(1000, 100);
-  t.strictSame([parts.holds.applyLimit, refuses(900)], [Infinity, false], 'the log is still on trial');
+  pass(4000, 100);
+  t.equal(parts.holds.applyLimit, 0, 'the log has had more than a quarter of the time');
+  pass(500, 100);
+  t.strictSame([parts.holds.applyLimit, refuses(900)], [Infinity, false], 'the log gets another turn');
   parts.backlog.observedMs = 3000;
-  pass(8000, 100);
+  pass(4500, 100);
   t.strictSame([calls, parts.holds.applyLimit], [['accept'], 0]);
   t.strictSame([refuses(900), refuses(901)], [true, false]);
   parts.connected.delete(3);
