@@ -13,13 +13,21 @@ import type { Location, Wiring } from './web/replica.ts';
 import { WebApp, type WebSample } from './web/web-app.ts';
 import { enterNamespace, makeZones, measureTripMs } from './zones/network.ts';
 
-const WIRINGS: readonly Wiring[] = ['redis', 'default', 'recommended', 'stale-sessions', 'memory'];
+const WIRINGS: readonly Wiring[] = [
+  'redis',
+  'default',
+  'recommended',
+  'stale-sessions',
+  'bare-read',
+  'memory',
+];
 const USAGE = `
 npm run bench -- web [options]
 
   --parts=requests,broadcasts
   --wirings=${WIRINGS.join()}
-                         the stores of the requests; "memory" is unshared, and shows the upper limit
+                         the stores of the requests; "memory" is unshared, and shows the upper limit;
+                         "bare-read" adds only the messages of a linearizable read to it, always without a delay
   --conc=48,1            requests in flight
   --trip-ms=0            added to each round trip between two nodes, and between a replica and Redis. This needs
                          what \`zones\` needs, and applies to the requests only
@@ -140,6 +148,8 @@ async function locationsOf(wiring: Wiring): Promise<Location[]> {
   const ports = await freePorts(3);
   const dataDir = path.join(directory, wiring);
   if (wiring === 'redis') return ports.map(() => ({ url: redis!.url }));
+  if (wiring === 'bare-read')
+    return ports.map((_, i) => ({ bare: { leaderPort: ports[0]!, isLeader: i === 0 } }));
   if (tripMs === 0) return ports.map(() => ({ node: { autopilot: true, voters: 3, dataDir } }));
   const cluster = ports.map((port) => `${peerHost}:${port}`);
   return ports.map((port, i) => ({

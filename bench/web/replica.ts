@@ -9,13 +9,15 @@ import { SessionStore } from '../../lib/adapters/express-session.ts';
 import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
 import { Client, type NodeOptions, RaftNode, type ReplicaOptions } from '../../lib/index.ts';
 import { requirePeer } from '../peers/npm-peer.ts';
+import { type BareLocation, BareReadStore } from './bare-read.ts';
 
-export type Wiring = 'redis' | 'default' | 'recommended' | 'stale-sessions' | 'memory';
+export type Wiring = 'redis' | 'default' | 'recommended' | 'stale-sessions' | 'bare-read' | 'memory';
 
-/** The URL of Redis, or the options of the embedded node. */
+/** The URL of Redis, the options of the embedded node, or the role in a bare exchange. */
 export interface Location {
   readonly url?: string;
   readonly node?: ReplicaOptions | Omit<NodeOptions, 'machine'>;
+  readonly bare?: BareLocation;
 }
 
 interface Stores {
@@ -57,9 +59,18 @@ async function onCordwood(): Promise<Stores> {
   };
 }
 
+async function inMemory(): Promise<Stores> {
+  const sessions = location.bare && (await new BareReadStore().link(location.bare));
+  return { cache: new Map(), ...(sessions && { sessions }) };
+}
+
 process.on('disconnect', () => process.exit());
-const { hits, sessions, cache }: Stores =
-  wiring === 'memory' ? { cache: new Map() } : await (wiring === 'redis' ? onRedis() : onCordwood());
+const isInMemory = wiring === 'memory' || wiring === 'bare-read';
+const { hits, sessions, cache } = await (isInMemory
+  ? inMemory()
+  : wiring === 'redis'
+    ? onRedis()
+    : onCordwood());
 const keyv = new Keyv<string>({ store: cache });
 for (const key of KEYS) await keyv.set(key, VALUE, 3_600_000);
 
