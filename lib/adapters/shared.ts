@@ -21,8 +21,9 @@ const UNFIT = /[\0\p{Cs}]/u;
 /** Returns a key as text, or its hash if it cannot be stored or could be taken for a hash. */
 export function storedKey(given: string | number, maxBytes: number = MAX_MAP_KEY_BYTES): string {
   const key = String(given);
-  const fits =
-    key !== '' && Buffer.byteLength(key) <= maxBytes && !UNFIT.test(key) && !key.startsWith(HASHED);
+  // A request passes here about eight times, and a UTF-16 code unit never takes more than three bytes.
+  const isShort = 3 * key.length <= maxBytes || Buffer.byteLength(key) <= maxBytes;
+  const fits = key !== '' && isShort && !UNFIT.test(key) && !key.startsWith(HASHED);
   return fits ? key : HASHED + createHash('sha256').update(key, 'utf16le').digest('hex');
 }
 
