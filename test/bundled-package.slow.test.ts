@@ -54,6 +54,8 @@ const NODES = `
       const { address } = await startServer({ node, listen: { port: 0 } });
       const panel = await (await fetch('http://' + address + '/ui/panels/queues.js')).text();
       if (!panel.includes('export const panel')) console.log(panel);
+      const metrics = await (await fetch('http://' + address + '/metrics')).text();
+      if (!metrics.includes('process_cpu_seconds_total')) console.log(metrics);
       await node.close();
     }
   })().catch(({ code, message }) => console.log(code, message));`;
@@ -89,8 +91,9 @@ t.test('all that require loads is a plain script, as Jest needs it', async (t) =
   for (const name of scripts) {
     const code = fs.readFileSync(path.join(dist, name), 'utf8');
     compileFunction(code);
-    // The programs are only texts here.
-    if (!name.endsWith('-program.cjs')) t.notOk(/\bimport\(["']/.test(code), name);
+    // The programs are only texts here, and only the command loads import.cjs.
+    if (!name.endsWith('-program.cjs') && path.basename(name) !== 'import.cjs')
+      t.notOk(/\bimport\(["']/.test(code), name);
   }
 });
 
@@ -136,6 +139,20 @@ for (const mainFields of [['main'], ['module']])
     await build({ stdin, outfile, mainFields, bundle: true, minify: true, platform: 'node' });
     t.equal(await node(base, 'extension.cjs'), 'true');
   });
+
+t.test('bundled packages keep their licences', async (t) => {
+  for (const [file, name] of [
+    ['bin/parts/run-node.cjs', 'pino'],
+    ['lib/parts/http-gateway.cjs', 'hono'],
+    ['lib/parts/prometheus-text.cjs', 'prom-client'],
+    ['lib/parts/prometheus-text.mjs', 'tdigest'],
+  ] as const)
+    t.match(
+      fs.readFileSync(path.join(dist, file), 'utf8'),
+      new RegExp(`^${name}:\\s+.*Licen[cs]e`, 'm'),
+      name,
+    );
+});
 
 t.test('a node runs from the package', async (t) => {
   t.equal(await run(NODES), '1\n2');

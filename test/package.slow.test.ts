@@ -74,6 +74,18 @@ t.test('the tarball has all that the README leads to, and neither sources nor ma
     packed.filter((file) => /\.map$|^(lib|bin|protocol|test|tools|bench)\/.*\.ts$/.test(file)),
     [],
   );
+  const chunks = packed.filter((file) => /^dist\/.*(?<!-program)\.cjs$/.test(file));
+  const required = chunks.flatMap((file) =>
+    [...readFileSync(path.join(root, file), 'utf8').matchAll(/\brequire\(["'](\.[^"']+)/g)].map(([, name]) =>
+      path.posix.join(file, '..', name!),
+    ),
+  );
+  t.ok(required.length > 100);
+  t.strictSame(
+    required.filter((file) => !packed.includes(file)),
+    [],
+    'no chunk needs a file that is left out',
+  );
   t.ok(links.length > 5);
   for (const [, target] of links)
     t.ok(

@@ -1,18 +1,32 @@
-// Replaces the compiled library with a few shared chunks in lib/parts/. It runs after bundle.mjs.
+// Replaces the compiled library with a few shared chunks in lib/parts/. The command runs on the same chunks, and has its
+// own code in bin/parts/.
 //
 // Node and Jest get chunks of CommonJS. Each entry point has a small file for `require` and one for `import`. Both lead
 // to the same chunks, so each class exists once. Bundlers set the condition `module`, for `require` too, and get ES modules
 // throughout: Rollup reads no CommonJS without a plugin. Nothing is minified.
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
-import { isExternal, link, mustApply, programText, rewrite, root, serving } from './bundle.mjs';
+import { brotliCompressSync, constants as zlib } from 'node:zlib';
+import {
+  isExternal,
+  link,
+  mustApply,
+  noExportedVariables,
+  programText,
+  rewrite,
+  root,
+  serving,
+} from './bundle.mjs';
 
-const { exports } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
+const { exports, peerDependencies } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
 /** Such as `lib/client/index`. */
 const ENTRIES = Object.values(exports).flatMap(
   (entry) => entry.default?.slice('./dist/'.length, -'.js'.length) ?? [],
 );
+
+/** What bin/cordwood.ts imports once it has checked the version of Node, by the name of its file in the package. */
+const COMMAND = { 'bin/parts/main': 'bin/main', 'bin/parts/print': 'lib/command-line/print' };
 
 const scriptsIn = (folder) =>
   readdirSync(folder, { recursive: true }).flatMap((name) =>
@@ -155,6 +169,13 @@ const embedded = (at) =>
     }),
   );
 
+/** Returns an expression for `text` that takes a quarter of the space. */
+function compressed(text) {
+  const params = { [zlib.BROTLI_PARAM_QUALITY]: 9, [zlib.BROTLI_PARAM_LGWIN]: 24 };
+  const bytes = `Buffer.from('${brotliCompressSync(text, { params }).toString('base64')}', 'base64')`;
+  return `process.getBuiltinModule('node:zlib').brotliDecompressSync(${bytes}).toString()`;
+}
+
 /** Writes the log thread's file, and the texts for apps that leave the threads' files behind. Returns the log thread's. */
 async function writeThreads(at) {
   const logWorker = at('lib/log/thread/log-worker.js');
@@ -169,9 +190,9 @@ async function writeThreads(at) {
     transform: { define: { 'import.meta.url': 'undefined' } },
     plugins: [programs(JSON.stringify(log)), page(pageTexts()), ...latePiscina()],
   });
-  // As long as the function is not called, V8 makes no string of its text.
-  for (const [name, text] of Object.entries({ log, node }))
-    writeFileSync(at(`lib/parts/${name}-program.cjs`), `module.exports = () => ${JSON.stringify(text)};\n`);
+  // The node's program is a whole further copy of the library, and few apps use it.
+  writeFileSync(at('lib/parts/log-program.cjs'), `module.exports = () => ${compressed(log)};\n`);
+  writeFileSync(at('lib/parts/node-program.cjs'), `module.exports = () => ${compressed(node)};\n`);
   return log;
 }
 
@@ -223,7 +244,7 @@ async function writeModules(at, log) {
     {
       input: Object.fromEntries(ENTRIES.map((entry) => [entry, entryFor(at(entry))])),
       cwd: at('.'),
-      external: (id) => id !== 'piscina' && isExternal(id),
+      external: (id, importer) => id !== 'piscina' && isExternal(id, importer),
       preserveEntrySignatures: 'strict',
       makeAbsoluteExternalsRelative: false,
       transform: { define: { 'import.meta.url': 'undefined' } },
@@ -242,20 +263,33 @@ async function writeModules(at, log) {
   );
 }
 
-/** Returns the function that names a module's chunk. What `cordwood` loads is in four; the bundler splits the rest. */
+/** What the command loads before it starts a node or a client, if it ever does. */
+const COMMAND_START = ['bin/main.js', 'lib/command-line/print.js', 'bin/commands/start.js'];
+
+/** Commands that only ask a node. They need a few modules of the engine, and should not wait for all of it. */
+const ASKING = ['status', 'log', 'member', 'upkeep', 'reload', 'settle', 'cert', 'local'].map(
+  (name) => `bin/commands/${name}.js`,
+);
+
+/**
+ * Returns the function that names a module's chunk. What `cordwood` loads is in four, apart from the little that the command
+ * needs early. The bundler splits the rest.
+ */
 function chunkNames(at) {
+  const starts = [COMMAND_START, ASKING, ['lib/client/index.js'], ['lib/engine.js'], ['lib/index.js']];
   let reached;
   return (id, graph) => {
-    reached ??= ['lib/client/index.js', 'lib/engine.js', 'lib/index.js'].map((entry) => {
-      const modules = new Set([at(entry)]);
+    reached ??= starts.map((entries) => {
+      const modules = new Set(entries.map(at));
       for (const module of modules)
         for (const next of graph.getModuleInfo(module)?.importedIds ?? []) modules.add(next);
       return modules;
     });
-    const [inClient, inEngine, inAll] = reached.map((modules) => modules.has(id));
-    if (inClient) return inEngine ? 'common' : 'client';
-    if (inEngine) return 'engine';
-    return inAll ? 'data-types' : null;
+    const [atStart, inAsking, inClient, inEngine, inAll] = reached.map((modules) => modules.has(id));
+    if (!inAll) return null;
+    const layer = inClient ? (inEngine ? 'common' : 'client') : inEngine ? 'engine' : 'data-types';
+    if (atStart) return `${layer}-base`;
+    return inAsking && !inClient ? `${layer}-asking` : layer;
   };
 }
 
@@ -265,16 +299,66 @@ function entryFor(module) {
   return `${module}.entry.js`;
 }
 
-/** Bundles the library of a directory in which `bundle` has run. */
+/**
+ * Keeps `import()` where the command loads a user's file or an optional package, either of which may be an ES module that
+ * `require` refuses. The call is in a file of its own, which the library does not load.
+ */
+function realImports(at) {
+  writeFileSync(at('bin/parts/import.cjs'), 'module.exports = (name) => import(name);\n');
+  const starts = ['__rewrite', ...Object.keys(peerDependencies).map((name) => `["']${name}["']`)];
+  const call = new RegExp(`\\bimport\\((?=${starts.join('|')})`, 'g');
+  return mustApply('real-imports', (applied) => ({
+    transform: {
+      filter: { code: new RegExp(call.source) },
+      handler(code) {
+        applied();
+        return code.replace(call, "require('../../bin/parts/import.cjs')(");
+      },
+    },
+    resolveId: { filter: { id: /parts\/import\.cjs$/ }, handler: (id) => ({ id, external: true }) },
+  }));
+}
+
+/** Writes bin/cordwood.js. It shares no chunk, because versions of Node that are too old must be able to parse it. */
+async function writeCommand(at) {
+  const requiring = Object.entries(COMMAND).map(([file, module]) =>
+    mustApply(module, (applied) => ({
+      transform(code) {
+        const call = `import('./${relative('bin', module)}.ts')`.replace('./../', '../');
+        if (code.includes(call)) applied();
+        return code.replace(call, `require('./${relative('bin', file)}.cjs')`);
+      },
+    })),
+  );
+  await link(
+    {
+      input: path.join(root, 'bin/cordwood.ts'),
+      external: (id) => isBuiltin(id) || id.endsWith('.cjs'),
+      makeAbsoluteExternalsRelative: false,
+      plugins: requiring,
+      hasClasses: false,
+    },
+    { file: at('bin/cordwood.js'), format: 'es' },
+  );
+}
+
+/** Bundles the library and the command of a directory in which `embedPrograms` has run. */
 export async function bundleLibrary(directory) {
   const at = (name) => path.resolve(root, directory, name);
   const entries = new Set([...ENTRIES, ...usedByBenchmarks(at)]);
+  rmSync(at('bin/parts'), { recursive: true, force: true });
+  mkdirSync(at('bin/parts'));
+  await writeCommand(at);
   await writeModules(at, await writeThreads(at));
-  writeFileSync(at('lib/parts/dashboard-program.cjs'), `module.exports = ${pageTexts()};\n`);
+  writeFileSync(
+    at('lib/parts/dashboard-program.cjs'),
+    `module.exports = JSON.parse(${compressed(pageTexts())});\n`,
+  );
   const chunks = await link(
     {
       input: {
         ...Object.fromEntries([...entries].map((entry) => [entry, entryFor(at(entry))])),
+        ...Object.fromEntries(Object.entries(COMMAND).map(([name, module]) => [name, entryFor(at(module))])),
         'lib/node-worker': at('lib/built-in/node-worker.js'),
       },
       cwd: at('.'),
@@ -286,6 +370,8 @@ export async function bundleLibrary(directory) {
         page(`require('./dashboard-program.cjs')`),
         ...embedded(at),
         sharedExtData(at),
+        realImports(at),
+        noExportedVariables,
         ...[withConstantImports, withPlainExports, withLateBuiltIns].map(rewrite),
         ...latePiscina(),
         ...[withModuleUrl, withRealTimers, withPortableBuiltIns].map(rewrite),
@@ -296,7 +382,9 @@ export async function bundleLibrary(directory) {
       format: 'cjs',
       exports: 'named',
       entryFileNames: '[name].cjs',
-      chunkFileNames: 'lib/parts/[name].cjs',
+      // The command finds bin/cordwood.js from the folder of its own code.
+      chunkFileNames: ({ moduleIds }) =>
+        `${moduleIds.some((id) => id.startsWith(at('bin') + path.sep)) ? 'bin' : 'lib'}/parts/[name].cjs`,
       dynamicImportInCjs: false,
       externalLiveBindings: false,
       codeSplitting: {

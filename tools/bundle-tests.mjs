@@ -8,7 +8,7 @@ import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
-import { asAscii, isExternal } from './bundle.mjs';
+import { asAscii, isPackage } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -117,7 +117,7 @@ ${names.map((name, i) => `let _${i} = all.${name}; export { _${i} as ${name} };`
 await writeScript(
   project,
   redirectImports().map((module) => [module, at(module)]),
-  (id) => isExternal(id) || id.startsWith('@msgpack'),
+  isPackage,
 );
 for (const [module, load] of Object.entries(openBundle(project)))
   writeStandIn(project, module, Object.keys(load()));

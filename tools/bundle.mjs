@@ -1,6 +1,6 @@
-// Puts the compiled command into few files, in place: node tools/bundle.mjs dist
+// Runs the bundler. As a program, it puts the tests' copy of the command into few files, in place: node tools/bundle.mjs build
 // Node takes a third of a millisecond for each file that it loads, and a node needs 230 of ours: bundled it is up after
-// 0.3 s, not 0.45. The files that the command is made of stay as they are. bundle-library.mjs does the same for the library.
+// 0.3 s, not 0.45. The files that the command is made of stay as they are. bundle-library.mjs bundles what is published.
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
@@ -67,17 +67,17 @@ const withConstantClasses = (code) => code.replace(/^var (?=[\w$]+ = class\b)/gm
  * which even optimized code loads and checks at every use: `PAGE_BYTES` is then no number that it can compute with. The
  * linter rules out circles of imports, in which a name could be read too early.
  */
-const constants = () => [
-  {
-    name: 'constants',
-    transform(code) {
+const constants = () => [noExportedVariables, rewrite(withImportedConstants), rewrite(withExportedConstants)];
+export const noExportedVariables = {
+  name: 'no-exported-variables',
+  transform: {
+    filter: { code: /\bexport let / },
+    handler(code) {
       if (/^export let /m.test(code))
         this.error('other chunks would not see changes of an exported variable');
     },
   },
-  rewrite(withImportedConstants),
-  rewrite(withExportedConstants),
-];
+};
 const pairsOf = (list) => list.split(', ').map((one) => [one.split(' ')[0], one.split(' ').at(-1)]);
 const each = (list, text) => pairsOf(list).map(text).join(', ');
 const withImportedConstants = (code) =>
@@ -121,15 +121,38 @@ function refuse(level, log) {
     throw new Error(`${level}: ${log.message}`);
 }
 
-/** Packages stay outside, except the one that all threads need: it has 17 files, and each thread would load them. */
-export const isExternal = (id) => id !== '@msgpack/msgpack' && !/^[.\0]/.test(id) && !path.isAbsolute(id);
+/**
+ * The packages that become part of the bundles, with all that they depend on. Every thread needs msgpack, and would load
+ * its 17 files. Installing the others would add 8 MB, of which Cordwood uses a twentieth.
+ */
+const BUNDLED = /^(@msgpack\/msgpack$|hono\/|pino$|prom-client$)/;
+/** Returns the folder of the other package that has `file`, if any. Cordwood itself may be built below node_modules. */
+const packageOf = (file) =>
+  /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
+    .exec(file)
+    ?.find((folder) => path.basename(folder) !== 'cordwood');
+
+export const isPackage = (id) => !/^[.\0]/.test(id) && !path.isAbsolute(id);
+export const isExternal = (id, importer = root) =>
+  isPackage(id) && (isBuiltin(id) || !(BUNDLED.test(id) || packageOf(importer) !== undefined));
+
+/** Lets bundled CommonJS packages load Node's own modules from an ES module, which has no `require`. Some shadow `process`. */
+const builtInsOfPackages = {
+  name: 'built-ins-of-packages',
+  transform: {
+    filter: { id: /node_modules/, code: /require\(/ },
+    handler: (code) => ({
+      code: code.replace(/(?<![\w$.])require\((["'])([\w:/]+)\1\)/g, (call, _, name) =>
+        isBuiltin(name) ? `globalThis.process.getBuiltinModule('${name}')` : call,
+      ),
+      map: null,
+    }),
+  },
+};
 
 /** A licence goes where its package does. */
 function licences({ moduleIds }) {
-  const folders = moduleIds.flatMap((id) => /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/.exec(id) ?? []);
-  // The package itself may be built below node_modules.
-  const others = [...new Set(folders)].filter((folder) => path.basename(folder) !== 'cordwood');
-  const comments = others.map((folder) => {
+  const comments = [...new Set(moduleIds.flatMap((id) => packageOf(id) ?? []))].map((folder) => {
     const read = (file) => readFileSync(path.join(folder, file), 'utf8');
     const licence = read(readdirSync(folder).find((file) => /^licen[cs]e/i.test(file)));
     return `/*\n${JSON.parse(read('package.json')).name}:\n${licence}*/`;
@@ -138,7 +161,7 @@ function licences({ moduleIds }) {
 }
 
 /** Runs the bundler, and returns its chunks. They are written if `output` names a place. */
-export async function link({ plugins = [], ...input }, output) {
+export async function link({ plugins = [], hasClasses = true, ...input }, output) {
   const { build } = await import('rolldown');
   const result = await build({
     platform: 'node',
@@ -147,7 +170,7 @@ export async function link({ plugins = [], ...input }, output) {
     external: isExternal,
     onLog: refuse,
     ...input,
-    plugins: [...plugins, rewrite(withConstantClasses), ascii],
+    plugins: [builtInsOfPackages, ...plugins, hasClasses && rewrite(withConstantClasses), ascii],
     write: 'dir' in output || 'file' in output,
     output: {
       strict: output.format === 'cjs',

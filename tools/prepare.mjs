@@ -16,7 +16,7 @@ import {
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bundleLibrary, writeRequireEntries } from './bundle-library.mjs';
-import { bundle, canBundle } from './bundle.mjs';
+import { canBundle, embedPrograms } from './bundle.mjs';
 
 const at = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
 const compiler = ['@typescript/native/bin/tsc', 'typescript/lib/tsc.js']
@@ -71,7 +71,7 @@ function pruneDeclarations(directory) {
 async function bundleAll(directory) {
   writeRequireEntries(directory);
   if (!canBundle) return;
-  await bundle(directory);
+  await embedPrograms(directory);
   await bundleLibrary(directory);
 }
 

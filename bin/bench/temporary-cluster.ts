@@ -64,7 +64,9 @@ async function runOnNewPorts<T>(
     };
   });
   const dataDir = mkdtempSync(path.join(tmpdir(), 'cordwood-bench-'));
-  const program = fileURLToPath(new URL(`../cordwood${path.extname(import.meta.url)}`, import.meta.url));
+  const program = fileURLToPath(
+    new URL(`../cordwood.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url),
+  );
   const cluster = new LocalCluster({
     nodes,
     dataDir,

@@ -8,7 +8,7 @@ import { TestNode } from '../../support/cluster/test-node.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
-import { compiledDirectory } from '../../support/built.ts';
+import { distDirectory } from '../../support/built.ts';
 
 const skip = spawnSync('prlimit', ['--version']).status !== 0 && 'needs prlimit';
 
@@ -22,7 +22,7 @@ t.test('what could not be loaded for lack of descriptors is loaded later', { ski
     dir: testDir(t),
     args: [],
     // Only the bundled command can retry a failed import.
-    program: `${compiledDirectory()}/bin/cordwood.js`,
+    program: `${distDirectory()}/bin/cordwood.js`,
   });
   node.start();
   t.teardown(() => node.kill());

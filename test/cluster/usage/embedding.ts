@@ -5,7 +5,7 @@
  * With `-- --git`, it installs the last commit from a git URL instead, for which npm installs and builds a clone.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { lstatSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -49,6 +49,16 @@ function pack(): string {
   );
 }
 
+/** The limit for all files that an install adds, with the dependencies. */
+const MAX_INSTALLED_MB = 20;
+
+function megabytesIn(folder: string): number {
+  const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) =>
+    lstatSync(path.join(folder, name)),
+  );
+  return files.reduce((sum, file) => sum + (file.isFile() ? file.size : 0), 0) / 1e6;
+}
+
 /** From a git URL, npm first installs all development tools. */
 const INSTALL_MS = 900_000;
 // Beyond what tap grants a test by default.
@@ -66,6 +76,8 @@ t.test('installed in an empty project', { timeout }, async (t) => {
   const args = ['install', '--prefer-offline', '--no-audit', '--no-fund', source];
   const installed = run('npm', args, project, INSTALL_MS);
   t.equal(installed.code, 0, installed.err);
+  const megabytes = megabytesIn(path.join(project, 'node_modules'));
+  t.ok(megabytes <= MAX_INSTALLED_MB, `it adds ${megabytes.toFixed(1)} MB, of ${MAX_INSTALLED_MB} allowed`);
 
   await runReadmeReplicas(t, project);
   const examples = [...programs('README.md'), ...programs('docs/embedding.md').slice(0, 1)];
@@ -117,6 +129,7 @@ export const all: unknown[] = [Client, RaftNode, startServer, Alone, PROTOCOL_VE
         200,
         `the dashboard has /ui/${file}`,
       );
+    t.match(await (await fetch(`http://127.0.0.1:${port}/metrics`)).text(), 'process_cpu_seconds_total');
     node.child.kill();
     t.equal((await node.finished).code, 0);
   }
