@@ -177,6 +177,12 @@ function registerRestore(program: Command): void {
     const stray = (
       isPart ? command.options.filter(({ long }) => FOR_NEW_CLUSTER.includes(long!)) : forRunning
     ).find(isGiven);
+    // Each host may compute another plan, but all must write the same log.
+    if (stray?.long === '--unknown-jobs')
+      throw new UsageError(
+        '--unknown-jobs cannot be used for a new cluster, which gets all jobs of the restore point. Nothing was ' +
+          'written. Use --paused instead, discard the listed jobs that must not run, and then run cordwood resume',
+      );
     if (stray !== undefined) {
       const use = isPart
         ? 'a new cluster, and cannot be used when restoring selected data into a running cluster'

@@ -152,6 +152,8 @@ export interface JobTracking {
   readonly preview?:
     | ((source: CopySource, name: string, options: PreviewOptions) => Promise<string[]>)
     | undefined;
+  /** Yields the IDs of the jobs in a running queue that have not succeeded. */
+  idsOn(client: Client, name: string): AsyncIterable<JobId>;
   /** Returns null unless `state` contains this very job. */
   standingIn(state: CopySource, name: string, job: SourceJob): JobStanding | null;
   observe(state: CopySource, observer: JobObserver): void;
@@ -177,6 +179,8 @@ export interface CopyStep {
   readonly items: number;
   /** The old ids of the jobs that no later restore may bring back once this step is done. */
   readonly jobIds?: readonly JobId[];
+  /** The jobs that are left out because newer jobs have their keys. Whether those do the same work is unknown. */
+  readonly blockedIds?: readonly JobId[];
   /**
    * It must not run twice, so it runs in a transaction that counts it. The same state must always give the same number of
    * these; one with an empty body only counts, and its items are those that the cluster still has. Any other step must be harmless to repeat.

@@ -123,6 +123,15 @@ export const copy: DataCopy = {
             })),
           );
     },
+    async *idsOn(client, name) {
+      for (const list of LISTS.filter((each) => each !== List.completed))
+        for (let start = 0, isDone = false; !isDone; start += PAGE) {
+          const page = call('ids', name, [list], start, start + PAGE - 1, false);
+          const [ids] = answerOf(await client.query(page)) as [string[]];
+          yield* ids;
+          isDone = ids.length < PAGE;
+        }
+    },
     finishedOn,
     standingIn: (state, name, { id, identity }) =>
       partOf(state).look(name, (store, queue) => {

@@ -158,6 +158,15 @@ export const copy: DataCopy = {
         yield { ...job, ...sourceJobOf(past) };
       }
     },
+    async *idsOn(client, name) {
+      for (const state of STATES)
+        for (let after: number | undefined = 0; after !== undefined;) {
+          const page = await tryOn(client, Queues.jobs, { name, state, after, limit: MAX_PAGE_LENGTH });
+          const ids: number[] = ((page?.['jobs'] ?? []) as Result[]).map(({ id }) => id as number);
+          yield* ids;
+          after = ids.at(-1);
+        }
+    },
     preview: (source, name, options) => previewJobs(readableJobs(source, name, options.jobs), options),
     standingIn(state, name, { id, identity }) {
       const job = readable(() => partOf(state).findJob(name, id as number));

@@ -33,7 +33,7 @@ export async function* pushSteps(
       const what = `the job ${id}, whose key ${JSON.stringify(push['key'])} is in use by a newer job`;
       if (push['failedTries'] === undefined || jobs === undefined) {
         onLeft(what);
-        return { ...without(1), jobIds: [id] };
+        return { ...without(1), blockedIds: [id] };
       }
       jobs.hasDeferred = true;
       onLeft(`${what}; this failed job can be restored once the newer job has ended`);

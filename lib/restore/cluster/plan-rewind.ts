@@ -6,6 +6,7 @@ import { toStderr } from '../../command-line/numbers.ts';
 import { itemsOf } from '../copy/copy-items.ts';
 import { laterLogs } from '../plan/later-log.ts';
 import { planJobs, type PlanFacts, type Selection } from '../plan/plan-jobs.ts';
+import { hasWork } from '../plan/plan-runs.ts';
 import { planToStderr, showPlan } from '../plan/show-plan.ts';
 import { contentOf, PastState } from '../replay/past-state.ts';
 import type { SourceOptions } from '../source/backup-source.ts';
@@ -27,9 +28,9 @@ export async function planRewind(
     let jobs = 0;
     for (const namespace of state.namespaces()) {
       const source = state.source(namespace, Date.now());
-      const items = (await itemsOf(source, undefined, {}, toStderr)).filter(({ copy }) => copy.jobs);
+      const items = (await itemsOf(source, undefined, {}, toStderr)).filter(hasWork);
       selections.push({ namespace, source, items });
-      for (const { copy, name } of items) jobs += copy.count(source, name);
+      for (const { copy, name } of items) jobs += copy.jobs ? copy.count(source, name) : 0;
     }
     // A full heap would end the process, and the restore itself needs no memory for jobs.
     if (jobs * JOB_BYTES > getHeapStatistics().heap_size_limit)

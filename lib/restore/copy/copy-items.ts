@@ -59,7 +59,7 @@ export function newItem(kind: string, copy: DataCopy, name: string, as: string):
 }
 
 /** Runs `work` for all items, many at a time: a namespace may have a million counters. */
-export async function forAll(items: readonly Item[], work: (item: Item) => Promise<void>): Promise<void> {
+export async function forAll<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
   for (let at = 0; at < items.length; at += WINDOW) await Promise.all(items.slice(at, at + WINDOW).map(work));
 }
 

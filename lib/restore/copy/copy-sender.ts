@@ -15,15 +15,12 @@ const TRANSACTION_BYTES = 256 << 10;
 const IDS_IN_RECEIPT = 1000;
 
 /**
- * The IDs of a queue's jobs, by what is known of them. A job is unfinished if it is `waiting`, `failed`, `cancelled` or
- * `refused`, and its outcome is unknown if it is `held` or `unrecorded`. See also `Fate.state`.
+ * What is known of a job. It is unfinished if it is `waiting`, `failed`, `cancelled` or
+ * `refused`, and its outcome is unknown if it is `held`, `unrecorded` or `substituted`. See also `Fate`.
  */
-export type JobPlan = Readonly<
-  Record<
-    'waiting' | 'failed' | 'cancelled' | 'refused' | 'held' | 'unrecorded' | 'finished' | 'present',
-    JobId[]
-  >
->;
+export type Verdict = Unfinished | 'held' | 'unrecorded' | 'substituted' | 'finished' | 'present';
+type Unfinished = 'waiting' | 'failed' | 'cancelled' | 'refused';
+type JobPlan = Readonly<Record<Verdict, JobId[]>>;
 
 /** One map, queue, … that is to be copied. */
 export interface Item {
@@ -39,6 +36,10 @@ export interface Item {
   readonly notes: string[];
   jobs?: JobChoice;
   plan?: JobPlan;
+  /** For the map of a workflow: what has become of the runs that had not ended at the restore point. */
+  runs?: { present: number; readonly finished: string[]; readonly unknown: Set<string> };
+  /** The jobs or runs that `--replace` deletes, and does not restore. */
+  deleted?: JobId[];
   /** For a counter or a stack that the running cluster has: whether the backup's data is added to it. */
   existing?: 'added' | 'kept';
 }
@@ -145,20 +146,15 @@ export class CopySender {
   }
 
   #receiptsOf(steps: readonly ItemStep[]): ItemStep[] {
-    if (this.#receipts === null) return [];
-    const ids = new Map<Item, JobId[]>();
-    for (const [item, { jobIds }] of steps) {
-      if (jobIds === undefined || item.jobs === undefined) continue;
-      if (!ids.has(item)) ids.set(item, []);
-      ids.get(item)!.push(...jobIds);
-    }
     const receipts: ItemStep[] = [];
-    for (const [item, rest] of ids)
-      while (rest.length > 0)
-        receipts.push([
-          item,
-          { body: this.#receipts.commandFor(item, rest.splice(0, IDS_IN_RECEIPT)), items: 0 },
-        ]);
+    for (const item of new Set(steps.map(([each]) => each).filter(({ jobs }) => jobs !== undefined)))
+      for (const field of ['jobIds', 'blockedIds'] as const) {
+        const ids = steps.flatMap(([each, step]) => (each === item && step[field]) || []);
+        while (this.#receipts !== null && ids.length > 0) {
+          const body = this.#receipts.commandFor(item, ids.splice(0, IDS_IN_RECEIPT), field === 'blockedIds');
+          receipts.push([item, { body, items: 0 }]);
+        }
+      }
     return receipts;
   }
 

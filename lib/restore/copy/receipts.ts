@@ -2,10 +2,11 @@ import { randomUUID } from 'node:crypto';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
-import { Maps } from '../../data/maps/operations.ts';
+import { MapOp, Maps } from '../../data/maps/operations.ts';
 import { encoded, type JobId, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { hashOf } from './copy-progress.ts';
+import { elementsOf, opIn } from '../replay/logged-commands.ts';
 import { ifAuthorized } from '../source/await-shipped.ts';
 
 type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
@@ -13,16 +14,14 @@ type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
 const KEEP_MS = 30 * 86_400_000;
 const RESTORED = 'restored/';
 
-/** Yields the entries of the notes in the client's namespace whose keys begin with `prefix`. */
-export async function* notesOn(client: Client, prefix: string): AsyncGenerator<Result> {
+/** Yields the entries of the notes, or of another map, whose keys begin with `prefix`. */
+export async function* notesOn(
+  client: Client,
+  prefix: string,
+  name: string = NOTES_MAP,
+): AsyncGenerator<Result> {
   for (let after: unknown; ;) {
-    const page = await tryOn(client, Maps.list, {
-      name: NOTES_MAP,
-      prefix,
-      after,
-      limit: 100,
-      withValues: true,
-    });
+    const page = await tryOn(client, Maps.list, { name, prefix, after, limit: 100, withValues: true });
     const entries = (page?.['entries'] ?? []) as Result[];
     if (entries.length === 0) return;
     yield* entries;
@@ -45,18 +44,36 @@ export async function mayKeepNotes(client: Client): Promise<boolean> {
   return (await ifAuthorized(probes)) !== null;
 }
 
+/** Identifies a queue in the notes of substitutes. It omits the cluster, because a restored cluster keeps the job IDs. */
+export function queueMark(namespace: string, { kind, name }: Item): string {
+  return hashOf([namespace, kind, name]);
+}
+
+/**
+ * Reads a logged change that notes substitutes: jobs that may do the work of the jobs `ids` under other IDs. A substitute is a
+ * copy under another name, or a newer job with the same key. Only the log has the notes of all namespaces, dropped ones included.
+ */
+export function substitutesIn(change: Uint8Array): { mark: string; ids: JobId[] } | null {
+  if (opIn(change) !== MapOp.put || !Buffer.from(change.subarray(0, 32)).includes(NOTES_MAP)) return null;
+  const [, , key, ids] = elementsOf(change);
+  const [, mark] = /\/for-(\w+)\//.exec(String(key)) ?? [];
+  return mark !== undefined && Array.isArray(ids) ? { mark, ids: ids as JobId[] } : null;
+}
+
 /** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */
 export class Receipts {
-  readonly client: Client;
-  readonly #origin: readonly string[];
+  readonly #client: Client;
+  readonly #origin: readonly [clusterId: string, namespace: string];
+  readonly #isBeside: boolean;
   readonly #afterRevision: number;
 
   /**
    * The other parameters name the state that is restored. `revision` is 0 unless the running cluster continues that state,
-   * because the revisions of unrelated clusters cannot be compared.
+   * because the revisions of unrelated clusters cannot be compared. `isBeside`: see `PlanFacts`.
    */
-  constructor(client: Client, clusterId: string, namespace: string, revision: number) {
-    this.client = client;
+  constructor(client: Client, clusterId: string, namespace: string, revision: number, isBeside = false) {
+    this.#client = client;
+    this.#isBeside = isBeside;
     this.#origin = [clusterId, namespace];
     // Jobs keep their IDs. One that an earlier receipt names was back in that state, and has been removed again.
     this.#afterRevision = revision;
@@ -65,29 +82,30 @@ export class Receipts {
   /** Resolves to the old IDs of the jobs, each with the revision of its last receipt. */
   async read(item: Item): Promise<Map<JobId, number>> {
     const ids = new Map<JobId, number>();
-    for await (const { revision, value } of notesOn(this.client, this.#prefixOf(item)))
+    for await (const { revision, value } of notesOn(this.#client, this.#prefixOf(item)))
       if ((revision as number) > this.#afterRevision)
         for (const id of decodeValue(value as Uint8Array) as JobId[])
           ids.set(id, Math.max(revision as number, ids.get(id) ?? 0));
     return ids;
   }
 
-  /** Returns the command that notes these jobs. */
-  commandFor(item: Item, ids: readonly JobId[]): Uint8Array {
-    const key = this.#prefixOf(item) + randomUUID();
+  /** Returns the command that notes these jobs: as restored, or with `areBlocked` as left out for their keys. */
+  commandFor(item: Item, ids: readonly JobId[], areBlocked: boolean): Uint8Array {
+    const mark = areBlocked || this.#isBeside ? `for-${queueMark(this.#origin[1], item)}/` : '';
+    const key = (areBlocked ? 'blocked/' : this.#prefixOf(item)) + mark + randomUUID();
     return encoded(Maps.put, { name: NOTES_MAP, key, value: encodeValue(ids), ttlMs: KEEP_MS });
   }
 
   /** Notes the restore of an item under its own name; without one, that of the namespace. */
   async noteRestore(item?: Item): Promise<void> {
     const note = { name: NOTES_MAP, key: this.#keyOf(item), value: encodeValue(true), ttlMs: KEEP_MS };
-    await tryOn(this.client, Maps.put, note);
+    await tryOn(this.#client, Maps.put, note);
   }
 
   /** Resolves to a test of whether `noteRestore` has covered an item. */
   async restores(): Promise<(item: Item) => boolean> {
     const keys = new Set<unknown>();
-    for await (const { key, revision } of notesOn(this.client, RESTORED))
+    for await (const { key, revision } of notesOn(this.#client, RESTORED))
       if ((revision as number) > this.#afterRevision) keys.add(key);
     return (item) => keys.has(this.#keyOf()) || keys.has(this.#keyOf(item));
   }

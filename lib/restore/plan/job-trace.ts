@@ -11,6 +11,7 @@ import {
 } from '../../operations/data-copy.ts';
 import { hashOf } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
+import { queueMark, substitutesIn } from '../copy/receipts.ts';
 import {
   commandOf,
   type LoggedCommand,
@@ -36,6 +37,8 @@ export interface Fate extends SourceJob {
   isCancelled?: boolean;
   /** Whether a restore has added the job again. */
   hasReturned?: boolean;
+  /** See `substitutesIn`. */
+  hasSubstitute?: boolean;
 }
 
 type Position = Readonly<{ index: number; revision: number; isTransaction: boolean }>;
@@ -83,6 +86,7 @@ export class JobTrace {
     const past = this.#deps.newState();
     const { fromRevision = 0 } = this.#deps;
     const all = [...this.#queues.values()];
+    const marked = new Map(all.map(({ fates, item, namespace }) => [queueMark(namespace, item), fates]));
     const observed = new Set<string>();
     const returned: [TracedQueue, Fate][] = [];
     const stateOf = ({ namespace }: TracedQueue): CopySource | null =>
@@ -140,6 +144,11 @@ export class JobTrace {
           for (const [queue, fate] of returned.splice(0))
             if (this.#rejoin(queue, fate, stateOf(queue))) fate.hasReturned = true;
           this.#readReports(command, isApplied);
+          for (const { ids, mark } of isApplied
+            ? command.changes.flatMap((each) => substitutesIn(each) ?? [])
+            : [])
+            for (const fate of ids.flatMap((id) => marked.get(mark)?.get(id) ?? []))
+              fate.hasSubstitute = true;
           // Timers run between the commands.
           this.#at = { index, revision, isTransaction: false };
         },

@@ -2,12 +2,13 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
 import type { CopySource, JobId } from '../../operations/data-copy.ts';
-import type { Item, JobPlan } from '../copy/copy-sender.ts';
+import type { Item, Verdict } from '../copy/copy-sender.ts';
 import type { Receipts } from '../copy/receipts.ts';
 import { type Fate, JobTrace, type TraceDeps, type TracedQueue } from './job-trace.ts';
 import type { LaterLog } from './later-log.ts';
+import { planDeletions } from './plan-deletions.ts';
+import { planRuns } from './plan-runs.ts';
 
-type Verdict = keyof JobPlan;
 export type UnknownJobs = 'run' | 'fail' | 'skip';
 
 /** The data of one namespace that is to be restored. */
@@ -20,7 +21,7 @@ export interface Selection {
 export interface PlanFacts extends TraceDeps {
   /** `undo` respects later cancellations. `replace` discards the jobs of the running queues, as a new cluster does. */
   readonly mode: 'undo' | 'merge' | 'replace';
-  /** Null if the jobs go where they have never been: into a new cluster, or under another name. */
+  /** Null if the jobs go into a new cluster. */
   readonly client: Client | null;
   /** Whether the jobs go to another name. Such a copy has all of them, so the logs only say which ones it repeats. */
   readonly isBeside?: boolean;
@@ -37,27 +38,27 @@ export interface PlanFacts extends TraceDeps {
 }
 
 /**
- * Sets `plan` and `jobs` of each queue, and changes nothing in the cluster. The running queue is queried before the log is
+ * Records the plan in each `Item`, and changes nothing in the cluster. The running queue is queried before the log is
  * read: in the other order, a job that finishes in between would be in neither.
  */
 export async function planJobs(selections: readonly Selection[], facts: PlanFacts): Promise<void> {
-  const { client, isRelated, mode } = facts;
+  const { client, isBeside = false, isRelated, mode } = facts;
   const queues: TracedQueue[] = [];
   for (const { items, namespace, source } of selections)
     for (const item of items.filter(({ copy }) => copy.jobs !== undefined)) {
       item.jobs = { live: new Set(), spent: new Set(), failures: new Map(), setAside: new Set() };
+      const unknown = { held: [], unrecorded: [], substituted: [] };
       item.plan = {
         waiting: [],
         failed: [],
         cancelled: [],
         refused: [],
-        held: [],
-        unrecorded: [],
+        ...unknown,
         finished: [],
         present: [],
       };
       const { as, copy, name } = item;
-      const hasJobs = mode !== 'replace' && client !== null && (await copy.exists(client, as));
+      const hasJobs = mode !== 'replace' && !isBeside && client !== null && (await copy.exists(client, as));
       const fates = new Map<JobId, Fate>();
       try {
         for await (const job of copy.jobs!.compare(source, name, hasJobs ? client : null, isRelated))
@@ -71,6 +72,8 @@ export async function planJobs(selections: readonly Selection[], facts: PlanFact
     }
   const isComplete = queues.length > 0 && (await trace(queues, facts));
   for (const queue of queues) await judge(queue, isComplete, facts);
+  await planRuns(selections, facts);
+  if (mode === 'replace' && client !== null) await planDeletions(client, selections[0]!, facts);
 }
 
 /** Resolves to whether the record reaches the present. */
@@ -99,9 +102,7 @@ async function judge(
   const { client, isRelated, mode, receipts, repeats } = facts;
   const { as, copy, name } = item;
   const restored = repeats ? undefined : await receipts?.read(item);
-  const isThere =
-    restored?.size &&
-    ((await copy.exists(receipts!.client, as)) || (await copy.isThere!(receipts!.client, as)));
+  const isThere = restored?.size && ((await copy.exists(client!, as)) || (await copy.isThere!(client!, as)));
   if (facts.isBeside === true) {
     for (const fate of fates.values())
       if (restored?.has(fate.id) === true && (isThere || !fate.isFailed))
@@ -111,7 +112,8 @@ async function judge(
   }
   const hasFinished =
     !isComplete && isRelated && client !== null && (await copy.jobs!.finishedOn?.(source, name, client));
-  const verdictOf = ({ failure, hasReturned, id, isCancelled, isFailed, removal, state }: Fate): Verdict => {
+  const verdictOf = (fate: Fate): Verdict => {
+    const { failure, hasReturned, hasSubstitute, id, isCancelled, isFailed, removal, state } = fate;
     if (state === 'finished' || (repeats && state === 'failed' && !isFailed)) return 'finished';
     if (isComplete && hasReturned === true && removal === undefined && mode !== 'replace') return 'present';
     // The trace cannot follow a copy that got a new ID, or one that was made after the end of the logs.
@@ -120,6 +122,7 @@ async function judge(
     if (isCancelled === true && (mode === 'undo' || restoredAt > 0)) return 'finished';
     if (isFailed || (failure !== undefined && client !== null && copy.jobs!.acceptsFailed(client)))
       return 'failed';
+    if (hasSubstitute === true) return 'substituted';
     if (restoredAt > (removal?.revision ?? 0) || state === 'failed') return 'unrecorded';
     if (hasFinished) return hasFinished(id) ? 'finished' : 'waiting';
     if (!isComplete) return 'unrecorded';
@@ -135,7 +138,7 @@ function copyBeside(item: Item, fate: Fate, isComplete: boolean, facts: PlanFact
   else if (state === 'finished' || state === 'failed') item.plan!.finished.push(id);
   else if (!isComplete) decide(item, fate, 'unrecorded', facts);
   else if (removal === undefined) item.plan!.present.push(id);
-  else decide(item, fate, state, facts);
+  else decide(item, fate, fate.hasSubstitute === true ? 'substituted' : state, facts);
 }
 
 function decide(
@@ -144,7 +147,7 @@ function decide(
   verdict: Verdict,
   { repeats, unknownJobs }: PlanFacts,
 ): void {
-  const isUnknown = verdict === 'held' || verdict === 'unrecorded';
+  const isUnknown = verdict === 'held' || verdict === 'unrecorded' || verdict === 'substituted';
   plan![verdict].push(id);
   if (verdict === 'present') jobs!.live.add(id);
   else if (isUnknown ? unknownJobs === 'skip' : verdict === 'finished' && !repeats) jobs!.spent.add(id);

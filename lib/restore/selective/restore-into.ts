@@ -44,7 +44,6 @@ import { planJobs, type PlanFacts, type UnknownJobs } from '../plan/plan-jobs.ts
 import { endDryRun, showPlan } from '../plan/show-plan.ts';
 import { copyAll, findExisting, forAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
-import { repeatedRuns } from '../plan/repeated-runs.ts';
 import { mayKeepNotes, Receipts } from '../copy/receipts.ts';
 import { Obstacle } from '../../backup/obstacle.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
@@ -148,12 +147,12 @@ async function restorePart(
       const isInPlace = isRelated && !isBeside;
       const replaces = options.replace === true;
       const receipts = (await mayKeepNotes(client))
-        ? new Receipts(client, origin.clusterId, from, isRelated ? past.revision : 0)
+        ? new Receipts(client, origin.clusterId, from, isRelated ? past.revision : 0, isBeside)
         : null;
       const selection = { namespace: from, source, items };
       const facts: PlanFacts = {
-        mode: replaces && !isBeside ? 'replace' : 'merge',
-        client: isBeside ? null : client,
+        mode: replaces ? 'replace' : 'merge',
+        client,
         isRelated,
         receipts,
         isBeside,
@@ -165,13 +164,17 @@ async function restorePart(
         caughtUp: () => past.caughtUp(),
         warn: toStderr,
       };
-      /** `done`: see `CopyProgress.find`. */
+      /** Refuses what cannot be restored. Resolves as `CopyProgress.find` does. */
+      const check = async (): Promise<number | null> => {
+        const done = replaces ? null : await progress.find(destination);
+        if (done === null && !replaces) await checkRoom(client, source, items, options);
+        return done;
+      };
       const makePlan = async (done: number | null): Promise<object[]> => {
         if (done !== null)
           toStderr(
             'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
           );
-        else if (!replaces) await checkRoom(client, source, items, options);
         const undo = ['undo', given, origin.index + 1, ...sourceFlags(options), ...destination.connection];
         await warnOfPieces(origin, from, items, shellCommand('cordwood', ...undo));
         if (receipts === null && items.some(({ copy }) => copy.jobs ?? copy.accumulates))
@@ -180,7 +183,6 @@ async function restorePart(
         if (done !== null && options.onlyMissing === true) await progress.recallMissing(items);
         await planJobs([selection], facts);
         const plan = showPlan([selection], facts);
-        for (const text of await repeatedRuns(selection, facts)) toStderr(text);
         // A copy under another name consists of new jobs by request.
         for (const { as, copy, jobs, name } of isBeside ? [] : items) {
           const previewing = { as, client, destination, jobs, keepsIds: isInPlace, replaces };
@@ -189,13 +191,14 @@ async function restorePart(
         }
         return plan;
       };
-      const findProgress = async (): Promise<number | null> => (replaces ? null : progress.find(destination));
+      // A command that is refused must not take the guards from one that is at work.
+      const doneBefore = await check();
       if (options.dryRun === true) {
-        endDryRun(options, origin.text, { namespace: to, plan: await makePlan(await findProgress()) });
+        endDryRun(options, origin.text, { namespace: to, plan: await makePlan(doneBefore) });
         return ExitCode.ok;
       }
       const plan = await progress.guarded(items, async () => {
-        const done = await findProgress();
+        const done = await check();
         const shown = await makePlan(done);
         await progress.checkGuards();
         if (replaces) await progress.forget();
@@ -435,14 +438,14 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   });
 }
 
-function* notesOf({ jobs, plan, written }: Item, { client, mode, repeats }: PlanFacts): Generator<string> {
+function* notesOf({ jobs, plan, written }: Item, { isBeside, mode, repeats }: PlanFacts): Generator<string> {
   const text = (ids: readonly JobId[]): string =>
     `${counted(ids.length, 'job')} (${oneLine(idsText(ids, 10))})`;
   if (plan === undefined) return;
-  if (mode === 'replace' && written > 0)
+  if (mode === 'replace' && isBeside !== true && written > 0)
     yield 'with --replace, jobs that finished after the restore point will run again';
   if (repeats) return;
-  if (plan.failed.length > 0 && client !== null)
+  if (plan.failed.length > 0 && isBeside !== true)
     yield `removed after the restore point, and restored as failed: ${text(plan.failed)}`;
   const skipped = plan.finished.filter((id) => jobs!.spent.has(id));
   if (skipped.length > 0)

@@ -167,7 +167,10 @@ class Undo {
   #isRelated = false;
   #plan: object[] | undefined;
   #caution: string | undefined;
-  #items: (Item & { removed: number })[] = [];
+  #items: (Item & { removed?: number })[] = [];
+  #isConfirmed = false;
+  /** The lines of the plan that have been printed. */
+  readonly #shown = new Set<string>();
 
   constructor(client: Client, mistake: Mistake, options: UndoOptions, host: UndoHost) {
     this.#host = host;
@@ -230,21 +233,23 @@ class Undo {
         caughtUp: () => (replay.capture === undefined ? past : scratch).caughtUp(),
         warn: (text) => {
           this.#warnings.push(text);
-          this.#host.warn(text);
+          if (this.#isNew(text)) this.#host.warn(text);
         },
       };
-      const work = async (): Promise<number> => {
-        await this.#makePlan(source, replay, facts);
-        return (
-          (await this.#decline(replay)) ??
-          this.#copy(source, replay, { progress, receipts }).catch((error: unknown) =>
-            partly(error, this.#items),
-          )
+      const plan = (): Promise<number | null> =>
+        this.#makePlan(source, replay, facts).then(() => this.#decline(replay));
+      const copy = (): Promise<number> =>
+        this.#copy(source, replay, { progress, receipts }).catch((error: unknown) =>
+          partly(error, this.#items),
         );
-      };
-      return await (options.dryRun === true || this.#items.length === 0
-        ? work()
-        : progress.guarded(this.#items, work));
+      // Taking the guards stops other restores, so an undo that may be declined first plans without them.
+      const mayDecline =
+        options.yes !== true ||
+        options.dryRun === true ||
+        this.#items.length === 0 ||
+        (replay.capture?.caution !== undefined && options.acceptCancelled !== true);
+      const status = mayDecline ? await plan() : null;
+      return status ?? (await progress.guarded(this.#items, async () => (await plan()) ?? copy()));
     } finally {
       await Promise.all([past.close(), scratch.close()]);
     }
@@ -254,6 +259,7 @@ class Undo {
   async #decline({ capture }: DeletionReplay): Promise<number | null> {
     if (this.#items.length === 0)
       return this.#end('nothing', 'the deletion removed nothing that can be restored');
+    if (this.#isConfirmed) return null;
     this.#caution = capture?.caution;
     if (this.#caution !== undefined) this.#say('beware', this.#caution);
     if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
@@ -269,8 +275,8 @@ class Undo {
           'To accept that the run fails, only add --accept-cancelled',
       );
     }
-    if (this.#options.yes === true || (await confirm('Restore this data?'))) return null;
-    return this.#end('declined', 'the undo was not confirmed');
+    this.#isConfirmed = this.#options.yes === true || (await confirm('Restore this data?'));
+    return this.#isConfirmed ? null : this.#end('declined', 'the undo was not confirmed');
   }
 
   #checkCluster(): void {
@@ -338,7 +344,7 @@ class Undo {
           preview: capture.preview,
         };
       const copy = { ...plain, steps, jobs, item: capture.item ?? plain.item };
-      this.#items = [{ ...newItem(kind!, copy, name, name), removed: capture.count }];
+      this.#items = [newItem(kind!, copy, name, name)];
       return stash;
     }
     const source = past.source(namespace, Date.now());
@@ -347,13 +353,17 @@ class Undo {
       noneIfAbsent,
     );
     await followDrop(before.laterEntries(), { namespace, source, items }, (what) => this.#leave(what));
-    this.#items = items.map((item) => ({ ...item, removed: item.copy.count(source, item.name) }));
+    this.#items = items;
     return source;
   }
 
-  /** Decides what becomes of each item and job, and prints that. */
+  /** Decides what becomes of each item and job, and prints that. A second plan prints only what has changed. */
   async #makePlan(source: CopySource, { capture }: DeletionReplay, facts: PlanFacts): Promise<void> {
     const [client, { deletion, namespace }] = [this.#client, this.#mistake];
+    const say = (label: string, text: string): void => {
+      if (this.#isNew(text)) this.#say(label, text);
+    };
+    this.#warnings.length = 0;
     const isRestored = await facts.receipts!.restores();
     for (const item of capture === undefined ? this.#items.splice(0) : []) {
       const obstacle =
@@ -370,15 +380,16 @@ class Undo {
     await findExisting(client, this.#items);
     await planJobs(selections, facts);
     for (const item of this.#items) {
-      item.removed -= item.jobs?.spent.size ?? 0;
-      this.#say('brings back', `${item.copy.noun} ${item.name}: ${counted(item.removed, item.copy.item)}`);
+      item.removed = (capture?.count ?? item.copy.count(source, item.name)) - (item.jobs?.spent.size ?? 0);
+      say('brings back', `${item.copy.noun} ${item.name}: ${counted(item.removed, item.copy.item)}`);
     }
-    if (deletion.kind === undefined && this.#items.length > 0) this.#say('but not', NEVER_COPIED);
-    this.#plan = showPlan(selections, facts, (text) => this.#host.inform(text));
+    if (deletion.kind === undefined && this.#items.length > 0) say('but not', NEVER_COPIED);
+    this.#plan = showPlan(selections, facts, (text) => this.#isNew(text) && this.#host.inform(text));
     for (const { as, copy, jobs, name } of this.#items) {
       const options = { as, client, destination: this.#destination, jobs, keepsIds: this.#isRelated };
       for (const warning of (await copy.jobs?.preview?.(source, name, options)) ?? []) {
         this.#warnings.push(warning);
+        if (!this.#isNew(warning)) continue;
         // JSON is printed only at the end, when the change has been made.
         if (this.#options.json === true) this.#host.warn(oneLine(warning));
         else this.#say('beware', warning);
@@ -458,6 +469,10 @@ class Undo {
       index - 1,
       ...part,
     );
+  }
+
+  #isNew(line: string): boolean {
+    return this.#shown.size < this.#shown.add(line).size;
   }
 
   #leave(what: string): void {

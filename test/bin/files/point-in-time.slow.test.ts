@@ -194,7 +194,8 @@ await t.test('a queue that comes back paused says so', async (t) => {
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
     code: 0,
-    stderr: /^(cordwood: plan: .*\n)+cordwood: warning: 1 job .* given to a worker .*\(2\)\n$/,
+    // An earlier test has copied these jobs into the namespace busy.
+    stderr: /^(cordwood: plan: .*\n)+cordwood: warning: 3 jobs .* as a copy.*\(2, 3, 4\)\n$/,
   });
   t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
   t.strictSame(await copy.popMany('undo', 5), [3, 2, 1]);
@@ -361,7 +362,7 @@ await t.test('a token that is confined restores into its namespace', async (t) =
   t.match(await withKey(...args, '--queue', 'mails'), {
     code: 0,
     stdout: /mails: 4 jobs/,
-    stderr: /^.*1 unknown\n.*given to a worker.*\n$/,
+    stderr: /^.*3 unknown\n.*as a copy.*\n$/,
   });
   await mails.drop();
 });

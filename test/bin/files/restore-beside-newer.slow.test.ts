@@ -16,6 +16,48 @@ await t.test('a plan lists the jobs that are skipped for their keys', async (t) 
   t.match(await undo(entry!, '--dry-run'), { warnings: [listed] });
   t.match(await restore(to, 'keys', '--queue', 'pay', '--only-missing'), { code: 0, stderr: listed });
   t.match(await queue.status(), { waiting: 2 });
+
+  for (const job of await queue.takeMany(2)) await job.ack();
+  const { stdout } = await restore(to, 'keys', '--queue', 'pay', '--only-missing', '--json');
+  t.match(JSON.parse(stdout), { plan: [{ jobs: { finished: 1, unknownIds: [blocked] } }] });
+  t.equal((await queue.take())?.value, 'old', 'the newer job may have been other work');
+});
+
+for (const [namespace, flags, target, name] of [
+  ['renamed', ['--queue', 'pay', '--as', 'old'], 'renamed', 'old'],
+  ['moved', ['--as', 'elsewhere'], 'elsewhere', 'pay'],
+] as const)
+  await t.test(`an undo lists the jobs that may have run as a copy: ${flags.join(' ')}`, async (t) => {
+    const queue = clientOf(namespace).queue('pay');
+    const ids = await queue.pushMany(['first', 'second']);
+    const to = node.status().commitIndex;
+    await queue.drop();
+    const [entry] = await deletions(namespace);
+    t.strictSame(repeatedIn((await restore(to, namespace, ...flags, '--json')).stdout), []);
+    await (await clientOf(target).queue(name).take())!.ack();
+    const another = await restore(to, namespace, '--queue', 'pay', '--as', 'third', '--dry-run', '--json');
+    t.strictSame(repeatedIn(another.stdout), ids);
+    t.match(await undo(entry!, '--dry-run'), { plan: [{ jobs: { unfinished: 0, repeatedIds: ids } }] });
+    t.match(await undo(entry!, '--unknown-jobs', 'fail'), { warnings: [/as a copy.* failed \(1, 2\)/] });
+    t.match(await queue.status(), { waiting: 0, failed: 2 });
+  });
+
+await t.test('a replacement lists the newer jobs that it deletes', async (t) => {
+  const client = clientOf('newer');
+  await client.queue('pay').push('old');
+  const to = node.status().commitIndex;
+  const newer = [
+    await client.queue('pay').push('new'),
+    await client.queue('pay').push('later', { delayMs: 1e6 }),
+  ];
+  const other = await client.queue('other').push('old');
+  await deletions('newer');
+  const flags = ['--queue', 'pay', '--replace', '--json'];
+  const beside = await restore(to, 'newer', ...flags, '--as', 'other', '--dry-run');
+  t.match(JSON.parse(beside.stdout), { plan: [{ jobs: { deletedIds: [other] } }] });
+  const { stderr, stdout } = await restore(to, 'newer', ...flags);
+  t.match(JSON.parse(stdout), { plan: [{ jobs: { deletedIds: newer } }] });
+  t.match(stderr, /2 jobs of the queue pay .* will be deleted \(2, 3\)/);
 });
 
 await t.test('a copy under another name has all jobs, and lists those that it repeats', async (t) => {

@@ -12,7 +12,7 @@ import { until } from '../../support/until.ts';
 import { modulePath } from '../../support/module-path.ts';
 import { mistakes } from './mistakes.ts';
 
-const { clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
+const { address: addr, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
 const leaseMs = 600_000;
 const AFTERWARDS = {
   run: { waiting: 2, failed: 0 },
@@ -139,6 +139,68 @@ await t.test('a plan cannot be executed once another command has restored its qu
     await undo(entry!);
     await t.rejects(slow.begin(), { code: 'CONFLICT' });
   });
+});
+
+await t.test('a command that is declined or refused does not stop another restore', async (t) => {
+  const client = clientOf('declined');
+  const queue = client.queue('pay');
+  await queue.pushMany(['done', 'waiting']);
+  const to = node.status().commitIndex;
+  await queue.drop();
+  await queue.push('newer');
+  const [entry] = await deletions('declined');
+  const terminal = [
+    '--import',
+    'data:text/javascript,process.stdin.isTTY=true',
+    modulePath('bin/cordwood.ts'),
+  ];
+  const ask = async (): Promise<(answer: string) => Promise<{ stdout: string; stderr: string }>> => {
+    const ended = promisify(execFile)(process.execPath, [...terminal, 'undo', url, entry!, '--addr', addr]);
+    t.teardown(() => ended.child.kill());
+    let stderr = '';
+    ended.child.stderr!.on('data', (text: string) => (stderr += text));
+    await until('the question', () => stderr.includes('Type yes'));
+    return (answer) => (ended.child.stdin!.end(`${answer}\n`), ended);
+  };
+  const other = new CopyProgress(client, ['a merge'], { clusterId: 'any', index: 1 });
+  await other.guarded([{ kind: 'queue', as: 'pay', copy }], async () => {
+    await t.rejects((await ask())('no'), { code: 1 });
+    t.match(await restore(to, 'declined', '--queue', 'pay'), { stderr: /is not empty/ });
+    await t.resolves(other.checkGuards());
+  });
+
+  const answer = await ask();
+  await restore(to, 'declined', '--queue', 'pay', '--only-missing');
+  for (const job of await queue.takeMany(3)) await job.ack();
+  t.match(await answer('yes'), { stderr: /2 unfinished[^]*Type yes[^]*2 finished/ }, 'it plans again');
+  t.match(await queue.status(), { waiting: 0 });
+});
+
+await t.test('every plan lists the workflow runs that it may repeat', async (t) => {
+  const flow = clientOf('runs').workflow('order', (run) => run.waitFor('go'));
+  for (const id of ['ended', 'deleted', 'kept']) await flow.start(null, { id });
+  const to = node.status().commitIndex;
+  const stop = new AbortController();
+  const working = flow.work({ signal: stop.signal });
+  await flow.send('ended', 'go', 1);
+  await flow.result('ended');
+  stop.abort();
+  await working;
+  for (const id of ['ended', 'deleted']) await flow.delete(id);
+  await flow.start(null, { id: 'newer' });
+  const entry = (await deletions('runs')).at(-1)!;
+  const runsOf = async (result: Promise<{ stdout: string }>): Promise<unknown> =>
+    (JSON.parse((await result).stdout) as { plan: { runs?: object }[] }).plan.find(({ runs }) => runs)?.runs;
+  const flags = ['--workflow', 'order', '--dry-run', '--json'];
+  const merged = { finished: 1, present: 1, unknown: 1, repeatedIds: ['deleted', 'ended'] };
+  t.match(await runsOf(restore(to, 'runs', ...flags, '--only-missing')), merged);
+  const all = { repeatedIds: ['deleted', 'kept', 'ended'] };
+  t.match(await runsOf(restore(to, 'runs', ...flags, '--as', 'copy')), all);
+  t.match(await runsOf(restore(to, 'runs', ...flags, '--replace')), { ...all, deletedIds: ['newer'] });
+  const rewind = ['restore', url, '--to', String(to), '--voters', '1', '--data', `${url}-runs`, '--dry-run'];
+  t.match(await runsOf(cordwood(...rewind, '--json')), all);
+  t.match(await cordwood(...rewind, '--unknown-jobs', 'skip'), { code: 2, stderr: /new cluster.*--paused/ });
+  t.match(await undo(entry, '--unknown-jobs', 'skip'), { warnings: [/does not apply to runs \(deleted\)/] });
 });
 
 await t.test('a debounced push keeps a job in its queue, so the end of the job counts', async (t) => {

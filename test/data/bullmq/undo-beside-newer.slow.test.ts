@@ -25,6 +25,8 @@ await t.test('a repeated undo restores a BullMQ job once its ID is free', async 
   const [entry] = await deletions('ids');
   await queue.add('newer', 0);
   t.match(await undo(entry!, '--dry-run'), { warnings: [/^1 job .* newer jobs have their IDs \(1\)/] });
+  const replacement = await restore(to, 'ids', '--bullmq', 'mail', '--replace', '--dry-run', '--json');
+  t.match(JSON.parse(replacement.stdout), { plan: [{ jobs: { deletedIds: ['1'] } }] });
   t.match(await undo(entry!), { outcome: 'partly', items: [{ written: 1 }] });
   await runAll();
   const { stdout } = await restore(to, 'ids', '--bullmq', 'mail', '--as', 'copy', '--dry-run', '--json');
