@@ -5,7 +5,7 @@ import type { CopySource, JobId } from '../../operations/data-copy.ts';
 import { oneLine } from '../../util/text.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { notesOn } from '../copy/receipts.ts';
-import type { PlanFacts, Selection } from './plan-jobs.ts';
+import type { PlanFacts, Selection } from './plan-facts.ts';
 import { hasWork, openRunsIn } from './plan-runs.ts';
 
 /** A queue may be replaced because a bug has flooded it. */

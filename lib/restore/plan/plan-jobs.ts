@@ -1,41 +1,11 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
-import type { Client } from '../../client/client.ts';
-import type { CopySource, JobId } from '../../operations/data-copy.ts';
+import type { JobId } from '../../operations/data-copy.ts';
 import type { Item, Verdict } from '../copy/copy-sender.ts';
-import type { Receipts } from '../copy/receipts.ts';
-import { type Fate, JobTrace, type TraceDeps, type TracedQueue } from './job-trace.ts';
-import type { LaterLog } from './later-log.ts';
+import { type Fate, JobTrace, type TracedQueue } from './job-trace.ts';
+import type { PlanFacts, Selection } from './plan-facts.ts';
 import { planDeletions } from './plan-deletions.ts';
 import { planRuns } from './plan-runs.ts';
-
-export type UnknownJobs = 'run' | 'fail' | 'skip';
-
-/** The data of one namespace that is to be restored. */
-export interface Selection {
-  readonly namespace: string;
-  readonly source: CopySource;
-  readonly items: readonly Item[];
-}
-
-export interface PlanFacts extends TraceDeps {
-  /** `undo` respects later cancellations. `replace` discards the jobs of the running queues, as a new cluster does. */
-  readonly mode: 'undo' | 'merge' | 'replace';
-  /** Null if the jobs go into a new cluster. */
-  readonly client: Client | null;
-  /** Whether the jobs go to another name. Such a copy has all of them, so the logs only say which ones it repeats. */
-  readonly isBeside?: boolean;
-  /** Whether that cluster is the one of the backup, or descends from it. */
-  readonly isRelated: boolean;
-  /** Null if the token does not permit notes. */
-  readonly receipts: Receipts | null;
-  /** See `laterLogs`. Empty for a file. */
-  readonly logs: readonly LaterLog[];
-  /** Whether finished jobs are restored, too. */
-  readonly repeats: boolean;
-  readonly unknownJobs?: UnknownJobs | undefined;
-  readonly warn: (text: string) => void;
-}
 
 /**
  * Records the plan in each `Item`, and changes nothing in the cluster. The running queue is queried before the log is

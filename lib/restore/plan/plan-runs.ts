@@ -7,7 +7,7 @@ import { type CopySource, tryOn } from '../../operations/data-copy.ts';
 import { forAll } from '../copy/copy-items.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { elementsOf, opIn, visitCommands } from '../replay/logged-commands.ts';
-import type { PlanFacts, Selection } from './plan-jobs.ts';
+import type { PlanFacts, Selection } from './plan-facts.ts';
 
 /** Whether the item is a queue, or the map with the runs of a workflow. */
 export function hasWork({ copy, kind, name }: Item): boolean {

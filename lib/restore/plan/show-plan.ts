@@ -1,7 +1,7 @@
 import { printLine } from '../../command-line/print.ts';
 import type { JobId } from '../../operations/data-copy.ts';
 import { counted, idsText, oneLine } from '../../util/text.ts';
-import type { PlanFacts, Selection } from './plan-jobs.ts';
+import type { PlanFacts, Selection } from './plan-facts.ts';
 
 const ACTIONS = { run: 'will run again', fail: 'will be restored as failed', skip: 'will be skipped' };
 

@@ -40,7 +40,8 @@ import { contentOf, type PastContent, PastState } from '../replay/past-state.ts'
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
 import { type LaterLog, laterLogs } from '../plan/later-log.ts';
-import { planJobs, type PlanFacts, type UnknownJobs } from '../plan/plan-jobs.ts';
+import type { PlanFacts, UnknownJobs } from '../plan/plan-facts.ts';
+import { planJobs } from '../plan/plan-jobs.ts';
 import { endDryRun, showPlan } from '../plan/show-plan.ts';
 import { copyAll, findExisting, forAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';

@@ -1,7 +1,7 @@
 import { laterDeletions, WRITING_OPS } from '../../data/maps/undo.ts';
 import { workflowCopy } from '../../data/workflows/copy.ts';
 import type { LogSlice } from '../../log/log-store.ts';
-import type { Selection } from '../plan/plan-jobs.ts';
+import type { Selection } from '../plan/plan-facts.ts';
 import { namespaceDroppedBy, opIn, readChange, visitCommands } from '../replay/logged-commands.ts';
 
 /** Removes the keys from `source` that the app has deleted since the drop of their namespace, with which `entries` begin. */
