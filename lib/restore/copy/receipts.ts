@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { MapOp, Maps } from '../../data/maps/operations.ts';
-import { encoded, type JobId, tryOn } from '../../operations/data-copy.ts';
+import { type CopySource, encoded, type JobId, runOn, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { hashOf } from './copy-progress.ts';
 import { elementsOf, opIn } from '../replay/logged-commands.ts';
@@ -50,14 +51,45 @@ export function queueMark(namespace: string, { kind, name }: Item): string {
 }
 
 /**
- * Reads a logged change that notes substitutes: jobs that may do the work of the jobs `ids` under other IDs. A substitute is a
- * copy under another name, or a newer job with the same key. Only the log has the notes of all namespaces, dropped ones included.
+ * A note of substitutes: jobs that may do the work of the jobs `ids` under other IDs. A substitute is a copy under another name,
+ * or a newer job with the same key.
  */
-export function substitutesIn(change: Uint8Array): { mark: string; ids: JobId[] } | null {
-  if (opIn(change) !== MapOp.put || !Buffer.from(change.subarray(0, 32)).includes(NOTES_MAP)) return null;
+export interface Substitutes {
+  readonly mark: string;
+  readonly ids: readonly JobId[];
+}
+
+/** Reads a logged change. Only the log has the later notes of all namespaces, dropped ones included. */
+export function substitutesIn(change: Uint8Array): Substitutes[] {
+  if (opIn(change) !== MapOp.put || !Buffer.from(change.subarray(0, 32)).includes(NOTES_MAP)) return [];
   const [, , key, ids] = elementsOf(change);
+  return substitutesOf(key, ids);
+}
+
+/** Yields the notes that a namespace already has, because a job can be copied while it waits, long before its deletion. */
+export function* substitutesAt(source: CopySource): Generator<Substitutes> {
+  for (let after: unknown; ;) {
+    const entries = notesAfter(source, after);
+    if (entries.length === 0) return;
+    for (const { key, value } of entries) yield* substitutesOf(key, decodeValue(value as Uint8Array));
+    after = entries.at(-1)!['key'];
+  }
+}
+
+function notesAfter(source: CopySource, after: unknown): Result[] {
+  try {
+    const page = runOn(source, Maps.list, { name: NOTES_MAP, after, limit: 100, withValues: true });
+    return (page?.['entries'] ?? []) as Result[];
+  } catch (error) {
+    // A state machine without maps has no notes.
+    if (CordwoodError.is(error) && ['BAD_COMMAND', 'UNSUPPORTED'].includes(error.code)) return [];
+    throw error;
+  }
+}
+
+function substitutesOf(key: unknown, ids: unknown): Substitutes[] {
   const [, mark] = /\/for-(\w+)\//.exec(String(key)) ?? [];
-  return mark !== undefined && Array.isArray(ids) ? { mark, ids: ids as JobId[] } : null;
+  return mark !== undefined && Array.isArray(ids) ? [{ mark, ids: ids as JobId[] }] : [];
 }
 
 /** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */

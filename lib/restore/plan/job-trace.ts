@@ -11,7 +11,7 @@ import {
 } from '../../operations/data-copy.ts';
 import { hashOf } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
-import { queueMark, substitutesIn } from '../copy/receipts.ts';
+import { queueMark, type Substitutes, substitutesAt, substitutesIn } from '../copy/receipts.ts';
 import {
   commandOf,
   type LoggedCommand,
@@ -37,7 +37,7 @@ export interface Fate extends SourceJob {
   isCancelled?: boolean;
   /** Whether a restore has added the job again. */
   hasReturned?: boolean;
-  /** See `substitutesIn`. */
+  /** See `Substitutes`. */
   hasSubstitute?: boolean;
 }
 
@@ -87,6 +87,10 @@ export class JobTrace {
     const { fromRevision = 0 } = this.#deps;
     const all = [...this.#queues.values()];
     const marked = new Map(all.map(({ fates, item, namespace }) => [queueMark(namespace, item), fates]));
+    const noteSubstitutes = (notes: Iterable<Substitutes>): void => {
+      for (const { ids, mark } of notes)
+        for (const fate of ids.flatMap((id) => marked.get(mark)?.get(id) ?? [])) fate.hasSubstitute = true;
+    };
     const observed = new Set<string>();
     const returned: [TracedQueue, Fate][] = [];
     const stateOf = ({ namespace }: TracedQueue): CopySource | null =>
@@ -117,6 +121,7 @@ export class JobTrace {
     let isStarted = false as boolean;
     const start = (): void => {
       isStarted = true;
+      for (const namespace of past.namespaces()) noteSubstitutes(substitutesAt(past.source(namespace, 0)));
       for (const queue of all) {
         observe(queue.namespace);
         if (isHeir) this.#inherit(queue, stateOf(queue), log);
@@ -131,6 +136,8 @@ export class JobTrace {
         onCommand: (body, { index, revision = 0 }, run) => {
           const command = commandOf(body);
           this.#at = { index, revision, isTransaction: command.conditions !== null };
+          // A note that was refused can only make a job unknown, which is the safe side.
+          noteSubstitutes(command.changes.flatMap(substitutesIn));
           if (revision < fromRevision) return;
           if (this.#sources.has(command.namespace)) observe(command.namespace);
           const dropped = this.#deletedBy(command, false).map((queue) => [queue, survey(queue)] as const);
@@ -144,11 +151,6 @@ export class JobTrace {
           for (const [queue, fate] of returned.splice(0))
             if (this.#rejoin(queue, fate, stateOf(queue))) fate.hasReturned = true;
           this.#readReports(command, isApplied);
-          for (const { ids, mark } of isApplied
-            ? command.changes.flatMap((each) => substitutesIn(each) ?? [])
-            : [])
-            for (const fate of ids.flatMap((id) => marked.get(mark)?.get(id) ?? []))
-              fate.hasSubstitute = true;
           // Timers run between the commands.
           this.#at = { index, revision, isTransaction: false };
         },

@@ -42,6 +42,21 @@ for (const [namespace, flags, target, name] of [
     t.match(await queue.status(), { waiting: 0, failed: 2 });
   });
 
+await t.test('a plan lists the jobs that were copied before their deletion', async (t) => {
+  const queue = clientOf('early').queue('pay');
+  const ids = await queue.pushMany(['first', 'second']);
+  const copied = node.status().commitIndex;
+  await deletions('early');
+  t.match(await restore(copied, 'early', '--queue', 'pay', '--as', 'old'), { code: 0 });
+  await queue.push('not copied');
+  const to = node.status().commitIndex;
+  await queue.drop();
+  const [entry] = await deletions('early');
+  const expected = { plan: [{ jobs: { unfinished: 1, unknownIds: ids } }] };
+  t.match(await undo(entry!, '--dry-run'), expected);
+  t.match(JSON.parse((await restore(to, 'early', '--queue', 'pay', '--dry-run', '--json')).stdout), expected);
+});
+
 await t.test('a replacement lists the newer jobs that it deletes', async (t) => {
   const client = clientOf('newer');
   await client.queue('pay').push('old');
