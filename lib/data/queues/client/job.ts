@@ -10,7 +10,7 @@ import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { withFaultOf } from '../../../client/whose-fault.ts';
-import { isListenedTo } from '../../../util/is-listened-to.ts';
+import { isListenedTo, observableController } from '../../../util/is-listened-to.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import type { Cancellations } from './cancellations.ts';
 import { describeFailure, isOutage, isUnrecoverable, reasonOf } from './failure.ts';
@@ -183,7 +183,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
    */
   get signal(): AbortSignal {
     this.#noteInterest();
-    this.#controller ??= new AbortController();
+    this.#controller ??= observableController();
     if (this.#stopReason !== null) this.#controller.abort(this.#stopReason);
     else this.lease.watch();
     return this.#controller.signal;
