@@ -40,7 +40,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   web: {
     program: 'web',
     measures: 'requests and Socket.IO broadcasts of a web app with embedded nodes, beside Redis',
-    short: '--wirings=recommended --secs=0.1 --rounds=1 --heat=0',
+    short: '--wirings=recommended --secs=0.1 --rounds=1 --heat=0 --warm=0.1',
   },
   thread: {
     program: 'apps/thread/main',

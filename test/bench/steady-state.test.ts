@@ -37,6 +37,11 @@ t.test('a system that warms up slowly is measured at its full rate', async (t) =
   t.notMatch(method.summary(), /NOT STEADY/);
 });
 
+t.test('the warm-up outlasts a rise that is too slow to show in a few seconds', async (t) => {
+  const { samples } = await compare(methodWith(), { a: (s) => Math.min(1700, 1000 + 16 * s) });
+  t.strictSame(samples, [Array(5).fill(1700)]);
+});
+
 t.test('a rate that does not settle causes a warning', async (t) => {
   const warningsOf = async (rateAt: (s: number) => number, drift?: number) => {
     const method = methodWith();

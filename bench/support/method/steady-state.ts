@@ -7,7 +7,7 @@ const MIN_WINDOW_S = 5;
 const MIN_ROUNDS = 5;
 const WARM_UP_WINDOW_S = 2;
 const MAX_WARM_UP_S = 60;
-/** The warm-up ends when its last two windows are at most this much faster than the two before them. */
+/** The warm-up ends when its last third is at most this much faster than the third before it. */
 const STILL_RISING = 1.05;
 /** A larger change during the measurement causes a warning. */
 const MAX_DRIFT = 0.1;
@@ -31,6 +31,8 @@ export interface Named {
 export interface Comparison<System extends Named, Sample> {
   readonly load: string;
   readonly systems: readonly System[];
+  /** Runs before each measured window, for a system that is slow at first after a pause. */
+  resume?(system: System): Promise<unknown>;
   /** Resolves to null if the system does not support the load. */
   measure(system: System, seconds: number): Promise<Sample | null>;
   /** Higher is better: a rate or, if the rate is fixed, the inverse of a latency. */
@@ -86,6 +88,7 @@ export class SteadyState {
         // The order alternates, so that no system always inherits the other's unfinished disk writes.
         for (const system of round % 2 === 0 ? systems : systems.toReversed()) {
           progress.step(`${system.name}, ${load}`, this.seconds);
+          await comparison.resume?.(system);
           const sample = await comparison.measure(system, this.seconds);
           if (sample === null) continue;
           samples.get(system)!.push(sample);
@@ -145,6 +148,9 @@ export class SteadyState {
   }
 }
 
+/** The compared spans grow with the warm-up, because a system that has been slow to warm up continues to gain slowly. */
 function isRising(speeds: readonly number[]): boolean {
-  return speeds.length < 4 || mean(speeds.slice(-2)) > STILL_RISING * mean(speeds.slice(-4, -2));
+  if (speeds.length < 4) return true;
+  const third = Math.ceil(speeds.length / 3);
+  return mean(speeds.slice(-third)) > STILL_RISING * mean(speeds.slice(-2 * third, -third));
 }
