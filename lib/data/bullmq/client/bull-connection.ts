@@ -33,6 +33,18 @@ export const ANSWER_MS = 5000;
 /** An outage is reported at this interval, from when it has lasted as long. */
 const REPORT_MS = 5000;
 
+/**
+ * The commands that a worker sends on its own initiative. `worker.close(true)` does not wait for them, and the program
+ * cannot, so a client that closes next must not warn of them.
+ */
+const MARKS: { readonly [Name in keyof Commands]?: CallOptions } = {
+  extendLocks: { isRenewal: true },
+  announce: { isUpkeep: true },
+  dropOldEvents: { isUpkeep: true },
+  rescueStalled: { isUpkeep: true },
+  take: { isUpkeep: true },
+};
+
 /** A queue or worker that uses a connection. */
 export interface ConnectionUser {
   /** The cluster cannot be reached, or has no leader. Calls keep waiting. */
@@ -223,7 +235,8 @@ export class BullConnection {
     inputs: InputsOf<Commands[Name]>,
     options: CallOptions,
   ): Promise<ReturnType<Commands[Name]>> {
-    const how = name === 'extendLocks' ? { ...options, isRenewal: true } : options;
+    const marks = MARKS[name];
+    const how = marks === undefined ? options : { ...options, ...marks };
     return this.#batcher.send(name, queue, inputs, how, this.hasBoundedSteps) as Promise<
       ReturnType<Commands[Name]>
     >;
