@@ -166,7 +166,7 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
         ...(raftLog && { raftLog }),
       });
     // Another program may have the port by now.
-    else if (isClosed) refuse(response, 503, 'SHUTTING_DOWN', 'the dashboard or its node has been closed');
+    else if (isClosed) refuse(response, 503, 'CLOSED', 'the dashboard or its node has been closed');
     else forward(request, response, below);
   };
   const close = (): Promise<void> => {

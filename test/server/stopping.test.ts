@@ -1,10 +1,12 @@
 // @shares-process
 // What callers are told when the node stops before its server does.
 import { once } from 'node:events';
-import { get, type IncomingMessage } from 'node:http';
+import { createServer, get, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from '../support/tap.ts';
 import { toCallError } from '../../lib/dapr/call-error.ts';
+import { createDashboard } from '../../lib/server/index.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { until } from '../support/until.ts';
 import { RespClient } from './resp/support/resp-client.ts';
@@ -46,3 +48,18 @@ t.test('so does the component for Dapr', async (t) => {
   const closed = new CordwoodError('CLOSED', 'the client was closed', { outcome: 'unknown' });
   t.match(toCallError(closed), { status: 'UNAVAILABLE', message: /\(SHUTTING_DOWN, unknown\)$/ });
 });
+
+t.test(
+  'a mounted dashboard that has been closed says so, because its node may still be serving',
+  async (t) => {
+    const { node } = await serveOneNode(t);
+    const dashboard = await createDashboard({ node });
+    const app = createServer(dashboard).listen(0, '127.0.0.1');
+    await once(app, 'listening');
+    t.teardown(() => app.close().closeAllConnections());
+    await dashboard.close();
+    const answer = await ask((app.address() as AddressInfo).port, '/v1/status');
+    t.equal(answer.status, 503);
+    t.match(errorOf(answer), { code: 'CLOSED' });
+  },
+);
