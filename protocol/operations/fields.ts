@@ -48,6 +48,8 @@ export interface FieldDetails {
    * leaving it out. It follows the field's name in the error.
    */
   readonly ifNull?: string | undefined;
+  /** @internal It contains credentials although its name does not say so, and views of the log must hide it. */
+  readonly isSecret?: boolean | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;
   /** The level that added the field to the end of an operation that was there before. */

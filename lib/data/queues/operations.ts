@@ -92,7 +92,7 @@ const inAdvance = ofRuns(
   'inAdvance',
   "marks a prefetch that may wait at the leader; it is never given a job's last attempt or run",
 );
-const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
+const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE, isSecret: true });
 const lines = text('lines', {
   max: MAX_LOG_BYTES,
   names: 'none',

@@ -109,7 +109,7 @@ export class EntryDescriber {
         continue;
       if (isOption) words.push(`--${wordOf(field)}`);
       if (isOption && field.type === 'flag' && value[0] === TRUE) continue;
-      if (isSecret || isSecretName(field.name)) words.push(REDACTED);
+      if (isSecret || field.isSecret === true || isSecretName(field.name)) words.push(REDACTED);
       else if (field.names === 'requests' && !isStep) words.push(this.#describeSteps(value));
       else words.push(previewValue(value));
       isSecret ||= field.type === 'text' && isSecretName(textOf(value));

@@ -73,6 +73,7 @@ t.test('credentials are redacted', async (t) => {
   t.equal(line([20, 'session:sess', 'id', 'x']), 'map put session:sess *** ***');
   t.equal(line([22, [], [['session:sess', 'id', 'x']]]), 'map transact [] [[session:sess, ***, ***]]');
   t.equal(line([73, 'q', 1, 99]), 'queue ack q 1 ***');
+  t.equal(line([90, 'q', [1, 99, 2, 98]]), 'queue ackMany q ***');
   t.strictSame(describe([encodeValue({ nonce: 'x' })], Kind.openSession).lines, ['open session']);
 });
 
