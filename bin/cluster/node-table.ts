@@ -5,7 +5,7 @@ import type { NodeStatus } from '../../lib/node/status/status.ts';
 export interface NodeReport {
   /** 0 if it is not known. */
   readonly id: number;
-  readonly state: 'starting' | 'up' | 'paused' | 'silent' | 'stopping' | 'down' | 'closed';
+  readonly state: 'starting' | 'up' | 'paused' | 'silent' | 'stopping' | 'down' | 'closed' | 'unasked';
   readonly pid: number | null;
   readonly clientAddress: string;
   readonly peerAddress: string;
@@ -48,6 +48,7 @@ const STATES: Readonly<Record<NodeReport['state'], string>> = {
   stopping: 'stopping',
   down: 'down',
   closed: 'no access',
+  unasked: 'up: add it to --addr',
 };
 
 const ROLES = {

@@ -116,15 +116,23 @@ function reportsOf(found: readonly FoundNode[]): NodeReport[] {
   const members = found.flatMap(({ status }) => status?.config.members ?? []);
   const peers = found.flatMap(({ status }) => status?.peers ?? []);
   const peerAddresses = new Map([...members, ...peers].map(({ id, peerAddress }) => [id, peerAddress]));
-  return found.map(({ address, id, status, problem, refusal }) => ({
-    id: id ?? 0,
-    state: status !== null ? 'up' : refusal === undefined ? 'down' : 'closed',
-    pid: null,
-    clientAddress: address === '' ? '-' : address,
-    peerAddress: peerAddresses.get(id ?? 0) ?? '-',
-    status,
-    note: advice([{ address, id, status, problem }]).length > 0 ? 'see below' : problem,
-  }));
+  const stateOf = ({ address, id, status, refusal }: FoundNode): NodeReport['state'] => {
+    if (status !== null) return 'up';
+    if (refusal !== undefined) return 'closed';
+    // An embedded node need not announce a client port, so it may run although the command could not ask it.
+    return address === '' && peers.some((peer) => peer.id === id && peer.connected) ? 'unasked' : 'down';
+  };
+  return found
+    .map((node) => ({ ...node, state: stateOf(node) }))
+    .map(({ address, id, state, status, problem }) => ({
+      id: id ?? 0,
+      state,
+      pid: null,
+      clientAddress: address === '' ? '-' : address,
+      peerAddress: peerAddresses.get(id ?? 0) ?? '-',
+      status,
+      note: advice([{ address, id, status, problem }]).length > 0 ? 'see below' : problem,
+    }));
 }
 
 /** Even a node that cannot serve requests can explain the reason, and does so at once. */

@@ -351,7 +351,10 @@ t.test('status', async (t) => {
   const table = (await cordwood('status', '--addr', [...down, server.address].join(','))).stdout;
   node.peers = [{ ...peer, clientAddress: null }];
   const unmet = (await cordwood('status')).stdout;
+  node.peers = [{ ...peer, clientAddress: '', connected: true }];
+  const embedded = (await cordwood('status')).stdout;
   node.peers = [];
+  t.match(embedded, /│ 7 +│ up: add it to --addr +│/, 'a connected peer is not called down');
   t.match(unmet, /│ 7 +│ down: its address is not known +│ - +│ - +│ - +│ 127\.0\.0\.1:3 +│/);
   t.match(table, new RegExp(`│ 7 +│ down: ECONNREFUSED .*${down[0]}`), 'its number is known from the others');
   t.match(table, new RegExp(`│ - +│ down: ECONNREFUSED .*${down[1]}`), 'a number nobody says is not made up');
