@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import t from '../../../support/tap.ts';
 import { LogChanges, type SkippedEntries } from '../../../../bin/log/log-changes.ts';
+import { Client } from '../../../../lib/client/index.ts';
 import { createDashboard, startServer } from '../../../../lib/server/index.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeLogin } from '../../../../protocol/client/client-codec.ts';
@@ -13,7 +14,7 @@ import type { NodeLog } from '../../../../protocol/client/log-report.ts';
 import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
 import { cordwood, PROGRAM, type Running, start } from '../../../support/run-program.ts';
 import { testDir } from '../../../support/test-dir.ts';
-import { until } from '../../../support/until.ts';
+import { pause, until } from '../../../support/until.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';
 import { BinaryClient } from '../../support/binary.ts';
 import { ask, type HttpAnswer } from '../../support/http.ts';
@@ -109,6 +110,42 @@ t.test('watching adds no entries, and --follow --json accounts for every entry',
       `entry ${index}`,
     );
   }
+});
+
+t.test('log summarizes a batch, and --commands lists its commands', async (t) => {
+  const single = await MemoryCluster.start(t, 1);
+  const leader = await single.leader();
+  await using open = await startServer({ node: leader, listen: { port: 0 } });
+  await using client = Client.local(leader);
+  await client.push('s', 'opens the session');
+  await Promise.all(['a', 'b', 'c'].map((value) => client.push('s', value)));
+  const log = async (...flags: string[]): Promise<string> =>
+    (await cordwood(['log', ...flags, '--addr', open.address, '--timeout', '60s'])).stdout;
+  t.match(await log(), /^ +\d+ +1A +3 commands: push s a; push s b; push s c$/m);
+  t.match(await log('--commands'), /^ +\d+ +1A +push s a\n +push s b\n +push s c$/m);
+});
+
+t.test('status --watch asks an idle node less often, and keeps its timeline when it stops', async (t) => {
+  const single = await MemoryCluster.start(t, 1);
+  await using open = await startServer({ node: await single.leader(), listen: { port: 0 } });
+  const watch = start(process.execPath, [PROGRAM, 'status', '--watch', '--addr', open.address]);
+  t.teardown(() => watch.child.kill());
+  const [event] = await until(
+    'the timeline',
+    () => /^\d\d:\d\d:\d\d\.\d+ .*\n/m.exec(watch.stdout()) ?? false,
+  );
+  const requests = async (): Promise<string> =>
+    /route="\/v1\/admin\/log".*200.*} (\d+)/.exec((await ask(open.port, '/metrics')).text)![1]!;
+  // While the view changes, the command asks every 400 ms.
+  await until('a second without a request', async () => {
+    const before = await requests();
+    await pause(1000);
+    return before === (await requests());
+  });
+  const shown = watch.stdout().length;
+  await open.close();
+  await until('the next view', () => watch.stdout().slice(shown).includes(event));
+  t.notMatch(watch.stdout().slice(shown), 'leader, term');
 });
 
 t.test('--follow reports entries that were overwritten outside its window', async (t) => {
