@@ -50,7 +50,7 @@ A line can be any data command, with its arguments and options:
   merged add likes
 Write a word with spaces as a JSON string. In the short forms below, a value is
 the rest of the line, even if it looks like an option. With --shell, it is one word:
-  push woodpile 'red oak' --key k1
+  push woodpile 'red oak' --idempotency-key k1
 
 Lines:
   push NAME VALUE   pop NAME   top NAME   size NAME
