@@ -62,14 +62,13 @@ t.test('every entry point has its source', async (t) => {
   t.equal(manifest.exports['./package.json'], './package.json');
 });
 
-t.test('the tarball has all that the README leads to, and neither sources nor maps', async (t) => {
+t.test('the tarball has all that its pages link to, and neither sources nor maps', async (t) => {
   const { stdout } = spawnSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
     cwd: root,
     encoding: 'utf8',
   });
   const [{ files }] = JSON.parse(stdout) as [{ files: { path: string }[] }];
   const packed = files.map((file) => file.path);
-  const links = [...readFileSync(path.join(root, 'README.md'), 'utf8').matchAll(/\]\(([^)\s#:]+)[^)\s]*\)/g)];
   t.strictSame(
     packed.filter((file) => /\.map$|^(lib|bin|protocol|test|tools|bench)\/.*\.ts$/.test(file)),
     [],
@@ -86,12 +85,21 @@ t.test('the tarball has all that the README leads to, and neither sources nor ma
     [],
     'no chunk needs a file that is left out',
   );
-  t.ok(links.length > 5);
-  for (const [, target] of links)
-    t.ok(
-      packed.some((file) => (target!.endsWith('/') ? file.startsWith(target!) : file === target)),
-      target!,
+  const links = packed
+    .filter((file) => file.endsWith('.md'))
+    .flatMap((page) =>
+      [...readFileSync(path.join(root, page), 'utf8').matchAll(/\]\(([^)\s#:]+)(?:#[^)\s]*)?\)/g)].map(
+        ([, target]) => ({ page, target: path.posix.join(page, '..', target!) }),
+      ),
     );
+  t.ok(links.length > 1000);
+  const isPacked = (target: string): boolean =>
+    packed.some((file) => `${file}/`.startsWith(path.posix.join(target, '/')));
+  t.strictSame(
+    links.filter(({ target }) => !isPacked(target)),
+    [],
+    'no link leads to a file that is left out',
+  );
 });
 
 t.test('types come before code in every export', async (t) => {

@@ -76,6 +76,28 @@ function markTiers(project) {
     throw new Error(`tools/api-tiers.mjs lists what is not exported: ${missing.join(', ')}`);
 }
 
+/**
+ * Returns the only page of the reference that the package has. The others would add a megabyte to every install, and
+ * repeat its type declarations. So the manual links to the folder, which is valid in the repository and in the package.
+ */
+function declarationsIndex(project) {
+  const sections = project.children.map(({ name, children = [] }) => {
+    const items = children.map((exported) => {
+      const target = exported.isReference() ? exported.getTargetReflectionDeep() : exported;
+      const source = path.relative(at(''), project.getSymbolIdFromReflection(target).fileName);
+      const file = source.replaceAll(path.sep, '/').replace(/\.ts$/, '.d.ts');
+      return `- [${exported.name}](../../dist/${file})\n`;
+    });
+    return `## ${name}\n\n${items.toSorted().join('')}`;
+  });
+  return `# API reference in the installed package
+
+Each name leads to its type declaration, which documents its methods and options. The links also work in a clone that has
+been built. A name that several entry points export is listed under the first.
+
+${sections.join('\n')}`;
+}
+
 async function generate(out) {
   const app = await Application.bootstrapWithPlugins({
     name: 'API reference',
@@ -119,6 +141,7 @@ async function generate(out) {
       member.inheritedFrom = member.overwrites = member.implementationOf = undefined;
     app.validate(project);
     await app.generateOutputs(project);
+    writeFileSync(path.join(out, 'declarations.md'), declarationsIndex(project));
   }
   if (project === undefined || app.logger.hasErrors() || app.logger.hasWarnings())
     throw new Error('TypeDoc found faults in the docstrings: see above');
