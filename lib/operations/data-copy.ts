@@ -306,6 +306,20 @@ export function* itemsIn(source: CopySource, operation: Operation, fields: Field
   }
 }
 
+/** Like `itemsIn`, for the running cluster. Yields nothing if what the list names does not exist. */
+export async function* itemsOn(
+  client: Client,
+  operation: Operation,
+  fields: Fields = {},
+): AsyncGenerator<Result> {
+  for (let page: Fields = { ...fields, limit: MAX_PAGE_LENGTH }; ;) {
+    const items = ((await tryOn(client, operation, page))?.[operation.lists!] ?? []) as readonly Result[];
+    if (items.length === 0) return;
+    yield* items;
+    page = { ...page, after: afterOf(operation, items.at(-1)!) };
+  }
+}
+
 export function* namesIn(source: CopySource, list: Operation): Generator<string> {
   for (const { name } of itemsIn(source, list)) yield name as string;
 }

@@ -10,6 +10,7 @@ import {
   type DataCopy,
   encoded,
   itemsIn,
+  itemsOn,
   type JobChoice,
   namesIn,
   runOn,
@@ -76,7 +77,7 @@ export const queueCopy = (changed: (job: PastJob) => PastJob): DataCopy => ({
       schedulesIn(live && (await tryOn(client, Queues.schedules, { name: as }))).map((each) => each['name']),
     );
     const limited = new Set<unknown>();
-    for await (const group of live === undefined ? [] : groupsOn(client, as))
+    for await (const group of live === undefined ? [] : itemsOn(client, Queues.groups, { name: as }))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
     const howToResume = `To resume it: ${commandIn(options.destination, 'queue', 'resume', as)}`;
@@ -160,12 +161,7 @@ export const copy: DataCopy = {
     },
     async *idsOn(client, name) {
       for (const state of STATES)
-        for (let after: number | undefined = 0; after !== undefined;) {
-          const page = await tryOn(client, Queues.jobs, { name, state, after, limit: MAX_PAGE_LENGTH });
-          const ids: number[] = ((page?.['jobs'] ?? []) as Result[]).map(({ id }) => id as number);
-          yield* ids;
-          after = ids.at(-1);
-        }
+        for await (const { id } of itemsOn(client, Queues.jobs, { name, state })) yield id as number;
     },
     preview: (source, name, options) => previewJobs(readableJobs(source, name, options.jobs), options),
     standingIn(state, name, { id, identity }) {
@@ -297,13 +293,4 @@ function ownLimits({ maxTaken, perMinute }: Result, settings: Result): Fields {
     ...(maxTaken !== settings['groupMaxTaken'] && { maxTaken }),
     ...(perMinute !== settings['groupPerMinute'] && { perMinute }),
   };
-}
-
-async function* groupsOn(client: Client, name: string): AsyncGenerator<Result> {
-  for (let page: Fields = { name, limit: MAX_PAGE_LENGTH }; ;) {
-    const groups = ((await tryOn(client, Queues.groups, page))?.['groups'] ?? []) as Result[];
-    if (groups.length === 0) return;
-    yield* groups;
-    page = { ...page, after: groups.at(-1)!['name'] };
-  }
 }

@@ -90,11 +90,6 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
   return { clusterId, members, restoration, places };
 }
 
-/** Refuses wrong options and directories that are not empty, before the source is read. */
-export function checkPlan(options: NewClusterOptions): NewCluster {
-  return planCluster(options, []);
-}
-
 /** Refuses `--paused` for data whose queues are from before there were pauses. */
 export function checkPausable({ restoration }: Successor, { features = [] }: Config): void {
   if (

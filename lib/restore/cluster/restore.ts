@@ -23,13 +23,7 @@ import {
   checkHeirs,
   checkOthers,
 } from '../source/backup-source.ts';
-import {
-  checkPausable,
-  checkPlan,
-  type NewClusterOptions,
-  planCluster,
-  writeCluster,
-} from './new-cluster.ts';
+import { checkPausable, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 import { isWorthPaging, writePagedBase } from './paged-base.ts';
 import { endDryRun } from '../plan/show-plan.ts';
 import { planRewind } from './plan-rewind.ts';
@@ -125,7 +119,8 @@ function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: nu
 async function restoreContinuous(url: string, options: RestoreOptions, cache: DownloadCache): Promise<void> {
   // A script may have a terminal, too. Only with `--voters` does none rely on getting a history without a choice.
   const target = { ...targetOf(options), isUnattended: options.voters === undefined };
-  const { places } = checkPlan(options);
+  // This refuses wrong options and directories that are not empty, before the source is read.
+  const { places } = planCluster(options, []);
   const repository = openRepository(url, options, (store) =>
     places.length > 1 ? cache.around(store, options.data!) : store,
   );

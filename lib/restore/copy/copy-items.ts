@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
@@ -78,6 +78,13 @@ export function findExisting(client: Client, items: readonly Item[], onlyMissing
 function withFullNames(copy: DataCopy, given: Pick<Item, 'name' | 'as'>): Pick<Item, 'name' | 'as'> {
   const name = copy.fullName?.(given.name) ?? given.name;
   return { name, as: copy.fullName?.(given.as, name) ?? given.as };
+}
+
+/** Throws `cause` as the error of a command that may have changed the cluster. */
+export function interrupted(cause: unknown, advice: string, what = 'data'): never {
+  const message = `${messageOf(cause).replace(/\.$/, '')}. Some ${what} may have been restored: ${advice}`;
+  const code = CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN';
+  throw new CordwoodError(code, message, { outcome: 'unknown', cause });
 }
 
 export async function copyAll(

@@ -20,7 +20,6 @@ const IDS_IN_RECEIPT = 1000;
  */
 export type Verdict = Unfinished | 'held' | 'unrecorded' | 'substituted' | 'finished' | 'present';
 type Unfinished = 'waiting' | 'failed' | 'cancelled' | 'refused';
-type JobPlan = Readonly<Record<Verdict, JobId[]>>;
 
 /** One map, queue, … that is to be copied. */
 export interface Item {
@@ -35,7 +34,7 @@ export interface Item {
   /** See `CopyOptions.onNote`. */
   readonly notes: string[];
   jobs?: JobChoice;
-  plan?: JobPlan;
+  plan?: Partial<Record<Verdict, JobId[]>>;
   /** For the map of a workflow: what has become of the runs that had not ended at the restore point. */
   runs?: { present: number; readonly finished: string[]; readonly unknown: Set<string> };
   /** The jobs or runs that `--replace` deletes, and does not restore. */
@@ -146,15 +145,18 @@ export class CopySender {
   }
 
   #receiptsOf(steps: readonly ItemStep[]): ItemStep[] {
+    if (this.#receipts === null) return [];
     const receipts: ItemStep[] = [];
-    for (const item of new Set(steps.map(([each]) => each).filter(({ jobs }) => jobs !== undefined)))
-      for (const field of ['jobIds', 'blockedIds'] as const) {
-        const ids = steps.flatMap(([each, step]) => (each === item && step[field]) || []);
-        while (this.#receipts !== null && ids.length > 0) {
+    for (const field of ['jobIds', 'blockedIds'] as const) {
+      const byItem = new Map<Item, JobId[]>();
+      for (const [item, { [field]: ids = [] }] of steps.filter(([{ jobs }]) => jobs !== undefined))
+        (byItem.get(item) ?? byItem.set(item, []).get(item)!).push(...ids);
+      for (const [item, ids] of byItem)
+        while (ids.length > 0) {
           const body = this.#receipts.commandFor(item, ids.splice(0, IDS_IN_RECEIPT), field === 'blockedIds');
           receipts.push([item, { body, items: 0 }]);
         }
-      }
+    }
     return receipts;
   }
 

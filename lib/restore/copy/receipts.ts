@@ -4,7 +4,7 @@ import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { MapOp, Maps } from '../../data/maps/operations.ts';
-import { type CopySource, encoded, type JobId, runOn, tryOn } from '../../operations/data-copy.ts';
+import { type CopySource, encoded, itemsIn, itemsOn, type JobId, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { hashOf } from './copy-progress.ts';
 import { elementsOf, opIn } from '../replay/logged-commands.ts';
@@ -15,19 +15,9 @@ type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
 const KEEP_MS = 30 * 86_400_000;
 const RESTORED = 'restored/';
 
-/** Yields the entries of the notes, or of another map, whose keys begin with `prefix`. */
-export async function* notesOn(
-  client: Client,
-  prefix: string,
-  name: string = NOTES_MAP,
-): AsyncGenerator<Result> {
-  for (let after: unknown; ;) {
-    const page = await tryOn(client, Maps.list, { name, prefix, after, limit: 100, withValues: true });
-    const entries = (page?.['entries'] ?? []) as Result[];
-    if (entries.length === 0) return;
-    yield* entries;
-    after = entries.at(-1)!['key'];
-  }
+/** Yields the notes whose keys begin with `prefix`. */
+export function notesOn(client: Client, prefix: string): AsyncGenerator<Result> {
+  return itemsOn(client, Maps.list, { name: NOTES_MAP, prefix, withValues: true });
 }
 
 /** Resolves to whether the token permits reading and writing the notes. Version 0.3.0 did not require that for a restore. */
@@ -68,22 +58,12 @@ export function substitutesIn(change: Uint8Array): Substitutes[] {
 
 /** Yields the notes that a namespace already has, because a job can be copied while it waits, long before its deletion. */
 export function* substitutesAt(source: CopySource): Generator<Substitutes> {
-  for (let after: unknown; ;) {
-    const entries = notesAfter(source, after);
-    if (entries.length === 0) return;
-    for (const { key, value } of entries) yield* substitutesOf(key, decodeValue(value as Uint8Array));
-    after = entries.at(-1)!['key'];
-  }
-}
-
-function notesAfter(source: CopySource, after: unknown): Result[] {
   try {
-    const page = runOn(source, Maps.list, { name: NOTES_MAP, after, limit: 100, withValues: true });
-    return (page?.['entries'] ?? []) as Result[];
+    for (const { key, value } of itemsIn(source, Maps.list, { name: NOTES_MAP, withValues: true }))
+      yield* substitutesOf(key, decodeValue(value as Uint8Array));
   } catch (error) {
     // A state machine without maps has no notes.
-    if (CordwoodError.is(error) && ['BAD_COMMAND', 'UNSUPPORTED'].includes(error.code)) return [];
-    throw error;
+    if (!CordwoodError.is(error) || !['BAD_COMMAND', 'UNSUPPORTED'].includes(error.code)) throw error;
   }
 }
 

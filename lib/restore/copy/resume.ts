@@ -1,5 +1,4 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
-import type { Result } from '../../../protocol/operations/operation.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import type { Client } from '../../client/client.ts';
 import type { ClusterOptions } from '../../command-line/cluster-options.ts';
@@ -8,7 +7,7 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { Namespaces } from '../../data/namespaces/operations.ts';
-import { tryOn } from '../../operations/data-copy.ts';
+import { itemsOn, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP, PAUSED_PREFIX } from '../../operations/restore-notes.ts';
 import { oneLine } from '../../util/text.ts';
 import { notesOn } from './receipts.ts';
@@ -41,11 +40,7 @@ export async function resume(options: ClusterOptions): Promise<void> {
 }
 
 async function namespacesOn(client: Client): Promise<string[]> {
-  const names: string[] = [];
-  for (;;) {
-    const page = await tryOn(client, Namespaces.namespaces, { after: names.at(-1), limit: 100 });
-    const found = (page?.['namespaces'] ?? []) as Result[];
-    if (found.length === 0) return [DEFAULT_NAMESPACE, ...names];
-    for (const { name } of found) names.push(name as string);
-  }
+  const names = [DEFAULT_NAMESPACE];
+  for await (const { name } of itemsOn(client, Namespaces.namespaces)) names.push(name as string);
+  return names;
 }

@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { heirsOf, listExtents } from '../../backup/choose-history.ts';
 import { clusterTagOf, listHistories } from '../../backup/object-names.ts';
+import { Obstacle } from '../../backup/obstacle.ts';
 import type { Repository } from '../../backup/repository.ts';
 import { findRestorePoint, type Heir, lineageOf, type RestorePoint } from '../../backup/restore-point.ts';
 import type { Client } from '../../client/client.ts';
@@ -21,6 +22,11 @@ export interface LaterLog {
   entries(last?: number): AsyncIterable<LogSlice>;
   /** Resolves to the content of the state at the end of the history, from a base that is not after `index`. */
   content(): Promise<PastContent>;
+}
+
+/** For a read of a later log that only adds warnings. The state right before damage, or before two branches part, can still be restored. */
+export function unlessObstacle(error: unknown): void {
+  if (!(error instanceof Obstacle)) throw error;
 }
 
 /**

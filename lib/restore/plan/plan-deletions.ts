@@ -1,10 +1,10 @@
 import { messageOf } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
+import { Maps } from '../../data/maps/operations.ts';
 import { idInList, listPrefix } from '../../data/workflows/layout.ts';
-import type { CopySource, JobId } from '../../operations/data-copy.ts';
+import { type CopySource, itemsOn, type JobId } from '../../operations/data-copy.ts';
 import { oneLine } from '../../util/text.ts';
 import type { Item } from '../copy/copy-sender.ts';
-import { notesOn } from '../copy/receipts.ts';
 import type { PlanFacts, Selection } from './plan-facts.ts';
 import { hasWork, openRunsIn } from './plan-runs.ts';
 
@@ -38,7 +38,7 @@ async function* newerIds(
 ): AsyncGenerator<JobId> {
   const restored = new Set<JobId>(jobs === undefined ? openRunsIn(source, name) : []);
   if (jobs === undefined) {
-    for await (const { key } of notesOn(client, listPrefix('running'), as))
+    for await (const { key } of itemsOn(client, Maps.list, { name: as, prefix: listPrefix('running') }))
       if (!restored.has(idInList(key as string))) yield idInList(key as string);
     return;
   }

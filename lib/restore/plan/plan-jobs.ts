@@ -17,16 +17,7 @@ export async function planJobs(selections: readonly Selection[], facts: PlanFact
   for (const { items, namespace, source } of selections)
     for (const item of items.filter(({ copy }) => copy.jobs !== undefined)) {
       item.jobs = { live: new Set(), spent: new Set(), failures: new Map(), setAside: new Set() };
-      const unknown = { held: [], unrecorded: [], substituted: [] };
-      item.plan = {
-        waiting: [],
-        failed: [],
-        cancelled: [],
-        refused: [],
-        ...unknown,
-        finished: [],
-        present: [],
-      };
+      item.plan = {};
       const { as, copy, name } = item;
       const hasJobs = mode !== 'replace' && !isBeside && client !== null && (await copy.exists(client, as));
       const fates = new Map<JobId, Fate>();
@@ -77,7 +68,7 @@ async function judge(
     for (const fate of fates.values())
       if (restored?.has(fate.id) === true && (isThere || !fate.isFailed))
         decide(item, fate, isThere ? 'finished' : 'unrecorded', facts);
-      else copyBeside(item, fate, isComplete, facts);
+      else decide(item, fate, verdictOfOriginal(fate, isComplete), { ...facts, repeats: true });
     return;
   }
   const hasFinished =
@@ -101,25 +92,24 @@ async function judge(
   for (const fate of fates.values()) decide(item, fate, verdictOf(fate), facts);
 }
 
-/** Classifies a job by what has become of its original. */
-function copyBeside(item: Item, fate: Fate, isComplete: boolean, facts: PlanFacts): void {
-  const { id, isFailed, removal, state } = fate;
-  if (isFailed) item.plan!.failed.push(id);
-  else if (state === 'finished' || state === 'failed') item.plan!.finished.push(id);
-  else if (!isComplete) decide(item, fate, 'unrecorded', facts);
-  else if (removal === undefined) item.plan!.present.push(id);
-  else decide(item, fate, fate.hasSubstitute === true ? 'substituted' : state, facts);
+/** Classifies a job that is copied under another name by what has become of its original. */
+function verdictOfOriginal({ hasSubstitute, isFailed, removal, state }: Fate, isComplete: boolean): Verdict {
+  if (isFailed) return 'failed';
+  if (state === 'finished' || state === 'failed') return 'finished';
+  if (!isComplete) return 'unrecorded';
+  if (removal === undefined) return 'present';
+  return hasSubstitute === true ? 'substituted' : state;
 }
 
 function decide(
   { jobs, plan }: Item,
   { failure, id }: Pick<Fate, 'failure' | 'id'>,
   verdict: Verdict,
-  { repeats, unknownJobs }: PlanFacts,
+  { isBeside, repeats, unknownJobs }: PlanFacts,
 ): void {
   const isUnknown = verdict === 'held' || verdict === 'unrecorded' || verdict === 'substituted';
-  plan![verdict].push(id);
-  if (verdict === 'present') jobs!.live.add(id);
+  (plan![verdict] ??= []).push(id);
+  if (verdict === 'present' && isBeside !== true) jobs!.live.add(id);
   else if (isUnknown ? unknownJobs === 'skip' : verdict === 'finished' && !repeats) jobs!.spent.add(id);
   else if (isUnknown && unknownJobs === 'fail') jobs!.setAside!.add(id);
   else if (verdict === 'failed' && failure !== undefined) jobs!.failures!.set(id, failure);

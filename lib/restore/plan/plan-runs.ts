@@ -7,6 +7,7 @@ import { type CopySource, tryOn } from '../../operations/data-copy.ts';
 import { forAll } from '../copy/copy-items.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { elementsOf, opIn, visitCommands } from '../replay/logged-commands.ts';
+import { unlessObstacle } from './later-log.ts';
 import type { PlanFacts, Selection } from './plan-facts.ts';
 
 /** Whether the item is a queue, or the map with the runs of a workflow. */
@@ -35,7 +36,7 @@ export async function planRuns(selections: readonly Selection[], facts: PlanFact
       if (runs.unknown.size > 0) missing.set(`${namespace} ${item.name}`, runs);
     }
   if (missing.size === 0 || logs.length === 0) return;
-  // The runs are listed in any case, so a log that cannot be read must not stop the restore.
+  // The runs are listed in any case, so damage to the log must not stop the restore.
   await visitCommands(logs[0]!.entries(), ({ changes, namespace }) => {
     for (const change of changes.filter((each) => opIn(each) === MapOp.put)) {
       const [, name, key, head] = elementsOf(change);
@@ -45,7 +46,7 @@ export async function planRuns(selections: readonly Selection[], facts: PlanFact
       const id = idOf(String(key)) ?? '';
       if (key === new RunKeys(id).head && runs.unknown.delete(id)) runs.finished.push(id);
     }
-  }).catch(() => undefined);
+  }).catch(unlessObstacle);
 }
 
 /** Returns the IDs of the runs that have not ended. */

@@ -58,7 +58,8 @@ export function showPlan(
         inform(`${what} ${existing === 'kept' ? 'exists, and is left unchanged' : 'is restored'}`);
         return { namespace, kind, name, as, existing };
       }
-      const { cancelled, failed, finished, held, present, refused, substituted, unrecorded, waiting } = plan;
+      const { cancelled = [], failed = [], refused = [], waiting = [] } = plan;
+      const { finished = [], held = [], present = [], substituted = [], unrecorded = [] } = plan;
       const unknownIds = [...held, ...unrecorded, ...substituted];
       const again = finished.filter((id) => !jobs!.spent.has(id));
       const doubled = present.filter((id) => !jobs!.live.has(id));

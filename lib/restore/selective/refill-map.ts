@@ -2,12 +2,11 @@ import type { Client } from '../../client/client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { readableEntries } from '../../data/maps/readable-entries.ts';
-import { type CopySource, encoded, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
-import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
+import { type CopySource, encoded, itemsOn, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
 import { counted } from '../../util/text.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { afterOf, type Fields, type Operation, type Result } from '../../../protocol/operations/operation.ts';
+import type { Result } from '../../../protocol/operations/operation.ts';
 import { hashOf } from '../copy/copy-progress.ts';
 import { WINDOW, WINDOW_BYTES } from '../copy/copy-sender.ts';
 
@@ -47,12 +46,11 @@ export async function refillMap(refill: Refill, name: string): Promise<Refilled>
   const result: Refilled = { name, exact: [], asInBackup: [], noted: 0, absent: [], left: [] };
   const prefix = `${PROGRESS_PREFIX}lost:${hashOf(name)}:`;
   const notes = new Map<string, number>();
-  await lossIn(
-    scan(client, Counters.counters, { prefix }, (note) =>
-      notes.set(note['name'] as string, note['value'] as number),
-    ),
+  await scan(itemsOn(client, Counters.counters, { prefix }), (note) =>
+    notes.set(note['name'] as string, note['value'] as number),
   );
-  const firstLoss = (): Promise<string | null> => lossIn(scan(client, Maps.list, { name, withValues: true }));
+  const firstLoss = (): Promise<string | null> =>
+    scan(itemsOn(client, Maps.list, { name, withValues: true }));
   if (notes.size === 0 && (await firstLoss()) === null) return result;
 
   const refillKey = async (entry: Result): Promise<KeyState> => {
@@ -161,19 +159,12 @@ async function lossIn(call: Promise<unknown>): Promise<string | null> {
   }
 }
 
-/** Reads all pages of a list in the cluster. */
-async function scan(
-  client: Client,
-  list: Operation,
-  fields: Fields,
-  visit?: (item: Result) => unknown,
-): Promise<void> {
-  for (let page: Fields = { ...fields, limit: MAX_PAGE_LENGTH }; ;) {
-    const items = (await tryOn(client, list, page))![list.lists!] as readonly Result[];
-    if (items.length === 0) return;
-    for (const item of items) visit?.(item);
-    page = { ...page, after: afterOf(list, items.at(-1)!) };
-  }
+/** Reads a list to its end, and resolves as `lossIn` does. */
+function scan(list: AsyncIterable<Result>, visit?: (item: Result) => unknown): Promise<string | null> {
+  const read = async (): Promise<void> => {
+    for await (const item of list) visit?.(item);
+  };
+  return lossIn(read());
 }
 
 function* windowsOf(entries: Iterable<Result>): Generator<Result[]> {

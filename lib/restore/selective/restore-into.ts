@@ -39,14 +39,13 @@ import { furtherMachines, importMachine } from '../replay/past-machine.ts';
 import { contentOf, type PastContent, PastState } from '../replay/past-state.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
-import { type LaterLog, laterLogs } from '../plan/later-log.ts';
+import { type LaterLog, laterLogs, unlessObstacle } from '../plan/later-log.ts';
 import type { PlanFacts, UnknownJobs } from '../plan/plan-facts.ts';
 import { planJobs } from '../plan/plan-jobs.ts';
 import { endDryRun, showPlan } from '../plan/show-plan.ts';
-import { copyAll, findExisting, forAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
+import { copyAll, findExisting, forAll, interrupted, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
 import { mayKeepNotes, Receipts } from '../copy/receipts.ts';
-import { Obstacle } from '../../backup/obstacle.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
@@ -177,7 +176,7 @@ async function restorePart(
             'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
           );
         const undo = ['undo', given, origin.index + 1, ...sourceFlags(options), ...destination.connection];
-        await warnOfPieces(origin, from, items, shellCommand('cordwood', ...undo));
+        await warnOfPieces(origin, from, items, shellCommand('cordwood', ...undo)).catch(unlessObstacle);
         if (receipts === null && items.some(({ copy }) => copy.jobs ?? copy.accumulates))
           toStderr(WITHOUT_NOTES);
         if (!replaces) await findExisting(client, items, options.onlyMissing);
@@ -262,22 +261,17 @@ async function warnOfPieces(
   items: readonly Item[],
   undoCommand: string,
 ): Promise<void> {
-  try {
-    for await (const { bytes } of later?.entries(index + 1) ?? [])
-      for (const next of (await DestructiveCommands.load()).deletionsAt(bytes, 0))
-        if (
-          next.namespace === namespace &&
-          next.capture &&
-          items.some(({ kind, name }) => kind === next.kind && name === next.name)
-        )
-          toStderr(
-            `"${oneLine(next.text)}" may also have removed data that was written while it ran, and this restore ` +
-              `point does not contain that data. To restore exactly the removed data, run: ${undoCommand}`,
-          );
-  } catch (error) {
-    // The state right before damage, or before two branches part, can still be restored.
-    if (!(error instanceof Obstacle)) throw error;
-  }
+  for await (const { bytes } of later?.entries(index + 1) ?? [])
+    for (const next of (await DestructiveCommands.load()).deletionsAt(bytes, 0))
+      if (
+        next.namespace === namespace &&
+        next.capture &&
+        items.some(({ kind, name }) => kind === next.kind && name === next.name)
+      )
+        toStderr(
+          `"${oneLine(next.text)}" may also have removed data that was written while it ran, and this restore ` +
+            `point does not contain that data. To restore exactly the removed data, run: ${undoCommand}`,
+        );
 }
 
 async function withContent(
@@ -432,11 +426,7 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
     ? 'for map keys, use --lost first. For other data types, remove the lost ' +
       'data and repeat the command, or restore under another name (--as)'
     : `${isRefused ? 'fix the cause of this error, and ' : ''}repeat the command${pinned}, which ${effect}`;
-  const message = `${messageOf(error).replace(/\.$/, '')}. Some data may have been restored: ${advice}`;
-  throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
-    outcome: 'unknown',
-    cause: error,
-  });
+  interrupted(error, advice);
 }
 
 function* notesOf({ jobs, plan, written }: Item, { isBeside, mode, repeats }: PlanFacts): Generator<string> {
@@ -446,9 +436,10 @@ function* notesOf({ jobs, plan, written }: Item, { isBeside, mode, repeats }: Pl
   if (mode === 'replace' && isBeside !== true && written > 0)
     yield 'with --replace, jobs that finished after the restore point will run again';
   if (repeats) return;
-  if (plan.failed.length > 0 && isBeside !== true)
-    yield `removed after the restore point, and restored as failed: ${text(plan.failed)}`;
-  const skipped = plan.finished.filter((id) => jobs!.spent.has(id));
+  const { failed = [], finished = [] } = plan;
+  if (failed.length > 0 && isBeside !== true)
+    yield `removed after the restore point, and restored as failed: ${text(failed)}`;
+  const skipped = finished.filter((id) => jobs!.spent.has(id));
   if (skipped.length > 0)
     yield `skipped, because already finished or restored earlier: ${text(skipped)}. Use --repeat-jobs to restore these jobs too`;
 }

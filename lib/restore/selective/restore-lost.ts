@@ -5,7 +5,8 @@ import { printLine } from '../../command-line/print.ts';
 import { copy as mapCopy } from '../../data/maps/copy.ts';
 import type { CopySource } from '../../operations/data-copy.ts';
 import { counted, oneLine } from '../../util/text.ts';
-import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { interrupted } from '../copy/copy-items.ts';
 import type { Origin } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { type Refilled, refillMap } from './refill-map.ts';
@@ -45,7 +46,7 @@ export async function restoreLost(
   const maps: Refilled[] = [];
   for (const { name } of items.filter(isPlainMap)) {
     const map = await refillMap({ client, source, index: origin.index }, name).catch((error: unknown) =>
-      interrupted(error, repeat),
+      partly(error, repeat),
     );
     if (linesOf(map).next().done !== true) maps.push(map);
   }
@@ -99,13 +100,11 @@ function* linesOf({ exact, asInBackup, noted, absent, left }: Refilled): Generat
   for (const what of left) yield `STILL LOST: ${what}`;
 }
 
-function interrupted(cause: unknown, repeat: string): never {
-  const code = CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN';
+function partly(cause: unknown, repeat: string): never {
   const advice =
-    code === 'DATA_LOST'
+    CordwoodError.is(cause) && cause.code === 'DATA_LOST'
       ? `run cordwood discard, and ${repeat}. Then restore the map under another ` +
         'name with --as, and copy the key ranges that cordwood discard printed'
       : `${repeat} before you run cordwood discard`;
-  const message = `${messageOf(cause).replace(/\.$/, '')}. Some keys may have been restored: ${advice}`;
-  throw new CordwoodError(code, message, { outcome: 'unknown', cause });
+  interrupted(cause, advice, 'keys');
 }

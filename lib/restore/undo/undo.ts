@@ -1,4 +1,4 @@
-import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { severalHistories, wallText } from '../../backup/choose-history.ts';
 import type { Repository } from '../../backup/repository.ts';
@@ -33,7 +33,7 @@ import type { PlanFacts, UnknownJobs } from '../plan/plan-facts.ts';
 import { planJobs } from '../plan/plan-jobs.ts';
 import { planToStderr, showPlan } from '../plan/show-plan.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import { copyAll, findExisting, itemsOf, newItem, NEVER_COPIED } from '../copy/copy-items.ts';
+import { copyAll, findExisting, interrupted, itemsOf, newItem, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
 import type { CopyRecords, Item } from '../copy/copy-sender.ts';
 import { DeletionReplay } from './deletion-replay.ts';
@@ -526,11 +526,5 @@ function partly(cause: unknown, items: readonly Item[]): never {
   const paused = items.some(({ kind }) => kind === 'bullmq')
     ? '. Until then, the affected BullMQ queues stay paused'
     : '';
-  const message =
-    `${messageOf(cause).replace(/\.$/, '')}. Some data may have been restored: repeat ` +
-    `the command, which continues the undo without adding duplicates${paused}`;
-  throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
-    outcome: 'unknown',
-    cause,
-  });
+  interrupted(cause, `repeat the command, which continues the undo without adding duplicates${paused}`);
 }
