@@ -78,8 +78,17 @@ export interface JobChoice {
   failures?: Map<JobId, () => Uint8Array>;
   /** Those with an unknown outcome that the operator wants as failed jobs, with the reason `UNKNOWN_OUTCOME`. */
   setAside?: Set<JobId>;
+  /** Those of `spent` with an unknown outcome, which the operator wants to be left out. */
+  skipped?: Set<JobId>;
   /** The copy sets this if it has left jobs that a repeat may be able to bring back. */
   hasDeferred?: boolean;
+}
+
+/** Says why a job of `JobChoice.spent` is left out, for `CopyOptions.onLeft`. */
+export function whySpent(id: JobId, { skipped }: JobChoice): string {
+  return skipped?.has(id) === true
+    ? `the job ${id}, whose outcome is unknown (--unknown-jobs skip); cordwood restore --only-missing can restore it`
+    : `the job ${id}, which has ended since, or was already restored`;
 }
 
 export const UNKNOWN_OUTCOME =
@@ -91,6 +100,8 @@ export interface SourceJob {
   /** Tells the job from another one that has had its ID. */
   readonly identity: string | number;
   readonly isFailed: boolean;
+  /** Whether a newer job with the same key can keep it out. */
+  readonly hasKey?: boolean;
   /** Whether the running queue has the job. */
   readonly isLive?: boolean;
 }

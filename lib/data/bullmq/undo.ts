@@ -1,12 +1,13 @@
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
-import type {
-  Capture,
-  CopyOptions,
-  CopyStep,
-  Deletion,
-  Elements,
-  Stash,
+import {
+  type Capture,
+  type CopyOptions,
+  type CopyStep,
+  type Deletion,
+  type Elements,
+  type Stash,
+  whySpent,
 } from '../../operations/data-copy.ts';
 import { counted, idsText } from '../../util/text.ts';
 import {
@@ -191,8 +192,7 @@ async function* importSteps(
   for (const [i, { id, timestamp, bodies, awaited: links }] of page.entries()) {
     const [job, ...details] = bodies;
     const isBack = others[i]?.[4] === timestamp;
-    if (!isBack && (jobs?.spent.has(id) === true || jobs?.live.has(id) === true))
-      onLeft(`the job ${id}, which has ended since, or was already restored`);
+    if (!isBack && (jobs?.spent.has(id) === true || jobs?.live.has(id) === true)) onLeft(whySpent(id, jobs));
     else if (!isBack && others[i] !== null) {
       if (jobs !== undefined) jobs.hasDeferred = true;
       onLeft(

@@ -1,6 +1,6 @@
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
-import { type CopyOptions, type CopyStep, encoded, tryOn } from '../../operations/data-copy.ts';
+import { type CopyOptions, type CopyStep, encoded, tryOn, whySpent } from '../../operations/data-copy.ts';
 import { QueueLevel } from './levels.ts';
 import { Queues } from './operations.ts';
 import { originalField } from './state/attempts/original-job.ts';
@@ -25,7 +25,7 @@ export async function* pushSteps(
   const stepOf = async ({ id, push, original, isLive }: ComparedJob): Promise<CopyStep> => {
     if (isLive === true || jobs?.live.has(id) === true) return without(1);
     if (jobs?.spent.has(id) === true) {
-      onLeft(`the job ${id}, which has ended since, or was already restored`);
+      onLeft(whySpent(id, jobs));
       return without(0);
     }
     const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;

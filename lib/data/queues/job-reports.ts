@@ -34,7 +34,8 @@ export function identityOf(value: Uint8Array): string {
 }
 
 export function sourceJobOf({ id, original, push }: PastJob): SourceJob {
-  return { id, identity: identityOf(push['value'] as Uint8Array), isFailed: original!.failedMs > 0 };
+  const identity = identityOf(push['value'] as Uint8Array);
+  return { id, identity, isFailed: original!.failedMs > 0, hasKey: push['key'] !== undefined };
 }
 
 function idsCancelledBy(name: string, [key, id]: Elements, source: CopySource): number[] {

@@ -14,6 +14,8 @@ type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
 
 const KEEP_MS = 30 * 86_400_000;
 const RESTORED = 'restored/';
+/** A receipt of 0.5.0 or earlier. It does not say from which queue its jobs were copied, nor which were left out for their keys. */
+const UNMARKED = /^jobs\/\w+\/[^/]+$/;
 
 /** Yields the notes whose keys begin with `prefix`. */
 export function notesOn(client: Client, prefix: string): AsyncGenerator<Result> {
@@ -45,7 +47,8 @@ export function queueMark(namespace: string, { kind, name }: Item): string {
  * or a newer job with the same key.
  */
 export interface Substitutes {
-  readonly mark: string;
+  /** Undefined if the note may be of any queue. */
+  readonly mark: string | undefined;
   readonly ids: readonly JobId[];
 }
 
@@ -69,7 +72,9 @@ export function* substitutesAt(source: CopySource): Generator<Substitutes> {
 
 function substitutesOf(key: unknown, ids: unknown): Substitutes[] {
   const [, mark] = /\/for-(\w+)\//.exec(String(key)) ?? [];
-  return mark !== undefined && Array.isArray(ids) ? [{ mark, ids: ids as JobId[] }] : [];
+  return (mark !== undefined || UNMARKED.test(String(key))) && Array.isArray(ids)
+    ? [{ mark, ids: ids as JobId[] }]
+    : [];
 }
 
 /** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */
@@ -91,19 +96,20 @@ export class Receipts {
     this.#afterRevision = revision;
   }
 
-  /** Resolves to the old IDs of the jobs, each with the revision of its last receipt. */
-  async read(item: Item): Promise<Map<JobId, number>> {
+  /** Resolves to the old IDs of the jobs, each with the revision of its last receipt that proves a copy. */
+  async read(item: Item, mayBeBlocked: (id: JobId) => boolean): Promise<Map<JobId, number>> {
     const ids = new Map<JobId, number>();
-    for await (const { revision, value } of notesOn(this.#client, this.#prefixOf(item)))
+    for await (const { key, revision, value } of notesOn(this.#client, this.#prefixOf(item)))
       if ((revision as number) > this.#afterRevision)
         for (const id of decodeValue(value as Uint8Array) as JobId[])
-          ids.set(id, Math.max(revision as number, ids.get(id) ?? 0));
+          if (!mayBeBlocked(id) || !UNMARKED.test(key as string))
+            ids.set(id, Math.max(revision as number, ids.get(id) ?? 0));
     return ids;
   }
 
   /** Returns the command that notes these jobs: as restored, or with `areBlocked` as left out for their keys. */
   commandFor(item: Item, ids: readonly JobId[], areBlocked: boolean): Uint8Array {
-    const mark = areBlocked || this.#isBeside ? `for-${queueMark(this.#origin[1], item)}/` : '';
+    const mark = areBlocked || this.#isBeside ? `for-${queueMark(this.#origin[1], item)}/` : 'added/';
     const key = (areBlocked ? 'blocked/' : this.#prefixOf(item)) + mark + randomUUID();
     return encoded(Maps.put, { name: NOTES_MAP, key, value: encodeValue(ids), ttlMs: KEEP_MS });
   }

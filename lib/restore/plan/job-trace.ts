@@ -89,7 +89,8 @@ export class JobTrace {
     const marked = new Map(all.map(({ fates, item, namespace }) => [queueMark(namespace, item), fates]));
     const noteSubstitutes = (notes: Iterable<Substitutes>): void => {
       for (const { ids, mark } of notes)
-        for (const fate of ids.flatMap((id) => marked.get(mark)?.get(id) ?? [])) fate.hasSubstitute = true;
+        for (const fates of mark === undefined ? marked.values() : [marked.get(mark)])
+          for (const fate of ids.flatMap((id) => fates?.get(id) ?? [])) fate.hasSubstitute = true;
     };
     const observed = new Set<string>();
     const returned: [TracedQueue, Fate][] = [];

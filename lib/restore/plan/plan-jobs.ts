@@ -62,7 +62,8 @@ async function judge(
 ): Promise<void> {
   const { client, isRelated, mode, receipts, repeats } = facts;
   const { as, copy, name } = item;
-  const restored = repeats ? undefined : await receipts?.read(item);
+  const mayBeBlocked = (id: JobId): boolean => fates.get(id)?.hasKey === true && !fates.get(id)!.hasReturned;
+  const restored = repeats ? undefined : await receipts?.read(item, mayBeBlocked);
   const isThere = restored?.size && ((await copy.exists(client!, as)) || (await copy.isThere!(client!, as)));
   if (facts.isBeside === true) {
     for (const fate of fates.values())
@@ -85,8 +86,8 @@ async function judge(
       return 'failed';
     if (hasSubstitute === true) return 'substituted';
     if (restoredAt > (removal?.revision ?? 0) || state === 'failed') return 'unrecorded';
-    if (hasFinished) return hasFinished(id) ? 'finished' : 'waiting';
-    if (!isComplete) return 'unrecorded';
+    // The queue's own records show what has finished in it, but not what has run without success, or as a copy.
+    if (!isComplete) return hasFinished && hasFinished(id) ? 'finished' : 'unrecorded';
     return isCancelled === true && state === 'waiting' ? 'cancelled' : state;
   };
   for (const fate of fates.values()) decide(item, fate, verdictOf(fate), facts);
@@ -113,6 +114,7 @@ function decide(
   else if (isUnknown ? unknownJobs === 'skip' : verdict === 'finished' && !repeats) jobs!.spent.add(id);
   else if (isUnknown && unknownJobs === 'fail') jobs!.setAside!.add(id);
   else if (verdict === 'failed' && failure !== undefined) jobs!.failures!.set(id, failure);
+  if (isUnknown && unknownJobs === 'skip') (jobs!.skipped ??= new Set()).add(id);
 }
 
 function refuse(error: unknown, { mode }: PlanFacts): never {

@@ -66,6 +66,10 @@ const WITHOUT_NOTES =
   'and a later restore or undo may add the same data again. To record restores, add ' +
   `{"kind":"maps","name":"${NOTES_MAP}"} to the "only" list of the token's identity`;
 
+const UNSEEN_COPY =
+  'the cluster that made the backup has no record of this copy. If that cluster ' +
+  'is still in use, it may run or restore the same jobs without a warning';
+
 /** The state that was read. */
 interface Read extends Origin {
   readonly text: string;
@@ -179,6 +183,7 @@ async function restorePart(
         await warnOfPieces(origin, from, items, shellCommand('cordwood', ...undo)).catch(unlessObstacle);
         if (receipts === null && items.some(({ copy }) => copy.jobs ?? copy.accumulates))
           toStderr(WITHOUT_NOTES);
+        if (!isRelated && items.some(({ copy }) => copy.jobs)) toStderr(UNSEEN_COPY);
         if (!replaces) await findExisting(client, items, options.onlyMissing);
         if (done !== null && options.onlyMissing === true) await progress.recallMissing(items);
         await planJobs([selection], facts);

@@ -1,5 +1,8 @@
 // Jobs that cannot return to their queue because newer ones have their keys, and copies under another name.
+import { randomUUID } from 'node:crypto';
 import t from '../../support/tap.ts';
+import { NOTES_MAP } from '../../../lib/operations/restore-notes.ts';
+import { hashOf } from '../../../lib/restore/copy/copy-progress.ts';
 import { mistakes } from './mistakes.ts';
 
 const { clientOf, deletions, node, restore, undo } = await mistakes(t);
@@ -91,6 +94,47 @@ await t.test('a copy under another name has all jobs, and lists those that it re
   const again = await restore(to, 'copy', ...flags, '--only-missing');
   t.strictSame(repeatedIn(again.stdout), []);
   t.match(await client.queue('old').status(), { waiting: 3 });
+});
+
+/** Writes the receipt that 0.5.0 wrote for a restore of the queue `pay`. */
+async function oldReceipt(namespace: string, as: string, ids: readonly number[]): Promise<void> {
+  const client = clientOf(namespace);
+  const key = `jobs/${hashOf([node.status().clusterId, namespace, 'queue', 'pay', as])}/${randomUUID()}`;
+  await client.map(NOTES_MAP).put(key, ids);
+}
+
+// Such a receipt concerns every queue, so these tests come last.
+await t.test('a job that 0.5.0 has copied is unknown, and can be restored after a skip', async (t) => {
+  const queue = clientOf('old-copy').queue('pay');
+  const [copied] = await queue.pushMany(['copied', 'not copied']);
+  const to = node.status().commitIndex;
+  await queue.drop();
+  await oldReceipt('old-copy', 'other', [copied!]);
+  const [entry] = await deletions('old-copy');
+  t.match(await undo(entry!, '--unknown-jobs', 'skip'), {
+    plan: [{ jobs: { unfinished: 1, unknownIds: [copied] } }],
+    left: [/job 1, whose outcome is unknown .* --only-missing/],
+  });
+  const { stdout } = await restore(to, 'old-copy', '--queue', 'pay', '--only-missing', '--json');
+  t.strictSame(repeatedIn(stdout), [copied]);
+  t.match(await queue.status(), { waiting: 2 });
+});
+
+await t.test('a receipt of 0.5.0 does not prove that a job with a key was restored', async (t) => {
+  const queue = clientOf('old-keys').queue('pay');
+  const ids = [await queue.push('blocked', { key: 'a' }), await queue.push('restored')];
+  const to = node.status().commitIndex;
+  await queue.drop();
+  await queue.push('newer', { key: 'a' });
+  await oldReceipt('old-keys', 'pay', ids);
+  await (await queue.take())!.ack();
+  await deletions('old-keys');
+  const { stdout } = await restore(to, 'old-keys', '--queue', 'pay', '--only-missing', '--json');
+  t.strictSame(repeatedIn(stdout), [ids[0]]);
+  t.strictSame(
+    (await queue.takeMany(9)).map(({ value }) => value),
+    ['blocked'],
+  );
 });
 
 function repeatedIn(json: string): unknown {

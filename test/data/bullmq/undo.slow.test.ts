@@ -48,7 +48,7 @@ await t.test('a restore leaves out a job with a large result, and names one that
 // Only the events prove that a failure was not refused.
 const AFTER_A_DRAIN = {
   log: { back: ['drained'], stderr: /^(?![^]*warning)/ },
-  file: { back: ['drained'], stderr: /^(?![^]*warning)/ },
+  file: { back: ['drained'], stderr: /2 finished, .*\n.* 1 job .* may have finished.* \(3\)/ },
   trimmed: { back: ['done', 'drained', 'failed'], stderr: /3 jobs .* may have finished/ },
 };
 for (const [from, { back, stderr }] of Object.entries(AFTER_A_DRAIN))
