@@ -17,7 +17,11 @@ export type LossKind =
   /** The vote is forgotten, and the log may have lost its tail. */
   | 'voteFile'
   /** The log and the vote file are older copies, and another file shows the term that the node has reached. */
-  | 'olderFiles';
+  | 'olderFiles'
+  /** The same, but no file shows that term. */
+  | 'forgottenTerm'
+  /** The log has lost its tail, and the node does not notice. */
+  | 'noTrace';
 
 export interface Receive {
   readonly kind: 'receive';

@@ -12,6 +12,7 @@ export type Invariant =
   | 'comparison before commit'
   | 'amendment before commit'
   | 'damaged log untouched'
+  | 'mark before report'
   | 'assertion of the core';
 
 export class Violation extends Error {

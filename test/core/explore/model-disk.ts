@@ -11,7 +11,7 @@ export interface Disk {
   readonly snapshot: Entry;
   /** If the log is damaged, this is as much of it as the node knows to have existed. */
   readonly log: Entry;
-  readonly damage: Exclude<LossKind, 'voteFile' | 'olderFiles'> | null;
+  readonly damage: Exclude<LossKind, 'voteFile' | 'olderFiles' | 'forgottenTerm' | 'noTrace'> | null;
   readonly mark: StoredEnd['mark'];
   /** The term that the node had reached when its files were replaced by older copies. */
   readonly reachedTerm?: Term;
@@ -41,13 +41,14 @@ export function afterLoss(disk: Disk, loss: LossKind, entries: number): Disk | n
   const left = disk.log.index - entries;
   if (disk.damage !== null || disk.mark !== 'none' || left < disk.snapshot.index) return null;
   const log = loss === 'wholeLog' ? disk.snapshot : disk.log.at(left);
-  if (loss === 'olderFiles')
+  if (loss === 'noTrace') return { ...disk, log };
+  if (loss === 'olderFiles' || loss === 'forgottenTerm')
     return {
       ...disk,
       log,
       hardState: { term: log.term, vote: 0 },
       mark: 'entries',
-      reachedTerm: disk.hardState.term,
+      ...(loss === 'olderFiles' && { reachedTerm: disk.hardState.term }),
     };
   if (loss !== 'voteFile') return { ...disk, log, damage: loss };
   return { ...disk, log, hardState: { ...disk.hardState, vote: 0 }, mark: 'votes' };

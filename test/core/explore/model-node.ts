@@ -90,7 +90,7 @@ export class ModelNode {
     const inputs: Input[] = [];
     if (this.#writes.length > 0) inputs.push({ kind: 'sync' });
     if (this.#installing !== null) inputs.push({ kind: 'install' });
-    if (step === 'mark' || step === 'unmark') inputs.push({ kind: step });
+    if (step === 'mark' || (step === 'unmark' && !this.#scope.keepsMark)) inputs.push({ kind: step });
     if (this.#rebuilding !== null) inputs.push({ kind: 'rebuild' });
     else {
       if (this.#logToRebuild() !== null)
@@ -382,6 +382,8 @@ export class ModelNode {
         'log matching',
         `an append says that entry ${message.prevIndex} has term ${message.prevTerm}`,
       );
+    if (message.kind === 'lostLog' && this.#disk.mark === 'none' && this.#disk.damage === null)
+      throw new Violation('mark before report', 'the leader is told of a loss that a restart would forget');
     const last =
       message.kind === 'append'
         ? log.at(message.last)

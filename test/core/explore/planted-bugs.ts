@@ -237,6 +237,17 @@ const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>
     [known('a log is adopted that is not up to date'), 'assertion of the core'],
     [known('a log is adopted without its term'), 'assertion of the core'],
   ],
+  'adoption by a follower of a running leader': [
+    [
+      bug(
+        'adoption replaces entries that the leader has verified',
+        'lib/core/recovery/adoption.ts',
+        'if (first <= s.verifiedIndex) return 0;',
+        '',
+      ),
+      'agreement on commits',
+    ],
+  ],
   'damage and a membership change in two elections': [
     [
       bug(
@@ -284,6 +295,39 @@ const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>
         'false',
       ),
       'agreement on commits',
+    ],
+  ],
+  'a forgotten term and a read': [
+    [
+      bug(
+        'a node in quarantine confirms a read',
+        'lib/core/replication.ts',
+        'hasLost(s) ? { readSeq: 0, sentAtMs: 0 } : m',
+        'm',
+      ),
+      'no stale read',
+    ],
+  ],
+  'a loss that only the leader can notice': [
+    [
+      bug(
+        'a noticed loss is reported before its mark is stored',
+        QUARANTINE,
+        's.lossNoticed = m.index',
+        'enterQuarantine(s, { nonce: 99 })',
+      ),
+      'mark before report',
+    ],
+  ],
+  'a noticed loss and an election': [
+    [
+      bug(
+        'a noticed loss counts only once its mark is stored',
+        'lib/core/elections/election.ts',
+        ' || s.lossNoticed !== 0;',
+        ';',
+      ),
+      'leader completeness',
     ],
   ],
   'the only voter with an unknown end': [

@@ -19,6 +19,7 @@ const STALE_REFETCH: Input = {
   last: null,
   amendment: null,
 };
+const DISCONNECT: Input = { kind: 'disconnect', peer: 2 };
 const ADOPTION: Event = { times: 1, nodes: ALL, inputs: [], adopts: true };
 
 const upTo = (times: number, nodes: readonly NodeId[], ...inputs: Input[]): Event => ({
@@ -78,7 +79,7 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   'reordered and repeated appends': {
     reorders: true,
     splitsAppends: true,
-    events: [upTo(2, [1], WRITE), once([1], { kind: 'disconnect', peer: 2 }), once([2], CRASH)],
+    events: [upTo(2, [1], WRITE), once([1], DISCONNECT), once([2], CRASH)],
   },
   'two reads': { events: [once([3], CAMPAIGN), upTo(2, [1, 2], READ)] },
   'pre-votes': { given: thirdLags, events: [upTo(2, ALL, { kind: 'timeout' })] },
@@ -186,6 +187,15 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
     },
     events: [once(ALL, CAMPAIGN), upTo(2, [1, 2], CRASH), ADOPTION],
   },
+  'adoption by a follower of a running leader': {
+    isLarge: true,
+    splitsAppends: true,
+    given: (s) => {
+      thirdWins(s.input(1, WRITE).drop()).deliver(3, 1).drop();
+      s.input(1, CAMPAIGN).deliver(1, 2).deliver(2, 1);
+    },
+    events: [once([2], { kind: 'timeout' }), { ...ADOPTION, nodes: [2] }, once([1], heartbeat(2))],
+  },
   'damage and a membership change in two elections': {
     isLarge: true,
     events: [upTo(2, ALL, CAMPAIGN), once([1], change([1, 2], [3])), once([2], lose('unknownEnd', 1))],
@@ -205,6 +215,22 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   'older files and a deposed leader': {
     given: (s) => thirdWins(s).settle(2, 3).drop(),
     events: [once([2], lose('olderFiles', 1)), once([1], WRITE), once([1], READ), once([1, 3], heartbeat(2))],
+  },
+  'a forgotten term and a read': {
+    keepsMark: true,
+    given: (s) => thirdWins(s).settle(2, 3).drop(),
+    events: [once([2], lose('forgottenTerm', 1)), once([1], READ), once([1, 3], heartbeat(2))],
+  },
+  'a loss that only the leader can notice': {
+    given: thirdLags,
+    events: [once([2], lose('noTrace', 1)), upTo(2, [1], DISCONNECT), once([2], CRASH)],
+  },
+  'a noticed loss and an election': {
+    given: (s) => {
+      thirdLags(s).input(2, lose('noTrace', 1)).input(1, DISCONNECT);
+      s.deliver(1, 2).deliver(2, 1).deliver(1, 2);
+    },
+    events: [once(ALL, CAMPAIGN)],
   },
   'the only voter with an unknown end': {
     voters: [1],

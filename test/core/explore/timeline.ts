@@ -9,6 +9,8 @@ const LOSSES: Readonly<Record<LossKind, string>> = {
   wholeLog: 'a log that cannot be used',
   voteFile: 'no vote file',
   olderFiles: 'older copies of its log and vote file',
+  forgottenTerm: 'older copies of its files and no trace of its term',
+  noTrace: 'an unnoticed loss',
 };
 
 const ACTIONS = {
