@@ -2,6 +2,7 @@ import type { Test } from 'tap';
 import { Client } from '../../lib/built-in/client.ts';
 import type { RaftNode } from '../../lib/built-in/node.ts';
 import type { ClientOptions } from '../../lib/client/options.ts';
+import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { pause } from '../../lib/util/runtime.ts';
 import { NodeCluster } from '../node/support/node-cluster.ts';
@@ -83,13 +84,15 @@ export class PartitionedCluster extends Links {
     return this.#cluster.leader();
   }
 
-  /** Resolves when all nodes have a leader, and have applied as much as the furthest of them has stored. */
-  converged(): Promise<void> {
-    return this.until('all nodes at the same place', () => {
-      const all = this.nodes.map((node) => node.status());
+  /** Resolves to the status of each node once all have a leader, and have applied as much as the furthest has stored. */
+  async converged(): Promise<NodeStatus[]> {
+    let all: NodeStatus[] = [];
+    await this.until('all nodes at the same place', () => {
+      all = this.nodes.map((node) => node.status());
       const end = Math.max(...all.map(({ lastIndex }) => lastIndex));
       return all.every(({ appliedIndex, leader }) => appliedIndex === end && leader !== null);
     });
+    return all;
   }
 
   until(what: string, done: () => boolean): Promise<void> {

@@ -99,6 +99,7 @@ t.test('three nodes', async (t) => {
       cluster.link(other, follower).state = 'hole';
       await client.push('s', 'without it');
       await healed();
+      t.equal((await cluster.converged()).length, 3);
       t.equal(follower.status().leader, (await cluster.settled()).id);
     },
   );

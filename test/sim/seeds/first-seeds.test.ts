@@ -9,6 +9,9 @@ t.test('random runs of cores', async (t) => {
 });
 
 t.test('random runs of whole clusters', async (t) => {
-  const happened = await runSeeds(t, 'cluster', 1, 8);
-  t.ok(happened.get('operations')! > 8 * 40, `${happened.get('operations')} operations`);
+  // One seed has between 5 and 700 operations, and its count changes with the winner of the first election.
+  const first = (await runSeeds(t, 'cluster', 1, 4)).get('operations')!;
+  const second = (await runSeeds(t, 'cluster', 5, 4)).get('operations')!;
+  t.ok(second > 4 * 40, `${second} operations in four runs`);
+  t.ok(first + second > 8 * 40, `${first + second} operations in eight runs`);
 });
