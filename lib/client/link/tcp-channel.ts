@@ -69,8 +69,7 @@ export class TcpChannel implements Channel {
   }
 
   get lookingUp(): boolean {
-    // Without the event 'lookup', a connection that gets no welcome would never time out.
-    return this.#lookingUp && this.#socket?.connecting !== false;
+    return this.#lookingUp;
   }
 
   get inHandshake(): boolean {

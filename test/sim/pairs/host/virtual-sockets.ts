@@ -56,6 +56,8 @@ export class VirtualSocket extends Duplex {
   /** Called when the connection is open. */
   opened(): void {
     this.connecting = false;
+    // Until this event, a client that has dialled a host name does not time out.
+    this.emit('lookup');
     this.emit('connect');
   }
 
