@@ -1,5 +1,6 @@
 // Nodes whose machines take virtual time. All durations here are virtual.
 import t from '../support/tap.ts';
+import { RemoteSnapshots } from '../../lib/log/snapshots/remote-snapshots.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import type { RaftNode } from '../../lib/node/node.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
@@ -196,6 +197,42 @@ t.test('a follower on which writes depend loads no snapshot in place of its log'
   t.ok(longestMs < 1000, `a write has waited ${longestMs} ms`);
   t.strictSame([leader.core.role, leader.core.term, cluster.installs], ['leader', term, 0]);
 });
+
+for (const fault of ['process', 'disk'] as const)
+  t.test(`writes do not wait for a transfer if the ${fault} of the third node stalls`, async (t) => {
+    const [cluster, leader, absent, other] = await SlowCluster.start({
+      ...WITH_SNAPSHOTS,
+      maxBatchBytes: 300,
+    });
+    const { simulation } = cluster;
+    await cluster.write(1);
+    absent.crash(false);
+    await cluster.write(300);
+    absent.start();
+    await simulation.until('the node is back', () => absent.raft !== null, 5000);
+    // The simulated log and snapshot are small. So the log stops arriving after 100 entries, and the transfer never ends.
+    let isReceiving = false;
+    const create = Reflect.get(RemoteSnapshots.prototype, 'create');
+    t.teardown(() => void (RemoteSnapshots.prototype.create = create));
+    RemoteSnapshots.prototype.create = function (meta, incoming) {
+      if (incoming === undefined) return create.call(this, meta);
+      isReceiving = true;
+      const never = new Promise<never>(() => undefined);
+      return Promise.resolve({ write: () => Promise.resolve(), commit: () => never, abort: () => never });
+    };
+    const { core } = absent;
+    const receive = core.receive.bind(core);
+    core.receive = (from, message) =>
+      message.kind === 'append' && core.lastIndex > 100 && !isReceiving ? 0 : receive(from, message);
+    await simulation.until('a transfer', () => isReceiving, 10_000);
+    await simulation.run(2000);
+    t.ok(core.lastIndex < 300, 'the follower stores no entries while the others commit');
+    if (fault === 'process') other.pause();
+    else simulation.slowDisks.set(other.id, 1e7);
+    const tookMs = await cluster.write(1);
+    t.ok(tookMs < 1000, `a write has waited ${tookMs} ms`);
+    t.equal(simulation.leader, leader);
+  });
 
 t.test('a follower that is too slow for the load keeps up by snapshots', async (t) => {
   const [cluster, leader, slow] = await SlowCluster.start(WITH_SNAPSHOTS);

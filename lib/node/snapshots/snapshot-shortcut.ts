@@ -16,38 +16,29 @@ import type { SnapshotTransfers } from './snapshot-transfers.ts';
 
 /** The assumed speed of a transfer. It is optimistic, because only a transfer that has begun can correct it. */
 const BYTES_PER_MS = (400 << 20) / 1000;
-/** Each way is measured for this share of the time that the other would take. That bounds the cost of measuring. */
-const TRIAL_SHARE = 1 / 10;
-/**
- * The log is applied for up to this share of the time that the transfer has taken, because with cold caches the first
- * entries take ten times as long as later ones. A share of the expected time would not do: applying slows the transfer
- * down, which raises that estimate, so the transfer would never be measured at its full speed.
- */
-const LOG_SHARE = 1 / 4;
+/** The log is applied for this share of the transfer's expected time, and never beside it: each would slow the other down. */
+const LOG_TRIAL_SHARE = 1 / 3;
+/** With cold caches, a shorter trial may overestimate the log's time by this factor. */
+const COLD_FACTOR = 3;
+/** The transfer is measured for this share of the time that the log would take. */
+const TRANSFER_TRIAL_SHARE = 1 / 10;
 /** A shorter trial of the log would mostly measure V8's compiler, and of a transfer the start of its threads. */
 const MIN_LOG_TRIAL_MS = 100;
 const MIN_TRANSFER_TRIAL_MS = 500;
 /** In election timeouts: how long a transfer may make no progress, and the longest pause after a failed one. */
 const PATIENCE = 3;
 const MAX_PAUSE = 64;
+/** In heartbeats: how long a commit may take before the leader makes no more offers, and how long an offer holds. */
+const OFFER_BEATS = 2;
 
 export interface SnapshotShortcutDeps extends Pick<
   CommonDeps,
-  | 'connected'
-  | 'core'
-  | 'holds'
-  | 'liveness'
-  | 'log'
-  | 'options'
-  | 'registry'
-  | 'state'
-  | 'transport'
-  | 'wake'
+  'core' | 'holds' | 'liveness' | 'log' | 'options' | 'registry' | 'state' | 'transport' | 'wake'
 > {
   readonly backlog: Pick<ApplyBacklog, 'entries' | 'msThrough' | 'observedMs'>;
   readonly peerBacklogs: Pick<PeerBacklogs, 'all'>;
   readonly receiver: Pick<SnapshotReceiver, 'abandon' | 'arrival' | 'installMs' | 'shortcutIndex'>;
-  readonly transfers: Pick<SnapshotTransfers, 'isFreeFor' | 'send'>;
+  readonly transfers: Pick<SnapshotTransfers, 'isFreeFor' | 'send' | 'totalBytesOf'>;
   readonly applier: { readonly applied: number };
   readonly snapshots: { readonly encodingMs: number };
   readonly opened: { readonly restoredMs: number };
@@ -62,14 +53,14 @@ export interface SnapshotShortcutDeps extends Pick<
 interface Attempt {
   readonly index: number;
   readonly loadMs: number;
-  /** Whether the node applies no entries, which is so except while the log has a turn. */
-  isHolding: boolean;
-  /** The best average speed so far. Applying entries slows the transfer down, which must not count against it. */
+  /** The best average speed so far. */
   bytesPerMs: number;
   /** When the transfer began; `Infinity` until then. */
   beganMs: number;
   offset: number;
   progressMs: number;
+  /** When the leader last repeated its offer, which shows that commits do not wait for this node. */
+  offeredMs: number;
 }
 
 /**
@@ -84,6 +75,8 @@ export class SnapshotShortcut {
   };
   readonly #deps: SnapshotShortcutDeps;
   #offerDueMs = 0;
+  /** An entry that was the last one at `sinceMs`. It is replaced once it is committed. */
+  #awaited = { index: 0, sinceMs: 0 };
   #attempt: Attempt | null = null;
   #bytesPerMs = BYTES_PER_MS;
   /** Attempts that have failed since this node last had no backlog. */
@@ -96,27 +89,30 @@ export class SnapshotShortcut {
       name: 'snapshot shortcut',
       why: () =>
         "this node is fetching the leader's snapshot, which is faster than applying the log; the hold ends when the transfer does",
-      applyLimit: () => (this.#attempt?.isHolding === true ? 0 : Infinity),
+      applyLimit: () => (this.#attempt === null ? Infinity : 0),
     });
   }
 
   /** Whether to drop `message`. Entries that the snapshot covers would compete with it, unless commits depend on this node. */
   refuses(message: Message): boolean {
-    if (this.#attempt?.isHolding !== true || message.kind !== 'append') return false;
-    const { connected, core } = this.#deps;
-    const isCovered = message.term === core.term && message.last > core.lastIndex;
-    return (
-      isCovered && message.last <= this.#attempt.index && canWrite(core.config, (id) => connected.has(id))
-    );
+    if (this.#attempt === null || message.kind !== 'append') return false;
+    const { core, options } = this.#deps;
+    const { index, offeredMs } = this.#attempt;
+    const isCovered = message.term === core.term && message.last > core.lastIndex && message.last <= index;
+    return isCovered && options.runtime.now() - offeredMs <= OFFER_BEATS * options.heartbeatMs;
   }
 
   handle(from: NodeId, offer: SnapshotOffer): void {
-    if (!offer.isAccepted) this.#consider(from, offer);
-    else if (this.#offerFor(from) !== null) this.#deps.transfers.send(from);
+    const { core, options, transfers } = this.#deps;
+    if (offer.isAccepted) {
+      if (this.#isReadyFor(from) && this.#offerFor(from) !== null) transfers.send(from);
+    } else if (from !== core.leader) return;
+    else if (this.#attempt === null) this.#consider(from, offer);
+    else this.#attempt.offeredMs = options.runtime.now();
   }
 
   turn(nowMs: number): void {
-    const { backlog, options, peerBacklogs, transport } = this.#deps;
+    const { backlog, core, options, peerBacklogs, transfers, transport } = this.#deps;
     if (this.#attempt !== null) this.#follow(this.#attempt, nowMs);
     else if (this.#failures > 0 && backlog.entries === 0) {
       this.#failures = 0;
@@ -124,8 +120,13 @@ export class SnapshotShortcut {
     }
     if (peerBacklogs.all.size === 0 || nowMs < this.#offerDueMs) return;
     this.#offerDueMs = nowMs + options.heartbeatMs / 2;
+    // A voter can be connected and yet store nothing, so only the commits show whether the other voters suffice.
+    if (core.role !== 'leader' || core.commitIndex >= Math.min(this.#awaited.index, core.lastIndex))
+      this.#awaited = { index: core.lastIndex, sinceMs: nowMs };
+    else if (nowMs - this.#awaited.sinceMs > OFFER_BEATS * options.heartbeatMs) return;
     for (const [peer, backlogMs] of peerBacklogs.all) {
-      const offer = backlogMs < BEHIND_MS ? null : this.#offerFor(peer);
+      const isDue = transfers.totalBytesOf(peer) > 0 || (backlogMs >= BEHIND_MS && this.#isReadyFor(peer));
+      const offer = isDue ? this.#offerFor(peer) : null;
       if (offer !== null) transport.send(peer, Lane.control, [encodeSnapshotOffer(offer)]);
     }
   }
@@ -147,11 +148,15 @@ export class SnapshotShortcut {
     return this.#deps.receiver.installMs || this.#deps.opened.restoredMs;
   }
 
+  #isReadyFor(peer: NodeId): boolean {
+    const { core, transfers } = this.#deps;
+    return core.progressOf(peer)?.state === 'replicate' && transfers.isFreeFor(peer);
+  }
+
   #offerFor(peer: NodeId): SnapshotOffer | null {
-    const { core, holds, log, options, registry, snapshots, transfers } = this.#deps;
+    const { core, holds, log, options, registry, snapshots } = this.#deps;
     const { latest } = log.snapshots;
     if (latest === null || options.catchUpBy === 'log' || core.role !== 'leader') return null;
-    if (core.progressOf(peer)?.state !== 'replicate' || !transfers.isFreeFor(peer)) return null;
     if (!this.#canWriteWithout(peer)) return null;
     if (!this.#isUndisturbed || holds.stopsSending('repair') || holds.stopsSending('catch-up')) return null;
     // During an upgrade, the peer's code may be able to apply the log and yet not to read this node's snapshot.
@@ -163,33 +168,32 @@ export class SnapshotShortcut {
 
   /** A node stores no entries while it loads a snapshot, and how long that takes is not known the first time. */
   #canWriteWithout(peer: NodeId): boolean {
-    const { core, liveness, options, transfers } = this.#deps;
-    const stores = (id: NodeId): boolean =>
-      liveness.canVote(id) && core.progressOf(id)?.state === 'replicate' && transfers.isFreeFor(id);
+    const { core, liveness, options } = this.#deps;
+    const stores = (id: NodeId): boolean => liveness.canVote(id) && this.#isReadyFor(id);
     return canWrite(core.config, (id) => id === options.id || (id !== peer && stores(id)));
   }
 
   #consider(from: NodeId, offer: SnapshotOffer): void {
-    const { backlog, core, memory, options, receiver, space, transport, wake } = this.#deps;
+    const { backlog, memory, options, receiver, space, transport, wake } = this.#deps;
     const nowMs = options.runtime.now();
-    if (from !== core.leader || this.#attempt !== null || receiver.arrival !== null) return;
+    if (receiver.arrival !== null) return;
     if (nowMs < this.#retryMs || !this.#isUndisturbed || memory.full) return;
     if (space.known && offer.bytes + 2 * space.markBytes > space.freeBytes) return;
     const logMs = backlog.msThrough(offer.index);
     const loadMs = Math.max(offer.loadMs, this.#loadedMs);
     const snapshotMs = loadMs + offer.bytes / this.#bytesPerMs;
-    if (backlog.observedMs < Math.max(MIN_LOG_TRIAL_MS, TRIAL_SHARE * snapshotMs)) return;
+    if (backlog.observedMs < Math.max(MIN_LOG_TRIAL_MS, LOG_TRIAL_SHARE * snapshotMs)) return;
     if (logMs < Math.max(BEHIND_MS, snapshotMs)) return;
     if (!transport.send(from, Lane.control, [encodeSnapshotOffer({ ...offer, isAccepted: true })])) return;
     const { index } = offer;
     this.#attempt = {
       index,
       loadMs,
-      isHolding: true,
       bytesPerMs: 0,
       beganMs: Infinity,
       offset: 0,
       progressMs: nowMs,
+      offeredMs: nowMs,
     };
     receiver.shortcutIndex = index;
     options.logger.info(
@@ -212,30 +216,26 @@ export class SnapshotShortcut {
       attempt.beganMs = Math.min(attempt.beganMs, nowMs);
       if (arrival.offset !== attempt.offset) attempt.progressMs = nowMs;
       attempt.offset = arrival.offset;
-      if (arrival.offset === arrival.totalBytes) attempt.isHolding = true;
-      else if (nowMs - attempt.progressMs > PATIENCE * options.electionTimeoutMs) this.#giveUp(nowMs);
+      if (arrival.offset === arrival.totalBytes) return;
+      if (nowMs - attempt.progressMs > PATIENCE * options.electionTimeoutMs) this.#giveUp(nowMs);
       else if (arrival.offset > 0) this.#compare(attempt, arrival.totalBytes, nowMs);
     }
   }
 
   /** Compares what is left of the two ways, by their measured speeds. */
   #compare(attempt: Attempt, totalBytes: number, nowMs: number): void {
-    const { backlog, wake } = this.#deps;
+    const { backlog } = this.#deps;
     const { beganMs, index, loadMs, offset } = attempt;
     const tookMs = nowMs - beganMs;
     if (tookMs < MIN_TRANSFER_TRIAL_MS) return;
     attempt.bytesPerMs = Math.max(attempt.bytesPerMs, offset / tookMs);
     const leftMs = loadMs + (totalBytes - offset) / attempt.bytesPerMs;
-    const logMs = backlog.msThrough(index);
-    if (leftMs > logMs && tookMs >= TRIAL_SHARE * logMs) {
-      this.#bytesPerMs = attempt.bytesPerMs;
-      this.#giveUp(nowMs);
-      return;
-    }
-    const wasHolding = attempt.isHolding;
-    // The log gets a turn whenever the time has doubled. Shorter turns would hide the cost of writing its pages.
-    attempt.isHolding = backlog.observedMs >= LOG_SHARE * 2 ** Math.floor(Math.log2(tookMs));
-    if (wasHolding && !attempt.isHolding) wake();
+    // If the transfer is slower than expected, the log's trial was too short. A log that may be faster gets the rest of it.
+    const isCold = backlog.observedMs < LOG_TRIAL_SHARE * (loadMs + totalBytes / attempt.bytesPerMs);
+    const logMs = backlog.msThrough(index) / (isCold ? COLD_FACTOR : 1);
+    if (leftMs <= logMs || tookMs < TRANSFER_TRIAL_SHARE * logMs) return;
+    this.#bytesPerMs = attempt.bytesPerMs;
+    this.#giveUp(nowMs);
   }
 
   #giveUp(nowMs: number): void {

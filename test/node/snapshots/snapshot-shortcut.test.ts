@@ -16,7 +16,6 @@ function rig() {
   const runtime = new ManualRuntime();
   const calls: string[] = [];
   const parts = {
-    connected: new Set([1, 3]),
     core: {
       role: 'follower',
       leader: 1,
@@ -29,7 +28,14 @@ function rig() {
     holds: new Holds(),
     liveness: { canVote: (_id: number): boolean => true },
     log: { snapshots: { latest: { meta: { index: 900 }, sizeBytes: 1 } } },
-    options: { id: 2, runtime, electionTimeoutMs: 1000, features: ['a'], logger: { info: () => undefined } },
+    options: {
+      id: 2,
+      runtime,
+      electionTimeoutMs: 1000,
+      heartbeatMs: 100,
+      features: ['a'],
+      logger: { info: () => undefined },
+    },
     registry: { supports: (): boolean => true },
     state: { pager: { bad: { isEmpty: true } } },
     transport: { send: () => calls.push('accept') > 0 },
@@ -113,17 +119,16 @@ t.test(
 t.test('a follower applies nothing during a fast transfer, and stores what commits need', async (t) => {
   const { calls, parts, pass, shortcut } = rig();
   const refuses = (last: number): boolean => shortcut.refuses({ kind: 'append', term: 1, last } as Message);
+  parts.backlog.msThrough = () => 40_000;
   shortcut.handle(1, OFFER);
-  pass(4000, 100);
-  t.equal(parts.holds.applyLimit, 0, 'the log has had more than a quarter of the time');
-  pass(500, 100);
-  t.strictSame([parts.holds.applyLimit, refuses(900)], [Infinity, false], 'the log gets another turn');
-  parts.backlog.observedMs = 3000;
-  pass(4500, 100);
-  t.strictSame([calls, parts.holds.applyLimit], [['accept'], 0]);
+  for (let at = 0; at < 9000; at += 100) {
+    pass(100, 100);
+    calls.push(...(parts.holds.applyLimit === 0 ? [] : ['apply']));
+  }
+  t.strictSame(calls, ['accept']);
+  t.notOk(refuses(900), 'the leader has not repeated its offer');
+  shortcut.handle(1, OFFER);
   t.strictSame([refuses(900), refuses(901)], [true, false]);
-  parts.connected.delete(3);
-  t.notOk(refuses(900));
   parts.applier.applied = 900;
   pass(100, null);
   t.strictSame([calls, parts.holds.applyLimit], [['accept', 'abandon'], Infinity]);
@@ -140,13 +145,19 @@ t.test('a follower returns to the log if the transfer is slow, and remembers its
   t.equal(calls.length, 2);
 });
 
-t.test('a follower returns to the log if that has become faster with warm caches', async (t) => {
+t.test('a log that may be faster with warm caches gets the rest of its trial early', async (t) => {
   const { calls, parts, pass, shortcut } = rig();
   shortcut.handle(1, OFFER);
   pass(1000, 100);
-  parts.backlog.msThrough = () => 2000;
-  pass(100, 100);
   t.strictSame([calls, parts.holds.applyLimit], [['accept', 'abandon'], Infinity]);
+  pass(1500, null);
+  parts.backlog.observedMs = 2500;
+  shortcut.handle(1, OFFER);
+  t.equal(calls.length, 2, 'the trial goes on');
+  parts.backlog.observedMs = 3500;
+  shortcut.handle(1, OFFER);
+  pass(9000, 100);
+  t.strictSame(calls, ['accept', 'abandon', 'accept'], 'the log has stayed slow');
 });
 
 t.test('a transfer that never begins is given up, and asked for ever more rarely', async (t) => {
