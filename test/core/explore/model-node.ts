@@ -382,7 +382,9 @@ export class ModelNode {
         'log matching',
         `an append says that entry ${message.prevIndex} has term ${message.prevTerm}`,
       );
-    if (message.kind === 'lostLog' && this.#disk.mark === 'none' && this.#disk.damage === null)
+    // A report that has waited for a write may leave after the log was rebuilt, when nothing is lost any more.
+    const isUnmarked = this.core.quarantined && this.#disk.mark === 'none' && this.#disk.damage === null;
+    if (message.kind === 'lostLog' && isUnmarked)
       throw new Violation('mark before report', 'the leader is told of a loss that a restart would forget');
     const last =
       message.kind === 'append'
