@@ -246,7 +246,7 @@ t.test('Next.js', { timeout: 600_000 }, async (t) => {
   const address = { HOSTNAME: '127.0.0.1', PORT: String(port) };
   const server = start(process.execPath, ['next/server.js'], {
     cwd: out,
-    env: { ...process.env, ...env, ...address },
+    env: { ...process.env, ...env, ...address, DATA_DIR: testPlace(t) },
   });
   t.teardown(async () => {
     server.child.kill('SIGKILL');
