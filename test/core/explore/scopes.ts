@@ -119,7 +119,7 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   'four voters and two changes of copies': {
     isLarge: true,
     voters: FOUR,
-    events: [once([4], CAMPAIGN), once([1], change(FOUR, [], 2)), once([1, 4], change(FOUR, [], 4))],
+    events: [once(FOUR, CAMPAIGN), once([1], change(FOUR, [], 2)), once(FOUR, change(FOUR, [], 4))],
   },
   'five voters and two copies': {
     voters: [...FOUR, 5],
@@ -132,7 +132,7 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   'a log with an unknown end and delayed fsync': {
     isLarge: true,
     slowDisks: ALL,
-    events: [once(ALL, CAMPAIGN), once([1], WRITE), once(ALL, lose('unknownEnd'), lose('unknownEnd', 1))],
+    events: [once(ALL, CAMPAIGN), once(ALL, WRITE), once(ALL, lose('unknownEnd'), lose('unknownEnd', 1))],
   },
   'a follower with an unknown end and delayed fsync': {
     slowDisks: [1, 2],
