@@ -198,7 +198,7 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   },
   'damage and a membership change in two elections': {
     isLarge: true,
-    events: [upTo(2, ALL, CAMPAIGN), once([1], change([1, 2], [3])), once([2], lose('unknownEnd', 1))],
+    events: [upTo(2, ALL, CAMPAIGN), once(ALL, change([1, 2], [3])), once(ALL, lose('unknownEnd', 1))],
   },
   'lost vote files': {
     given: thirdLags,
