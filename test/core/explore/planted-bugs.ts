@@ -232,6 +232,9 @@ const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>
     [known('a snapshot replaces a log that is being repaired'), 'damaged log untouched'],
   ],
   'damage and adoption in two elections': [[known('a damaged node adopts a log'), 'damaged log untouched']],
+  'a write, damage and adoption on any node': [
+    [known('a damaged node adopts a log'), 'damaged log untouched'],
+  ],
   'adoption of diverging logs': [
     [known('a log is adopted where the terms do not match'), 'log matching'],
     [known('a log is adopted that is not up to date'), 'assertion of the core'],

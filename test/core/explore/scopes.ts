@@ -140,12 +140,7 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   },
   'two damaged logs': {
     isLarge: true,
-    events: [
-      once(ALL, CAMPAIGN),
-      once([1], WRITE),
-      once([1, 3], lose('knownEnd'), lose('unknownEnd', 1)),
-      once([2], lose('knownEnd'), lose('unknownEnd', 1)),
-    ],
+    events: [once(ALL, CAMPAIGN), once(ALL, WRITE), upTo(2, ALL, lose('knownEnd'), lose('unknownEnd', 1))],
   },
   'damage to both copies of an entry': {
     given: thirdLags,
@@ -180,6 +175,10 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
   'damage and adoption in two elections': {
     given: thirdLags,
     events: [upTo(2, ALL, CAMPAIGN), once([1, 2], lose('knownEnd')), ADOPTION],
+  },
+  'a write, damage and adoption on any node': {
+    isLarge: true,
+    events: [upTo(2, ALL, CAMPAIGN), once(ALL, WRITE), once(ALL, lose('knownEnd')), ADOPTION],
   },
   'adoption of diverging logs': {
     given: (s) => {
