@@ -62,8 +62,9 @@ async function judge(
 ): Promise<void> {
   const { client, isRelated, mode, receipts, repeats } = facts;
   const { as, copy, name } = item;
-  const mayBeBlocked = (id: JobId): boolean => fates.get(id)?.hasKey === true && !fates.get(id)!.hasReturned;
-  const restored = repeats ? undefined : await receipts?.read(item, mayBeBlocked);
+  const restored = repeats
+    ? undefined
+    : await receipts?.read(item, (id) => mayBeBlocked(fates.get(id), facts));
   const isThere = restored?.size && ((await copy.exists(client!, as)) || (await copy.isThere!(client!, as)));
   if (facts.isBeside === true) {
     for (const fate of fates.values())
@@ -91,6 +92,12 @@ async function judge(
     return isCancelled === true && state === 'waiting' ? 'cancelled' : state;
   };
   for (const fate of fates.values()) decide(item, fate, verdictOf(fate), facts);
+}
+
+/** Whether 0.5.0 may have noted a job as restored although a newer job with its key kept it out. */
+function mayBeBlocked(fate: Fate | undefined, { isBeside }: PlanFacts): boolean {
+  if (fate?.hasKey !== true || fate.isFailed) return false;
+  return fate.hasReturned !== true || fate.removal !== undefined || isBeside === true;
 }
 
 /** Classifies a job that is copied under another name by what has become of its original. */

@@ -85,6 +85,7 @@ await t.test('a copy under another name has all jobs, and lists those that it re
   const to = node.status().commitIndex;
   await (await queue.take())!.ack();
   await queue.discard(discarded);
+  await deletions('copy');
   const flags = ['--queue', 'pay', '--as', 'old', '--json'];
   const { stderr, stdout } = await restore(to, 'copy', ...flags);
   t.match(JSON.parse(stdout), { plan: [{ jobs: { unfinished: 1, finished: 1, present: 1 } }] });
@@ -118,6 +119,34 @@ await t.test('a job that 0.5.0 has copied is unknown, and can be restored after 
   const { stdout } = await restore(to, 'old-copy', '--queue', 'pay', '--only-missing', '--json');
   t.strictSame(repeatedIn(stdout), [copied]);
   t.match(await queue.status(), { waiting: 2 });
+});
+
+await t.test('an earlier return of a job does not vouch for a later receipt of 0.5.0', async (t) => {
+  const queue = clientOf('old-twice').queue('pay');
+  const id = await queue.push('blocked', { key: 'a' });
+  const to = node.status().commitIndex;
+  await queue.drop();
+  await undo((await deletions('old-twice'))[0]!);
+  await queue.drop();
+  await queue.push('newer', { key: 'a' });
+  await oldReceipt('old-twice', 'pay', [id]);
+  await (await queue.take())!.ack();
+  await deletions('old-twice');
+  const { stdout } = await restore(to, 'old-twice', '--queue', 'pay', '--only-missing', '--json');
+  t.strictSame(repeatedIn(stdout), [id]);
+  t.equal((await queue.take())?.value, 'blocked');
+});
+
+await t.test('a receipt of 0.5.0 proves the copy of a failed job, which no key can block', async (t) => {
+  const client = clientOf('old-failed');
+  const id = await client.queue('pay').push('failed', { key: 'a' });
+  await (await client.queue('pay').take())!.fail('declined', { final: true });
+  const to = node.status().commitIndex;
+  await client.queue('old').push('other');
+  await oldReceipt('old-failed', 'old', [id]);
+  await deletions('old-failed');
+  t.match(await restore(to, 'old-failed', '--queue', 'pay', '--as', 'old', '--only-missing'), { code: 0 });
+  t.match(await client.queue('old').status(), { waiting: 1, failed: 0 });
 });
 
 await t.test('a receipt of 0.5.0 does not prove that a job with a key was restored', async (t) => {
