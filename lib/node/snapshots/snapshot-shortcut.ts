@@ -125,7 +125,9 @@ export class SnapshotShortcut {
       this.#awaited = { index: core.lastIndex, sinceMs: nowMs };
     else if (nowMs - this.#awaited.sinceMs > OFFER_BEATS * options.heartbeatMs) return;
     for (const [peer, backlogMs] of peerBacklogs.all) {
-      const isDue = transfers.totalBytesOf(peer) > 0 || (backlogMs >= BEHIND_MS && this.#isReadyFor(peer));
+      // A follower may abandon an offered transfer, so one that replaces compacted entries is never offered.
+      const isRunning = transfers.totalBytesOf(peer) > 0 && core.progressOf(peer)?.state !== 'snapshot';
+      const isDue = isRunning || (backlogMs >= BEHIND_MS && this.#isReadyFor(peer));
       const offer = isDue ? this.#offerFor(peer) : null;
       if (offer !== null) transport.send(peer, Lane.control, [encodeSnapshotOffer(offer)]);
     }
@@ -230,8 +232,11 @@ export class SnapshotShortcut {
     if (tookMs < MIN_TRANSFER_TRIAL_MS) return;
     attempt.bytesPerMs = Math.max(attempt.bytesPerMs, offset / tookMs);
     const leftMs = loadMs + (totalBytes - offset) / attempt.bytesPerMs;
-    // If the transfer is slower than expected, the log's trial was too short. A log that may be faster gets the rest of it.
-    const isCold = backlog.observedMs < LOG_TRIAL_SHARE * (loadMs + totalBytes / attempt.bytesPerMs);
+    // If the transfer is slower than expected, the log's trial was too short. A log that may be faster gets the rest of it,
+    // but only once, because each new transfer starts at its first byte.
+    const isCold =
+      this.#failures === 0 &&
+      backlog.observedMs < LOG_TRIAL_SHARE * (loadMs + totalBytes / attempt.bytesPerMs);
     const logMs = backlog.msThrough(index) / (isCold ? COLD_FACTOR : 1);
     if (leftMs <= logMs || tookMs < TRANSFER_TRIAL_SHARE * logMs) return;
     this.#bytesPerMs = attempt.bytesPerMs;

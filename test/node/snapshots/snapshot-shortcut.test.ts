@@ -23,7 +23,7 @@ function rig() {
       lastIndex: 100,
       quarantined: false,
       config: { voters: [1, 2, 3], outgoing: [], members: [] },
-      progressOf: () => ({ state: 'replicate' }),
+      progressOf: (_id: number): { state: string } => ({ state: 'replicate' }),
     },
     holds: new Holds(),
     liveness: { canVote: (_id: number): boolean => true },
@@ -156,8 +156,24 @@ t.test('a log that may be faster with warm caches gets the rest of its trial ear
   t.equal(calls.length, 2, 'the trial goes on');
   parts.backlog.observedMs = 3500;
   shortcut.handle(1, OFFER);
-  pass(9000, 100);
-  t.strictSame(calls, ['accept', 'abandon', 'accept'], 'the log has stayed slow');
+  pass(9000, 70);
+  t.strictSame(calls, ['accept', 'abandon', 'accept'], 'the log has stayed slow, and gets no third trial');
+});
+
+t.test('a leader does not offer a transfer that the follower cannot do without', async (t) => {
+  for (const [state, offers] of [
+    ['replicate', 1],
+    ['snapshot', 0],
+  ] as const) {
+    const { calls, parts, pass } = rig();
+    parts.core.role = 'leader';
+    parts.core.progressOf = (id) => ({ state: id === 3 ? state : 'replicate' });
+    parts.peerBacklogs.all.set(3, 5000);
+    Object.assign(parts.core, { commitIndex: 100 });
+    Object.assign(parts.transfers, { totalBytesOf: () => MIB, isFreeFor: (id: number) => id !== 3 });
+    pass(100, null);
+    t.equal(calls.length, offers, state);
+  }
 });
 
 t.test('a transfer that never begins is given up, and asked for ever more rarely', async (t) => {
