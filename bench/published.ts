@@ -12,7 +12,7 @@ const COMPARISONS: Readonly<Record<string, string>> = {
   random: 'latency --random --rate=100,1000,3000 --value=200 --keys=5000 --secs=5 --systems=cordwood,redis',
   snapshots: 'latency --rate=4000 --systems=cordwood,redis',
   zones: 'zones',
-  web: 'web --parts=requests',
+  web: 'web --parts=requests --heat=30',
   'web-delay': 'web --parts=requests --wirings=redis,recommended --conc=1 --trip-ms=1',
   broadcasts: 'web --parts=broadcasts',
   bullmq: 'bullmq --stores=redis,postgres,three',
@@ -27,7 +27,7 @@ npm run bench -- published [options]
   --only=NAME,...      any of: ${Object.keys(COMPARISONS).join(', ')}
   --data=DIR           where all data goes
 
-All comparisons together take about an hour, and need an otherwise idle machine. A system that is not installed is left
+All comparisons together take over an hour, and need an otherwise idle machine. A system that is not installed is left
 out, with a line that says so.
 `;
 
