@@ -19,6 +19,7 @@ export interface Mistakes {
   /** Waits for the backup, and resolves to what `inspect` offers to undo in a namespace. */
   deletions(namespace: string): Promise<string[]>;
   undo(entry: string, ...flags: string[]): Promise<unknown>;
+  /** Waits until the backup has the entry `to`, and restores from that state. */
   restore(to: number, namespace: string, ...flags: string[]): Promise<CommandResult>;
 }
 
@@ -65,7 +66,9 @@ export async function mistakes(t: Test): Promise<Mistakes> {
       return histories[0].destructive.filter((each) => each.namespace === namespace).map(({ undo }) => undo!);
     },
     undo: (entry, ...flags) => json('undo', url, entry, '--yes', ...flags),
-    restore: (to, namespace, ...flags) =>
-      cordwood('restore', url, '--to', String(to), '--namespace', namespace, ...flags),
+    async restore(to, namespace, ...flags) {
+      await until('the restore point', () => node.metrics().backup!.shippedIndex >= to);
+      return cordwood('restore', url, '--to', String(to), '--namespace', namespace, ...flags);
+    },
   };
 }

@@ -85,7 +85,6 @@ await t.test('a copy under another name has all jobs, and lists those that it re
   const to = node.status().commitIndex;
   await (await queue.take())!.ack();
   await queue.discard(discarded);
-  await deletions('copy');
   const flags = ['--queue', 'pay', '--as', 'old', '--json'];
   const { stderr, stdout } = await restore(to, 'copy', ...flags);
   t.match(JSON.parse(stdout), { plan: [{ jobs: { unfinished: 1, finished: 1, present: 1 } }] });
