@@ -73,8 +73,11 @@ function makeBase(directory: string): string {
     const file = realpathSync(program);
     copyFileSync(file, `${directory}/usr/bin/${path.basename(program)}`);
     for (const [library] of run('ldd', [file]).matchAll(/\/\S+/g)) {
-      mkdirSync(`${directory}${path.dirname(library)}`, { recursive: true });
-      copyFileSync(library, `${directory}${library}`);
+      // Some builds of Node find their libraries relative to the program, which has moved.
+      const isRelative = path.resolve(library, '..') === path.resolve(file, '../../lib');
+      const copy = `${directory}${isRelative ? `/usr/lib/${path.basename(library)}` : library}`;
+      mkdirSync(path.dirname(copy), { recursive: true });
+      copyFileSync(library, copy);
     }
   }
   symlinkSync('../usr/bin/sh', `${directory}/bin/sh`);
