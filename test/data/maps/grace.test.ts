@@ -1,6 +1,11 @@
 // @shares-process
 import t from '../../support/tap.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { PartCalls } from '../../../lib/client/part-calls.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { unexpiredEntry, unexpiredValue } from '../../../lib/data/maps/client/unexpired.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 
 t.test('after an election, only a map with grace serves what has expired', async (t) => {
@@ -28,4 +33,22 @@ t.test('after an election, only a map with grace serves what has expired', async
   await simulation.run(1000);
   t.strictSame(await reads, [1, undefined, undefined, 1, ['long', 'stays'], undefined, 2]);
   t.throws(() => client.map('m', { grace: 'no' as never }), { code: 'BAD_OPTION' });
+});
+
+t.test('if a node refuses the field `unexpired`, the clock of the client decides', async (t) => {
+  const callsAt = (nowMs: number, refusal: number = Status.badCommand): PartCalls => {
+    const read: PartCalls['read'] = async (_options, decode, writeBody) => {
+      const out = new ByteWriter();
+      writeBody(out);
+      const hasField = (decodeValue(out.take()) as unknown[]).length > 3;
+      const answer = encodeValue(hasField ? 'refused' : [7, 1000, 'value']);
+      return decode(hasField ? refusal : Status.ok, answer, 0, answer.length);
+    };
+    return { read, runtime: { wallNow: () => nowMs } } as PartCalls;
+  };
+  t.equal(await unexpiredValue(callsAt(999), 'm', 'k', undefined), 'value');
+  t.equal(await unexpiredValue(callsAt(1000), 'm', 'k', undefined), undefined);
+  t.match(await unexpiredEntry(callsAt(999), 'm', 'k', undefined), { value: 'value', revision: 7 });
+  t.equal(await unexpiredEntry(callsAt(1000), 'm', 'k', undefined), undefined);
+  await t.rejects(unexpiredValue(callsAt(0, Status.conflict), 'm', 'k', undefined), { code: 'CONFLICT' });
 });

@@ -27,7 +27,7 @@ import {
   writeTransaction,
 } from './map-codec.ts';
 import { type KeepOptions, KeptEntry } from './kept-entry.ts';
-import { unexpiredAmong, unexpiredEntry } from './unexpired.ts';
+import { unexpiredAmong, unexpiredEntry, unexpiredValue } from './unexpired.ts';
 import { watchMap, type WatchOptions } from './watch-map.ts';
 
 /** Options of `client.map`. */
@@ -100,7 +100,8 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
 
   /** Resolves to the value of a key, or to undefined if there is none. */
   get(key: string, options?: QueryOptions): Promise<Value | undefined> {
-    if (!this.#hasGrace) return this.#unexpired(key, options).then((entry) => entry?.value);
+    if (!this.#hasGrace)
+      return unexpiredValue(this.#calls, this.name, key, options) as Promise<Value | undefined>;
     return this.#calls.read(options, decodeEntryValue as Decode<Value | undefined>, (out) => {
       writeKeyOp(out, MapOp.get, this.name, key);
     });

@@ -1,10 +1,14 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { call, type PartCalls } from '../../../client/part-calls.ts';
-import { Maps } from '../operations.ts';
-import type { MapEntry } from './map-codec.ts';
+import { MapOp, Maps } from '../operations.ts';
+import { decodeEntryValue, type MapEntry, writeKeyOp } from './map-codec.ts';
 
 /* The reads of a map with `grace: false`. They leave out entries that have expired but are not deleted yet. */
+
+type Found<Value> = Omit<MapEntry<Value>, 'key'> | undefined;
+
+const TRUE = 0xc3;
 
 /** Resolves to an entry unless it has expired by the cluster's clock. */
 export async function unexpiredEntry<Value>(
@@ -13,17 +17,40 @@ export async function unexpiredEntry<Value>(
   key: string,
   options: QueryOptions | undefined,
 ): Promise<MapEntry<Value> | undefined> {
-  type Found = Omit<MapEntry<Value>, 'key'> | undefined;
-  let found: Found;
+  let found: Found<Value>;
   try {
-    found = await call<Found>(calls, Maps.get, { name, key, unexpired: true }, options);
+    found = await call<Found<Value>>(calls, Maps.get, { name, key, unexpired: true }, options);
   } catch (error) {
-    if (!CordwoodError.is(error) || error.code !== 'BAD_COMMAND') throw error;
-    // A node of an earlier release refuses the field, so this process's clock decides.
-    found = await call<Found>(calls, Maps.get, { name, key }, options);
-    if ((found?.endMs ?? Infinity) <= calls.runtime.wallNow()) return undefined;
+    found = await byOwnClock(error, calls, { name, key }, options);
   }
   return found && { key, ...found };
+}
+
+/** Like `unexpiredEntry`, for the value only. This is a cache hit, so it avoids the general codec of operations. */
+export function unexpiredValue(
+  calls: PartCalls,
+  name: string,
+  key: string,
+  options: QueryOptions | undefined,
+): Promise<unknown> {
+  return calls
+    .read(options, decodeEntryValue, (out) => {
+      writeKeyOp(out, MapOp.get, name, key, 4);
+      out.u8(TRUE);
+    })
+    .catch(async (error: unknown) => (await byOwnClock(error, calls, { name, key }, options))?.value);
+}
+
+/** A node of an earlier release refuses the field `unexpired`, so this process's clock decides. Other errors are thrown. */
+async function byOwnClock<Value>(
+  error: unknown,
+  calls: PartCalls,
+  fields: Record<'name' | 'key', string>,
+  options: QueryOptions | undefined,
+): Promise<Found<Value>> {
+  if (!CordwoodError.is(error) || error.code !== 'BAD_COMMAND') throw error;
+  const found = await call<Found<Value>>(calls, Maps.get, fields, options);
+  return (found?.endMs ?? Infinity) <= calls.runtime.wallNow() ? undefined : found;
 }
 
 /** Returns those of `entries` that `read` still finds. That takes one read if the first to expire has not. */
