@@ -6,13 +6,13 @@ import { Arguments } from './support/arguments.ts';
 /** The arguments of `npm run bench` for each comparison. None of them changes the method's defaults. */
 const COMPARISONS: Readonly<Record<string, string>> = {
   jobs: 'jobs --log-ahead=256',
-  pushes: 'peers --peers=etcd,redis --loads=1x1,1000x1 --log-ahead=256',
-  puts: 'peers --peers=etcd --ops=put --loads=1000x1 --log-ahead=256',
+  pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=256',
+  puts: 'peers --peers=etcd --ops=put --loads=1x1,1000x1 --log-ahead=256',
   embedded: 'embedded --machine=count --ops=many --conc=1000,10000 --beside=libraft --log-ahead=256',
   random: 'latency --random --rate=100,1000,3000 --value=200 --keys=5000 --secs=5 --systems=cordwood,redis',
   snapshots: 'latency --rate=4000 --systems=cordwood,redis',
   zones: 'zones',
-  web: 'web --parts=requests --heat=30',
+  web: 'web --parts=requests --wirings=redis,default,recommended,bare-read --heat=30',
   'web-delay': 'web --parts=requests --wirings=redis,recommended --conc=1 --trip-ms=1',
   broadcasts: 'web --parts=broadcasts',
   bullmq: 'bullmq --stores=redis,postgres,three',

@@ -32,7 +32,7 @@ npm run bench -- web [options]
   --trip-ms=0            added to each round trip between two nodes, and between a replica and Redis. This needs
                          what \`zones\` needs, and applies to the requests only
 ${METHOD_USAGE}
-  --warm=2               seconds of load before each window of requests
+  --warm=1               seconds of load before each window of requests
   --profile=DIR          CPU profiles of the replicas
   --data=DIR             where the data goes
 `;
@@ -43,7 +43,7 @@ const args = new Arguments(USAGE, {
   conc: '48,1',
   'trip-ms': '0',
   ...METHOD_OPTIONS,
-  warm: '2',
+  warm: '1',
   profile: '',
   data: '',
 });
@@ -128,7 +128,6 @@ async function compareRequests(): Promise<string> {
       const samples = await method.compare<WebApp, WebSample>({
         load: `${concurrency} in flight`,
         systems: apps,
-        // While the other apps are measured, V8 shrinks the heap of this one and discards compiled code.
         resume: (app) => app.load(concurrency, args.number('warm')),
         measure: (app, seconds) => app.load(concurrency, seconds),
         ...LOOP_SPEED,

@@ -8,6 +8,8 @@ import type { Location, Wiring } from './replica.ts';
 
 const REPLICA = path.join(import.meta.dirname, `replica${path.extname(import.meta.filename)}`);
 const USERS = 300;
+/** An app is idle while the others are measured. V8 would then shrink its heap, and its next window would start slowly. */
+const STAY_WARM = '--no-memory-reducer';
 
 interface User {
   readonly port: number;
@@ -35,7 +37,7 @@ export class WebApp {
   ) {
     this.name = wiring;
     this.#replicas = locations.map((location) =>
-      fork(REPLICA, [wiring, JSON.stringify(location)], { execArgv }),
+      fork(REPLICA, [wiring, JSON.stringify(location)], { execArgv: [STAY_WARM, ...execArgv] }),
     );
     this.#pids = [...this.#replicas.map(({ pid }) => pid!), ...storePids];
   }

@@ -3,6 +3,7 @@ import t from '../support/tap.ts';
 import { meanRatio, trend } from '../../bench/support/method/statistics.ts';
 import { METHOD_OPTIONS, SteadyState } from '../../bench/support/method/steady-state.ts';
 import { verdictOf } from '../../bench/support/method/verdict.ts';
+import { comparisonTable } from '../../bench/support/report/report.ts';
 
 const methodWith = (options: Record<string, number> = {}) =>
   new SteadyState({ number: (name) => options[name] ?? Number(METHOD_OPTIONS[name]) });
@@ -70,4 +71,12 @@ t.test('confidence intervals', async (t) => {
   t.equal(verdictOf(meanRatio([0.8, 0.85, 0.83, 0.79])), 'LOSS');
   t.equal(trend([100, 200, 400]).estimate.toFixed(6), '4.000000');
   t.ok(trend([100, 130, 90, 120, 125]).low < 1, 'noise is not a trend');
+});
+
+t.test('a ratio compares the windows of one round', async (t) => {
+  const samples = new Map([
+    [{ name: 'peer' }, [100, 200, 400]],
+    [{ name: 'ours' }, [150, 160, 600]],
+  ]);
+  t.match(comparisonTable(samples, [{ title: 'rate', of: (rate) => rate }]), '1.50 (0.80 to 1.50)');
 });

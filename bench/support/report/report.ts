@@ -156,7 +156,10 @@ export interface Column<Sample> {
   readonly format?: (value: number) => string;
 }
 
-/** Formats a row for each system. Ratios are those of the medians, relative to the first system. */
+/**
+ * Formats a row for each system, with ratios to the first system. A ratio compares the windows of one round, so that a change
+ * in the speed of the machine affects both of its sides.
+ */
 export function comparisonTable<Sample>(
   samples: ReadonlyMap<{ readonly name: string }, readonly Sample[]>,
   columns: readonly Column<Sample>[],
@@ -165,9 +168,9 @@ export function comparisonTable<Sample>(
   const rows = [...samples].map(([{ name }, own]) => [
     name,
     ...columns.flatMap(({ of, format }) => {
-      const ratio = median(own.map(of)) / median(baseline!.map(of));
+      const ratios = own.map((sample, round) => of(sample) / of(baseline![round]!));
       const figure = own.map(of).every(Number.isFinite) ? spread(own.map(of), format) : '-';
-      return [figure, Number.isFinite(ratio) ? ratio.toFixed(2) : '-'];
+      return [figure, own !== baseline && ratios.every(Number.isFinite) ? spread(ratios, fixed(2)) : '-'];
     }),
   ]);
   return table(['', ...columns.flatMap(({ title }) => [title, 'ratio'])], rows);
