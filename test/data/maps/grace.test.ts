@@ -1,4 +1,5 @@
 // @shares-process
+import assert from 'node:assert/strict';
 import t from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -32,6 +33,8 @@ t.test('after an election, only a map with grace serves what has expired', async
   ]);
   await simulation.run(1000);
   t.strictSame(await reads, [1, undefined, undefined, 1, ['long', 'stays'], undefined, 2]);
+  const throwing = Object.defineProperty({}, 'level', { get: () => assert.fail('a getter') });
+  await t.rejects(strict.get('long', throwing), { message: 'a getter' }, 'a get never throws synchronously');
   t.throws(() => client.map('m', { grace: 'no' as never }), { code: 'BAD_OPTION' });
 });
 

@@ -27,18 +27,20 @@ export async function unexpiredEntry<Value>(
 }
 
 /** Like `unexpiredEntry`, for the value only. This is a cache hit, so it avoids the general codec of operations. */
-export function unexpiredValue(
+export async function unexpiredValue(
   calls: PartCalls,
   name: string,
   key: string,
   options: QueryOptions | undefined,
 ): Promise<unknown> {
-  return calls
-    .read(options, decodeEntryValue, (out) => {
+  try {
+    return await calls.read(options, decodeEntryValue, (out) => {
       writeKeyOp(out, MapOp.get, name, key, 4);
       out.u8(TRUE);
-    })
-    .catch(async (error: unknown) => (await byOwnClock(error, calls, { name, key }, options))?.value);
+    });
+  } catch (error) {
+    return (await byOwnClock(error, calls, { name, key }, options))?.value;
+  }
 }
 
 /** A node of an earlier release refuses the field `unexpired`, so this process's clock decides. Other errors are thrown. */
