@@ -67,10 +67,11 @@ async function judge(
     : await receipts?.read(item, (id) => mayBeBlocked(fates.get(id), facts));
   const isThere = restored?.size && ((await copy.exists(client!, as)) || (await copy.isThere!(client!, as)));
   if (facts.isBeside === true) {
+    const repeating = { ...facts, repeats: true };
     for (const fate of fates.values())
       if (restored?.has(fate.id) === true && (isThere || !fate.isFailed))
         decide(item, fate, isThere ? 'finished' : 'unrecorded', facts);
-      else decide(item, fate, verdictOfOriginal(fate, isComplete), { ...facts, repeats: true });
+      else decide(item, fate, verdictOfOriginal(fate, isComplete), repeating);
     return;
   }
   const hasFinished =

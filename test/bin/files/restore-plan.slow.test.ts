@@ -44,6 +44,18 @@ for (const way of ['undo', 'restore'])
       t.match(await queue.status(), status);
     });
 
+await t.test('a copy of jobs into an unrelated cluster causes a warning', async (t) => {
+  await clientOf('copied').queue('pay').push('job');
+  const to = node.status().commitIndex;
+  await deletions('copied');
+  const other = kept(await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${url}-unrelated` }));
+  await other.ready();
+  const { address } = kept(await startServer({ node: other, listen: { port: 0 } }));
+  const warning = /has no record of this copy/;
+  t.notMatch((await restore(to, 'copied', '--queue', 'pay', '--as', 'beside')).stderr, warning);
+  t.match(await restore(to, 'copied', '--queue', 'pay', '--addr', address), { code: 0, stderr: warning });
+});
+
 await t.test('a replacement makes room in a namespace that is full', async (t) => {
   const authFile = `${url}-quota.json`;
   const anonymous = { rights: ['read', 'write', 'admin', 'backup'] };
