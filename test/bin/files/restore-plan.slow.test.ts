@@ -48,7 +48,14 @@ await t.test('a copy of jobs into an unrelated cluster causes a warning', async 
   await clientOf('copied').queue('pay').push('job');
   const to = node.status().commitIndex;
   await deletions('copied');
-  const other = kept(await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${url}-unrelated` }));
+  const other = kept(
+    await RaftNode.start({
+      id: 1,
+      cluster: ['127.0.0.1:0'],
+      clusterName: 'unrelated',
+      dataDir: `${url}-unrelated`,
+    }),
+  );
   await other.ready();
   const { address } = kept(await startServer({ node: other, listen: { port: 0 } }));
   const warning = /has no record of this copy/;
