@@ -46,6 +46,8 @@ interface LaneState {
 
 /** A connection younger than this is not replaced if the peer has reconnected; tcp-transport.ts has the same rule. */
 const MIN_RENEWED_AGE_MS = 200;
+/** How long a handshake may take; `dialTimeoutMs` of the real transport. */
+const DIAL_TIMEOUT_MS = 2000;
 
 /** A `Transport` over the simulated network, with connections, refusals and handshakes that the real node checks. */
 export class SimTransport implements Transport {
@@ -238,9 +240,11 @@ export class SimTransport implements Transport {
       again();
       return;
     }
+    let isAccepted = false as boolean;
     // A paused process accepts nothing. Its kernel still accepts connections, but handshakes get no answer.
     other.#deps.runtime.run(() => {
       if (other.#closed) return;
+      isAccepted = true;
       const refusal = other.judge({ ...this.#introduce(peer), lane }, this.#deps.versions);
       if (refusal === null && !isOnDemand(lane)) other.renew(this.id, lane, MIN_RENEWED_AGE_MS);
       if (refusal === null) other.#deps.events.onRedialled?.(this.id, lane);
@@ -259,6 +263,8 @@ export class SimTransport implements Transport {
       });
     });
     if (other.#deps.runtime.paused) again();
+    // A busy process answers later, unless it ends first.
+    else if (!isAccepted) runtime.timer(DIAL_TIMEOUT_MS, () => isAccepted || again());
   }
 
   #answered(

@@ -71,3 +71,7 @@ t.test('with slow commands, batches are split and snapshots follow the replay ti
   t.ok(splits > 40, `${splits} split batches`);
   t.ok(snapshots > 40, `${snapshots} snapshots by replay time`);
 });
+
+t.test('a node dials again if a busy peer loses power before it answers the handshake', async (t) => {
+  await t.resolves(stackChaos(7_530_012, { hasSlowCommands: true }));
+});
