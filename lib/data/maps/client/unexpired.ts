@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { writeBool } from '../../../bytes/msgpack-in-place.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { call, type PartCalls } from '../../../client/part-calls.ts';
 import { MapOp, Maps } from '../operations.ts';
@@ -7,8 +8,6 @@ import { decodeEntryValue, type MapEntry, writeKeyOp } from './map-codec.ts';
 /* The reads of a map with `grace: false`. They leave out entries that have expired but are not deleted yet. */
 
 type Found<Value> = Omit<MapEntry<Value>, 'key'> | undefined;
-
-const TRUE = 0xc3;
 
 /** Resolves to an entry unless it has expired by the cluster's clock. */
 export async function unexpiredEntry<Value>(
@@ -36,7 +35,7 @@ export async function unexpiredValue(
   try {
     return await calls.read(options, decodeEntryValue, (out) => {
       writeKeyOp(out, MapOp.get, name, key, 4);
-      out.u8(TRUE);
+      writeBool(out, true);
     });
   } catch (error) {
     return (await byOwnClock(error, calls, { name, key }, options))?.value;
