@@ -68,7 +68,7 @@ type Reader = readonly [kind: string | undefined, deletionOf: DataCopy['deletion
 export class DestructiveCommands {
   readonly found: DestructiveCommand[] = [];
   readonly #readers: ReadonlyMap<number, Reader>;
-  readonly #droppedBy: DroppedBy;
+  readonly #deciders: readonly DroppedBy[];
   readonly #lastSeen = new Map<string, { readonly timeMs: number; readonly first: DestructiveCommand }>();
   #lastIndex: Index = 0;
   #lastDecision = 0;
@@ -83,17 +83,13 @@ export class DestructiveCommands {
       const { copy } = await load();
       for (const op of copy.destructive) readers.set(op, [kind, copy.deletionOf]);
     }
-    const deciders = await Promise.all(DECISION_IMPORTS.map((load) => load()));
-    return new DestructiveCommands(
-      readers,
-      (decision) =>
-        deciders.map(({ droppedBy }) => droppedBy(decision)).find((name) => name !== null) ?? null,
-    );
+    const deciders = await Promise.all(DECISION_IMPORTS.map(async (load) => (await load()).droppedBy));
+    return new DestructiveCommands(readers, deciders);
   }
 
-  private constructor(readers: ReadonlyMap<number, Reader>, droppedBy: DroppedBy) {
+  private constructor(readers: ReadonlyMap<number, Reader>, deciders: readonly DroppedBy[]) {
     this.#readers = readers;
-    this.#droppedBy = droppedBy;
+    this.#deciders = deciders;
   }
 
   /** Tells it the number of the last decision about CRDTs before the records that follow. */
@@ -107,24 +103,8 @@ export class DestructiveCommands {
       const [index, timeMs] = [recordIndex(records, at), recordTimeMs(records, at)];
       if (index <= this.#lastIndex) continue;
       this.#lastIndex = index;
-      const start = at + RECORD_HEADER_BYTES;
-      const end = start + recordBodyBytes(records, at);
       if (recordKind(records, at) === EntryKind.batch) this.#readBatch(records, at, index, timeMs);
-      else if (recordKind(records, at) === EntryKind.config) {
-        for (const { number, what } of decodeConfig(records, start, end).decisions ?? []) {
-          // Most decisions delete nothing, such as that after the restart of a node.
-          const dropped = number > this.#lastDecision ? this.#droppedBy(what) : null;
-          if (dropped !== null)
-            this.found.push({
-              index,
-              timeMs,
-              namespace: DEFAULT_NAMESPACE,
-              command: `drop of the CRDT ${dropped}`,
-              remedy: crdtRemedy(index),
-            });
-          this.#lastDecision = Math.max(number, this.#lastDecision);
-        }
-      }
+      else if (recordKind(records, at) === EntryKind.config) this.#readConfig(records, at, index, timeMs);
     }
   }
 
@@ -154,22 +134,28 @@ export class DestructiveCommands {
     return ['map', runDeletionOf];
   }
 
+  #readConfig(records: Uint8Array, at: number, index: Index, timeMs: number): void {
+    const start = at + RECORD_HEADER_BYTES;
+    const { decisions = [] } = decodeConfig(records, start, start + recordBodyBytes(records, at));
+    for (const { number, what } of decisions) {
+      if (number <= this.#lastDecision) continue;
+      this.#lastDecision = number;
+      // Most decisions delete nothing, such as that after the restart of a node.
+      const dropped = this.#deciders.map((droppedBy) => droppedBy(what)).find((name) => name !== null);
+      if (dropped === undefined) continue;
+      const command = `drop of the CRDT ${dropped}`;
+      this.found.push({ index, timeMs, namespace: DEFAULT_NAMESPACE, command, remedy: crdtRemedy(index) });
+    }
+  }
+
   #readBatch(records: Uint8Array, at: number, index: Index, timeMs: number): void {
     for (const frame of framesOf(records, at)) {
       if (frame[4] !== DISCARD_KIND) continue;
-      const {
-        namespace = DEFAULT_NAMESPACE,
-        onlyPauses,
-        part,
-      } = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
-      if (onlyPauses !== true)
-        this.found.push({
-          index,
-          timeMs,
-          namespace,
-          command: `discard of lost keys of "${part}"`,
-          remedy: LOST_REMEDY,
-        });
+      const discard = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
+      if (discard.onlyPauses === true) continue;
+      const { namespace = DEFAULT_NAMESPACE, part } = discard;
+      const command = `discard of lost keys of "${part}"`;
+      this.found.push({ index, timeMs, namespace, command, remedy: LOST_REMEDY });
     }
     const deletions = this.deletionsAt(records, at);
     for (const [i, { hasLikePieces, namespace, text: command }] of deletions.entries()) {
