@@ -3,6 +3,7 @@ import { accessSync, constants, existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../log/directory/identity.ts';
+import { attempt } from '../../log/disk/disk-error.ts';
 import { makeDirectory } from '../../log/disk/node-disk.ts';
 import { checkEmpty, type NewIdentity } from '../../log/directory/new-directory.ts';
 import type { Config } from '../../core/types.ts';
@@ -158,12 +159,7 @@ async function writeLocked(
 
 /** Waiting replicas have created their `dataDir`. A read-only directory can only contain the mount points of servers. */
 function mayHaveReplicas(dataDir: string): boolean {
-  try {
-    accessSync(dataDir, constants.W_OK);
-    return true;
-  } catch {
-    return false;
-  }
+  return attempt(() => accessSync(dataDir, constants.W_OK)) !== null;
 }
 
 /** Writes all directories, and prints the next steps. */
@@ -192,7 +188,7 @@ export async function writeCluster(
       written.push({ id, directory, incarnation });
     }
   };
-  const volume = volumeAround(places[0]!);
+  const volume = volumeAround(places[0]!.directory);
   const writeInPlace = (): Promise<void> =>
     volume === null ? writeAll() : addSlots(volume, clusterId, writeAll);
   if (options.voters !== undefined) await replaceSlots(options.data!, clusterId, places, writeAll);

@@ -7,12 +7,8 @@ import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
 import { RESTORING } from '../../log/directory-layout.ts';
 import { type SlotLock, SystemVolumeFiles } from '../../node/replicas/volume-files.ts';
 
-interface Place {
-  readonly directory: string;
-}
-
 /** Returns the `dataDir` of replicas in which this directory is a slot; null if it is none. */
-export function volumeAround({ directory }: Place): string | null {
+export function volumeAround(directory: string): string | null {
   const parent = path.dirname(directory);
   return /^\d+$/.test(path.basename(directory)) && fs.existsSync(path.join(parent, 'places')) ? parent : null;
 }
@@ -26,7 +22,7 @@ export function volumeAround({ directory }: Place): string | null {
 export async function replaceSlots(
   dataDir: string,
   clusterId: string,
-  places: readonly Place[],
+  places: readonly { readonly directory: string }[],
   write: (draftOf: (directory: string) => string) => Promise<void>,
 ): Promise<void> {
   const files = new SystemVolumeFiles(dataDir);

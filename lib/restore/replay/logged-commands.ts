@@ -8,6 +8,7 @@ import { NamespaceReader } from '../../bytes/namespace-reader.ts';
 import { EntryKind } from '../../core/types.ts';
 import { NamespaceOp } from '../../data/namespaces/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
+import { attempt } from '../../log/disk/disk-error.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { keyEnd } from '../../machine/sessions/command-runner.ts';
 import type { Elements } from '../../operations/data-copy.ts';
@@ -66,11 +67,7 @@ export function opIn(change: Uint8Array): number {
 
 /** Returns what `read` makes of the elements of a change; null if they are not what it expects. */
 export function readChange<T>(change: Uint8Array, read: (elements: Elements) => T): T | null {
-  try {
-    return read(elementsOf(change));
-  } catch {
-    return null;
-  }
+  return attempt(() => read(elementsOf(change)));
 }
 
 /** A value that JavaScript cannot represent must not hide the name and the key beside it. */

@@ -165,14 +165,7 @@ export async function checkHeirs(
 }
 
 /** Returns the options with which a suggested command reads the same history as this one. */
-export function sourceFlags({
-  backupKeyFile,
-  history,
-  machine,
-}: SourceOptions & { readonly machine?: string }): string[] {
-  return [
-    ...(history === undefined ? [] : ['--history', history]),
-    ...(backupKeyFile === undefined ? [] : ['--backup-key-file', backupKeyFile]),
-    ...(machine === undefined ? [] : ['--machine', machine]),
-  ];
+export function sourceFlags(options: SourceOptions & { readonly machine?: string }): string[] {
+  const names = ['history', 'backupKeyFile', 'machine'] as const;
+  return names.flatMap((name) => (options[name] === undefined ? [] : [flagOf(name), options[name]]));
 }
