@@ -92,11 +92,10 @@ export async function copyAll(
   items: readonly Item[],
   options: Omit<CopyOptions, 'as' | 'onGap' | 'onLeft' | 'onNote'>,
   records: CopyRecords,
-  done: number,
   onLeft?: (item: Item, what: string) => void,
 ): Promise<void> {
   const shown = new StepProgress('writing to the cluster', null);
-  const sender = new CopySender(options.client, records, done, (bytes) => shown.add(bytes));
+  const sender = new CopySender(options.client, records, (bytes) => shown.add(bytes));
   try {
     for (const item of items) {
       const onGap = (what: string): void => void item.lost.push(what);

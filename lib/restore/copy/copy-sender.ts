@@ -48,6 +48,8 @@ export interface CopyRecords {
   readonly progress: CopyProgress;
   /** Null if the token does not permit notes. */
   readonly receipts: Receipts | null;
+  /** See `CopyProgress.find`. */
+  readonly done: number | null;
 }
 
 type ItemStep = readonly [Item, CopyStep];
@@ -71,16 +73,11 @@ export class CopySender {
   #windowSteps = 0;
   #windowBytes = 0;
 
-  constructor(
-    client: Client,
-    { progress, receipts }: CopyRecords,
-    doneBefore: number,
-    onBytes: (bytes: number) => void,
-  ) {
+  constructor(client: Client, { done, progress, receipts }: CopyRecords, onBytes: (bytes: number) => void) {
     this.#client = client;
     this.#progress = progress;
     this.#receipts = receipts;
-    this.#done = this.#doneBefore = doneBefore;
+    this.#done = this.#doneBefore = done ?? 0;
     this.#onBytes = onBytes;
   }
 

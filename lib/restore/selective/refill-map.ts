@@ -2,13 +2,14 @@ import type { Client } from '../../client/client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { readableEntries } from '../../data/maps/readable-entries.ts';
-import { type CopySource, encoded, itemsOn, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
+import { encoded, itemsOn, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
 import { counted } from '../../util/text.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { hashOf } from '../copy/copy-progress.ts';
 import { WINDOW, WINDOW_BYTES } from '../copy/copy-sender.ts';
+import type { PartRestore } from './part-restore.ts';
 
 /** What has become of the lost keys of one map. */
 export interface Refilled {
@@ -27,22 +28,14 @@ export interface Refilled {
 
 type KeyState = 'discarded' | 'absent' | 'other';
 
-interface Refill {
-  readonly client: Client;
-  readonly source: CopySource;
-  /** The entry of the backup's state. */
-  readonly index: number;
-}
-
 /**
  * Writes those keys of a map in a backup that the running cluster has lost, and no others.
  *
  * A lost value still has its revision, which tells whether the backup has that very value. The keys of a lost page must be
  * discarded first, and then look like keys that were deleted on purpose. So each gets a *note* before, for the next call.
- * That is a counter, because a map might fall into the lost range. Its value is `index`.
+ * That is a counter, because a map might fall into the lost range. Its value is the entry of the backup's state.
  */
-export async function refillMap(refill: Refill, name: string): Promise<Refilled> {
-  const { client, source, index } = refill;
+export async function refillMap({ client, origin, source }: PartRestore, name: string): Promise<Refilled> {
   const result: Refilled = { name, exact: [], asInBackup: [], noted: 0, absent: [], left: [] };
   const prefix = `${PROGRESS_PREFIX}lost:${hashOf(name)}:`;
   const notes = new Map<string, number>();
@@ -59,7 +52,7 @@ export async function refillMap(refill: Refill, name: string): Promise<Refilled>
     const isNoted = notes.delete(note);
     const loss = await lossOf(client, name, entry);
     if (loss === 'page') {
-      if (!isNoted) await tryOn(client, Counters.add, { name: note, by: index });
+      if (!isNoted) await tryOn(client, Counters.add, { name: note, by: origin.index });
       result.noted++;
       return 'other';
     }

@@ -16,7 +16,7 @@ import { whileConnected } from '../../command-line/with-client.ts';
 import type { BackupFile } from '../../log/snapshots/backup-file.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
 import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
-import { commandIn, type CopySource, type JobId } from '../../operations/data-copy.ts';
+import { commandIn, type JobId } from '../../operations/data-copy.ts';
 import { counted, idsText, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
@@ -33,13 +33,14 @@ import {
   type SourceOptions,
   targetOf,
 } from '../source/backup-source.ts';
-import { CopyProgress, type Origin } from '../copy/copy-progress.ts';
+import { CopyProgress } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { furtherMachines, importMachine } from '../replay/past-machine.ts';
 import { contentOf, type PastContent, PastState } from '../replay/past-state.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
+import type { PartRestore, Read } from './part-restore.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
-import { type LaterLog, laterLogs, unlessObstacle } from '../plan/later-log.ts';
+import { laterLogs, unlessObstacle } from '../plan/later-log.ts';
 import type { PlanFacts, UnknownJobs } from '../plan/plan-facts.ts';
 import { planJobs } from '../plan/plan-jobs.ts';
 import { endDryRun, showPlan } from '../plan/show-plan.ts';
@@ -69,13 +70,6 @@ const WITHOUT_NOTES =
 const UNSEEN_COPY =
   'the cluster that made the backup has no record of this copy. If that cluster ' +
   'is still in use, it may run or restore the same jobs without a warning';
-
-/** The state that was read. */
-interface Read extends Origin {
-  readonly text: string;
-  /** See `PlanFacts`. */
-  readonly logs: readonly LaterLog[];
-}
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
 export async function restoreInto(given: string, options: RestoreIntoOptions): Promise<number> {
@@ -137,15 +131,14 @@ async function restorePart(
       const source = past.source(from, Date.now());
       const lost: string[] = [];
       const items = await itemsOf(source, kind, options, (what) => lost.push(what));
-      const read = { client, source, origin, items };
+      const part = { client, origin, namespace: from, source, items };
       if (options.lost === true) {
         for (const what of lost) toStderr(`the backup lacks ${what}`);
-        const needsPin = isContinuous(given) && options.to === undefined;
-        return await restoreLost(read, { namespace: to, needsPin, json: options.json === true });
+        return await restoreLost(part, options.json === true);
       }
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
       const progress = new CopyProgress(client, target, origin, options.onlyMissing);
-      const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
+      const failed = (error: unknown): never => partly(error, origin, options);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
       const isRelated = origin.clusterId === client.clusterId || origin.logs.length > 1;
       const isInPlace = isRelated && !isBeside;
@@ -153,7 +146,6 @@ async function restorePart(
       const receipts = (await mayKeepNotes(client))
         ? new Receipts(client, origin.clusterId, from, isRelated ? past.revision : 0, isBeside)
         : null;
-      const selection = { namespace: from, source, items };
       const facts: PlanFacts = {
         mode: replaces ? 'replace' : 'merge',
         client,
@@ -171,7 +163,7 @@ async function restorePart(
       /** Refuses what cannot be restored. Resolves as `CopyProgress.find` does. */
       const check = async (): Promise<number | null> => {
         const done = replaces ? null : await progress.find(destination);
-        if (done === null && !replaces) await checkRoom(client, source, items, options);
+        if (done === null && !replaces) await checkRoom(part, options);
         return done;
       };
       const makePlan = async (done: number | null): Promise<object[]> => {
@@ -180,14 +172,14 @@ async function restorePart(
             'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
           );
         const undo = ['undo', given, origin.index + 1, ...sourceFlags(options), ...destination.connection];
-        await warnOfPieces(origin, from, items, shellCommand('cordwood', ...undo)).catch(unlessObstacle);
+        await warnOfPieces(part, shellCommand('cordwood', ...undo)).catch(unlessObstacle);
         if (receipts === null && items.some(({ copy }) => copy.jobs ?? copy.accumulates))
           toStderr(WITHOUT_NOTES);
         if (!isRelated && items.some(({ copy }) => copy.jobs)) toStderr(UNSEEN_COPY);
         if (!replaces) await findExisting(client, items, options.onlyMissing);
         if (done !== null && options.onlyMissing === true) await progress.recallMissing(items);
-        await planJobs([selection], facts);
-        const plan = showPlan([selection], facts);
+        await planJobs([part], facts);
+        const plan = showPlan([part], facts);
         // A copy under another name consists of new jobs by request.
         for (const { as, copy, jobs, name } of isBeside ? [] : items) {
           const previewing = { as, client, destination, jobs, keepsIds: isInPlace, replaces };
@@ -208,7 +200,7 @@ async function restorePart(
         await progress.checkGuards();
         if (replaces) await progress.forget();
         else progress.requireGuards();
-        if (done === null) await makeRoom(client, source, items, replaces, failed);
+        if (done === null) await makeRoom(part, replaces, failed);
         // A replacement may have freed the space for the guards. Its plan does not depend on what it has deleted.
         await progress.claimGuards(items).catch(failed);
         if (done === null) await progress.begin(options.onlyMissing === true ? items : []).catch(failed);
@@ -225,9 +217,9 @@ async function restorePart(
         const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
         const isPaused = options.paused === true;
         const copying = { client, destination, isInPlace, keepsIds: isInPlace, isPaused, skipsIds };
-        await copyAll(source, items, copying, { progress, receipts }, done ?? 0).catch(failed);
+        await copyAll(source, items, copying, { progress, receipts, done }).catch(failed);
         if ((options.merge ?? options.onlyMissing) === true && to === from)
-          await mergeLostValues(read).catch(failed);
+          await mergeLostValues(part).catch(failed);
         // Not a failure: if the counter is gone after all, a repeat would add everything again.
         await progress.forget().catch((error: unknown) => {
           toStderr(
@@ -247,7 +239,7 @@ async function restorePart(
         printLine(
           'All other data in the namespace is unchanged, including maps that were empty at the restore point.',
         );
-      if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
+      if (origin.isLatest && items.every(({ written }) => written === 0))
         toStderr(
           "nothing was added from the backup's latest state. To restore the state " +
             'before a mistake, give --to with the entry that cordwood inspect shows',
@@ -260,13 +252,8 @@ async function restorePart(
 }
 
 /** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */
-async function warnOfPieces(
-  { index, logs: [later] }: Read,
-  namespace: string,
-  items: readonly Item[],
-  undoCommand: string,
-): Promise<void> {
-  for await (const { bytes } of later?.entries(index + 1) ?? [])
+async function warnOfPieces({ items, namespace, origin }: PartRestore, undoCommand: string): Promise<void> {
+  for await (const { bytes } of origin.logs[0]?.entries(origin.index + 1) ?? [])
     for (const next of (await DestructiveCommands.load()).deletionsAt(bytes, 0))
       if (
         next.namespace === namespace &&
@@ -304,12 +291,12 @@ async function withContent(
           `the backup's last state, use --to ${point.end.index}`,
       );
     if (shortfall !== null) toStderr(shortfall);
-    const { base } = point;
     await use(contentOf(point));
     return {
       logs: await laterLogs(client, repository, point, options),
       text: describePoint(point),
-      clusterId: base.about.clusterId,
+      isLatest: options.to === undefined,
+      clusterId: point.base.about.clusterId,
       index: point.end.index,
       gaps: point.gaps,
     };
@@ -349,12 +336,8 @@ async function withContent(
       content: () => (refused.length === 0 ? content() : withRefusals(content(), refused)),
       entries: () => backup.entries(index),
     });
-    return {
-      text: `a backup of cluster ${clusterId} at entry ${index}`,
-      clusterId,
-      index,
-      logs: [],
-    };
+    const text = `a backup of cluster ${clusterId} at entry ${index}`;
+    return { text, clusterId, index, isLatest: false, logs: [] };
   } finally {
     backup.close();
   }
@@ -377,13 +360,8 @@ function unlessGap(error: unknown): void {
   if (!(error instanceof UnreadablePage)) throw error;
 }
 
-async function checkRoom(
-  client: Client,
-  source: CopySource,
-  items: readonly Item[],
-  { merge, onlyMissing }: RestoreIntoOptions,
-): Promise<void> {
-  const merges = (merge ?? onlyMissing) === true;
+async function checkRoom({ client, items, source }: PartRestore, options: RestoreIntoOptions): Promise<void> {
+  const merges = (options.merge ?? options.onlyMissing) === true;
   await forAll(items, async ({ copy, name, as }) => {
     const obstacle = merges
       ? await copy.obstacle?.(source, name, client, as).catch(unlessGap)
@@ -400,9 +378,7 @@ async function checkRoom(
 }
 
 async function makeRoom(
-  client: Client,
-  source: CopySource,
-  items: readonly Item[],
+  { client, items, source }: PartRestore,
   replaces: boolean,
   failed: (error: unknown) => never,
 ): Promise<void> {
@@ -416,9 +392,8 @@ async function makeRoom(
   });
 }
 
-/** `origin` is null for a file, which has only one state. */
-function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreIntoOptions): never {
-  const pinned = origin === null || to !== undefined ? '' : ` with --to ${origin.index}`;
+function partly(error: unknown, origin: Read, { replace }: RestoreIntoOptions): never {
+  const pinned = origin.isLatest ? ` with --to ${origin.index}` : '';
   const effect =
     replace === true
       ? 'restarts the restore from the beginning'

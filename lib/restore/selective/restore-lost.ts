@@ -1,36 +1,19 @@
-import type { Client } from '../../client/client.ts';
 import { ExitCode, UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
 import { printLine } from '../../command-line/print.ts';
 import { copy as mapCopy } from '../../data/maps/copy.ts';
-import type { CopySource } from '../../operations/data-copy.ts';
 import { counted, oneLine } from '../../util/text.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { interrupted } from '../copy/copy-items.ts';
-import type { Origin } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
+import type { PartRestore } from './part-restore.ts';
 import { type Refilled, refillMap } from './refill-map.ts';
 
-interface LostRestore {
-  readonly client: Client;
-  readonly source: CopySource;
-  readonly origin: Origin & { readonly text: string };
-  readonly items: readonly Item[];
-}
-
-interface Wording {
-  readonly namespace: string;
-  /** Whether a repeat must name the entry: the latest state of a continuous backup would include the discard. */
-  readonly needsPin: boolean;
-  readonly json: boolean;
-}
-
 /** `cordwood restore --lost`. Resolves to the exit status. */
-export async function restoreLost(
-  { client, source, origin, items }: LostRestore,
-  { namespace, needsPin, json }: Wording,
-): Promise<number> {
-  const repeat = `repeat this command${needsPin ? ` with --to ${origin.index}` : ''}`;
+export async function restoreLost(part: PartRestore, json: boolean): Promise<number> {
+  const { client, items, namespace, origin } = part;
+  // The latest state would include the discard.
+  const repeat = `repeat this command${origin.isLatest ? ` with --to ${origin.index}` : ''}`;
   const ofWorkflows = items.filter((item) => item.kind === 'map' && !isPlainMap(item));
   if (ofWorkflows.length > 0) {
     const names = oneLine(ofWorkflows.map(({ name }) => name).join(', '));
@@ -45,9 +28,7 @@ export async function restoreLost(
     );
   const maps: Refilled[] = [];
   for (const { name } of items.filter(isPlainMap)) {
-    const map = await refillMap({ client, source, index: origin.index }, name).catch((error: unknown) =>
-      partly(error, repeat),
-    );
+    const map = await refillMap(part, name).catch((error: unknown) => partly(error, repeat));
     if (linesOf(map).next().done !== true) maps.push(map);
   }
   const isNoted = maps.some(({ noted }) => noted > 0);
@@ -71,10 +52,10 @@ export async function restoreLost(
 }
 
 /** After a `--merge`, which has taken keys whose values are lost for keys that exist. */
-export async function mergeLostValues({ client, source, origin, items }: LostRestore): Promise<void> {
-  for (const item of items) {
+export async function mergeLostValues(part: PartRestore): Promise<void> {
+  for (const item of part.items) {
     if (!isPlainMap(item) || item.kept === 0 || item.as !== item.name) continue;
-    const { exact, left, noted } = await refillMap({ client, source, index: origin.index }, item.name);
+    const { exact, left, noted } = await refillMap(part, item.name);
     item.kept -= exact.length;
     item.written += exact.length;
     if (noted > 0) left.push(`${counted(noted, 'key')} on lost pages: restore with --lost`);

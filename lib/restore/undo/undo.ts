@@ -5,6 +5,7 @@ import type { Repository } from '../../backup/repository.ts';
 import { findRestorePoint, type RestorePoint } from '../../backup/restore-point.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import type { Client } from '../../client/client.ts';
+import { unlessNotFound } from '../../client/part-calls.ts';
 import { type ClusterOptions, connectionFlags } from '../../command-line/cluster-options.ts';
 import { confirm } from '../../command-line/confirm.ts';
 import { ExitCode, UsageError } from '../../command-line/exit-codes.ts';
@@ -35,7 +36,7 @@ import { planToStderr, showPlan } from '../plan/show-plan.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { copyAll, findExisting, interrupted, itemsOf, newItem, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
-import type { CopyRecords, Item } from '../copy/copy-sender.ts';
+import type { Item } from '../copy/copy-sender.ts';
 import { DeletionReplay } from './deletion-replay.ts';
 import { DestructiveCommands, type LoggedDeletion } from '../replay/destructive-commands.ts';
 import { notesOn, Receipts } from '../copy/receipts.ts';
@@ -161,11 +162,10 @@ class Undo {
   readonly #options: UndoOptions;
   readonly #host: UndoHost;
   readonly #destination: Destination;
+  readonly #progress: CopyProgress;
   readonly #left: string[] = [];
   #leftCount = 0;
   readonly #warnings: string[] = [];
-  /** See `PlanFacts.isRelated`. */
-  #isRelated = false;
   #plan: object[] | undefined;
   #caution: string | undefined;
   #items: (Item & { removed?: number })[] = [];
@@ -179,10 +179,12 @@ class Undo {
     this.#client = client;
     this.#mistake = mistake;
     this.#options = options;
+    const origin = { clusterId: mistake.before.base.about.clusterId, index: mistake.index };
+    this.#progress = new CopyProgress(client, [mistake.key], origin);
   }
 
   async run(): Promise<number> {
-    const { before, deletion, index, key, namespace, repository, timeMs } = this.#mistake;
+    const { before, deletion, index, namespace, repository, timeMs } = this.#mistake;
     const [client, options] = [this.#client, this.#options];
     this.#checkCluster();
     this.#say(
@@ -196,16 +198,12 @@ class Undo {
       timeout: isCurrent || options.otherCluster === true ? options.timeout : 0,
     });
     const { clusterId } = before.base.about;
-    this.#isRelated = clusterId === client.clusterId || logs.length > 1;
+    const isRelated = clusterId === client.clusterId || logs.length > 1;
     const machine = options.machine === undefined ? undefined : await importMachine(options.machine);
     const [past, scratch] = [this.#host.newState(), this.#host.newState()];
     try {
       scratch.beginEmpty(timeMs);
-      const replay = new DeletionReplay(deletion, index, {
-        past,
-        scratch,
-        onLeft: (what) => this.#leave(what),
-      });
+      const replay = new DeletionReplay(deletion, index, { past, scratch, onLeft: this.#leave });
       const source = await this.#findItems(past, replay, machine);
       if (replay.isOpen)
         this.#say(
@@ -213,22 +211,16 @@ class Undo {
           'data removed by later batches of this deletion: repeat this command when ' +
             (isCurrent ? 'the deletion has ended' : 'the backup has caught up'),
         );
-      const receipts = new Receipts(
-        client,
-        clusterId,
-        namespace,
-        this.#isRelated ? (replay.revision ?? 0) : 0,
-      );
-      const progress = new CopyProgress(client, [key], { clusterId, index });
+      const fromRevision = replay.revision ?? 0;
       const facts: PlanFacts = {
         mode: 'undo',
         client,
-        isRelated: this.#isRelated,
-        receipts,
+        isRelated,
+        receipts: new Receipts(client, clusterId, namespace, isRelated ? fromRevision : 0),
         logs,
         repeats: false,
         unknownJobs: options.unknownJobs,
-        fromRevision: replay.revision ?? 0,
+        fromRevision,
         newState: () => this.#host.newState(),
         newMachine: furtherMachines(options.machine, machine),
         caughtUp: () => (replay.capture === undefined ? past : scratch).caughtUp(),
@@ -240,9 +232,7 @@ class Undo {
       const plan = (): Promise<number | null> =>
         this.#makePlan(source, replay, facts).then(() => this.#decline(replay));
       const copy = (): Promise<number> =>
-        this.#copy(source, replay, { progress, receipts }).catch((error: unknown) =>
-          partly(error, this.#items),
-        );
+        this.#copy(source, replay, facts).catch((error: unknown) => partly(error, this.#items));
       // Taking the guards stops other restores, so an undo that may be declined first plans without them.
       const mayDecline =
         options.yes !== true ||
@@ -250,7 +240,7 @@ class Undo {
         this.#items.length === 0 ||
         (replay.capture?.caution !== undefined && options.acceptCancelled !== true);
       const status = mayDecline ? await plan() : null;
-      return status ?? (await progress.guarded(this.#items, async () => (await plan()) ?? copy()));
+      return status ?? (await this.#progress.guarded(this.#items, async () => (await plan()) ?? copy()));
     } finally {
       await Promise.all([past.close(), scratch.close()]);
     }
@@ -312,11 +302,7 @@ class Undo {
   }
 
   /** Finds the items, and resolves to the state that has them. */
-  async #findItems(
-    past: PastState,
-    replay: DeletionReplay,
-    machine: StateMachine | undefined,
-  ): Promise<CopySource> {
+  async #findItems(past: PastState, replay: DeletionReplay, machine?: StateMachine): Promise<CopySource> {
     const { before, deletion, index, namespace, repository } = this.#mistake;
     const { history = before.history.name } = this.#options;
     const { capture, stash } = replay;
@@ -350,11 +336,9 @@ class Undo {
     }
     const source = past.source(namespace, Date.now());
     const onGap = (what: string): void => this.#leave(`data that the backup lacks: ${what}`);
-    const items = await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
-      noneIfAbsent,
-    );
-    await followDrop(before.laterEntries(), { namespace, source, items }, (what) => this.#leave(what));
-    this.#items = items;
+    const only = kind === undefined ? {} : { [kind]: name };
+    this.#items = (await itemsOf(source, kind, only, onGap).catch(unlessNotFound)) ?? [];
+    await followDrop(before.laterEntries(), { namespace, source, items: this.#items }, this.#leave);
     return source;
   }
 
@@ -387,7 +371,7 @@ class Undo {
     if (deletion.kind === undefined && this.#items.length > 0) say('but not', NEVER_COPIED);
     this.#plan = showPlan(selections, facts, (text) => this.#isNew(text) && this.#host.inform(text));
     for (const { as, copy, jobs, name } of this.#items) {
-      const options = { as, client, destination: this.#destination, jobs, keepsIds: this.#isRelated };
+      const options = { as, client, destination: this.#destination, jobs, keepsIds: facts.isRelated };
       for (const warning of (await copy.jobs?.preview?.(source, name, options)) ?? []) {
         this.#warnings.push(warning);
         if (!this.#isNew(warning)) continue;
@@ -398,8 +382,8 @@ class Undo {
     }
   }
 
-  async #copy(source: CopySource, replay: DeletionReplay, records: CopyRecords): Promise<number> {
-    const [client, items, { progress }] = [this.#client, this.#items, records];
+  async #copy(source: CopySource, replay: DeletionReplay, facts: PlanFacts): Promise<number> {
+    const [client, items, progress] = [this.#client, this.#items, this.#progress];
     const { deletion, key } = this.#mistake;
     progress.requireGuards();
     const done = await progress.find(this.#destination);
@@ -417,12 +401,11 @@ class Undo {
         client,
         destination: this.#destination,
         isInPlace: false,
-        keepsIds: this.#isRelated,
+        keepsIds: facts.isRelated,
         isPaused: false,
         skipsIds: isNamespace,
       },
-      records,
-      done ?? 0,
+      { progress, receipts: facts.receipts, done },
       ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
     );
     // Once the undo is noted, no repeat would remove them.
@@ -476,10 +459,10 @@ class Undo {
     return this.#shown.size < this.#shown.add(line).size;
   }
 
-  #leave(what: string): void {
+  readonly #leave = (what: string): void => {
     if (this.#leftCount++ < MOST_LEFT) this.#left.push(what);
     this.#say('leaves', what);
-  }
+  };
 
   #say(label: string, text: string): void {
     if (this.#options.json !== true) this.#host.print(label.padEnd(12) + oneLine(text));
@@ -515,11 +498,6 @@ class Undo {
       );
     return outcome === 'declined' ? ExitCode.negative : ExitCode.ok;
   }
-}
-
-function noneIfAbsent(error: unknown): Item[] {
-  if (CordwoodError.is(error) && error.code === 'NOT_FOUND') return [];
-  throw error;
 }
 
 function partly(cause: unknown, items: readonly Item[]): never {
