@@ -176,7 +176,7 @@ export interface RecentHistory {
   /** Returns an object that is replaced whenever the history stops being a continuation of what was saved before. */
   epoch(): object;
   /**
-   * Encodes the changes after `revision` in pieces that are valid until the next change. Empty if there are none. The
+   * Encodes the changes after `revision` in pieces that later changes leave as they are. Empty if there are none. The
    * changes up to `savedRevision` are left out, because an earlier result of the same epoch contains them.
    */
   save(revision: number, savedRevision?: number): readonly Uint8Array[];

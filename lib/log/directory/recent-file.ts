@@ -14,8 +14,8 @@ const WHOLE_FORMAT = 1;
 /** A series of records, of which each continues the one before. */
 const APPENDED_FORMAT = 2;
 const MAX_BYTES = 1 << 30;
-/** The event loop gets a turn after each piece of this size. */
-const WRITE_BYTES = 1 << 20;
+/** A record is written and synced in steps of this size, because commits would wait behind one large sync. */
+const WRITE_BYTES = 384 << 10;
 
 interface LogPosition {
   readonly index: number;
@@ -28,8 +28,10 @@ interface SnapshotId {
   readonly digest: string;
 }
 
-/** The content of each section by its name, in pieces. */
-export type Sections = ReadonlyMap<string, readonly Uint8Array[]>;
+type Pieces = readonly Uint8Array[];
+
+/** The content of each section by its name. */
+export type Sections = ReadonlyMap<string, Pieces>;
 
 /** The optional file that holds recent changes across a restart (docs/internals/storage.md, "recent"). */
 export class RecentFile {
@@ -77,21 +79,23 @@ export class RecentFile {
     replaceSmallFile(this.#disk, this.#directory, RECENT_FILE, Buffer.concat(pieces));
   }
 
-  /** Returns a copy of the sections as a record without its checksum. It is valid for each of the snapshots. */
-  encodeRecord(snapshots: readonly LogPosition[], sections: Sections): Uint8Array {
+  /**
+   * Returns the pieces of a record without its checksum. The record is valid for each of the snapshots. The sections are
+   * not copied, so they must not change until the record has been written.
+   */
+  encodeRecord(snapshots: readonly LogPosition[], sections: Sections): Pieces {
     const labels = snapshots.map((meta) => this.#appendedLabel(meta)).join('\t');
-    const record = Buffer.concat([encodeU32(0), Buffer.from(`${labels}\n`), ...encodeSections(sections)]);
-    record.writeUInt32LE(record.length + 4);
-    return record;
+    const body = [Buffer.from(`${labels}\n`), ...encodeSections(sections)];
+    return [encodeU32(4 + lengthOf(body) + 4), ...body];
   }
 
   /** Resolves when the record is durable at the end of the file, which must exist. */
-  append(record: Uint8Array): Promise<void> {
+  append(record: Pieces): Promise<void> {
     return writeRecord(this.#path, constants.O_WRONLY | constants.O_APPEND, record);
   }
 
   /** Atomically replaces the file with one record. */
-  async replace(record: Uint8Array): Promise<void> {
+  async replace(record: Pieces): Promise<void> {
     const temporary = this.#path + TEMPORARY_SUFFIX;
     await writeRecord(temporary, 'w', record);
     await rename(temporary, this.#path);
@@ -121,17 +125,25 @@ export class RecentFile {
   }
 }
 
-async function writeRecord(path: string, flags: string | number, record: Uint8Array): Promise<void> {
+export function lengthOf(pieces: Pieces): number {
+  return pieces.reduce((sum, piece) => sum + piece.length, 0);
+}
+
+async function writeRecord(path: string, flags: string | number, record: Pieces): Promise<void> {
   const file = await open(path, flags, 0o600);
   try {
+    const out = new ByteWriter();
     let crc = 0;
-    for (let at = 0; at < record.length; at += WRITE_BYTES) {
-      const piece = record.subarray(at, at + WRITE_BYTES);
-      crc = crc32(piece, crc);
-      await file.writeFile(piece);
+    for (const [i, piece] of record.entries()) {
+      out.bytes(piece);
+      const isLast = i === record.length - 1;
+      if (out.position < WRITE_BYTES && !isLast) continue;
+      crc = crc32(out.buffer.subarray(0, out.position), crc);
+      if (isLast) out.u32(crc);
+      await file.writeFile(out.buffer.subarray(0, out.position));
+      await file.datasync();
+      out.clear();
     }
-    await file.writeFile(encodeU32(crc));
-    await file.datasync();
   } finally {
     await file.close();
   }
@@ -140,8 +152,7 @@ async function writeRecord(path: string, flags: string | number, record: Uint8Ar
 function encodeSections(sections: Sections): Uint8Array[] {
   return [...sections].flatMap(([text, content]) => {
     const name = Buffer.from(text);
-    const bytes = content.reduce((sum, piece) => sum + piece.length, 0);
-    return [encodeU32(name.length), encodeU32(bytes), name, ...content];
+    return [encodeU32(name.length), encodeU32(lengthOf(content)), name, ...content];
   });
 }
 

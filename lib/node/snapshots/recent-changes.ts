@@ -1,5 +1,5 @@
 import type { SnapshotMeta } from '../../core/types.ts';
-import type { RecentFile, Sections } from '../../log/directory/recent-file.ts';
+import { lengthOf, type RecentFile, type Sections } from '../../log/directory/recent-file.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import type { SnapshotStore } from '../../log/log-store.ts';
 import { RECENT } from '../../machine/abilities.ts';
@@ -81,7 +81,7 @@ export class RecentChanges {
     const previous = appends ? null : this.#snapshots.latest;
     const record = this.#file.encodeRecord(previous ? [previous.meta, meta] : [meta], appends ? news : whole);
     await (appends ? this.#file.append(record) : this.#file.replace(record));
-    const fileBytes = (appends ? before.fileBytes : 0) + record.length;
+    const fileBytes = (appends ? before.fileBytes : 0) + lengthOf(record);
     this.#appendable = { revision, fileBytes, epochs: new WeakSet(epochs) };
   }
 
@@ -123,7 +123,7 @@ export class RecentChanges {
 }
 
 function sizeOf(sections: Sections): number {
-  return [...sections.values()].flat().reduce((sum, piece) => sum + piece.length, 0);
+  return lengthOf([...sections.values()].flat());
 }
 
 function nameOf({ machine, namespace = '' }: Child): string {

@@ -45,6 +45,8 @@ interface Block {
   readonly bytes: Uint8Array;
   end: number;
   lastRevision: number;
+  /** Whether `save` has returned a view of it. The node may still be writing that, so the memory must not be reused. */
+  isLent: boolean;
 }
 
 /** A stored change. */
@@ -115,10 +117,15 @@ export class WatchHistory implements History {
     if (since >= this.#last) return [];
     const pieces: Uint8Array[] = [new ByteWriter(SAVED_HEADER_BYTES).u32(SAVED_FORMAT).u64(since).take()];
     const after = Math.max(since, savedRevision);
-    for (const { bytes, view, end } of this.#after(after)) {
+    const blocks = this.#after(after);
+    const lengths = Buffer.allocUnsafeSlow(4 * blocks.length);
+    for (const [i, block] of blocks.entries()) {
+      const { bytes, view, end } = block;
       let at = 0;
       while (getU64(view, at + 8) <= after) at += view.getUint32(at, true);
-      pieces.push(new ByteWriter(4).u32(end - at).take(), bytes.subarray(at, end));
+      lengths.writeUInt32LE(end - at, 4 * i);
+      pieces.push(lengths.subarray(4 * i, 4 * i + 4), bytes.subarray(at, end));
+      block.isLent = true;
     }
     return pieces;
   }
@@ -270,9 +277,9 @@ export class WatchHistory implements History {
     let old: Block | undefined;
     while (this.#blocks.length > 0 && this.#bytes + Math.max(bytes, BLOCK_BYTES) > this.#maxBytes())
       old = this.#dropOldest();
-    const isOldFit = old?.bytes.length === BLOCK_BYTES && bytes <= BLOCK_BYTES;
+    const isOldFit = old?.bytes.length === BLOCK_BYTES && !old.isLent && bytes <= BLOCK_BYTES;
     const memory = isOldFit ? old!.bytes : Buffer.allocUnsafeSlow(Math.max(bytes, BLOCK_BYTES));
-    const block = { bytes: memory, view: viewOf(memory), end: 0, lastRevision: 0 };
+    const block = { bytes: memory, view: viewOf(memory), end: 0, lastRevision: 0, isLent: false };
     this.#blocks.push(block);
     this.#newest = block;
     this.#bytes += memory.length;
