@@ -97,7 +97,7 @@ function decodeWhole(source: Uint8Array, scan: number): unknown {
 }
 
 /**
- * Decodes bytes, ASCII text, nil, and unsigned integers below 2^53, if one of them fills `bytes[start, end)`. Returns
+ * Decodes bytes, most text, nil, and unsigned integers below 2^53, if one of them fills `bytes[start, end)`. Returns
  * undefined for everything else, valid or not.
  */
 function scalarValue(
@@ -111,6 +111,7 @@ function scalarValue(
   if (type >= 0xa0 && type < 0xc0)
     return (type & 0x1f) === size ? asciiText(bytes, start + 1, end) : undefined;
   if (type === 0xd9) return bytes[start + 1] === size - 1 ? asciiText(bytes, start + 2, end) : undefined;
+  if (type === 0xda) return longText(bytes, start, end);
   if (type === 0xcc && size === 1) return bytes[start + 1]!;
   if (type === 0xcd && size === 2) return (bytes[start + 1]! << 8) | bytes[start + 2]!;
   if (type === 0xce && size === 4) return uint32(bytes, start + 1);
@@ -140,6 +141,13 @@ function asciiText(bytes: Uint8Array, start: number, end: number): string | unde
   if (!(bytes instanceof Buffer)) return undefined;
   for (let i = start; i < end; i++) if (bytes[i]! >= 0x80) return undefined;
   return bytes.toString('latin1', start, end);
+}
+
+/** Decodes a str16 of at least 256 bytes, as cached JSON usually is. Invalid UTF-8 becomes U+FFFD, as in the library. */
+function longText(bytes: Uint8Array, start: number, end: number): string | undefined {
+  const length = end - start - 3;
+  const isWhole = length >= 0x100 && ((bytes[start + 1]! << 8) | bytes[start + 2]!) === length;
+  return isWhole && bytes instanceof Buffer ? bytes.toString('utf8', start + 3, end) : undefined;
 }
 
 /** Decodes arrays and maps itself and leaves the rest to the library. The bytes must have passed `skipValue`. */

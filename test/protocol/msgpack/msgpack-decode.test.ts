@@ -75,3 +75,35 @@ t.test('a string of any length keeps the byte order mark at its beginning', asyn
     t.strictSame(decodeValue(encodeValue({ [text]: [text] })), { [text]: [text] });
   }
 });
+
+t.test(
+  'a long string decodes the same from a Buffer as from other bytes, whatever it contains',
+  async (t) => {
+    const endings = [
+      '',
+      'c3a4',
+      'f09f9880',
+      'efbbbf',
+      '00',
+      'c3',
+      'ff',
+      'eda080',
+      'c080',
+      'f4908080',
+      'e282',
+    ];
+    for (const ending of endings)
+      for (const length of [100, 256, 65_000]) {
+        const content = Buffer.concat([bytesOf(ending), Buffer.alloc(length, 'x'), bytesOf(ending)]);
+        const encoded = Buffer.concat([Uint8Array.of(0xda, content.length >> 8, content.length), content]);
+        t.equal(
+          decodeValue(encoded),
+          decodeValue(new Uint8Array(encoded)),
+          `${ending} around ${length} bytes`,
+        );
+      }
+    const whole = Buffer.from(encodeValue('x'.repeat(300)));
+    t.throws(() => decodeValue(whole.subarray(0, -1)), { code: 'PROTOCOL_ERROR' });
+    t.throws(() => decodeValue(Buffer.concat([whole, bytesOf('00')])), { code: 'PROTOCOL_ERROR' });
+  },
+);
