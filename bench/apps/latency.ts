@@ -27,12 +27,15 @@ npm run bench -- latency [options]
   --random             they arrive at random, and are timed from the call; otherwise evenly, and from when they were due
   --keys=200000        keys that they go round; all are written once before
   --value=1000         bytes of a value
-  --secs=45            seconds of a window, which should contain a snapshot; fewer than 5 make the run a smoke test
+  --secs=45            seconds of a window; fewer than 5 make the run a smoke test
   --heat=10            minimum seconds of warm-up, which lasts until the latency stops falling; 0: none
   --rounds=5           interleaved rounds; fewer make the run a smoke test
   --systems=cordwood,no-snapshots,redis   who takes part; also the directory of a built checkout
   --data=DIR           where all data goes
   --json               a line of JSON for each turn, with the servers' CPU for a put, and the longest latency of each second
+
+Large snapshots are rarer than windows, so the median of the windows can omit them. A second table therefore has the
+percentiles of all windows together, and the number of windows that contained a snapshot.
 
 Redis takes part if it is installed (Debian: redis-server), and its client: npm ci --prefix bench/peers
 `;
@@ -60,6 +63,8 @@ interface Store {
   readonly name: string;
   readonly pids: readonly number[];
   put(key: string, value: Buffer): Promise<unknown>;
+  /** A number that changes with each snapshot. For Redis, a snapshot is a rewrite of its log. */
+  lastSnapshot(): Promise<number>;
   stop(): Promise<void>;
 }
 
@@ -68,7 +73,11 @@ type Redis = new (
   port: number,
   host: string,
   options: object,
-) => { set(key: string, value: Buffer): Promise<unknown>; disconnect(): void };
+) => {
+  set(key: string, value: Buffer): Promise<unknown>;
+  info(section: string): Promise<string>;
+  disconnect(): void;
+};
 
 const method = new SteadyState(args);
 const directory = scratchDirectory(args.text('data'));
@@ -106,13 +115,15 @@ async function compare(rate: number): Promise<void> {
     systems: stores,
     async measure(store, seconds) {
       await disk.settled();
-      const before = { puts, cpuMs: sumCpuMs(usageOf(store.pids)) };
-      const { figures, longestMs } = await measure(store, rate, seconds);
+      const before = { snapshot: await store.lastSnapshot(), puts, cpuMs: sumCpuMs(usageOf(store.pids)) };
+      const { latencies, longestMs } = await measure(store, rate, seconds);
       const cpuUs = (1000 * (sumCpuMs(usageOf(store.pids)) - before.cpuMs)) / (puts - before.puts);
-      return { peer: store.name, rate, figures, cpuUs, longestMs };
+      const hasSnapshot = (await store.lastSnapshot()) !== before.snapshot;
+      const figures = SHARES.map((share) => latencies.percentile(share));
+      return { peer: store.name, rate, figures, cpuUs, longestMs, hasSnapshot, latencies };
     },
     speedOf: ({ figures }) => 1 / figures[0]!,
-    onSample(turn) {
+    onSample({ latencies: _, ...turn }) {
       if (args.flag('json')) process.stdout.write(`${JSON.stringify(turn)}\n`);
     },
   });
@@ -126,8 +137,15 @@ async function compare(rate: number): Promise<void> {
       ),
     ),
   ]);
-  const head = [load, 'p50 ms', 'p99', 'p99.9', 'longest'];
-  process.stdout.write(`${table(head, rows)}\n\n`);
+  const totals = [...turns].map(([{ name }, own]) => {
+    const all = new Histogram();
+    for (const { latencies } of own) all.merge(latencies);
+    const snapshots = own.filter(({ hasSnapshot }) => hasSnapshot).length;
+    return [name, ...SHARES.map((share) => fixed(2)(all.percentile(share))), String(snapshots)];
+  });
+  const titles = ['p50 ms', 'p99', 'p99.9', 'longest'];
+  process.stdout.write(`${table([load, ...titles], rows)}\n\n`);
+  process.stdout.write(`${table(['all windows together', ...titles, 'with a snapshot'], totals)}\n\n`);
 }
 
 function put(store: Store): Promise<unknown> {
@@ -138,7 +156,7 @@ async function measure(
   store: Store,
   rate: number,
   seconds: number,
-): Promise<{ figures: number[]; longestMs: number[] }> {
+): Promise<{ latencies: Histogram; longestMs: number[] }> {
   const latencies = new Histogram();
   const longestMs = Array.from({ length: Math.ceil(seconds) }, () => 0);
   let underWay = 0;
@@ -154,7 +172,7 @@ async function measure(
     });
   });
   await until(() => underWay === 0 || undefined, DRAIN_TIMEOUT_MS, `${store.name} does not answer`);
-  return { figures: SHARES.map((share) => latencies.percentile(share)), longestMs };
+  return { latencies, longestMs };
 }
 
 async function startCordwood(
@@ -175,6 +193,7 @@ async function startCordwood(
     name,
     pids: cluster.pids,
     put: (key, bytes) => map.put(key, bytes),
+    lastSnapshot: async () => (await client.status()).snapshotIndex,
     stop: async () => {
       await client.close();
       await cluster.stop();
@@ -196,6 +215,7 @@ async function startRedis(name: string): Promise<Store | Absent> {
     name,
     pids: [server.pid],
     put: (key, bytes) => redis.set(key, bytes),
+    lastSnapshot: async () => Number(/aof_rewrites:(\d+)/.exec(await redis.info('persistence'))?.[1]),
     stop: async () => {
       redis.disconnect();
       await server.kill();
