@@ -35,7 +35,7 @@ npm run bench -- latency [options]
   --json               a line of JSON for each turn, with the servers' CPU for a put, and the longest latency of each second
 
 Large snapshots are rarer than windows, so the median of the windows can omit them. A second table therefore has the
-percentiles of all windows together, and the number of windows that contained a snapshot.
+percentiles of all windows together, and the number of windows in which the leader completed a snapshot.
 
 Redis takes part if it is installed (Debian: redis-server), and its client: npm ci --prefix bench/peers
 `;
@@ -63,7 +63,7 @@ interface Store {
   readonly name: string;
   readonly pids: readonly number[];
   put(key: string, value: Buffer): Promise<unknown>;
-  /** A number that changes with each snapshot. For Redis, a snapshot is a rewrite of its log. */
+  /** A number that changes with each snapshot. For Redis, it counts rewrites of the log, and is 0 before version 7. */
   lastSnapshot(): Promise<number>;
   stop(): Promise<void>;
 }
@@ -215,7 +215,7 @@ async function startRedis(name: string): Promise<Store | Absent> {
     name,
     pids: [server.pid],
     put: (key, bytes) => redis.set(key, bytes),
-    lastSnapshot: async () => Number(/aof_rewrites:(\d+)/.exec(await redis.info('persistence'))?.[1]),
+    lastSnapshot: async () => Number(/aof_rewrites:(\d+)/.exec(await redis.info('persistence'))?.[1] ?? 0),
     stop: async () => {
       redis.disconnect();
       await server.kill();

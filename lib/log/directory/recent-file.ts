@@ -14,7 +14,7 @@ const WHOLE_FORMAT = 1;
 /** A series of records, of which each continues the one before. */
 const APPENDED_FORMAT = 2;
 const MAX_BYTES = 1 << 30;
-/** A record is written and synced in steps of this size, because commits would wait behind one large sync. */
+/** A record is synced whenever its pieces add up to this size, because commits would wait behind one large sync. */
 const WRITE_BYTES = 384 << 10;
 
 interface LogPosition {
