@@ -176,7 +176,7 @@ function writeClaim(file: string, locked: boolean): number {
  * Whether the process that made a claim is alive; null: this process cannot determine it, so the claim counts as alive.
  */
 async function isClaimAlive(directory: string, name: string): Promise<boolean | null> {
-  const status = fs.lstatSync(`${directory}/${name}`, { throwIfNoEntry: false });
+  const status = statusOfClaim(`${directory}/${name}`);
   if (status === undefined) return false;
   if (!status.isSocket() && !onWindows) return status.isFile() && isFileAlive(`${directory}/${name}`);
   const short = shortPathTo(directory);
@@ -187,7 +187,7 @@ async function isClaimAlive(directory: string, name: string): Promise<boolean | 
   }
   // macOS and the BSDs refuse a connection to a full backlog like one to a dead socket. A successor that keeps asking
   // fills the backlog of a suspended process within seconds.
-  return process.platform !== 'linux' && !onWindows && hasRunSince(claimantOf(name)!, status.mtimeMs);
+  return process.platform !== 'linux' && !onWindows && hasRunSince(claimantOf(name)!, madeMsOf(status));
 }
 
 function isFileAlive(file: string): boolean | null {
@@ -216,8 +216,22 @@ function isFileAlive(file: string): boolean | null {
 }
 
 /** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead anyway. */
+/**
+ * A claim must be examined only through this function. Node keeps the last result of `stat` without `bigint` in a shared
+ * buffer, and while that describes a socket, its module loader follows no symbolic links. The application would then fail
+ * to import packages that pnpm has installed.
+ */
+function statusOfClaim(file: string): fs.BigIntStats | undefined {
+  return fs.lstatSync(file, { bigint: true, throwIfNoEntry: false });
+}
+
+function madeMsOf({ mtimeNs }: fs.BigIntStats): number {
+  return Number(mtimeNs) / 1e6;
+}
+
 function remove(file: string): void {
-  attempt(() => fs.rmSync(file, { force: true }));
+  // `rmSync` would call `stat`: see `statusOfClaim`.
+  attempt(() => fs.unlinkSync(file));
 }
 
 /**
@@ -297,9 +311,9 @@ export async function refuseClaimed(directory: string): Promise<void> {
 
 /** Returns when the oldest living claim was made, by the clock of the file system; null if there is none. */
 export async function claimedSinceMs(directory: string): Promise<number | null> {
-  const madeMs = (await livingClaims(directory, '')).flatMap(
-    (name) => fs.lstatSync(`${directory}/${name}`, { throwIfNoEntry: false })?.mtimeMs ?? [],
-  );
+  const madeMs = (await livingClaims(directory, ''))
+    .flatMap((name) => statusOfClaim(`${directory}/${name}`) ?? [])
+    .map(madeMsOf);
   return madeMs.length === 0 ? null : Math.min(...madeMs);
 }
 
@@ -320,13 +334,14 @@ function rankOf(name: string): string {
 
 function markHeld(file: string): void {
   // On a file system without modes, rivals wait for the full time before they are refused.
-  attempt(() => fs.chmodSync(file, onWindows ? 0o444 : fs.statSync(file).mode | HOLDS));
+  attempt(() => fs.chmodSync(file, onWindows ? 0o444 : Number(statusOfClaim(file)!.mode) | HOLDS));
 }
 
 function isHeld(file: string): boolean {
-  const status = fs.lstatSync(file, { throwIfNoEntry: false });
+  const status = statusOfClaim(file);
   if (status === undefined) return false;
-  return onWindows ? (status.mode & 0o200) === 0 : (status.mode & HOLDS) !== 0;
+  const mode = Number(status.mode);
+  return onWindows ? (mode & 0o200) === 0 : (mode & HOLDS) !== 0;
 }
 
 async function inUse(directory: string, name: string): Promise<CordwoodError> {
