@@ -159,7 +159,11 @@ export function sharesReadBuffer(server: Server): boolean {
  * the TLS socket.
  */
 export function reset(socket: Socket): void {
-  if (!isEncrypted(socket)) socket.resetAndDestroy();
+  // libuv refuses a reset while the shutdown that follows `end()` is pending. Node then never closes the descriptor, and
+  // the process loops indefinitely when it tries to exit.
+  const isShuttingDown = socket.writableEnded && socket.writableLength === 0 && !socket.writableFinished;
+  if (isShuttingDown) socket.destroy();
+  else if (!isEncrypted(socket)) socket.resetAndDestroy();
   else {
     connectionBelow(socket)?.resetAndDestroy();
     socket.destroy();

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import t from '../support/tap.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
+import { reset as resetSocket } from '../../lib/transport/sockets.ts';
 import { EmbeddedCluster } from '../support/cluster/embedded-cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
@@ -38,7 +39,7 @@ async function recordProxy(
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const reset = (): void => {
-    for (const socket of sockets) socket.resetAndDestroy();
+    for (const socket of sockets) resetSocket(socket);
   };
   t.teardown(() => {
     server.close();

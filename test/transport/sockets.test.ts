@@ -1,13 +1,15 @@
 // @shares-process
 import { once } from 'node:events';
-import type { AddressInfo, Socket } from 'node:net';
+import { type AddressInfo, Socket } from 'node:net';
 import t from '../support/tap.ts';
 import { readBuffer, readShared } from '../../lib/transport/read-buffer.ts';
 import { dial, listen, reset } from '../../lib/transport/sockets.ts';
+import { connectionBelow, isEncrypted } from '../../lib/transport/tls/tls-acceptor.ts';
 import { socketPair } from '../support/socket-pair.ts';
 import { tlsPair } from '../support/tls-pair.ts';
 
 const host = '127.0.0.1';
+const tcpSocketOf = (socket: Socket): Socket => (isEncrypted(socket) ? connectionBelow(socket)! : socket);
 
 for (const kind of ['peer', 'client'] as const) {
   t.test(`the ${kind} port accepts connections, which are read into the shared buffer`, async (t) => {
@@ -85,6 +87,33 @@ t.test('a reset reaches the other side as a reset, also on a TLS connection', as
     t.ok(socket.destroyed);
   }
 });
+
+for (const [kind, pair] of [
+  ['plain', socketPair],
+  ['TLS', tlsPair],
+] as const) {
+  t.test(`a reset closes a ${kind} connection whose shutdown is pending`, async (t) => {
+    const { dialled, accepted } = await pair(t);
+    accepted.on('error', () => {});
+    const closed = once(tcpSocketOf(dialled), 'close');
+    dialled.end();
+    await new Promise((resolve) => process.nextTick(resolve));
+    t.notOk(dialled.writableFinished);
+    reset(dialled);
+    await t.resolves(closed);
+  });
+
+  t.test(`a ${kind} connection that was ended with queued writes is still reset`, async (t) => {
+    const { dialled } = await pair(t);
+    const connection = tcpSocketOf(dialled);
+    const resets = t.capture(connection, 'resetAndDestroy', Socket.prototype.resetAndDestroy);
+    const closed = once(connection, 'close');
+    dialled.end(Buffer.alloc(32 << 20));
+    reset(dialled);
+    await closed;
+    t.equal(resets().length, 1);
+  });
+}
 
 t.test('TLS connections use the shared buffer, too', async (t) => {
   const { dialled, accepted } = await tlsPair(t);

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import t from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
+import { reset } from '../../../lib/transport/sockets.ts';
 import { TlsAcceptor } from '../../../lib/transport/tls/tls-acceptor.ts';
 import type { Ending } from '../../support/ending.ts';
 import { TestAuthority } from '../support/peer-certificates.ts';
@@ -51,7 +52,7 @@ class Way {
   }
 
   reset(): void {
-    for (const socket of this.#sockets) socket.resetAndDestroy();
+    for (const socket of this.#sockets) reset(socket);
   }
 }
 
