@@ -94,7 +94,7 @@ export class PeerDial {
     return this.#raw.bytesRead === 0 && this.ageMs > this.#context.limits.dialTimeoutMs;
   }
 
-  /** Ends the connection without telling its host. With `dropUnsent`, the kernel does not send what it still holds. */
+  /** Ends the connection without telling its host. With `dropUnsent`, the connection is ended by `reset`. */
   abandon(dropUnsent = false): void {
     this.#host = null;
     this.#cancelLimit();

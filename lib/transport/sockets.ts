@@ -154,13 +154,14 @@ export function sharesReadBuffer(server: Server): boolean {
 
 /**
  * Ends a connection and makes the kernel drop unsent data; after `destroy()` the kernel would continue to send it.
+ * The exception is a socket whose shutdown is pending, which can only be destroyed.
  *
  * `resetAndDestroy()` throws on a TLS socket, so there it is called on the underlying connection, whose end also ends
  * the TLS socket.
  */
 export function reset(socket: Socket): void {
-  // libuv refuses a reset while the shutdown that follows `end()` is pending. Node then never closes the descriptor, and
-  // the process loops indefinitely when it tries to exit.
+  // After `end()`, Node starts the shutdown once its queued writes are done. libuv refuses a reset until that shutdown is
+  // complete. Node then never closes the descriptor, and the process loops indefinitely when it tries to exit.
   const isShuttingDown = socket.writableEnded && socket.writableLength === 0 && !socket.writableFinished;
   if (isShuttingDown) socket.destroy();
   else if (!isEncrypted(socket)) socket.resetAndDestroy();

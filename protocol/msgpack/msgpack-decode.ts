@@ -143,7 +143,10 @@ function asciiText(bytes: Uint8Array, start: number, end: number): string | unde
   return bytes.toString('latin1', start, end);
 }
 
-/** Decodes a str16 of at least 256 bytes, as cached JSON usually is. Invalid UTF-8 becomes U+FFFD, as in the library. */
+/**
+ * Decodes a str16 of at least 256 bytes, as cached JSON usually is. Invalid UTF-8 becomes U+FFFD, as in the library.
+ * Shorter strings are left to the library, which decodes invalid UTF-8 differently up to 200 bytes.
+ */
 function longText(bytes: Uint8Array, start: number, end: number): string | undefined {
   const length = end - start - 3;
   const isWhole = length >= 0x100 && ((bytes[start + 1]! << 8) | bytes[start + 2]!) === length;

@@ -94,6 +94,7 @@ for (const [kind, pair] of [
 ] as const) {
   t.test(`a reset closes a ${kind} connection whose shutdown is pending`, async (t) => {
     const { dialled, accepted } = await pair(t);
+    if (dialled.connecting) await once(dialled, 'connect');
     accepted.on('error', () => {});
     const closed = once(tcpSocketOf(dialled), 'close');
     dialled.end();
@@ -105,10 +106,12 @@ for (const [kind, pair] of [
 
   t.test(`a ${kind} connection that was ended with queued writes is still reset`, async (t) => {
     const { dialled } = await pair(t);
+    if (dialled.connecting) await once(dialled, 'connect');
     const connection = tcpSocketOf(dialled);
     const resets = t.capture(connection, 'resetAndDestroy', Socket.prototype.resetAndDestroy);
     const closed = once(connection, 'close');
-    dialled.end(Buffer.alloc(32 << 20));
+    while (dialled.writableLength === 0) dialled.write(Buffer.alloc(1 << 20));
+    dialled.end();
     reset(dialled);
     await closed;
     t.equal(resets().length, 1);

@@ -215,11 +215,10 @@ function isFileAlive(file: string): boolean | null {
   }
 }
 
-/** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead anyway. */
 /**
- * A claim must be examined only through this function. Node keeps the last result of `stat` without `bigint` in a shared
- * buffer, and while that describes a socket, its module loader follows no symbolic links. The application would then fail
- * to import packages that pnpm has installed.
+ * Every synchronous `stat` of a claim must use this function. Node keeps the last result without `bigint` in a shared
+ * buffer, and while that describes a socket or a FIFO, its module loader follows no symbolic links. The application would
+ * then fail to import packages that pnpm has installed.
  */
 function statusOfClaim(file: string): fs.BigIntStats | undefined {
   return fs.lstatSync(file, { bigint: true, throwIfNoEntry: false });
@@ -229,6 +228,7 @@ function madeMsOf({ mtimeNs }: fs.BigIntStats): number {
   return Number(mtimeNs) / 1e6;
 }
 
+/** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead anyway. */
 function remove(file: string): void {
   // `rmSync` would call `stat`: see `statusOfClaim`.
   attempt(() => fs.unlinkSync(file));
