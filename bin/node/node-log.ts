@@ -27,8 +27,12 @@ const MAX_BUFFERED_BYTES = 1 << 20;
 const DRAIN_MS = 500;
 
 /** Creates a logger that writes one line per entry to stderr. */
-export function createLog({ logLevel: level, logFormat: format }: StartOptions): NodeLog {
-  const status = fstatSync(2);
+export function createLog({
+  logLevel: level,
+  logFormat: format,
+}: Pick<StartOptions, 'logLevel' | 'logFormat'>): NodeLog {
+  // Without `bigint`, the status of a pipe would mislead the module loader: see `statusOfClaim` in lock-claim.ts.
+  const status = fstatSync(2, { bigint: true });
   const destination =
     status.isFIFO() || status.isSocket() ? pipeDestination() : new FileLog(2, MAX_BUFFERED_BYTES);
   const colour = process.stderr.isTTY && (process.env['NO_COLOR'] ?? '') === '';
