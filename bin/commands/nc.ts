@@ -20,7 +20,7 @@ export function register(program: Command): void {
     .command('nc')
     .summary('run commands from stdin, like netcat: one line in, one line out')
     .description(
-      'Reads one command per line from stdin and prints one line for each, in the same order. Commands are pipelined.',
+      'Reads one command per line from stdin and prints one line for each, in the same order. Commands are pipelined, and take effect in their order.',
     )
     .argument('[host:port]', 'node to connect to (default: --addr, $CORDWOOD_ADDR or the local cluster)')
     .argument('[port]', 'the port, if the first argument is only a host, as with netcat')
@@ -77,7 +77,8 @@ Lines are saved in ~/.cordwood_history, or in $CORDWOOD_HISTORY (empty: nowhere)
 A line is not saved if it begins with a space or appears to contain a secret.
 
 A line that fails does not stop the others, and a pipe ends with a summary of its
-failures on stderr.
+failures on stderr. If the output is closed before the end of the input, nc stops
+and reports how many lines it sent; with --strict, the exit status is then 3 or 4.
 The exit status is the highest of any line:
   0  every line was answered, even if with EMPTY, NOT_FOUND or CONFLICT
   1  only with --strict: a line got NOT_FOUND or CONFLICT

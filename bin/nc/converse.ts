@@ -4,7 +4,7 @@ import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { Client } from '../../lib/client/index.ts';
 import { GRACE_MS } from '../../lib/command-line/with-client.ts';
-import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { inUtf8 } from '../../lib/command-line/input.ts';
 import { History, MAX_HISTORY_LINES } from './history.ts';
 import { HistorySearch } from './history-search.ts';
@@ -18,7 +18,7 @@ const MAX_LINE_BYTES = Limits.maxFrameBytes + 2_048;
  * Reads lines from `input` until it ends or contains `quit`, and resolves to the exit status once all are answered.
  *
  * @param stopping ends it earlier: no further line is executed, and it rejects with the reason once all are answered
- * @param onSummary called at the end of a pipe in which lines have failed
+ * @param onSummary called at the end of a pipe in which lines have failed or were not sent
  */
 export async function converse(
   client: Client,
@@ -62,12 +62,15 @@ export async function converse(
     const failure = await Promise.race([answered, closed]);
     const { exitCode, summary } = runner;
     if (failure === 'closed') {
-      // If the output is no longer read, there is nothing left to do; that is not an error.
       await leave('the output was closed');
       await runner.idle();
     } else if (failure !== null) throw failure;
     if (summary !== null && !interactive) onSummary?.(summary);
-    return exitCode;
+    const shortfall = failure === 'closed' ? runner.shortfall : null;
+    if (shortfall === null) return exitCode;
+    onSummary?.(`the output was closed before the end of the input: ${shortfall}`);
+    // By default, a reader such as `head` may stop when it has enough.
+    return options.strict === true ? Math.max(runner.exitCode, ExitCode.notApplied) : exitCode;
   } finally {
     input.destroy();
   }

@@ -10,6 +10,7 @@ import type { Client } from '../../lib/client/index.ts';
 import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
+import { mayJoin, type PipelineWay, wayOf } from '../../lib/operations/pipeline-way.ts';
 import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { firstWordOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
@@ -47,7 +48,7 @@ const LOST_LINE = new RegExp(
 /** A line that has been understood. */
 interface Line {
   /** Undefined for a line that does not reach the cluster. */
-  readonly right?: 'read' | 'write';
+  readonly way?: PipelineWay;
   /** True for a read or a wait. Any other write must get its answer, which may be the only copy of a popped value. */
   readonly isCancellable?: boolean;
   run(signal: AbortSignal | undefined): Promise<Reply>;
@@ -62,9 +63,7 @@ interface Reply {
 /**
  * Executes many lines at a time and writes their replies in the order of the lines.
  *
- * Lines also take effect in their order. A client's writes always do, so they are pipelined. But a read may be answered
- * from the state before a write that is still in progress, or after a later one. So reads and writes are never in
- * progress together: when a line of the other kind comes, it waits for the lines before it.
+ * Lines also take effect in their order: a line is pipelined only behind lines that take the same `PipelineWay`.
  */
 export class LineRunner {
   /** The highest exit status of any line. */
@@ -78,8 +77,8 @@ export class LineRunner {
   readonly #due: { readonly bytes: number; readonly signal: AbortSignal | undefined; reply: Reply | null }[] =
     [];
   #dueBytes = 0;
-  /** What those of them do that reach the cluster. */
-  #right: Line['right'];
+  /** The way of those of them that reach the cluster. */
+  #way: PipelineWay = 'read';
   /** Whether the output is not being read. */
   #isBlocked = false;
   #isStopped = false;
@@ -91,6 +90,11 @@ export class LineRunner {
   /** The number of lines that were started, and of those that raised the exit status. */
   #started = 0;
   #failed = 0;
+  /** The number of lines that have ended other than by being withdrawn from a closing client, and the last such line. */
+  #sent = 0;
+  #lastSentNumber = 0;
+  /** Whether every line up to the end of the input, or up to `quit`, has been started. */
+  #hasStartedAll = false;
   #firstFailure: { readonly number: number; readonly text: string } | null = null;
   /** Called when replies have been written, the output has capacity again, or the runner is stopped. */
   #waiters: (() => void)[] = [];
@@ -118,6 +122,7 @@ export class LineRunner {
         if (this.#isStopped) return;
         if (line !== null) this.#start(line, bytes, number);
       }
+    this.#hasStartedAll = true;
   }
 
   /** Executes no further lines. */
@@ -148,6 +153,12 @@ export class LineRunner {
     );
   }
 
+  /** Says how far a runner that is stopped and idle has come; null if it has sent its whole input. */
+  get shortfall(): string | null {
+    if (this.#hasStartedAll && this.#sent === this.#started) return null;
+    return `nc sent ${counted(this.#sent, 'line')}, and nothing after line ${this.#lastSentNumber} was executed`;
+  }
+
   /** Resolves when every line has its reply and the output has taken it. */
   async idle(): Promise<void> {
     while (this.#due.length > 0 || this.#isBlocked) await this.#change();
@@ -161,11 +172,11 @@ export class LineRunner {
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
 
-  #hasCapacityFor({ right = this.#right }: Line): boolean {
+  #hasCapacityFor({ way }: Line): boolean {
     const { length } = this.#due;
     if (this.#isBlocked || length >= this.#options.window || this.#dueBytes >= MAX_UNDER_WAY_BYTES)
       return false;
-    return length === 0 || right === this.#right;
+    return length === 0 || way === undefined || mayJoin(way, this.#way);
   }
 
   #start(line: Line, typed: Buffer, number: number): void {
@@ -175,23 +186,28 @@ export class LineRunner {
     const due = { bytes, signal, reply: null as Reply | null };
     this.#due.push(due);
     this.#dueBytes += bytes;
-    this.#right = line.right ?? this.#right;
+    this.#way = line.way ?? this.#way;
     const settle = (reply: Reply): void => {
       due.reply = reply;
       // After the microtasks in which the client settles the other calls of this turn, so that there is one write.
       if (this.#due[0] === due) nextTick(() => this.#writeReplies());
     };
-    line
-      .run(signal)
-      .then(settle, (error: unknown) =>
-        settle(
-          this.#failure(
-            error,
-            number,
-            CordwoodError.is(error) && error.code === 'NOT_FOUND' ? hintOfInvisible(typed) : '',
-          ),
-        ),
-      );
+    line.run(signal).then(
+      (reply) => {
+        this.#countSent(number);
+        settle(reply);
+      },
+      (error: unknown) => {
+        const known = CordwoodError.is(error) ? error : undefined;
+        if (known?.code !== 'CLOSED' || known.outcome === 'unknown') this.#countSent(number);
+        settle(this.#failure(error, number, known?.code === 'NOT_FOUND' ? hintOfInvisible(typed) : ''));
+      },
+    );
+  }
+
+  #countSent(number: number): void {
+    this.#sent++;
+    this.#lastSentNumber = Math.max(this.#lastSentNumber, number);
   }
 
   /** Writes the replies that wait for no earlier one. */
@@ -258,7 +274,7 @@ export class LineRunner {
         );
       }
       return {
-        right: request.operation.right,
+        way: wayOf(request),
         isCancellable: request.operation.right === 'read' || Number(request.fields['waitMs']) > 0,
         run: async (signal) => replyOf(request, await runWhole(client, request, { timeoutMs, signal }), json),
       };
@@ -266,7 +282,7 @@ export class LineRunner {
     const isForPerson = this.#cancel !== null && !json;
     if (word === 'status') {
       const format = isForPerson ? statusText : JSON.stringify;
-      return { right: 'read', run: async () => ({ text: format(await client.status({ timeoutMs })) }) };
+      return { way: 'read', run: async () => ({ text: format(await client.status({ timeoutMs })) }) };
     }
     if (word === 'help') {
       const topic = rest.toString('utf8', 0, 100).trim().toLowerCase().replace(/ +/g, ' ');
@@ -275,6 +291,7 @@ export class LineRunner {
     }
     if (word !== 'quit' && word !== 'exit')
       throw malformed(`unknown command ${JSON.stringify(shownWord(word, line))}; try help`);
+    this.#hasStartedAll = true;
     this.#isStopped = true;
     return null;
   }
@@ -289,7 +306,7 @@ export class LineRunner {
       const result = body.length === 0 ? 'null' : jsonOf(body);
       return { text: this.#options.json === true ? `{"result":${result}}` : result };
     };
-    return { right: word === 'send' ? 'write' : 'read', isCancellable: word === 'ask', run };
+    return { way: word === 'send' ? 'write' : 'read', isCancellable: word === 'ask', run };
   }
 
   /** A person is warned each time, and a pipe once. */

@@ -99,6 +99,11 @@ export interface Declaration extends View {
   readonly includes?: readonly string[] | undefined;
   /** Carries out an operation that is not simply one command or query. It may throw a `CordwoodError`. */
   readonly run?: ((operation: Operation, fields: Fields, send: Send) => Promise<Result | null>) | undefined;
+  /**
+   * @internal Without a wait or an idempotency key, its function in the data type's `runs` sends exactly one request, and
+   * does so before it returns. Pipelines then need not wait for its result.
+   */
+  readonly sendsAtOnce?: boolean | undefined;
   /** The result of `run`, if it has other fields than `answers`. */
   readonly yields?: Shape | undefined;
 

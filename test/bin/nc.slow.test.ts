@@ -267,20 +267,42 @@ t.test('the command ends even if the last replies were read late', async (t) => 
   t.equal(await done, 0);
 });
 
-t.test('a closed output ends the command without an error or a delay', async (t) => {
-  const { server } = await open(t);
-  const child = spawn(process.execPath, [PROGRAM, 'nc', server.address]);
-  let stderr = '';
-  child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()));
-  child.stdin.on('error', () => {});
-  child.stdin.write('push closed 1\n');
-  await once(child.stdout, 'data');
-  child.stdout.destroy();
-  const flood = setInterval(() => child.stdin.write('push closed x\n'.repeat(1_000)), 1);
-  const [code] = (await once(child, 'close')) as [number];
-  clearInterval(flood);
-  t.equal(code, 0);
-  t.equal(stderr, '');
+for (const [flags, status] of [
+  [[], 0],
+  [['--strict'], 3],
+] as const)
+  t.test(
+    `a closed output ends the command with status ${status}, and the number of lines sent`,
+    async (t) => {
+      const { server, client } = await open(t);
+      const child = spawn(process.execPath, [PROGRAM, 'nc', server.address, ...flags]);
+      let stderr = '';
+      child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()));
+      child.stdin.on('error', () => {});
+      child.stdin.write('# a comment\npush closed 1\n');
+      await once(child.stdout, 'data');
+      child.stdout.destroy();
+      const flood = setInterval(() => child.stdin.write('push closed x\n'.repeat(1_000)), 1);
+      const [code] = (await once(child, 'close')) as [number];
+      clearInterval(flood);
+      t.equal(code, status);
+      const size = await client.size('closed');
+      t.match(
+        stderr,
+        new RegExp(`^.*nc sent ${size} lines, and nothing after line ${size + 1} was executed\\n$`),
+      );
+    },
+  );
+
+t.test('an output that closes after all lines were sent is no failure', async (t) => {
+  const { client, node } = await open(t);
+  const output = new Writable({ highWaterMark: 1, write: () => void output.destroy() });
+  const told: string[] = [];
+  const input = new PassThrough().end('push whole 1\npush whole 2\n');
+  const options = { timeout: 5_000, window: 256, strict: true };
+  t.equal(await converse(client, input, output, options, false, undefined, (line) => told.push(line)), 0);
+  await using reader = Client.local(node);
+  t.strictSame([told, await reader.size('whole')], [[], 2]);
 });
 
 t.test('--hex shows the frames on stderr and changes nothing else', async (t) => {

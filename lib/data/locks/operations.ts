@@ -123,6 +123,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
       shows: 'owner token endMs',
       text: '{token}\t{owner}',
       http: 'POST /v1/locks/:name',
+      sendsAtOnce: true,
       command: 'locks acquire <name> [owner]',
       line: 'lock <name> <owner> [ttlMs]',
       at: { line: { shows: 'token endMs', text: '{token}' } },

@@ -274,6 +274,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       takes: [optional(conditions), optional(changes), ifLock],
       answers: revision,
       http: 'POST /v1/maps',
+      sendsAtOnce: true,
       command: 'map transact <changes>',
       at: { http: { isJson: true } },
     }),

@@ -77,6 +77,7 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         shows: 'revision answers',
         text: '{revision}\t{answers}',
         http: 'POST /v1/transactions',
+        sendsAtOnce: true,
         command: 'transaction <changes>',
         at: { http: { isJson: true } },
       },

@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { type Right, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Datum, Operation, Result } from '../../../protocol/operations/operation.ts';
+import type { Datum, Result } from '../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/client.ts';
@@ -10,9 +10,10 @@ import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
 import { nearName } from '../../util/text.ts';
-import { type DataType, dataTypeOf, operationsOf } from '../../operations/data-type.ts';
+import { type DataType, operationsOf } from '../../operations/data-type.ts';
 import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
+import { type PipelineWay, wayOf } from '../../operations/pipeline-way.ts';
 import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
 import { shownOf } from '../../operations/show-result.ts';
 import { KEY_FLAGS, parseWords, usageOf, usageWithOptions, Vocabulary } from '../../operations/words.ts';
@@ -24,11 +25,7 @@ import type { RespParser } from './resp-parser.ts';
 export interface Command {
   /** Null for commands about the connection itself. */
   readonly right: Right | null;
-  /**
-   * The node keeps the order of commands that take the same way, so these may be under way together. Any other command
-   * waits for them: a `size` sent after a `push` must count it. `alone`: it may take several steps, or wait.
-   */
-  readonly way: 'write' | 'read' | 'service' | 'alone';
+  readonly way: PipelineWay;
   /** Whether its reply may have megabytes. */
   readonly mayBeLarge?: boolean;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
@@ -167,10 +164,9 @@ export function operationCommand(request: OperationRequest): Command {
   const { operation, fields } = request;
   const { right, pagedBy, answered } = operation;
   const waits = right === 'write' && 'waitMs' in fields;
-  const isOneStep = !waits && pagedBy === undefined && isOneRequest(operation);
   return {
     right,
-    way: !isOneStep ? 'alone' : dataTypeOf(operation)?.send === undefined ? right : 'service',
+    way: wayOf(request),
     mayBeLarge: answered.some(({ type }) => type !== 'integer' && type !== 'flag' && type !== 'time'),
     waits,
     renews: operation.renews === true,
@@ -190,15 +186,6 @@ export function operationCommand(request: OperationRequest): Command {
       }
     },
   };
-}
-
-/** Whether the table alone says how the operation is carried out. */
-function isOneRequest({ run, op, sends, takes }: Operation): boolean {
-  return (
-    run === undefined &&
-    op !== undefined &&
-    !takes.some((field) => field.name === 'waitMs' && sends.includes(field))
-  );
 }
 
 /** What the `cordwood` command would print: one value, a list, or a record. */

@@ -17,6 +17,7 @@ import { runOperation } from '../../operations/run-operation.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
+import { mayJoin } from '../../operations/pipeline-way.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
@@ -381,7 +382,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #mayStart(way: Command['way'], max: number): boolean {
     const underWay = this.#underWay;
     if (underWay === 0) return true;
-    return way === this.#way && way !== 'alone' && underWay < max && this.#scope === this.intake.scope;
+    return mayJoin(way, this.#way) && underWay < max && this.#scope === this.intake.scope;
   }
 
   /** Answers the parser's command, or makes it the next one. */

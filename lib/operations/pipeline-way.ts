@@ -1,0 +1,26 @@
+import { dataTypeOf } from './data-type.ts';
+import type { OperationRequest } from './operation-request.ts';
+
+/**
+ * The path of a request through a client and a node. Requests that take the same way take effect in the order in which
+ * they were started. Different ways have no common order: a `size` could overtake the `push` before it. An operation runs
+ * `alone` if it may wait or send several requests, because later operations could take effect in between.
+ */
+export type PipelineWay = 'write' | 'read' | 'service' | 'alone';
+
+/** Derives the way of a request from the declaration of its operation. */
+export function wayOf(request: OperationRequest): PipelineWay {
+  const { operation, fields, idempotencyKey } = request;
+  const { run, op, pagedBy, name, right } = operation;
+  if (run !== undefined || op === undefined || pagedBy !== undefined || 'waitMs' in fields) return 'alone';
+  const type = dataTypeOf(operation);
+  const sendsAtOnce =
+    type?.runs?.[name] === undefined || (operation.sendsAtOnce === true && idempotencyKey === undefined);
+  if (!sendsAtOnce) return 'alone';
+  return type?.send === undefined ? right : 'service';
+}
+
+/** Whether a request may start while earlier ones, which take the way `current`, are still in progress. */
+export function mayJoin(way: PipelineWay, current: PipelineWay): boolean {
+  return way === current && way !== 'alone';
+}
