@@ -1,5 +1,6 @@
 import { type Client, CordwoodError, type MapEntry, type ReplicatedMap } from '../client/index.ts';
 import { NOT_CACHED } from '../data/maps/operations.ts';
+import { isFull } from '../data/web/cache-writer.ts';
 import { warnOnce } from '../util/warn-once.ts';
 import { HASHED, originalKey, type Stored, storedKey, storedName } from './shared.ts';
 
@@ -8,13 +9,14 @@ import { HASHED, originalKey, type Stored, storedKey, storedName } from './share
  * `maxBytes`, it is `KEY` in a map of its namespace, because a budget applies to a whole map. During a deployment that adds or
  * removes the option, replicas use both, so every change also deletes the entry in the other place.
  *
- * Two stores without a namespace may instead be a cache and the durable store behind it. So there, the store with the budget
- * deletes only disposable entries.
+ * The two stores may instead be a cache and the durable store behind it. So a store deletes another store's entry only if
+ * that entry has a time to live or is in a map with a budget, and never if it was written with `cache: false`.
  *
  * Reads never fall back to the other place: version 0.5.0 has left values there that were deleted since.
  */
 
 export type KeyvMap = ReplicatedMap<Stored<unknown>>;
+type KeyvEntry = MapEntry<Stored<unknown>>;
 
 /** Keyv 6 puts this between the namespace and the key, unless the store handles namespaces itself. */
 export const SEPARATOR = '::';
@@ -22,9 +24,9 @@ const SHARED_MAP = 'keyv:keyv';
 /** A prefixed key does not say where its namespace ends, so this many separators are tried. */
 const MAX_SEPARATORS = 4;
 const KEPT_ENTRIES =
-  'a Keyv store with maxBytes and without a namespace has kept entries that a store without maxBytes has written, because they ' +
-  'may be durable. If the two stores are unrelated, give the one with maxBytes a namespace. If a deployment has added ' +
-  'maxBytes, the old replicas may serve outdated values: call clear() on a store without maxBytes';
+  'a Keyv store has kept entries that another store with the same namespace has written, because they have no time to live, ' +
+  'or were written with cache: false. If the two stores are unrelated, give the cache its own namespace. If a deployment has ' +
+  'changed the options of one store, the kept values may be outdated: call clear() on a store with the previous options';
 
 /** Returns the name of the map in which Keyv 6 keeps a namespace that has a budget. */
 export function budgetMapOf(namespace: string | undefined): string {
@@ -41,15 +43,19 @@ export class OtherLayout {
     this.#client = client;
   }
 
-  /** For a store without a budget. Resolves to whether there was an entry. */
-  async deleteFromBudgets(key: string): Promise<boolean> {
+  /** For a store without a budget, which has just sent `change`. Resolves to whether an entry was deleted. */
+  async deleteFromBudgets(key: string, change: Promise<unknown>): Promise<boolean> {
     const parts = key.split(SEPARATOR);
-    if (parts.length === 1) return this.#delete(budgetMapOf(undefined), key);
+    // Only stores with a budget use this map, so the entry need not be read.
+    if (parts.length === 1)
+      return this.#map(budgetMapOf(undefined)).delete(storedKey(key)).catch(unlessUnauthorized);
     const deletions: Promise<boolean>[] = [];
-    for (let i = 1; i < parts.length && i <= MAX_SEPARATORS; i++)
-      deletions.push(
-        this.#delete(budgetMapOf(parts.slice(0, i).join(SEPARATOR)), parts.slice(i).join(SEPARATOR)),
-      );
+    for (let i = 1; i < parts.length && i <= MAX_SEPARATORS; i++) {
+      const [namespace, rest] = [parts.slice(0, i).join(SEPARATOR), parts.slice(i).join(SEPARATOR)];
+      // Keyv 5 uses the same map with or without a budget, and gives its keys this prefix.
+      const hasBudget = !rest.startsWith(`${namespace}:`);
+      deletions.push(this.#invalidate(budgetMapOf(namespace), rest, hasBudget, change));
+    }
     return (await Promise.all(deletions)).includes(true);
   }
 
@@ -59,26 +65,23 @@ export class OtherLayout {
     key: string,
     change: Promise<unknown>,
   ): Promise<boolean> {
-    if (namespace) return this.#delete(SHARED_MAP, namespace + SEPARATOR + key);
-    // Such a key may belong to a named namespace.
-    if (key.includes(SEPARATOR)) return false;
-    // A read can overtake a write, and would then miss the entry of a replica that writes at the same time.
-    await Promise.allSettled([change]);
-    const entry = await this.#map(SHARED_MAP).entry(storedKey(key)).catch(unlessUnauthorized);
-    return entry ? this.#deleteIfDisposable(entry) : false;
+    const shared = namespace ? namespace + SEPARATOR + key : key;
+    return isInNamespace(shared, namespace) && this.#invalidate(SHARED_MAP, shared, false, change);
   }
 
-  async #deleteIfDisposable({ key, value, revision, endMs }: MapEntry<Stored<unknown>>): Promise<boolean> {
-    if (endMs === undefined || value[2] === NOT_CACHED) {
-      warnOnce('CORDWOOD_KEYV_LAYOUT', KEPT_ENTRIES, KEPT_ENTRIES);
-      return false;
-    }
-    try {
-      return await this.#map(SHARED_MAP).delete(key, { ifRevision: revision });
-    } catch (error) {
-      // A later write has replaced the entry.
-      return CordwoodError.is(error) && error.code === 'CONFLICT' ? false : unlessUnauthorized(error);
-    }
+  async #invalidate(
+    name: string,
+    key: string,
+    hasBudget: boolean,
+    change: Promise<unknown>,
+  ): Promise<boolean> {
+    // A read can overtake a write, and would then miss the entry of a replica that writes at the same time.
+    // Without a quorum, the caller gets the error of its change, and must not wait for a second timeout.
+    if (!(await change.then(() => true, isRefusal))) return false;
+    const map = this.#map(name);
+    const entry = await map.entry(storedKey(key)).catch(unlessUnauthorized);
+    if (!entry || !mayDelete(entry, hasBudget)) return false;
+    return deleteUnchanged(map, entry).catch(unlessUnauthorized);
   }
 
   async clearDefaultBudget(): Promise<void> {
@@ -86,22 +89,12 @@ export class OtherLayout {
   }
 
   async clearShared(namespace: string | undefined): Promise<void> {
-    const shared = this.#map(SHARED_MAP);
-    if (!namespace) {
-      await this.#clearDisposable().catch(unlessUnauthorized);
-      return;
-    }
     const prefix = namespace + SEPARATOR;
+    const matches = (entry: KeyvEntry): boolean =>
+      isInNamespace(originalKey(entry), namespace) && mayDelete(entry, false);
     // Long keys are stored as hashes.
-    for (const stored of storedKey(prefix) === prefix ? [prefix, HASHED] : [HASHED])
-      await deleteWhere(shared, stored, (key) => key.startsWith(prefix)).catch(unlessUnauthorized);
-  }
-
-  async #clearDisposable(): Promise<void> {
-    for await (const { entries } of this.#map(SHARED_MAP).pages()) {
-      const unprefixed = entries.filter((entry) => !originalKey(entry).includes(SEPARATOR));
-      await Promise.all(unprefixed.map((entry) => this.#deleteIfDisposable(entry)));
-    }
+    for (const stored of !namespace ? [''] : storedKey(prefix) === prefix ? [prefix, HASHED] : [HASHED])
+      await deleteWhere(this.#map(SHARED_MAP), stored, matches).catch(unlessUnauthorized);
   }
 
   /** Yields the keys of a namespace that has a budget, with the prefix that they would have without one. */
@@ -114,28 +107,58 @@ export class OtherLayout {
     }
   }
 
-  #delete(name: string, key: string): Promise<boolean> {
-    return this.#map(name).delete(storedKey(key)).catch(unlessUnauthorized);
-  }
-
   #map(name: string): KeyvMap {
     return this.#client.map(name);
   }
 }
 
-/** Deletes the entries with a stored prefix whose original keys match. Resolves to the number of the others. */
+/** Whether a write was refused because of its size, or for lack of space. */
+export function isRefusal(error: unknown): boolean {
+  return isFull(error) || (CordwoodError.is(error) && error.code === 'TOO_LARGE');
+}
+
+/** For a key of the shared map. One with a separator may belong to a named namespace, so the default one never claims it. */
+function isInNamespace(key: string, namespace: string | undefined): boolean {
+  return namespace ? key.startsWith(namespace + SEPARATOR) : !key.includes(SEPARATOR);
+}
+
+/** Whether an entry that another store may have written can be deleted. Warns if it cannot. */
+export function mayDelete({ value, endMs }: KeyvEntry, needsNoTtl: boolean): boolean {
+  if (value[2] !== NOT_CACHED && (needsNoTtl || endMs !== undefined)) return true;
+  warnOnce('CORDWOOD_KEYV_LAYOUT', KEPT_ENTRIES, KEPT_ENTRIES);
+  return false;
+}
+
+/** Whether a map has an entry that was written with `cache: false`. */
+export async function hasDurableEntry(map: KeyvMap): Promise<boolean> {
+  try {
+    for await (const { entries } of map.pages())
+      if (entries.some(({ value }) => value[2] === NOT_CACHED)) return true;
+  } catch (error) {
+    // The permission to clear a map is sufficient for `clear`.
+    if (!CordwoodError.is(error) || error.code !== 'UNAUTHORIZED') throw error;
+  }
+  return false;
+}
+
+/** Deletes the matching entries among those with a stored prefix. */
 export async function deleteWhere(
   map: KeyvMap,
   prefix: string,
-  matches: (key: string) => boolean,
-): Promise<number> {
-  let skipped = 0;
-  for await (const { entries } of map.pages(prefix)) {
-    const doomed = entries.filter((entry) => matches(originalKey(entry)));
-    skipped += entries.length - doomed.length;
-    await Promise.all(doomed.map(({ key }) => map.delete(key)));
+  matches: (entry: KeyvEntry) => boolean,
+): Promise<void> {
+  for await (const { entries } of map.pages(prefix))
+    await Promise.all(entries.filter(matches).map((entry) => deleteUnchanged(map, entry)));
+}
+
+/** A later write may have replaced the entry with a durable one. */
+async function deleteUnchanged(map: KeyvMap, { key, revision }: KeyvEntry): Promise<boolean> {
+  try {
+    return await map.delete(key, { ifRevision: revision });
+  } catch (error) {
+    if (CordwoodError.is(error) && error.code === 'CONFLICT') return false;
+    throw error;
   }
-  return skipped;
 }
 
 /** A program may have the permission for its own map alone. */

@@ -5,13 +5,22 @@
  */
 import { EventEmitter } from 'node:events';
 import { warnIgnored } from '../client/calls/check-call.ts';
-import { type Client, CordwoodError } from '../client/index.ts';
+import type { Client } from '../client/index.ts';
 import { NOT_CACHED } from '../data/maps/operations.ts';
-import { type CachePolicy, CacheWriter, isFull, MAX_BYTES } from '../data/web/cache-writer.ts';
+import { type CachePolicy, CacheWriter, MAX_BYTES } from '../data/web/cache-writer.ts';
 import { badOption, checkOptions, flag, givenOf, type Rules, shown } from '../util/check-options.ts';
 import { nearName } from '../util/text.ts';
 import { warnOnce } from '../util/warn-once.ts';
-import { budgetMapOf, deleteWhere, type KeyvMap, OtherLayout, SEPARATOR } from './keyv-layouts.ts';
+import {
+  budgetMapOf,
+  deleteWhere,
+  hasDurableEntry,
+  isRefusal,
+  type KeyvMap,
+  mayDelete,
+  OtherLayout,
+  SEPARATOR,
+} from './keyv-layouts.ts';
 import { OwnWrites, STALENESS } from './own-writes.ts';
 import { CLIENT, lifetime, originalKey, type Stored, storedKey, storedName, withKey } from './shared.ts';
 import { WritePacer } from './write-pacer.ts';
@@ -207,8 +216,12 @@ export class KeyvCordwood extends EventEmitter {
     key: string,
     change: Promise<unknown>,
   ): Promise<boolean> | undefined {
-    if (this.#hasBudgetMap) return this.#other.deleteFromShared(namespace, key, change);
-    return this.#sharesMap && namespace === undefined ? this.#other.deleteFromBudgets(key) : undefined;
+    if (!this.#hasBudgetMap && !(this.#sharesMap && namespace === undefined)) return undefined;
+    const deleted = this.#hasBudgetMap
+      ? this.#other.deleteFromShared(namespace, key, change)
+      : this.#other.deleteFromBudgets(key, change);
+    this.#client.includeInDrain(deleted);
+    return deleted;
   }
 
   /** Deletes the keys, and resolves to whether any of them existed. */
@@ -221,13 +234,19 @@ export class KeyvCordwood extends EventEmitter {
     return this.#isUnderKeyv6 ? (results as unknown as boolean) : results.includes(true);
   }
 
-  /** Deletes the entries of this namespace. */
+  /** Deletes the entries of this namespace. Only a store with `cache: false` deletes those written with that option. */
   async clear(): Promise<void> {
     const { map, namespace } = this.#target;
     await this.#own.writeAll(async () => {
-      if (!this.#sharesMap) await map.clear();
-      else if ((await deleteWhere(map, '', (key) => !key.includes(SEPARATOR))) > 0)
-        warnOnce('CORDWOOD_KEYV_CLEAR', SKIPPED_KEYS);
+      const isDurable = this.#disposable === 'none';
+      if (!this.#sharesMap && (isDurable || !(await hasDurableEntry(map)))) await map.clear();
+      else
+        await deleteWhere(map, '', (entry) => {
+          if (!this.#sharesMap || !originalKey(entry).includes(SEPARATOR))
+            return isDurable || mayDelete(entry, true);
+          warnOnce('CORDWOOD_KEYV_CLEAR', SKIPPED_KEYS);
+          return false;
+        });
       if (this.#hasBudgetMap) await this.#other.clearShared(namespace);
       else if (this.#sharesMap && namespace === undefined) await this.#other.clearDefaultBudget();
     });
@@ -251,10 +270,6 @@ export class KeyvCordwood extends EventEmitter {
 /** Keyv passes on a numeric key if it adds no prefix. */
 function textOf(key: string | number): string {
   return String(key);
-}
-
-function isRefusal(error: unknown): boolean {
-  return isFull(error) || (CordwoodError.is(error) && error.code === 'TOO_LARGE');
 }
 
 /**

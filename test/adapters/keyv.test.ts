@@ -62,6 +62,51 @@ t.test('under Keyv 6, a cache without a namespace deletes no durable entry of an
   t.match(warnings.args(), [[/has kept/, { code: 'CORDWOOD_KEYV_LAYOUT' }]]);
 });
 
+t.test('under Keyv 6, a cache deletes no durable entry of a store with the same namespace', async (t) => {
+  const cache = Object.assign(underKeyv6({ maxBytes: 1e6 }), { namespace: 'same' });
+  const own = Client.local(node);
+  t.teardown(() => own.close());
+  for (const [durable, ttlMs] of [
+    [underKeyv6(), undefined],
+    [underKeyv6({ cache: false }, own), DAY_MS],
+  ] as const)
+    for (const key of ['ann', PAGE]) {
+      await cache.set(key, 'outdated');
+      await durable.set(`same::${key}`, 'only copy', ttlMs);
+      t.equal(await cache.get(key), undefined);
+      for (const change of [() => cache.set(key, 'copy'), () => cache.delete(key), () => cache.clear()]) {
+        await change();
+        t.equal(await durable.get(`same::${key}`), 'only copy');
+      }
+      await durable.delete(`same::${key}`);
+    }
+});
+
+t.test('a store under Keyv 6 deletes no durable entry of Keyv 5 with the same namespace', async (t) => {
+  const namespace = 'versions';
+  const plain = new Keyv(new KeyvCordwood(client), { namespace });
+  const declared = new Keyv(new KeyvCordwood(client, { cache: false }), { namespace, useKeyPrefix: false });
+  await Promise.all([plain.set('a', 1), plain.set('expiring', 2, DAY_MS), declared.set('b', 3, DAY_MS)]);
+  const newer = underKeyv6();
+  for await (const [key] of newer.iterator(namespace))
+    if (key.startsWith(`${namespace}::`)) await newer.delete(key);
+  t.strictSame([await plain.get(['a', 'expiring']), await declared.get('b')], [[1, undefined], 3]);
+});
+
+t.test('only a store with cache: false clears the entries that were written with it', async (t) => {
+  const open = (options: KeyvCordwoodOptions): Keyv =>
+    new Keyv(new KeyvCordwood(client, options), { namespace: 'cleared' });
+  const durable = open({ cache: false });
+  await durable.set('user', 'only copy', DAY_MS);
+  for (const cache of [open({}), open({ maxBytes: 1e6 })]) {
+    await open({}).set('page', PAGE);
+    await cache.clear();
+    t.strictSame(await durable.get(['user', 'page']), ['only copy', undefined]);
+  }
+  await durable.clear();
+  t.equal(await durable.get('user'), undefined);
+});
+
 t.test('a budget evicts nothing from a namespace that a store with cache: false uses', async (t) => {
   const options = { namespace: 'mixed' };
   // This entry is from an earlier run of the program, so the durable store is not used before the cache.
@@ -141,7 +186,7 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
             () => writer.deleteMany([key]),
             () => writer.clear(),
           ]) {
-            await reader.set(key, 40, namespace === undefined ? DAY_MS : undefined);
+            await reader.set(key, 40, reader === limited ? undefined : DAY_MS);
             t.equal(await reader.get(key), 40);
             await change();
             t.equal(await reader.get(key), undefined);
