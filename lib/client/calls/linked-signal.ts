@@ -1,4 +1,3 @@
-import { noteDependent } from '../../util/is-listened-to.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from './abort-signals.ts';
 
 /** The reason by which the owner of a `LinkedSignal` tells its own timeout from an abort of the source. */
@@ -18,10 +17,7 @@ export class LinkedSignal implements AbortListener {
   constructor(source: AbortSignal | undefined) {
     this.#source = source;
     if (source?.aborted === true) this.onAbort();
-    else if (source) {
-      listenForAbort(source, this);
-      noteDependent(source);
-    }
+    else if (source) listenForAbort(source, this);
   }
 
   abort(reason?: unknown): void {

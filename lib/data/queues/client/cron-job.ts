@@ -6,6 +6,7 @@ import type { PartCalls } from '../../../client/part-calls.ts';
 import { warnOfFault } from '../../../util/warn-once.ts';
 import { QueueLevel } from '../levels.ts';
 import type { OnFailed } from './worker/failed-jobs.ts';
+import { refuseGeneratorFunction } from './worker/generators.ts';
 import { JobQueue } from './job-queue.ts';
 import type { Job } from './job.ts';
 
@@ -79,6 +80,7 @@ export async function startCron(
 ): Promise<CronJob> {
   if (typeof cron !== 'string' || typeof options !== 'object' || typeof work !== 'function')
     throw badArgument(new TypeError('cron takes an expression, an optional options object, and a function'));
+  refuseGeneratorFunction('the handler', work);
   assertKnown(options, [
     'tz',
     'name',

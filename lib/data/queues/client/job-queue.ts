@@ -332,6 +332,9 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * acknowledged. If it throws, they are retried in smaller batches, and only a job that fails alone loses an
    * attempt. The handler may return the results as a `Map` from job to result, or as an array in the order in
    * which it received the jobs.
+   *
+   * If a signal that the handler has obtained aborts, only the jobs that it has settled or returned a result for are
+   * finished. The others are given back, and run again.
    */
   workInBatches(
     handler: (jobs: Job<Value>[]) => unknown,

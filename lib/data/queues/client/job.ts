@@ -10,7 +10,6 @@ import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { withFaultOf } from '../../../client/whose-fault.ts';
-import { isListenedTo, observableController } from '../../../util/is-listened-to.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import type { Cancellations } from './cancellations.ts';
 import { describeFailure, isOutage, isUnrecoverable, reasonOf } from './failure.ts';
@@ -103,8 +102,6 @@ export class Job<Value = unknown> implements AsyncDisposable {
   counts: boolean | undefined;
   /** @internal What the program has passed to `fail`. */
   failure: { readonly error: unknown } | undefined;
-  /** @internal Whether something listened when its signal aborted. */
-  hasPassedStopOn = false;
   /** @internal Whether a report on it is under way. Meaningless once it is settled. */
   isReporting = false;
   readonly #origin: JobOrigin;
@@ -183,7 +180,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
    */
   get signal(): AbortSignal {
     this.#noteInterest();
-    this.#controller ??= observableController();
+    this.#controller ??= new AbortController();
     if (this.#stopReason !== null) this.#controller.abort(this.#stopReason);
     else this.lease.watch();
     return this.#controller.signal;
@@ -307,8 +304,13 @@ export class Job<Value = unknown> implements AsyncDisposable {
   get standing(): Standing {
     const state = this.#state;
     if (state !== null && state !== 'lost') return state;
-    if (this.#stopReason === null || (this.#controller === null && !this.#wasSeenOver)) return 'held';
-    return this.#stopReason.code === 'CLOSED' ? 'toldOfClose' : 'toldOfLease';
+    if (!this.wasToldToStop) return 'held';
+    return this.#stopReason!.code === 'CLOSED' ? 'toldOfClose' : 'toldOfLease';
+  }
+
+  /** @internal Whether a signal that the program has obtained has aborted, or `isOver` has reported the same. */
+  get wasToldToStop(): boolean {
+    return this.#stopReason !== null && (this.#controller !== null || this.#wasSeenOver);
   }
 
   /** @internal Whether the program has read `signal` or `isOver`. */
@@ -398,9 +400,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   #tell(reason: CordwoodError): void {
     this.#stopReason ??= reason;
-    if (this.#controller === null) return;
-    this.hasPassedStopOn ||= isListenedTo(this.#controller.signal);
-    this.#controller.abort(this.#stopReason);
+    this.#controller?.abort(this.#stopReason);
   }
 
   /** Sends a report that the program has made itself. */

@@ -2,9 +2,10 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
-import { withResults } from './worker/batch-results.ts';
+import { type BatchResults, withResults } from './worker/batch-results.ts';
 import { FailedJobs, type OnFailed } from './worker/failed-jobs.ts';
 import { describeFailure } from './failure.ts';
+import { refuseGeneratorFunction } from './worker/generators.ts';
 import { checkWhole } from './worker/job-feed.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
@@ -50,7 +51,8 @@ export async function workInBatches<Value>(
   await run(source, others, {
     batchSize,
     handle: (jobs) => withResults(jobs, handler),
-    resultOf: (results, index) => (results as readonly unknown[])[index],
+    resultOf: (results, index) => (results as BatchResults).values[index],
+    hasResult: (results, index) => (results as BatchResults).finished?.[index] === true,
   });
 }
 
@@ -61,6 +63,7 @@ async function run<Value>(
 ): Promise<void> {
   if (onFailed !== undefined && typeof onFailed !== 'function')
     throw badArgument(new TypeError('onFailed must be a function'));
+  refuseGeneratorFunction('onFailed', onFailed);
   const worker = new Worker(source, options, { ...routine, onError });
   const failed = onFailed && new FailedJobs(source, onFailed, worker.feed);
   const told = failed?.run().catch((error: unknown) => worker.fail(error));
@@ -71,6 +74,7 @@ function checkArguments(handler: unknown, options: object): void {
   assertOptions(options);
   // Each job would fail until the queue gives it up.
   if (typeof handler !== 'function') throw badArgument(new TypeError('the handler must be a function'));
+  refuseGeneratorFunction('the handler', handler);
 }
 
 function warn(error: unknown, { id, tries, counts, isLastRun, lease }: Job): void {

@@ -1,6 +1,5 @@
 // @shares-process
 // The rule for attempts, where the program settles its jobs itself.
-import { once } from 'node:events';
 import t, { type Test } from '../../../support/tap.ts';
 import { Client, type Job, JobQueue } from '../../../../lib/client/index.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
@@ -132,41 +131,3 @@ t.test('a batch that fails its guilty job and then throws costs the other job no
   void queue.workInBatches(handler, QUIET);
   t.strictSame(await totalsOf(queue), { done: 1, failedTries: 1, failed: 1 });
 });
-
-/** Each returns the jobs that it goes on with, after `cancel` has aborted the signal of the second. */
-const BATCH_HANDLERS: Record<string, (jobs: Job[], cancel: () => Promise<void>) => Promise<Job[]>> = {
-  async 'combines the signals'(jobs, cancel) {
-    const signal = AbortSignal.any(jobs.map((job) => job.signal));
-    await cancel();
-    return signal.aborted ? [] : jobs;
-  },
-  async 'listens to the signals'(jobs, cancel) {
-    await Promise.all([Promise.race(jobs.map(({ signal }) => once(signal, 'abort'))), cancel()]);
-    return [];
-  },
-  async 'looks for the first aborted signal'(jobs, cancel) {
-    await cancel();
-    return jobs.some(({ signal }) => signal.aborted) ? [] : jobs;
-  },
-  async 'skips the job'(jobs, cancel) {
-    await cancel();
-    return jobs.filter(({ signal }) => !signal.aborted);
-  },
-};
-
-for (const [name, handle] of Object.entries(BATCH_HANDLERS))
-  t.test(`after a cancellation in a batch that ${name}, the other jobs are done once`, async (t) => {
-    const queue = flakyClient(t).own.queue(name);
-    await queue.pushMany([1, 2, 3], ONCE);
-    const done: unknown[] = [];
-    const handler = async (jobs: Job[]): Promise<void> => {
-      const cancel = async (): Promise<void> => {
-        const { id, signal } = jobs[1]!;
-        await queue.cancel(id);
-        await until('the signal', () => signal.aborted);
-      };
-      for (const { value } of jobs.length === 3 ? await handle(jobs, cancel) : jobs) done.push(value);
-    };
-    void queue.workInBatches(handler, QUIET);
-    t.strictSame([await totalsOf(queue), done], [{ ...FREE, done: 2 }, [1, 3]]);
-  });

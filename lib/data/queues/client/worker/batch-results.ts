@@ -1,14 +1,22 @@
 import { types } from 'node:util';
 import type { Job } from '../job.ts';
+import { generatorError } from './generators.ts';
 
-const NONE: readonly unknown[] = [];
+/** What the handler of a batch has returned, in the order of its jobs. */
+export interface BatchResults {
+  readonly values: readonly unknown[];
+  /** Set if the handler was told to stop: which of the values are results, and so show that their jobs are finished. */
+  readonly finished?: readonly boolean[] | undefined;
+}
+
+const NONE: BatchResults = { values: [] };
 const REORDERING = ['sort', 'reverse', 'pop'] as const;
 
 /** Calls the handler of a batch. Returns one result for each of `jobs`, or a promise of that. */
 export function withResults<Value>(
   jobs: readonly Job<Value>[],
   handler: (jobs: Job<Value>[]) => unknown,
-): readonly unknown[] | Promise<readonly unknown[]> {
+): BatchResults | Promise<BatchResults> {
   const given = [...jobs];
   let isReordered = false;
   // An array that was emptied no longer shows in which order that was done.
@@ -21,13 +29,23 @@ export function withResults<Value>(
         return Reflect.apply(Array.prototype[name], this, inputs);
       },
     });
-  const resultsOf = (returned: unknown): readonly unknown[] => {
-    if (types.isMap(returned)) return jobs.map((job) => returned.get(job));
+  const matched = (values: readonly unknown[], isResult: (value: unknown) => boolean): BatchResults => ({
+    values,
+    finished: jobs.some((job) => job.wasToldToStop) ? values.map(isResult) : undefined,
+  });
+  const resultsOf = (returned: unknown): BatchResults => {
+    if (types.isMap(returned))
+      return matched(
+        jobs.map((job) => returned.get(job)),
+        (value) => value !== undefined,
+      );
+    const error = generatorError(returned);
+    if (error !== undefined) throw error;
     if (!Array.isArray(returned) || returned.length === 0) return NONE;
     const shifted = jobs.length - given.length;
     if (isReordered || given.some((job, i) => job !== jobs[shifted + i]))
       return unassigned(jobs, 'the handler has changed the order of its jobs');
-    if (returned.length === jobs.length) return returned;
+    if (returned.length === jobs.length) return matched(returned, isResultInArray);
     return unassigned(jobs, `the handler has returned ${returned.length} results for ${jobs.length} jobs`);
   };
   const returned = handler(given);
@@ -35,11 +53,19 @@ export function withResults<Value>(
 }
 
 /** If nobody waits for a result, this is no error: the handler may simply have returned the rows of its last query. */
-function unassigned(jobs: readonly Job[], why: string): unknown[] {
+function unassigned(jobs: readonly Job[], why: string): BatchResults {
   const lost = lostResult(
     `${why}, so the results cannot be matched to the jobs: return a Map from job to result`,
   );
-  return jobs.map(() => lost);
+  return { values: jobs.map(() => lost) };
+}
+
+/** An array also needs an element for each unfinished job, such as those that `catch` and `Promise.allSettled` leave. */
+function isResultInArray(element: unknown): boolean {
+  const { status, value } = Object(element) as { status?: unknown; value?: unknown };
+  if (status === 'rejected' && 'reason' in (element as object)) return false;
+  const result = status === 'fulfilled' && 'value' in (element as object) ? value : element;
+  return result !== undefined && result !== null && !(result instanceof Error);
 }
 
 /** Returns a result that cannot be encoded. Its job is done, and whoever waits for it is told why there is none. */

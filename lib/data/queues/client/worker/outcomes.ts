@@ -21,7 +21,7 @@ export type Standing =
   | 'held'
   /** The client is closing. The program may have closed what the handler needs, such as its database. */
   | 'closing'
-  /** The handler was told of the close, so it may have returned before its work was done. */
+  /** The handler was told of the close, or of a cancellation in its batch, so it may have returned early. */
   | 'toldOfClose'
   /** Likewise of the end of the lease. */
   | 'toldOfLease'

@@ -2,11 +2,13 @@ import { AsyncResource } from 'node:async_hooks';
 import { CordwoodError } from '../../../../../protocol/errors.ts';
 import { isTracing, type Trace } from '../../../../util/open-telemetry.ts';
 import { pause } from '../../../../util/runtime.ts';
+import { warnProcess } from '../../../../util/warn-once.ts';
 import { MAX_LEASE_MS } from '../../limits.ts';
 import { isThenable } from './batch-results.ts';
 import { describeFailure, isOfWholeCluster, isUnclear, timeLimitError } from '../failure.ts';
 import { hasCode } from '../insist.ts';
 import { ClosedClientGrace, LAST_RUN_REST_MS } from './closed-client-grace.ts';
+import { generatorError } from './generators.ts';
 import { Interruptions } from './interruptions.ts';
 import { JobFeed, WORKER_CLOSED } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
@@ -27,6 +29,8 @@ export interface Routine<Value> {
   readonly handle: (jobs: Batch<Value>) => unknown;
   /** Returns the result of one job, given what the handler has returned. */
   readonly resultOf: (returned: unknown, index: number) => unknown;
+  /** Only for batches: whether a handler that was told to stop has returned a result for one job. */
+  readonly hasResult?: (returned: unknown, index: number) => boolean;
   readonly onError: OnError<Value>;
 }
 
@@ -55,6 +59,7 @@ export class Worker<Value> {
   #failure: { readonly error: unknown } | null = null;
   readonly #closedClients: ClosedClientGrace;
   readonly #interruptions = new Interruptions();
+  #hasWarnedOfBatch = false;
 
   constructor(source: JobSource<Value>, options: JobsOptions, routine: Routine<Value>) {
     this.#source = source;
@@ -186,7 +191,9 @@ export class Worker<Value> {
     // Beside other jobs, a handler that is late may have waited for others that compute. Its work is not thrown away.
     if (limit !== null && this.#feed.concurrency === 1 && this.#feed.suspects.held <= jobs.length)
       limit.check();
-    if (limit === null || limit.stop()) this.#report(jobs, ending, value, trace);
+    if (limit !== null && !limit.stop()) return;
+    const error = ending === 'returned' ? generatorError(value) : undefined;
+    this.#report(jobs, error === undefined ? ending : 'gaveUp', error ?? value, trace);
   }
 
   /**
@@ -200,8 +207,9 @@ export class Worker<Value> {
     trace: Trace | null,
     hold?: Promise<void>,
   ): void {
-    const standings = jobs.length === 1 ? null : standingsOf(jobs);
-    const acksLater = ending === 'returned' && jobs.every(mayAckLater) && this.#feed.fillLater();
+    const standings = this.#standingsIfInterrupted(jobs, ending, value);
+    const acksLater =
+      ending === 'returned' && standings === null && jobs.every(mayAckLater) && this.#feed.fillLater();
     let others: [Job<Value>, Report][] | undefined;
     for (let i = 0; i < jobs.length; i++) {
       const job = jobs[i]!;
@@ -223,6 +231,35 @@ export class Worker<Value> {
       this.#interruptions.noteSuccess();
       if (!acksLater) this.#feed.fill(1);
     }
+  }
+
+  /**
+   * Returns null unless the handler of a batch was told to stop. Nothing shows whether it has then skipped one job or
+   * abandoned them all, so only the jobs that it has settled or returned a result for are finished.
+   */
+  #standingsIfInterrupted(jobs: Batch<Value>, ending: Ending, value: unknown): Standing[] | null {
+    const { hasResult } = this.#routine;
+    if (hasResult === undefined) return null;
+    const told = jobs.find((job) => job.wasToldToStop);
+    if (told === undefined) return null;
+    const unfinished = told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
+    return jobs.map(({ standing, end }, i) => {
+      if (end !== null && end !== 'lost') return standing;
+      if (ending === 'returned' && hasResult(value, i)) return 'held';
+      this.#warnOfBatch(told);
+      return standing === 'held' ? unfinished : standing;
+    });
+  }
+
+  #warnOfBatch({ queueName, stopReason }: Job<Value>): void {
+    if (this.#hasWarnedOfBatch) return;
+    this.#hasWarnedOfBatch = true;
+    warnProcess(
+      'CORDWOOD_BATCH_INTERRUPTED',
+      `a batch of the queue ${JSON.stringify(queueName)} was interrupted (${stopReason!.message}), so the jobs that its ` +
+        'handler neither settled nor returned a result for are given back. To prevent finished jobs from running again, ' +
+        'call job.ack() for each, or return a Map from each finished job to a result other than undefined',
+    );
   }
 
   /** Adds what only the worker knows to the standing of a job. */
@@ -314,19 +351,6 @@ export class Worker<Value> {
   #count(change: number): void {
     if ((this.#pending += change) === 0) this.#onEnd();
   }
-}
-
-/**
- * A handler may break off its whole batch because the signal of one job has aborted. The others are finished only if it
- * has evidently skipped that one: it has looked at the signal of each, and nothing has carried the abort further.
- */
-function standingsOf(jobs: readonly Job[]): Standing[] {
-  const told = jobs.find((job) => job.isWatched && job.stopReason !== null && job.end !== 'settled');
-  const mayBeBrokenOff = (job: Job): boolean =>
-    job.hasPassedStopOn || (!job.isWatched && job.standing === 'held');
-  if (told === undefined || !jobs.some(mayBeBrokenOff)) return jobs.map(({ standing }) => standing);
-  const unfinished = told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
-  return jobs.map(({ standing }) => (standing === 'held' ? unfinished : standing));
 }
 
 /** A handler may fail during a close for a reason of its own, which the job's history must not hide. */

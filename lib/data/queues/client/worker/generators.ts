@@ -1,0 +1,21 @@
+import { types } from 'node:util';
+import { badArgument } from '../../../../../protocol/errors.ts';
+import { UnrecoverableError } from '../failure.ts';
+
+/* A call of a generator function returns before its body has run, so that return must never count as success. */
+
+/** Throws if `callback` is a generator function. Unlike `util.types`, the tag also identifies a bound one. */
+export function refuseGeneratorFunction(name: string, callback: unknown): void {
+  if (Object.prototype.toString.call(callback).endsWith('GeneratorFunction]'))
+    throw badArgument(
+      new TypeError(`${name} is a generator function, so its body would never run: use an async function`),
+    );
+}
+
+/** Returns the error of a handler that has returned a generator, as the wrapper of a generator function does. */
+export function generatorError(returned: unknown): UnrecoverableError | undefined {
+  if (typeof returned !== 'object' || !types.isGeneratorObject(returned)) return undefined;
+  return new UnrecoverableError(
+    'the handler returned a generator, which nothing will run: use an async function, and then retry the job',
+  );
+}

@@ -1,0 +1,100 @@
+// @shares-process
+// A job is never acknowledged merely because a handler that may not have run it has returned.
+import { once } from 'node:events';
+import t, { type Test } from '../../../support/tap.ts';
+import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
+import { startTestNode } from '../../../../lib/testing/test-node.ts';
+import { until } from '../../../support/until.ts';
+
+const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
+const QUIET = { onError: (): void => undefined };
+const WARNING = [/job\.ack\(\).*Map/, { code: 'CORDWOOD_BATCH_INTERRUPTED' }];
+
+async function filled(t: Test): Promise<{ own: Client; queue: JobQueue }> {
+  const own = Client.local(node);
+  t.teardown(() => own.close());
+  const queue = own.queue(t.name);
+  await queue.pushMany([1, 2, 3], { maxTries: 1 });
+  return { own, queue };
+}
+
+/** Runs a batch whose second job is cancelled, and checks which jobs run again after `finish` has returned. */
+function check(
+  name: string,
+  expected: number[],
+  finish: (jobs: Job[]) => unknown,
+  isStopped = (job: Job): boolean => job.signal.aborted,
+): void {
+  void t.test(`after a cancellation, a batch that ${name}`, async (t) => {
+    const warnings = t.capture(process, 'emitWarning');
+    const { queue } = await filled(t);
+    const repeated: unknown[] = [];
+    void queue.workInBatches(async (jobs) => {
+      if (jobs.length < 3) return void repeated.push(...jobs.map(({ value }) => value));
+      t.notOk(jobs.some(isStopped));
+      await queue.cancel(jobs[1]!.id);
+      await jobs[1]!.extend().catch(() => undefined);
+      jobs.some(isStopped);
+      return finish(jobs);
+    }, QUIET);
+    await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
+    t.strictSame([repeated, (await queue.stats())!.totals.failedTries], [expected, 0]);
+    t.match(warnings.args(), expected.length > 0 ? [WARNING] : []);
+  });
+}
+
+const nothing = (): void => undefined;
+const aborted = (): Promise<never> => Promise.reject(new Error('aborted'));
+check('returns nothing', [1, 3], nothing);
+check('reads only isOver', [1, 3], nothing, (job) => job.isOver);
+check('throws', [1, 3], aborted);
+check('settles only the cancelled job', [1, 3], (jobs) => jobs[1]!.giveBack());
+check('acknowledges one job', [3], (jobs) => jobs[0]!.ack());
+check('does not await its acknowledgement', [3], (jobs) => void jobs[0]!.ack());
+check('returns one result', [3], (jobs) => new Map([[jobs[0], 'receipt']]));
+check('maps a job to undefined', [3], (jobs) => new Map(jobs.map((job, i) => [job, [null][i]])));
+check('returns an array that is too short', [1, 3], () => ['receipt']);
+check('returns an array with gaps', [3], () => [0, undefined, undefined]);
+check('catches its errors', [1, 3], () => [null, null, new Error('aborted')]);
+check('returns allSettled', [3], () => Promise.allSettled([Promise.resolve(1), aborted(), aborted()]));
+check('acknowledges the others', [], (jobs) => Promise.all([jobs[0]!.ack(), jobs[2]!.ack()]));
+check('returns a Map of the others', [], (jobs) => new Map([0, 2].map((i) => [jobs[i], 'receipt'])));
+check('returns an array of results', [], () => ['receipt', undefined, 'receipt']);
+check('obtains no signal', [], nothing, () => false);
+check('obtains only the signal of another job', [], nothing, (job) => job.value === 1 && job.signal.aborted);
+
+for (const batchSize of [1, 3])
+  t.test(`a close finishes the job that has a result, in a batch of ${batchSize}`, async (t) => {
+    t.capture(process, 'emitWarning');
+    const { own, queue } = await filled(t);
+    let hasStarted = false;
+    const handler = async ([first]: Job[]): Promise<unknown> => {
+      hasStarted = true;
+      await once(first!.signal, 'abort');
+      return new Map([[first, 'receipt']]);
+    };
+    void queue.workInBatches(handler, { batchSize, closeGraceMs: 500 });
+    await until('the batch has started', () => hasStarted);
+    await own.close();
+    t.hasStrict(await client.queue(t.name).stats(), { waiting: 2, totals: { done: 1 } });
+  });
+
+t.test('a generator function is refused as a handler', async (t) => {
+  const { own, queue } = await filled(t);
+  const refusal = { message: /generator function/ };
+  for (const handler of [function* () {}, async function* () {}, async function* () {}.bind(null)]) {
+    await t.rejects(queue.work(handler), refusal);
+    await t.rejects(queue.workInBatches(handler), refusal);
+    await t.rejects(queue.work(nothing, { onFailed: handler }), refusal);
+    await t.rejects(own.cron('* * * * *', handler), refusal);
+  }
+  t.equal((await queue.stats())!.waiting, 3);
+});
+
+for (const method of ['work', 'workInBatches'] as const)
+  t.test(`the wrapper of a generator function fails its jobs in ${method}`, async (t) => {
+    const { queue } = await filled(t);
+    void queue[method](async () => (async function* () {})(), QUIET);
+    await until('all jobs have failed', async () => (await queue.stats())!.failed === 3);
+    for await (const { reason } of queue.failed()) t.match(reason, /returned a generator/);
+  });
