@@ -84,7 +84,7 @@ const STATE = ['a', 'b']
 
 /** Times differ between runs. */
 const withoutTimes = (json: string): string =>
-  json.replace(/\b\d{7,}\b|(?<="oldestWaitingMs".)\d+|\d{4}-\d\d-\d\dT[\d:.]+Z/g, '0');
+  json.replace(/\b\d{7,}\b|(?<="(?:oldestWaiting|duration)Ms".)\d+|\d{4}-\d\d-\d\dT[\d:.]+Z/g, '0');
 
 type Runner = (address: string, script: string[][]) => Promise<string[]>;
 
