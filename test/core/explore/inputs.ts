@@ -27,7 +27,7 @@ export interface Receive {
   readonly kind: 'receive';
   readonly from: NodeId;
   readonly to: NodeId;
-  readonly message: Message | { readonly kind: 'snapshot'; readonly term: Term };
+  readonly message: Message | { readonly kind: 'snapshot'; readonly term: Term; readonly isShortcut?: true };
   /** The last entry of an append or a snapshot. */
   readonly last: Entry | null;
   /** The newest amendment that the leader had when it sent its commit index. Only the checks see it. */
@@ -42,6 +42,8 @@ export type Input =
   | { readonly kind: 'sync' | 'install' | 'mark' | 'unmark' | 'rebuild' }
   | { readonly kind: 'beginRebuild' | 'abandonRepair' }
   | { readonly kind: 'heartbeat' | 'disconnect'; readonly peer: NodeId }
+  /** The node sends its snapshot to a peer, which installs it even if it has committed those entries. */
+  | { readonly kind: 'shortcut'; readonly peer: NodeId }
   | { readonly kind: 'change'; readonly target: ConfigTarget }
   | { readonly kind: 'amend' | 'rewind'; readonly index: Index }
   | { readonly kind: 'lose'; readonly loss: LossKind; readonly entries: number }

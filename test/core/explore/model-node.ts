@@ -237,6 +237,11 @@ export class ModelNode {
         if (core.installing || core.quarantined || core.commitIndex > core.durableIndex) return;
         this.#storeSnapshot(this.log.at(core.commitIndex));
         return core.compact(core.commitIndex);
+      case 'shortcut':
+        return (
+          core.role === 'leader' &&
+          this.#send(input.peer, { kind: 'snapshot', term: core.term, isShortcut: true })
+        );
       case 'rewind':
         return input.index <= core.commitIndex && this.#beginInstall(this.log.at(input.index), true);
       case 'install': {
@@ -298,12 +303,13 @@ export class ModelNode {
     else {
       core.snapshotTraffic(from, message.term);
       this.#storeSnapshot(last!);
-      this.#beginInstall(last!, false);
+      this.#beginInstall(last!, false, message.isShortcut);
     }
   }
 
-  #beginInstall(snapshot: Entry, isRewind: boolean): void {
-    if (this.core.beginInstall(snapshot.asSnapshot(), isRewind)) this.#installing = { snapshot, isRewind };
+  #beginInstall(snapshot: Entry, isRewind: boolean, replacesState = isRewind): void {
+    if (this.core.beginInstall(snapshot.asSnapshot(), replacesState))
+      this.#installing = { snapshot, isRewind };
   }
 
   /** Replaces the log from `first` on with the entries up to `last`, unless `first` is 0. */

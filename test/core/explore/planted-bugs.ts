@@ -48,7 +48,117 @@ const LOG_ENDS = 'lib/core/recovery/log-ends.ts';
 const QUARANTINE = 'lib/core/recovery/quarantine.ts';
 const STEPS = 'lib/core/recovery/steps.ts';
 
+const SNAPSHOT_MATCHES = 's.log.termAt(meta.index) === meta.term';
+const NO_TERM_CHECK = bug(
+  'an append is taken behind an entry of another term',
+  'lib/core/replication.ts',
+  'log.termAt(m.prevIndex) !== m.prevTerm',
+  'false',
+);
+const ANY_LOG_WINS = bug(
+  'a voter does not compare the logs',
+  'lib/core/elections/election.ts',
+  's.log.isUpToDate(m.lastIndex, m.lastTerm)',
+  'true',
+);
+const NO_JOINT_PHASE = bug(
+  'a change of members skips the joint configuration',
+  'lib/core/membership.ts',
+  'outgoing: [...old.voters]',
+  'outgoing: []',
+);
+
 const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>, Invariant])[]> = {
+  'diverging logs, then an election': [[NO_TERM_CHECK, 'log matching']],
+  'diverging logs, then a write and a read': [
+    [known('reads are answered without asking anyone'), 'no stale read'],
+  ],
+  'diverging logs, then a crash and delayed fsync': [
+    [known('logs are compared by length alone'), 'leader completeness'],
+  ],
+  'diverging logs, then a snapshot': [
+    [
+      bug(
+        'a snapshot keeps a log of another term',
+        'lib/core/snapshot.ts',
+        SNAPSHOT_MATCHES,
+        's.log.lastIndex >= meta.index',
+      ),
+      'log matching',
+    ],
+  ],
+  'diverging logs, then a damaged log': [[NO_TERM_CHECK, 'log matching']],
+  'diverging logs, then a change of members': [
+    [known('a configuration outlives its entry'), 'configuration in force'],
+  ],
+  'a leader that has not committed, then an election': [[ANY_LOG_WINS, 'leader completeness']],
+  'a leader that has not committed, then a write and a read': [
+    [known('reads are answered before the first commit of the term'), 'no stale read'],
+  ],
+  'a leader that has not committed, then a crash and delayed fsync': [[ANY_LOG_WINS, 'leader completeness']],
+  'a leader that has not committed, then a snapshot': [
+    [
+      bug(
+        'a snapshot leaves the log as it is',
+        'lib/core/snapshot.ts',
+        's.log.reset(meta.index, meta.term);',
+        '',
+      ),
+      'assertion of the core',
+    ],
+  ],
+  'a leader that has not committed, then a damaged log': [
+    [known('a damaged node that knows its end votes for any log'), 'leader completeness'],
+  ],
+  'a leader that has not committed, then a change of members': [[NO_JOINT_PHASE, 'leader completeness']],
+  'a joint configuration, then an election': [[ANY_LOG_WINS, 'leader completeness']],
+  'a joint configuration, then a write and a read': [
+    [
+      bug(
+        'a follower reads at its own commit index',
+        'lib/core/reads.ts',
+        'token: m.token, index: m.index',
+        'token: m.token, index: s.commitIndex',
+      ),
+      'no stale read',
+    ],
+  ],
+  'a joint configuration, then a crash and delayed fsync': [
+    [known('a configuration outlives its entry'), 'configuration in force'],
+  ],
+  'a joint configuration, then a snapshot': [
+    [
+      bug(
+        'a compaction drops the later configurations',
+        'lib/core/config-stack.ts',
+        'c.index > base.index',
+        'false',
+      ),
+      'configuration in force',
+    ],
+  ],
+  'a joint configuration, then a damaged log': [[ANY_LOG_WINS, 'leader completeness']],
+  'a joint configuration, then a change of members': [
+    [known('only the new half of a joint configuration is asked'), 'leader completeness'],
+  ],
+  'a snapshot of entries that the follower has': [
+    [
+      bug('a snapshot discards the entries behind it', 'lib/core/snapshot.ts', SNAPSHOT_MATCHES, 'false'),
+      'log matching',
+    ],
+  ],
+  'a change of members and an election': [[NO_JOINT_PHASE, 'leader completeness']],
+  'rival changes of members': [
+    [
+      bug(
+        'only the new half of a joint configuration elects',
+        'lib/core/quorum.ts',
+        'outgoing.length === 0 ||',
+        'true ||',
+      ),
+      'election safety',
+    ],
+  ],
   'a write and a read': [
     [known('one answer too few confirms a read'), 'no stale read'],
     [known('reads are answered without asking anyone'), 'no stale read'],

@@ -42,7 +42,53 @@ const thirdLags = (s: Setup): Setup => s.input(1, WRITE).settle(1, 2).drop();
 /** Node 3 wins term 2 with the vote of node 2. Node 1 has not heard of that yet, and node 2 has no entry of it. */
 const thirdWins = (s: Setup): Setup => s.input(3, CAMPAIGN).deliver(3, 2).deliver(2, 3);
 
+/** Many guards matter only where logs conflict or a change is unfinished, which a search from a settled cluster reaches late. */
+const UNTIDY_STATES: Readonly<Record<string, (s: Setup) => unknown>> = {
+  // Node 1 still leads term 1 with the log [1 1 1]. Node 3 leads term 2, and has committed [1 2 2] with node 2.
+  'diverging logs': (s) =>
+    thirdWins(s.input(1, WRITE).input(1, WRITE).drop()).input(3, WRITE).settle(2, 3).drop(),
+  // Node 2 leads term 2 with the log [1 1 2], and does not know that node 1 has committed entry 2. Node 3 has [1].
+  'a leader that has not committed': (s) =>
+    thirdLags(s).input(2, CAMPAIGN).deliver(2, 3).deliver(3, 2).drop(),
+  // Node 2 is being demoted. It has the joint configuration, but node 3, without which that cannot be committed, has not.
+  'a joint configuration': (s) =>
+    s
+      .input(1, change([1, 3], [2]))
+      .settle(1, 2)
+      .drop(),
+};
+
+/** The first states have no messages on their way, so a leader needs a heartbeat to resume replication. */
+const HEARTBEAT = once(ALL, ...ALL.map(heartbeat));
+
+/** Each of these is searched from each untidy state. */
+const UNTIDY_EVENTS: Readonly<Record<string, Scope>> = {
+  'an election': { splitsAppends: true, events: [HEARTBEAT, once(ALL, CAMPAIGN)] },
+  'a write and a read': { events: [HEARTBEAT, once(ALL, WRITE), once(ALL, READ)] },
+  'a crash and delayed fsync': {
+    slowDisks: [1],
+    logAcks: true,
+    events: [HEARTBEAT, once(ALL, CAMPAIGN), once([1], CRASH)],
+  },
+  'a snapshot': {
+    hasNarrowWindow: true,
+    events: [{ ...HEARTBEAT, times: 2 }, once(ALL, SNAPSHOT), once(ALL, WRITE), once(ALL, CRASH)],
+  },
+  'a damaged log': {
+    events: [HEARTBEAT, once(ALL, CAMPAIGN), once(ALL, lose('knownEnd'), lose('unknownEnd', 1))],
+  },
+  'a change of members': { events: [HEARTBEAT, once(ALL, CAMPAIGN), once(ALL, change([2], [1, 3]))] },
+};
+
+const UNTIDY_SCOPES = Object.entries(UNTIDY_STATES).flatMap(([state, given]) =>
+  Object.entries(UNTIDY_EVENTS).map(
+    ([events, scope]) => [`${state}, then ${events}`, { ...scope, given }] as const,
+  ),
+);
+
 export const SCOPES: Readonly<Record<string, Scope>> = {
+  ...Object.fromEntries(UNTIDY_SCOPES),
+
   // --- elections and replication ---
   'a write and a read': { events: [once(ALL, CAMPAIGN), once(ALL, WRITE), once(ALL, READ)] },
   'a write, a crash and delayed fsync': {
@@ -105,7 +151,19 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
     ],
   },
 
+  'a snapshot of entries that the follower has': {
+    given: (s) => thirdLags(s.input(1, WRITE).settle(1, 2, 3).input(1, SNAPSHOT)),
+    events: [once([1], { kind: 'shortcut', peer: 2 }), once([2], SNAPSHOT, CRASH), once([2, 3], CAMPAIGN)],
+  },
+
   // --- quorums ---
+  'a change of members and an election': {
+    events: [once(ALL, change([1], [2, 3]), change([2, 3])), once(ALL, CAMPAIGN)],
+  },
+  'rival changes of members': {
+    given: (s) => thirdWins(s.input(1, change([1], [2, 3])).drop()),
+    events: [once([3], change([3], [1, 2])), once([1], CAMPAIGN)],
+  },
   'a learner that reads and is promoted': {
     isLarge: true,
     learners: [4],

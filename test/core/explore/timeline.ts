@@ -67,6 +67,8 @@ function actionOf(input: Input): string {
       return `receives from node ${input.from}: ${messageOf(input)}`;
     case 'heartbeat':
       return `sends a heartbeat to node ${input.peer}`;
+    case 'shortcut':
+      return `offers its snapshot to node ${input.peer}`;
     case 'disconnect':
       return `loses its connection to node ${input.peer}`;
     case 'change': {
