@@ -1,10 +1,12 @@
 // The leader dies, freezes, or leaves: who had a call under way, and what becomes of it.
 import t from '../support/tap.ts';
+import { distDirectory } from '../support/built.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';
 
 t.test('three nodes', async (t) => {
-  const cluster = await TestCluster.start(t);
+  // The published bundle differs from the build of the tests by several rewrites.
+  const cluster = await TestCluster.start(t, { program: `${distDirectory()}/bin/cordwood.js` });
   const client = await cluster.client({ timeoutMs: 30_000 });
 
   await t.test('a frozen leader is replaced, and does not lead when it wakes', async (t) => {

@@ -12,6 +12,8 @@ import { PATIENCE_MS, pause, until } from '../until.ts';
 
 export interface ClusterOptions {
   readonly nodes?: number;
+  /** The `cordwood` command of the first nodes. Default: `PROGRAM`. */
+  readonly program?: string;
   /** Further arguments of every node. */
   readonly args?: readonly string[];
   /** Further arguments of node `id`; `dir` is the directory of the cluster. */
@@ -55,7 +57,14 @@ export class TestCluster extends Links {
     try {
       for (const [i, peerPort] of peers.entries()) {
         const args = [...(options.args ?? []), ...(options.argsOf?.(i + 1, dir) ?? [])];
-        await opened.#make({ clientPort: ports[i]!, peerPort, gatePort: gates[i]!, cluster, args });
+        await opened.#make({
+          clientPort: ports[i]!,
+          peerPort,
+          gatePort: gates[i]!,
+          cluster,
+          args,
+          program: options.program,
+        });
       }
       await opened.startAll();
     } catch (error) {
@@ -213,8 +222,9 @@ export class TestCluster extends Links {
     readonly gatePort: number;
     readonly cluster: readonly string[];
     readonly args: readonly string[];
+    readonly program?: string | undefined;
   }): Promise<TestNode> {
-    const { clientPort, peerPort, gatePort, cluster, args } = options;
+    const { clientPort, peerPort, gatePort, cluster, args, program } = options;
     const id = ++this.#lastId;
     const listen = this.#isProxied ? ['--peer-listen', `127.0.0.1:${peerPort}`] : [];
     const node = new TestNode({
@@ -224,6 +234,7 @@ export class TestCluster extends Links {
       cluster: cluster.map((address) => `http://${address}`).join(','),
       dir: this.dir,
       args: [...listen, ...args],
+      program,
     });
     this.#nodes = [...this.#nodes, node];
     this.#peerAddresses.set(id, `127.0.0.1:${gatePort}`);

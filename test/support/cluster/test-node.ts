@@ -21,7 +21,7 @@ export interface NodeSpec {
   readonly dir: string;
   readonly args: readonly string[];
   /** Default: `PROGRAM`. */
-  readonly program?: string;
+  readonly program?: string | undefined;
 }
 
 export interface Exit {
