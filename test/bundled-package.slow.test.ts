@@ -1,6 +1,7 @@
 // The library as it is shipped: loaded in each way, and bundled once more by an app.
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
+import { createRequire } from 'node:module';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { compileFunction } from 'node:vm';
@@ -140,18 +141,35 @@ for (const mainFields of [['main'], ['module']])
     t.equal(await node(base, 'extension.cjs'), 'true');
   });
 
-t.test('bundled packages keep their licences', async (t) => {
-  for (const [file, name] of [
-    ['bin/parts/run-node.cjs', 'pino'],
-    ['lib/parts/http-gateway.cjs', 'hono'],
-    ['lib/parts/prometheus-text.cjs', 'prom-client'],
-    ['lib/parts/prometheus-text.mjs', 'tdigest'],
-  ] as const)
-    t.match(
-      fs.readFileSync(path.join(dist, file), 'utf8'),
-      new RegExp(`^${name}:\\s+.*Licen[cs]e`, 'm'),
-      name,
-    );
+t.test('bundled packages keep their licences, and NOTICE.md names them with their versions', async (t) => {
+  const bundledIn = (code: string) =>
+    [...code.matchAll(/^\/\*\n(\S+):\n[^]*?(?:Licen[cs]e|Copyright)/gm)].map(([, name]) => name!);
+  const files = fs.readdirSync(dist, { recursive: true, encoding: 'utf8' });
+  const inFiles = (ending: string) =>
+    files
+      .filter((file) => file.endsWith(ending))
+      .flatMap((file) => bundledIn(fs.readFileSync(path.join(dist, file), 'utf8')));
+  t.strictSame(
+    [...new Set(inFiles('.cjs'))],
+    ['@msgpack/msgpack'],
+    'Node loads the others from node_modules',
+  );
+  const program = createRequire(import.meta.url)(
+    path.join(dist, 'lib/parts/node-program.cjs'),
+  ) as () => string;
+  const versionOf = (name: string) =>
+    (
+      JSON.parse(fs.readFileSync(path.join(root, 'node_modules', name, 'package.json'), 'utf8')) as {
+        version: string;
+      }
+    ).version;
+  const rows = fs.readFileSync(path.join(root, 'NOTICE.md'), 'utf8').matchAll(/^\| `(\S+)` \| (\S+) /gm);
+  t.strictSame(
+    [...rows].map(([, name, version]) => `${name} ${version}`).sort(),
+    [...new Set([...inFiles('.mjs'), ...bundledIn(program())])]
+      .map((name) => `${name} ${versionOf(name)}`)
+      .sort(),
+  );
 });
 
 t.test('a node runs from the package', async (t) => {

@@ -244,7 +244,8 @@ async function writeModules(at, log) {
     {
       input: Object.fromEntries(ENTRIES.map((entry) => [entry, entryFor(at(entry))])),
       cwd: at('.'),
-      external: (id, importer) => id !== 'piscina' && isExternal(id, importer),
+      // The installed prom-client calls `require` for Node's own modules, which fails in an application's ES bundle.
+      external: (id, importer) => id !== 'piscina' && id !== 'prom-client' && isExternal(id, importer),
       preserveEntrySignatures: 'strict',
       makeAbsoluteExternalsRelative: false,
       transform: { define: { 'import.meta.url': 'undefined' } },

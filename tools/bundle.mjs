@@ -121,11 +121,8 @@ function refuse(level, log) {
     throw new Error(`${level}: ${log.message}`);
 }
 
-/**
- * The packages that become part of the bundles, with all that they depend on. Every thread needs msgpack, and would load
- * its 17 files. Installing the others would add 8 MB, of which Cordwood uses a twentieth.
- */
-const BUNDLED = /^(@msgpack\/msgpack$|hono\/|pino$|prom-client$)/;
+/** Every thread needs this package, and would load its 17 files. Others stay outside, so that users can audit and patch them. */
+const BUNDLED = '@msgpack/msgpack';
 /** Returns the folder of the other package that has `file`, if any. Cordwood itself may be built below node_modules. */
 const packageOf = (file) =>
   /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
@@ -134,7 +131,7 @@ const packageOf = (file) =>
 
 export const isPackage = (id) => !/^[.\0]/.test(id) && !path.isAbsolute(id);
 export const isExternal = (id, importer = root) =>
-  isPackage(id) && (isBuiltin(id) || !(BUNDLED.test(id) || packageOf(importer) !== undefined));
+  isPackage(id) && (isBuiltin(id) || !(id === BUNDLED || packageOf(importer) !== undefined));
 
 /** Lets bundled CommonJS packages load Node's own modules from an ES module, which has no `require`. Some shadow `process`. */
 const builtInsOfPackages = {

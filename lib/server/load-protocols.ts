@@ -1,3 +1,4 @@
+import { createRequire } from 'node:module';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import type { DataType } from '../operations/data-type.ts';
 import type { HttpExtension } from './http/data-routes.ts';
@@ -85,6 +86,26 @@ export async function loadAll(types: readonly DataType[], imports: ProtocolImpor
     await loadRest();
   } catch {
     // The next connection that needs the module gets the same error and reports it.
+  }
+}
+
+/** The packages that have no `index.js`, each after the one that depends on it. */
+const PACKAGES = [
+  ['hono/router/trie-router'],
+  ['prom-client', '@opentelemetry/api'],
+  ['prom-client', 'tdigest'],
+];
+
+/**
+ * Finds the packages that will be loaded later, without loading them. If Node cannot read a `package.json`, it takes that
+ * for absent until the process ends. tools/bundle.mjs sees to it that the loading itself can be repeated.
+ */
+export function findPackages(): void {
+  try {
+    for (const chain of PACKAGES)
+      chain.reduce((from, name) => createRequire(from).resolve(name), import.meta.url);
+  } catch {
+    // The import reports what is missing.
   }
 }
 

@@ -14,7 +14,14 @@ import { ServerState } from './connections/server-state.ts';
 import { ServerLog } from './server-log.ts';
 import type { HttpGateway } from './http/gateway/http-gateway.ts';
 import { loadOnce } from './load-once.ts';
-import { loadAll, loadHttp, loadResp, loadRestLater, type ProtocolImports } from './load-protocols.ts';
+import {
+  findPackages,
+  loadAll,
+  loadHttp,
+  loadResp,
+  loadRestLater,
+  type ProtocolImports,
+} from './load-protocols.ts';
 import { readIdentities } from './access/identities.ts';
 import { reportClients } from './metrics/server-counts.ts';
 import type { Statsd } from './metrics/statsd.ts';
@@ -56,7 +63,8 @@ export async function openServer(
   checkServerOptions(options);
   const own = (options.node.replica?.machine.dataTypes ?? []) as readonly DataType[];
   const dataTypes = [...new Set([...builtIn, ...own])];
-  if (!loadsLater) await loadAll(dataTypes, imports);
+  if (loadsLater) findPackages();
+  else await loadAll(dataTypes, imports);
   const log = new ServerLog(options.logger);
   const { auth, privateAuth, audit, tls: given } = options;
   const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log);

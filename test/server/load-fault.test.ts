@@ -2,17 +2,19 @@
 import Module from 'node:module';
 import t from '../support/tap.ts';
 import { loadWebSockets } from '../../lib/server/http/gateway/live-stream.ts';
+import { loadPrometheus } from '../../lib/server/http/gateway/node-routes.ts';
 
-t.test(
-  'a load that could not read a file of an installed package ends no process, and is repeated',
-  async (t) => {
+for (const [load, file] of [
+  [loadPrometheus, 'tdigest'],
+  [loadWebSockets, './limiter'],
+] as [() => Promise<unknown>, string][])
+  t.test(`a load that could not read ${file} ends no process, and is repeated`, async (t) => {
     const original = Reflect.get(Module.prototype, 'require') as (id: string) => unknown;
     Module.prototype.require = function (id: string): unknown {
-      if (id === './limiter') throw new Error('EIO');
+      if (id === file) throw new Error('EIO');
       return original.call(this, id);
     };
-    await t.rejects(loadWebSockets(), { message: 'EIO' });
+    await t.rejects(load(), { message: 'EIO' });
     Module.prototype.require = original;
-    await t.resolves(loadWebSockets());
-  },
-);
+    await t.resolves(load());
+  });

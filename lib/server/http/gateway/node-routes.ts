@@ -1,9 +1,11 @@
+import { createRequire } from 'node:module';
+import { setImmediate } from 'node:timers/promises';
 import type { Requests } from '../../../node/api/requests.ts';
 import { TEXT } from '../content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../http-reply.ts';
 import { type Route, shownPath } from '../http-routes.ts';
 import { toPage, wantsPage } from '../../ui/page-routes.ts';
-import { loadOnce } from '../../load-once.ts';
+import { loadOnce, requireAhead } from '../../load-once.ts';
 import { describeServer, describeMachine, describeNode } from '../../metrics/describe-metrics.ts';
 import type { ServerCounts } from '../../metrics/server-counts.ts';
 import type { DataType } from '../../../operations/data-type.ts';
@@ -165,8 +167,26 @@ function filled(items: readonly string[]): string[] {
 }
 
 export const loadPrometheus: () => Promise<typeof import('../../metrics/prometheus-text.ts')> = loadOnce(
-  () => import('../../metrics/prometheus-text.ts'),
+  async () => {
+    loadHalfOfPromClient();
+    await setImmediate();
+    requireAhead('prom-client');
+    return import('../../metrics/prometheus-text.ts');
+  },
 );
+
+/**
+ * `prom-client` has fifty files, which are loaded in one step. The half of them that is a separate package can be
+ * loaded before.
+ */
+function loadHalfOfPromClient(): void {
+  try {
+    const ours = createRequire(import.meta.url);
+    createRequire(ours.resolve('prom-client'))('@opentelemetry/api');
+  } catch {
+    // If this fails, `prom-client` loads the package itself or reports what is missing.
+  }
+}
 
 /** `GET /metrics`: this node, its server and its process, in Prometheus text format. */
 export function metricsRoute(node: Requests, server: ServerCounts, warn: (message: string) => void): Route {
