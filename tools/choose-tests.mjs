@@ -17,6 +17,11 @@ const FIRST = [
 ];
 /** The slow tests that run before each commit, because they guard against lost data and broken compatibility. */
 export const SAFETY_TESTS = [
+  'duties',
+  'core/explore/small-scopes',
+  'sim/logs/log-damage',
+  'log/thread/thread-log-store',
+  'node/loop/durable-first',
   'sim/seeds',
   'sim/known-bugs/core-bugs',
   'sim/once-failed',

@@ -27,7 +27,9 @@ for (const [number, bug] of PLANTED_BUGS.entries())
 
 t.test('a failure is shown as its shortest timeline', async (t) => {
   const bug = PLANTED_BUGS.find(
-    ({ name }) => name === 'a damaged node that knows its end votes for any log',
+    ({ name, scope }) =>
+      name === 'a damaged node that knows its end votes for any log' &&
+      scope === 'damage to both copies of an entry',
   )!;
 
   const { failure } = await searchWithBug(bug, join(directory, 'timeline.mjs'));
