@@ -35,7 +35,7 @@ const many = (count: number, value: string): string[] => Array<string>(count).fi
 for (const kind of ['one slot', 'many slots', 'batches'] as const)
   t.test(`broken jobs delay only themselves, and fail after the longest shutdown: ${kind}`, async (t) => {
     const queue = client.queue<string>(t.name);
-    await queue.pushMany([...many(30, 'broken'), ...many(20, 'sound')], { maxTries: 1 });
+    await queue.pushMany([...many(30, 'broken'), ...many(20, 'sound')], { maxTries: 2 });
     const { done } = working(t, kind);
     await until('the sound jobs have run', () => done.size === 20);
     await clock.advance(60_000);
@@ -44,16 +44,19 @@ for (const kind of ['one slot', 'many slots', 'batches'] as const)
     t.equal((await queue.stats())!.failed, 30);
   });
 
-t.test('jobs that cannot run again slow their slot down', async (t) => {
-  const queue = client.queue<string>(t.name);
-  await queue.pushMany(many(40, 'broken'), { maxRuns: 1 });
-  const { broken, stop } = working(t, 'one slot');
-  await until('three jobs have run', () => broken.size >= 3);
-  // Without a rest, the worker would fail all jobs within these round trips.
-  for (let i = 0; i < 100; i++) await client.counter('n').add();
-  await stop();
-  t.ok((await queue.stats())!.waiting >= 20);
-});
+for (const limit of ['maxRuns', 'maxTries'])
+  t.test(`jobs with ${limit}: 1 run once, and slow their slot down`, async (t) => {
+    const queue = client.queue<string>(t.name);
+    await queue.pushMany(many(40, 'broken'), { [limit]: 1 });
+    const { broken, stop } = working(t, 'one slot');
+    await until('three jobs have failed', async () => (await queue.stats())!.failed >= 3);
+    // Without a rest, the worker would fail all jobs within these round trips.
+    for (let i = 0; i < 100; i++) await client.counter('n').add();
+    await stop();
+    const { waiting, failed } = (await queue.stats())!;
+    t.ok(waiting >= 20);
+    t.ok(failed >= broken.size - 1, 'only a job that met the stop may run again');
+  });
 
 t.test('an UnrecoverableError fails its job, whatever its cause is', async (t) => {
   const queue = client.queue(t.name);

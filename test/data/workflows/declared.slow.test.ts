@@ -382,7 +382,9 @@ for (const kind of ['step', 'transaction'] as const)
       const closed = Client.local(node);
       await closed.close();
       const flow = client.workflow(t.name, { strict: 'declared' }, (run, isBroken: boolean) =>
-        run[kind]('count', () => (isBroken ? closed.counter('n').add() : 0), { maxTries: 1 }),
+        run[kind]('count', () => (isBroken ? closed.counter('n').add() : 0), {
+          maxTries: kind === 'step' ? 2 : 1,
+        }),
       );
       await Promise.all(Array.from({ length: 15 }, () => flow.start(true)));
       const sound = await flow.start(false);
@@ -395,20 +397,21 @@ for (const kind of ['step', 'transaction'] as const)
     },
   );
 
-t.test(
-  'a worker whose steps use a closed client in their last run leaves the other runs alone',
-  async (t) => {
-    const closed = Client.local(node);
-    await closed.close();
-    const flow = client.workflow(t.name, { strict: 'declared' }, (run) =>
-      run.step('count', () => closed.counter('n').add(), { maxRuns: 1 }),
-    );
-    await Promise.all(Array.from({ length: 30 }, () => flow.start(null)));
-    const worker = working(t, flow, { concurrency: 1 });
-    await until('three runs fail', () => worker.errors.length >= 3);
-    // Without a rest, the worker would fail all runs within these round trips.
-    for (let i = 0; i < 200; i++) await client.counter('n').add();
-    await worker.stop();
-    t.ok((await all(flow.list({ state: 'running' }))).length >= 15);
-  },
-);
+for (const limit of ['maxRuns', 'maxTries'])
+  t.test(
+    `steps with ${limit}: 1 that use a closed client fail, and leave the other runs alone`,
+    async (t) => {
+      const closed = Client.local(node);
+      await closed.close();
+      const flow = client.workflow(t.name, { strict: 'declared' }, (run) =>
+        run.step('count', () => closed.counter('n').add(), { [limit]: 1 }),
+      );
+      await Promise.all(Array.from({ length: 30 }, () => flow.start(null)));
+      const worker = working(t, flow, { concurrency: 1 });
+      await until('three runs fail', async () => (await all(flow.list({ state: 'failed' }))).length >= 3);
+      // Without a rest, the worker would fail all runs within these round trips.
+      for (let i = 0; i < 200; i++) await client.counter('n').add();
+      await worker.stop();
+      t.ok((await all(flow.list({ state: 'running' }))).length >= 15);
+    },
+  );

@@ -9,6 +9,7 @@ import {
   wholeNumber,
 } from '../../../util/check-options.ts';
 import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
+import { refuseGeneratorFunction } from '../../queues/client/worker/generators.ts';
 import { MAX_DELAY_MS, MAX_PRIORITY } from '../../queues/limits.ts';
 import { checkName, checkWorkflowName, DEFAULT_KEEP_MS } from '../limits.ts';
 import type { RunStartOptions, WorkflowOptions } from '../types.ts';
@@ -63,6 +64,7 @@ export class Definition {
     const [options = {}, code, ...others] = typeof rest[0] === 'function' ? [{}, ...rest] : rest;
     if ((code !== undefined && typeof code !== 'function') || others.length > 0)
       throw badArgument(new TypeError('workflow takes a name, an optional options object, and a function'));
+    refuseGeneratorFunction('the workflow function', code);
     checkOptions(options as WorkflowOptions, RULES);
     const {
       schema,

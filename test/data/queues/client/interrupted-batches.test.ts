@@ -87,6 +87,7 @@ t.test('a generator function is refused as a handler', async (t) => {
     await t.rejects(queue.workInBatches(handler), refusal);
     await t.rejects(queue.work(nothing, { onFailed: handler }), refusal);
     await t.rejects(own.cron('* * * * *', handler), refusal);
+    t.throws(() => own.workflow('flow', handler as () => unknown), refusal);
   }
   t.equal((await queue.stats())!.waiting, 3);
 });
@@ -98,3 +99,10 @@ for (const method of ['work', 'workInBatches'] as const)
     await until('all jobs have failed', async () => (await queue.stats())!.failed === 3);
     for await (const { reason } of queue.failed()) t.match(reason, /returned a generator/);
   });
+
+t.test('a step that is a generator function does not succeed', async (t) => {
+  const { own } = await filled(t);
+  const flow = own.workflow('generator', (run) => run.step('pay', function* () {}, { maxTries: 1 }));
+  void flow.work(QUIET);
+  await t.rejects(flow.result(await flow.start(null)), { message: /generator function/ });
+});

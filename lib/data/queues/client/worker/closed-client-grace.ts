@@ -8,7 +8,7 @@ const GRACE_MS = 120_000;
 const JOBS_WITHOUT_GRACE = 2;
 const MAX_REMEMBERED = 100_000;
 
-/** A job that has used up its `maxRuns` cannot be postponed. Only a rest of its slot then protects the jobs behind it. */
+/** A job in its last attempt or run is not postponed. Only a rest of its slot then protects the jobs behind it. */
 export const LAST_RUN_REST_MS = 2000;
 
 /**
@@ -25,7 +25,7 @@ export class ClosedClientGrace {
     this.#calls = calls;
   }
 
-  /** Whether the job or step with this ID is postponed instead of failed. Repeating the call changes nothing. */
+  /** Whether the job or step with this ID is in its grace period. Repeating the call changes nothing. */
   excuses(id: number | string, error: unknown): boolean {
     if (!isOfClosedClient(error) || isUnrecoverable(error)) return false;
     const nowMs = movableClocks.get(this.#calls.clusterId?.() ?? '')?.() ?? this.#calls.runtime.now();

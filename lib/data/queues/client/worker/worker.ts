@@ -304,7 +304,7 @@ export class Worker<Value> {
       if (reporter.sharesBlame(together) && !job.isLastRun) continue;
       if (report !== 'fail' || job.end === 'timedOut' || !this.#closedClients.excuses(job.id, error))
         continue;
-      if (job.isLastRun) lastRunRestMs = LAST_RUN_REST_MS;
+      if (job.isLastTry) lastRunRestMs = LAST_RUN_REST_MS;
       else one[1] = 'postpone';
     }
     const [postponed] = all.find(([, report]) => report === 'postpone') ?? [];

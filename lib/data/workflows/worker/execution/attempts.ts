@@ -13,6 +13,7 @@ import {
   UnrecoverableError,
 } from '../../../queues/client/failure.ts';
 import { LAST_RUN_REST_MS } from '../../../queues/client/worker/closed-client-grace.ts';
+import { refuseGeneratorFunction } from '../../../queues/client/worker/generators.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
 import { DEFAULT_BACKOFF, postponedMs } from '../../../queues/pauses.ts';
 import { stepKeys } from '../../client/workflow-in-transaction.ts';
@@ -201,6 +202,7 @@ export class Attempts {
   async #invoke(given: unknown, trace: Trace | undefined): Promise<unknown> {
     const execution = this.#execution;
     const work = this.#work as (given: unknown) => unknown;
+    refuseGeneratorFunction('the step', work);
     let returned: unknown;
     execution.isInStep = true;
     try {
@@ -342,8 +344,15 @@ export class Attempts {
 
   /** Whether the attempt that has thrown this counts. */
   #counts(thrown: unknown): boolean {
-    if (!isOutage(thrown, this.#execution.journal.job.workerStopped!.aborted)) return !this.#hasGrace(thrown);
+    if (!isOutage(thrown, this.#execution.journal.job.workerStopped!.aborted))
+      return !this.#hasGrace(thrown) || this.#isLastEffect;
     return isUnclear(thrown) && this.#lapses >= FREE_LAPSES;
+  }
+
+  /** Whether a postponement would repeat an effect beyond `maxTries`. A transaction that has failed has had no effect. */
+  get #isLastEffect(): boolean {
+    const tries = this.#tries - (this.#step.record?.bugs ?? 0);
+    return !this.#isTransaction && tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
   }
 
   #hasGrace(thrown: unknown): boolean {
@@ -356,7 +365,8 @@ export class Attempts {
     const { maxBackoffMs = Math.max(DEFAULTS.maxBackoffMs, backoffMs) } = this.#options;
     const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
     const counts = this.#counts(thrown);
-    if (!this.#hasRunsLeft && this.#hasGrace(thrown)) this.#execution.journal.restMs = LAST_RUN_REST_MS;
+    if ((counts || !this.#hasRunsLeft) && this.#hasGrace(thrown))
+      this.#execution.journal.restMs = LAST_RUN_REST_MS;
     const tries = this.#tries - Number(!counts);
     // A loser of a race is never held, so its bugs count.
     const isExcused = counts && this.#context.definition.isStrict && isBug(thrown) && !hasLost(this.#step);
