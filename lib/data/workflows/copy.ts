@@ -26,6 +26,7 @@ import {
   LISTS,
   rejoinKey,
   RUN_STATES,
+  type RunJob,
   RunKeys,
   type StepRecord,
   storeName,
@@ -130,10 +131,18 @@ function* rejoins(map: string, entries: Iterable<Result>): Generator<CopyStep> {
  * them, and fail a run that has been retried since. One that waits makes them look at the run, and fails
  * again if that is still failed.
  */
-const jobs: DataCopy = queueCopy(({ id, push: { failedTries: _tries, reason: _reason, ...push } }) => ({
-  id,
-  push,
-}));
+const jobs: DataCopy = queueCopy(
+  ({ id, original, push: { failedTries: _tries, reason: _reason, ...push } }) => ({
+    id,
+    push: original?.attempts.length ? { ...push, value: markedAsTaken(push['value'] as Uint8Array) } : push,
+  }),
+);
+
+/** The new job lacks the attempts which show that a worker may have started its run. */
+function markedAsTaken(bytes: Uint8Array): Uint8Array {
+  const job = decodeValue(bytes) as Partial<RunJob> | null;
+  return typeof job?.run === 'string' ? encodeValue({ ...job, untaken: false }) : bytes;
+}
 
 /** Returns the keys of the run to which a key belongs; undefined for those of the workflow itself. */
 function keysOf(key: string): RunKeys | undefined {

@@ -349,11 +349,6 @@ export function lowestVersionOf({ lowestVersion, version = 0 }: Head): number {
   return lowestVersion ?? version;
 }
 
-/** Returns the lowest version once code of this `version` works on a run whose journal has so many `steps`. */
-export function lowestVersionWith(head: Head, steps: number, version: number): number {
-  return Math.min(steps === 0 ? Infinity : lowestVersionOf(head), version);
-}
-
 export function hasFailed({ state }: StepRecord): boolean {
   return state === 'failed' || state === 'timedOut';
 }
@@ -394,6 +389,11 @@ export interface RunJob {
   readonly run: string;
   /** Unlike a wake-up, such a job never outlives its run. */
   readonly isParked?: true;
+  /**
+   * Whether no worker had taken the run when this job was pushed. A number is the ID of the untaken job that this one was to
+   * replace. It holds only if this job has that ID, because the successor of a job that was taken meanwhile gets a new one.
+   */
+  readonly untaken?: boolean | number;
 }
 
 /** The progress of a run's job: its attempts that have been running for a while. */

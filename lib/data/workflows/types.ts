@@ -180,7 +180,7 @@ export interface RunSteps<Events = AnyEvents> {
 
   /**
    * The lowest `version` of the code that has worked on the run, since its start or its last `continueAsNew`. Branch on it
-   * to change a condition or a loop only for new runs.
+   * to change a condition or a loop only for new runs. A worker counts once it has taken the run, even if no step has finished.
    */
   readonly lowestVersion: number;
 

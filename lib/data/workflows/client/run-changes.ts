@@ -3,7 +3,6 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { isOutage } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
-import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
 import {
@@ -24,6 +23,7 @@ import type { RunReuseOptions, RunStartOptions } from '../types.ts';
 import { gatherRemains } from './remains.ts';
 import type { NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
+import { jobsOfRun, untakenId } from './untaken-job.ts';
 
 /* Changes of runs that the handle, HTTP and the workers share, and that are more than one call of `RunEdit`. */
 
@@ -149,18 +149,14 @@ export async function retryRun(
     const step = JSON.stringify([...unknown][0]!.slice(0, MAX_NAME_BYTES));
     throw new CordwoodError('NOT_FOUND', `${describeRun(store.workflow, id)} has no failed step ${step}`);
   }
-  const isHelped = isRunning && (paused.length > 0 || !(await hasJob(store, id, query)));
+  const jobs = isRunning && paused.length === 0 ? await jobsOfRun(store.calls, store.name, id, query) : [];
+  const isHelped = isRunning && jobs.every(({ state }) => state === 'failed' || state === 'done');
+  const untaken = untakenId(jobs, true);
   return store.edit(
     id,
-    async (edit) => (await edit.retry(isFailed ? names : undefined, paused)) || isHelped,
+    async (edit) => (await edit.retry(isFailed ? names : undefined, paused, undefined, untaken)) || isHelped,
     call,
   );
-}
-
-async function hasJob({ calls, name }: RunStore, id: string, query: QueryOptions): Promise<boolean> {
-  for await (const { state } of new JobQueue(calls, name).find({ key: id }, query))
-    if (state !== 'failed' && state !== 'done') return true;
-  return false;
 }
 
 function isFull(error: unknown): boolean {

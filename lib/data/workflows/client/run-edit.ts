@@ -47,6 +47,7 @@ import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE
 import { randomNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
 import { hasRoomFor, type InboxReads, isAwaited } from './inbox-room.ts';
+import { jobsOfRun, untakenId } from './untaken-job.ts';
 
 const MAX_REASON_LENGTH = 200;
 /** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
@@ -191,7 +192,8 @@ export class RunEdit {
     this.map.put(this.keys.head, head, { keepTtl: true });
     this.map.put(listKey(this.#id, head), listedOf(head));
     this.map.put(this.keys.taken, startedMs);
-    this.wake(head);
+    this.#createdRuns.add(this.#id);
+    this.wake(head, true);
   }
 
   /** Resolves to false if the id is taken. */
@@ -228,9 +230,12 @@ export class RunEdit {
     this.map.put(listKey(this.#id, head), listedOf(head));
   }
 
-  /** Makes the run's job due now. If a worker has it, another job follows that one. */
-  wake({ group, priority, traceparent }: Routing): void {
-    this.runs.push({ run: this.#id }, { key: this.#id, debounce: true, group, priority, traceparent });
+  /** Makes the run's job due now. If a worker has it, another job follows that one. `untaken`: see `RunJob`. */
+  wake({ group, priority, traceparent }: Routing, untaken: boolean | number = false): void {
+    this.runs.push(
+      { run: this.#id, untaken },
+      { key: this.#id, debounce: true, group, priority, traceparent },
+    );
   }
 
   /**
@@ -243,6 +248,15 @@ export class RunEdit {
     this.runs.push(
       { run: this.#id, isParked: true },
       { key: this.#id, group, priority, traceparent, ...time },
+    );
+  }
+
+  /** Ends the run's job, and adds the first job of its next round. That is due now, so it can replace a pending wake-up. */
+  beginRound(job: Job, { group, priority, traceparent }: Routing): void {
+    this.runs.ack(job, undefined);
+    this.runs.push(
+      { run: this.#id, isParked: true },
+      { key: this.#id, debounce: true, group, priority, traceparent },
     );
   }
 
@@ -265,10 +279,12 @@ export class RunEdit {
   async send(message: Message, key: string | undefined, reads: InboxReads): Promise<boolean> {
     const { keys, map } = this;
     checkSize('the value of an event', encodeValue(message.value), MAX_EVENT_BYTES);
-    const [head, seen, count] = await Promise.all([
+    const [head, seen, count, jobs] = await Promise.all([
       this.readHead(),
       key === undefined ? undefined : map.get(keys.seen + key),
       reads.count(keys.inbox),
+      // A sender need not be allowed to read jobs. The run then keeps its version, which is the safe choice.
+      jobsOfRun(this.#attempt.calls, map.name, this.#id).catch(() => []),
     ]);
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     // Two sends of one transaction may have read side by side.
@@ -298,7 +314,8 @@ export class RunEdit {
       this.#sentKeys.set(key, message.event);
     }
     const name = `${(sent++).toString(36).padStart(10, '0')}-${randomUUID()}`;
-    this.#deliver(head, name, key === undefined ? message : { ...message, receipt: key });
+    const untaken = this.#createdRuns.has(this.#id) || untakenId(jobs, count > 0);
+    this.#deliver(head, name, key === undefined ? message : { ...message, receipt: key }, untaken);
     return true;
   }
 
@@ -368,6 +385,7 @@ export class RunEdit {
     steps?: readonly string[],
     paused: readonly string[] = [],
     isForced: boolean = steps !== undefined,
+    untaken: number | false = false,
   ): Promise<boolean> {
     const head = await this.readHead();
     if (head === undefined) throw noRun(this.#workflow, this.#id);
@@ -375,7 +393,7 @@ export class RunEdit {
       for (const place of paused)
         this.putPart(head, `${this.keys.inbox}retry/${place}`, { place, sentMs: 0 });
       // Somebody may have removed its job from the queue.
-      this.wake(head);
+      this.wake(head, untaken);
       return false;
     }
     if (head.state !== 'failed')
@@ -428,9 +446,14 @@ export class RunEdit {
   }
 
   /** A failed run keeps its messages for a retry. */
-  #deliver(head: Head, key: string, message: Message): void {
+  #deliver(head: Head, key: string, message: Message, untaken?: boolean | number): void {
     this.putPart(head, this.keys.inbox + key, message);
-    if (head.state === 'running') this.wake(head);
+    if (head.state === 'running') this.wake(head, untaken);
+  }
+
+  /** The IDs of the workflow's runs that this transaction adds. */
+  get #createdRuns(): Set<string> {
+    return this.#attempt.handle('createdRuns', this.#workflow, () => new Set<string>());
   }
 
   get #sentKeys(): Map<string, unknown> {

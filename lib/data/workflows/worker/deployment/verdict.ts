@@ -36,6 +36,7 @@ export async function verdictOn(
   query?: QueryOptions,
 ): Promise<Verdict | undefined> {
   const stored = await StoredRun.read(store, id, query);
+  await stored?.checkUnstarted(definition.version, query);
   const verdict = stored && (await verdictOfReplay({ store, definition }, stored, query));
   if (verdict === undefined) return undefined;
   const head = verdict.stored.head!;

@@ -13,6 +13,7 @@ import { MapOp, Maps } from '../../../maps/operations.ts';
 import { withFault } from '../../../../client/whose-fault.ts';
 import { isOutage } from '../../../queues/client/failure.ts';
 import { hasCode, PAUSE_MS } from '../../../queues/client/insist.ts';
+import type { JobDetails } from '../../../queues/client/job-types.ts';
 import type { Job } from '../../../queues/client/job.ts';
 import { QueueOp, Queues } from '../../../queues/operations.ts';
 import type { Attempt } from '../../../transactions/client/attempt.ts';
@@ -20,6 +21,7 @@ import { readRefusal, Step } from '../../../transactions/client/steps.ts';
 import { TransactionOp } from '../../../transactions/operations.ts';
 import { RunEdit } from '../../client/run-edit.ts';
 import type { Page } from '../../client/run-store.ts';
+import { isUntaken } from '../../client/untaken-job.ts';
 import { hasMarks, type Parent, parsePlace, type RunJob, type StepRecord } from '../../layout.ts';
 import type { WorkerContext } from '../context.ts';
 import { StoredRun } from '../replay/stored-run.ts';
@@ -44,7 +46,7 @@ export class Journal extends StoredRun {
   reachedMs = 0;
   /** See `Head`, where it is cleared before the code runs. */
   checksCourse = false;
-  /** How long the worker's slot rests after this job, because a step has used a closed client in the last of its `maxRuns`. */
+  /** How long the worker's slot rests after this job, because a step has used a closed client in its last attempt or run. */
   restMs = 0;
   readonly #onError: WorkerContext['onError'];
   #offsetMs = 0;
@@ -78,6 +80,19 @@ export class Journal extends StoredRun {
     const [reachedMs, range] = await this.insist(() => this.#read());
     this.reachedMs = reachedMs;
     this.fill(range);
+  }
+
+  protected override async hasUntakenJob(): Promise<boolean> {
+    const { queueName: name, id, token } = this.job;
+    const details = await this.insist(() =>
+      call<JobDetails<RunJob>>(this.store.calls, Queues.inspect, { name, id }, undefined),
+    );
+    // A message that came after the take cannot have replaced this job.
+    return isUntaken(
+      details,
+      this.messages.some(({ revision }) => revision <= token),
+      1,
+    );
   }
 
   /** The time comes first, so that no event is missing which was sent before it. */

@@ -17,7 +17,7 @@ import { MAX_DELAY_MS, MAX_LEASE_MS } from '../../../queues/limits.ts';
 import { checkStart, Definition, START_RULES } from '../../client/definition.ts';
 import type { Entry } from '../../client/run-store.ts';
 import { describeRun, failureOf, StepError } from '../../errors.ts';
-import { lowestVersionWith, type Message, type StepRecord } from '../../layout.ts';
+import type { Message, StepRecord } from '../../layout.ts';
 import { checkName } from '../../limits.ts';
 import { uuidOf } from '../../step-key.ts';
 import type { ChildOptions, EventOptions, StepChange, StepContext, StepOptions } from '../../types.ts';
@@ -79,9 +79,8 @@ class Run {
   readonly #unnamed = { now: 0, uuid: 0 };
 
   constructor(replay: Replay, execution: Execution | undefined) {
-    const { id, head, steps } = replay.journal;
-    this.id = id;
-    this.lowestVersion = lowestVersionWith(head!, steps, replay.definition.version);
+    this.id = replay.journal.id;
+    this.lowestVersion = replay.journal.lowestVersionWith(replay.definition.version);
     this.#replay = replay;
     this.#execution = execution;
     // The code may take it apart: `async ({ step, sleep }) => …`.

@@ -104,10 +104,12 @@ export async function conclude(
       const { input } = ending;
       if (journal.openChildren > 0) await journal.insist(() => cancelChildren(store, id, head));
       const { round = 0 } = head;
+      const { version } = context.definition;
       return journal.changeHead((edit) => {
         edit.replaceHead(head, {
           ...head,
           round: round + 1,
+          lowestVersion: version < (head.version ?? 0) ? version : undefined,
           isChecked: true,
           earlyContinuation: undefined,
           hasInput: edit.putInput(input),
@@ -118,7 +120,7 @@ export async function conclude(
         if (journal.steps <= CLEARED_AT_ONCE) edit.clearParts(`${keys.steps}${round}/`);
         if (journal.openChildren > 0 && journal.steps <= CLEARED_AT_ONCE)
           edit.clearParts(`${keys.inbox}child/`);
-        edit.park(job, head, 0);
+        edit.beginRound(job, head);
       });
     }
   }

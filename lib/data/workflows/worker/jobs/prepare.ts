@@ -6,7 +6,6 @@ import {
   hasFailed,
   type Head,
   lowestVersionOf,
-  lowestVersionWith,
   namesOf,
   parsePlace,
   type StepRecord,
@@ -66,7 +65,7 @@ export async function prepare(
   }
   const highest = Math.max(head.version ?? 0, definition.version);
   // Not the first version: after a rollback, the older code takes its own course with the run.
-  const lowest = lowestVersionWith(head, journal.steps, definition.version);
+  const lowest = journal.lowestVersionWith(definition.version);
   const acceptedVersion = head.acceptedVersion === definition.version ? definition.version : undefined;
   const hasVersions =
     highest === (head.version ?? 0) &&

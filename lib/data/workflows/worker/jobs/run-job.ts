@@ -55,13 +55,14 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
 async function advanceRun(context: WorkerContext, journal: Journal): Promise<void> {
   const { job, id, store } = journal;
   let isRetry = false;
-  for (;;) {
+  for (let isFirst = true; ; isFirst = false) {
     await journal.load();
     const { head } = journal;
     isRetry ||= head?.retryFrom !== undefined;
     journal.checksCourse ||= head?.checksCourse === true && !context.definition.isStrict;
     journal.isResumed ||= head?.isResumed === true;
     if (head !== undefined && !isKnownFormat(head.format)) return job.giveBack(NEWER_FORMAT_MS);
+    if (isFirst) await journal.checkUnstarted(context.definition.version);
     // If its entry in the lists is lost too, nothing else tells of it.
     if (head === undefined && job.value.isParked === true)
       context.onError(onlyJobLeft(store.workflow, id), { id });

@@ -1,10 +1,13 @@
 import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { QueryOptions } from '../../../../client/options.ts';
+import { hasCode } from '../../../queues/client/insist.ts';
 import type { Entry, Page, RunStore } from '../../client/run-store.ts';
+import { jobsOfRun, untakenId } from '../../client/untaken-job.ts';
 import {
   type Frontier,
   type Head,
   isKnownFormat,
+  lowestVersionOf,
   type Message,
   RunKeys,
   type StepRecord,
@@ -39,6 +42,8 @@ export class StoredRun {
   openChildren = 0;
   /** Whether an operator has just let it go on. */
   isResumed = false;
+  /** True only if `checkUnstarted` has found that no code has run in the current round. */
+  #isUnstarted = false;
 
   constructor(store: RunStore, id: string) {
     this.id = id;
@@ -60,6 +65,34 @@ export class StoredRun {
 
   get nowMs(): number {
     return this.head!.startedMs;
+  }
+
+  /** Returns the lowest version once code of this `version` works on the run. */
+  lowestVersionWith(version: number): number {
+    return this.#isUnstarted ? version : Math.min(lowestVersionOf(this.head!), version);
+  }
+
+  /**
+   * Finds out whether an older run may start on code of this `version`. An empty journal does not show that, because the
+   * first step may have had its effect. Call this before a retry or a resume has removed its traces.
+   */
+  async checkUnstarted(version: number, query?: QueryOptions): Promise<void> {
+    const { head } = this;
+    if (head?.state !== 'running' || lowestVersionOf(head) >= version) return;
+    if ((head.held ?? head.isResumed ?? head.retryFrom) !== undefined) return;
+    for (const place of this.records.keys()) if (place.startsWith(`${head.round ?? 0}/`)) return;
+    this.#isUnstarted = await this.hasUntakenJob(query);
+  }
+
+  protected async hasUntakenJob(query?: QueryOptions): Promise<boolean> {
+    const jobs = await jobsOfRun(this.store.calls, this.store.name, this.id, query).catch(
+      (error: unknown) => {
+        // `check` needs no more than the permission to read the journal.
+        if (hasCode(error, 'UNAUTHORIZED', 'NOT_FOUND')) return [];
+        throw error;
+      },
+    );
+    return untakenId(jobs, this.messages.length > 0) !== false;
   }
 
   protected fill(range: Page): void {

@@ -134,7 +134,8 @@ export async function mendRuns(context: WorkerContext, job: Job, after: string |
       value: { group, priority },
     } of isOfIds ? [] : entries) {
       const run = idInList(key);
-      if (key.startsWith(listPrefix('running'))) runs.push({ run }, { key: run, group, priority });
+      if (key.startsWith(listPrefix('running')))
+        runs.push({ run, untaken: false }, { key: run, group, priority });
       else upkeep.push({ task: 'close', run }, { key: upkeepKey(run) });
     }
     if (more)
