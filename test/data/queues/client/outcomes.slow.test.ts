@@ -140,6 +140,7 @@ for (const [name, poison] of Object.entries({
   });
 
 t.test('a batch that is broken off by the signal of one job is not acknowledged', async (t) => {
+  t.capture(process, 'emitWarning');
   const queue = client.queue<number>('broken off');
   const [first] = await queue.pushMany([1, 2, 3], ONCE);
   const stored: number[] = [];
