@@ -5,7 +5,21 @@ const DATA = 'Use other data types';
 /** The tasks in the order of the help, with their commands. A command that is not named here comes from a data type. */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Run nodes': ['start', 'local', 'dapr'],
-  'Use stacks': ['create', 'exists', 'push', 'pop', 'top', 'size', 'list', 'rename', 'drop'],
+  'Use stacks': [
+    'create',
+    'exists',
+    'push',
+    'pop',
+    'top',
+    'range',
+    'size',
+    'list',
+    'move',
+    'trim',
+    'clear',
+    'rename',
+    'drop',
+  ],
   [DATA]: [],
   'Explore and monitor': ['nc', 'bench', 'status', 'log', 'members', 'explain', 'help'],
   'Maintain the cluster': ['member', 'transfer', 'activate', 'vacuum'],

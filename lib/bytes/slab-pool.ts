@@ -133,6 +133,11 @@ export class SlabPool implements PagedPool, TabledPool {
     return this.#chunks[this.#frameOf(slab) >>> CHUNK_SHIFT]!.view;
   }
 
+  /** Returns the same buffer as bytes. */
+  memory(slab: Slab): Uint8Array {
+    return this.#chunks[this.#frameOf(slab) >>> CHUNK_SHIFT]!.memory;
+  }
+
   /** Returns a slab's offset in that buffer. It is quicker if the caller knows the slab's length. */
   start(slab: Slab, bytes: number = this.bytes(slab)): number {
     return placeOf(this.#frameOf(slab)) * bytes;

@@ -42,6 +42,7 @@ export function rolesOf({ sends }: Operation): readonly Content[] | null {
 /** The kind of the commands and queries of `defineMachine`. */
 const OWN_CALLS = 'commands';
 const NIL = 0xc0;
+const FALSE = 0xc2;
 /** As deep as values may lie in the steps of a transaction. */
 const MAX_DEPTH = Limits.maxValueDepth + 8;
 
@@ -131,6 +132,7 @@ export class Permissions {
     if (given > roles.length) return false;
     let at = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
     let carried = 0;
+    const nameAt = at;
     for (let i = 0; i < needed[given]!; i++) {
       const role = roles[i]!;
       const isGiven = i < given && bytes[at] !== NIL;
@@ -143,6 +145,12 @@ export class Permissions {
       } else if (isGiven && role !== 'none') {
         if (!this.#allowsEach(role, plan, bytes, at, end)) return false;
         carried += arrayLength(bytes, at, end);
+      } else if (isGiven && bytes[at] !== FALSE) {
+        const { sends, table } = plan.operation;
+        const { needs } = sends[i]!;
+        const other = needs === undefined ? undefined : this.#plans[table.numbers[needs]!]!;
+        if (other !== undefined && !matches(other.rules, bytes, nameAt, end))
+          return this.#lacks(other, 'name', textAt(bytes, nameAt, end));
       }
       if (i < given && i + 1 < needed[given]!) at = msgpackEnd(bytes, at, end, MAX_DEPTH);
       if (at < 0) return false;
@@ -255,7 +263,12 @@ function planOf(operation: Operation, roles: readonly Content[]): Plan {
   // A name or prefix that is left out means all names, so it counts whether or not it is given.
   const always = roles.findLastIndex((role) => role === 'own' || role === 'prefix') + 1;
   const needed = Array.from({ length: roles.length + 1 }, (_, given) =>
-    Math.max(always, roles.slice(0, given).findLastIndex((role) => role !== 'none') + 1),
+    Math.max(
+      always,
+      roles
+        .slice(0, given)
+        .findLastIndex((role, i) => role !== 'none' || operation.sends[i]!.needs !== undefined) + 1,
+    ),
   );
   return {
     operation,

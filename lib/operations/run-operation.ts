@@ -6,6 +6,7 @@ import {
   afterOf,
   type Datum,
   type Fields,
+  hasCursor,
   type Operation,
   type Result,
 } from '../../protocol/operations/operation.ts';
@@ -24,6 +25,8 @@ type Asked = Pick<OperationRequest, 'operation' | 'fields' | 'idempotencyKey'>;
 
 /** The longest page. So many names never fill an answer, so a shorter page is the last one. */
 export const MAX_PAGE_LENGTH = 1000;
+/** The longest page of a list that says by itself whether more follows. */
+const MAX_CURSOR_PAGE_LENGTH = 10_000;
 
 /**
  * Carries out an operation for any API. Values stay bytes. The first command is sent before this returns, so requests
@@ -103,7 +106,10 @@ export async function sendOperation(
   call: RunOptions,
 ): Promise<Result | null> {
   const { right, pagedBy } = operation;
-  const limit = Math.min((given['limit'] as number | undefined) ?? Infinity, MAX_PAGE_LENGTH);
+  const limit = Math.min(
+    (given['limit'] as number | undefined) ?? Infinity,
+    hasCursor(operation) ? MAX_CURSOR_PAGE_LENGTH : MAX_PAGE_LENGTH,
+  );
   const fields = pagedBy === undefined ? given : { ...given, limit };
   const body = bodyOf(operation, fields);
   const waitMs = right === 'write' ? (fields['waitMs'] as number | undefined) : undefined;
@@ -111,7 +117,7 @@ export async function sendOperation(
   const answer: Answer & { readonly adds?: Result } = await send(client, operation, body, call, waitMs);
   const result = resultOf(operation, fields, answer);
   if (result === null) return null;
-  if (pagedBy !== undefined) {
+  if (pagedBy !== undefined && !hasCursor(operation)) {
     const items = itemsOf(operation, result);
     const last = (isOneField(operation.answers!) ? items.length === limit : result['more'] === true)
       ? items.at(-1)

@@ -84,7 +84,7 @@ export function textLines(request: OperationRequest, result: Result, cell: Cell 
   if (bare !== null) return bare.map(cell);
   if (operation.lists === undefined) return [filled(view.template!, result, cell, fields)];
   return itemsOf(operation, result).map((item) => {
-    if (typeof item !== 'object') return cell(item);
+    if (typeof item !== 'object' || item instanceof Uint8Array) return cell(item);
     const row = item as Result;
     return view.template === undefined
       ? Object.values(row).map(cell).join('\t')

@@ -50,6 +50,8 @@ export interface FieldDetails {
   readonly ifNull?: string | undefined;
   /** @internal It contains credentials although its name does not say so, and views of the log must hide it. */
   readonly isSecret?: boolean | undefined;
+  /** @internal Unless it is nil or false, the caller also needs permission for this operation, on the request's `name`. */
+  readonly needs?: string | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;
   /** The level that added the field to the end of an operation that was there before. */

@@ -223,6 +223,12 @@ function pagingOf(
   return { lists: list.name, pagedBy: fieldsOf(list.of)[0]!.name };
 }
 
+/** @internal Whether each page of a list ends with `next`, the `after` of the following page, because its items have no keys. */
+export function hasCursor({ pagedBy, answered }: Operation): boolean {
+  const last = answered.at(-1);
+  return pagedBy === 'value' && last?.name === 'next' && last.isNullable === true;
+}
+
 /** Returns the `after` of the page that follows an item. An item with only one field is that field's content. */
 export function afterOf({ pagedBy }: Operation, item: Datum): Datum {
   return typeof item === 'object' ? (item as Result)[pagedBy!]! : item;

@@ -31,7 +31,7 @@ t.test('the names of features become levels', async (t) => {
     bullmq: 2,
     transaction: 2,
     namespace: 2,
-    machine: 3,
+    machine: 4,
     engine: 3,
   });
 });

@@ -126,10 +126,12 @@ t.test('a request has the same outcome and the same effect at every API', async 
       }
       const different = new Set(outcomes.values());
       t.ok(different.size <= 1, `${operation.audit} ${more?.name ?? ''}`, { outcomes });
-      // A schedule needs one of two optional fields, and a cancellation, too. Debouncing needs a key.
+      // A schedule needs one of two optional fields, and a cancellation, too. Debouncing needs a key, and
+      // `dropOldest` a size. Only the previous page of a range can supply its `after`.
       if (
         ![Queues.schedule, Queues.cancel, Queues.setGroup].includes(operation) &&
-        !['debounce', 'maxWaitMs'].includes(more?.name ?? '')
+        !(operation === Stacks.range && more?.name === 'after') &&
+        !['debounce', 'maxWaitMs', 'dropOldest'].includes(more?.name ?? '')
       )
         t.notMatch(
           [...different][0] ?? '',

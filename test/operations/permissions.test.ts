@@ -44,7 +44,7 @@ check(
     [StackOp.rename, 'b', 'a/1'],
     [StackOp.push, 'a', 1],
     [StackOp.push, Buffer.from('a/'), 1],
-    [StackOp.push, 'a/1', 1, 'a field of a later version'],
+    [StackOp.push, 'a/1', 1, null, null, 'a field of a later version'],
     [StackOp.list],
     [StackOp.list, null, 'a/'],
     [StackOp.list, 'a'],

@@ -95,7 +95,7 @@ const SUBJECTS: Readonly<Record<string, Subject | null>> = {
     fill: () => undefined,
     situations: [0, 1, 200].map((size) => (recorder, n) => {
       times(size, () => recorder.run(StackOp.push, `s${n}`, LONG_VALUE));
-      return { name: `s${n}`, count: 150 };
+      return { name: `s${n}`, count: 150, keep: n % 2 === 0 ? 2 : 120 };
     }),
     unpredicted: {},
   },
@@ -206,7 +206,7 @@ function sampleOf({ max, min, name, type }: Field): unknown {
 /** Returns the command with the required fields of an operation, and one more. */
 function commandOf({ op, sends }: Operation, given: Fields, more?: Field): unknown[] {
   const valueOf = (field: Field): unknown =>
-    field.isOptional !== true || field === more
+    field.isOptional !== true || field === more || (field.name === 'maxSize' && more?.name === 'dropOldest')
       ? (given[field.name] ?? sampleOf(field))
       : field.fallback === true || null;
   const command = [op, ...sends.map(valueOf)];

@@ -59,6 +59,8 @@ const TAKEN_OUT_BEFORE = [
   'jitterPercent',
   'maxWaitMs',
   'closeGraceMs',
+  'maxSize',
+  'dropOldest',
 ];
 
 /** Why a call with these options must not be made; null if it may be. `timeoutMs` is the call's or the client's. */

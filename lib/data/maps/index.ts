@@ -23,10 +23,10 @@ export const maps: DataType<MapPart> = defineDataType({
     `curl -N "${url}/v1/maps/users?watch"    follow the changes`,
   ],
   insteadOfRedis: {
-    'map put': /^(m?set(nx|ex)?|hm?set(nx)?|p?expire)$/,
+    'map put': /^(m?set(nx|ex)?|hm?set(nx)?)$/,
     'map get': /^(m?get|hm?get)$/,
-    'map delete': /^(del|hdel|unlink)$/,
-    'map list': /^(keys|h?scan|hgetall|hkeys)$/,
+    'map delete': /^hdel$/,
+    'map list': /^(hscan|hgetall|hkeys)$/,
   },
   panel: 'lib/data/maps/panel.js',
 });

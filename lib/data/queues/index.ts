@@ -22,6 +22,6 @@ export const queues: DataType<QueuePart> = defineDataType({
     `curl ${url}/v1/queues/mail/push -d '{"value":1}'   add a job`,
     `curl -X POST ${url}/v1/queues/mail/take               take it`,
   ],
-  insteadOfRedis: { 'queue push': /^(rpush|xadd|zadd)$/, 'queue take': /^(b?rpop|xread(group)?)$/ },
+  insteadOfRedis: { 'queue push': /^(xadd|zadd)$/, 'queue take': /^xread(group)?$/ },
   panel: 'lib/data/queues/panel.js',
 });

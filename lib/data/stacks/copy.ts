@@ -44,8 +44,11 @@ export const copy: DataCopy = {
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
   isThere: async (client, name) => (await tryOn(client, Stacks.size, { name })) !== null,
   remove: (client, name) => tryOn(client, Stacks.drop, { name }),
-  destructive: [StackOp.drop],
-  deletionOf: ([, name]) => ({ text: `drop ${String(name)}`, name: String(name) }),
+  destructive: [StackOp.drop, StackOp.clear],
+  deletionOf: ([op, name]) => ({
+    text: `${op === StackOp.clear ? 'clear' : 'drop'} ${String(name)}`,
+    name: String(name),
+  }),
   count: (source, name) => runOn(source, Stacks.size, { name })!['size'] as number,
 };
 

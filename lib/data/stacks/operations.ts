@@ -3,6 +3,7 @@ import {
   flag,
   integer,
   list,
+  MAX_INTEGER,
   optional,
   pageFields,
   text,
@@ -23,6 +24,8 @@ export const StackLevel = {
   rename: 2,
   /** No default limit on the size of all stacks, and pops that drop an empty stack. */
   unlimited: 3,
+  /** `trim`, `clear`, `move`, bounded pushes, and conditions on values below the top. */
+  trim: 4,
 } as const;
 
 /** Operations of the stack machine. The body of a command or query is a msgpack array that begins with one of these. */
@@ -34,6 +37,10 @@ export const StackOp = {
   pushMany: 5,
   popMany: 6,
   rename: 7,
+  trim: 8,
+  clear: 9,
+  move: 10,
+  range: 11,
   peek: 14,
   expect: 15,
   exists: 16,
@@ -48,6 +55,14 @@ export const MAX_STACK_NAME_BYTES = 1024;
 export const MAX_RESULT_BYTES: number = 1 << 20;
 /** Maximum number of values that a transaction pops, or looks at. */
 export const MAX_PEEKED_VALUES = 1000;
+/** Maximum number of values in one answer to `range`. */
+export const MAX_RANGE_PAGE_VALUES = 100_000;
+
+/** Converts the indexes of a range into depths from the top, of which `to` is exclusive. */
+export function depthsOf(size: number, start: number, stop: number): [from: number, to: number] {
+  const from = Math.min(size, start < 0 ? Math.max(0, size + start) : start);
+  return [from, Math.max(from, Math.min(size, (stop < 0 ? size + stop : stop) + 1))];
+}
 
 const name = text('name', { max: MAX_STACK_NAME_BYTES, help: 'name of the stack' });
 const count = integer('count', {
@@ -56,10 +71,29 @@ const count = integer('count', {
 const waitMs = time('waitMs', {
   max: MAX_ADMIN_WAIT_MS,
   unit: 's',
-  help: 'how long to wait for a value; the client that has waited longest gets the next one',
+  help: 'how long to wait for a value; waiting clients are woken in order, but a pop without a wait can overtake them',
 });
 /** For the commands of Redis, where a list ends with its last value. */
 const dropsEmpty = optional(flag('dropsEmpty', { since: StackLevel.unlimited }));
+const maxSize = integer('maxSize', {
+  min: 1,
+  since: StackLevel.trim,
+  help: 'refuse the push if the stack would have more values than this',
+});
+const dropOldest = optional(
+  flag('dropOldest', {
+    since: StackLevel.trim,
+    needs: 'trim',
+    help: 'at the maximum size, delete the oldest values instead of refusing the push',
+  }),
+);
+const bound = [optional(maxSize), dropOldest];
+const keep = integer('keep', { help: 'how many of the newest values to keep' });
+const target = text('to', {
+  max: MAX_STACK_NAME_BYTES,
+  names: 'own',
+  help: 'name of the stack that gets the value',
+});
 const size = integer('size');
 const notFound = 'stack {name} does not exist';
 const empty = 'stack {name} is empty';
@@ -71,6 +105,12 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     numbers: StackOp,
     refusals: {
       stackExists: 'a stack with the new name exists already',
+      stackFull:
+        'the stack would exceed its maximum size of {0}, so nothing was pushed: pop values first, or use dropOldest (--drop-oldest)',
+      noMaxSize: 'dropOldest (--drop-oldest) requires maxSize (--max-size), so nothing was pushed',
+      stackChanged:
+        'the rest of the range is no longer available, because values were removed from the stack or the node restarted: read the range again from its start',
+      notStackCursor: '"after" must be the "next" of the previous page of this range',
       tooManyPops: 'a transaction pops at most {0} values, and at most 1 MiB unless it is one value',
     },
   },
@@ -94,11 +134,11 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       text: ({ exists }) => (exists === true ? 'yes' : 'no'),
       command: 'exists <name>',
     }),
-    push: write([name, value()], {
+    push: write([name, value(), ...bound], {
       summary: 'push values onto a stack',
       inTransactions: true,
       help: 'Pushes all values or none; the last one ends up on top. Creates the stack if there is none. Prints the new size.',
-      takes: [name, value(), optional(values())],
+      takes: [name, value(), optional(values()), ...bound],
       variants: { pushMany: (fields) => 'values' in fields },
       answers: size,
       http: 'POST /v1/stacks/:name/push',
@@ -106,7 +146,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       command: 'push <name> <value...>',
       line: 'push <name> <value>',
     }),
-    pushMany: write([name, values()], {
+    pushMany: write([name, values(), ...bound], {
       summary: 'push several values',
       inTransactions: true,
       answers: size,
@@ -147,14 +187,90 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       http: 'GET /v1/stacks/:name/top',
       command: 'top <name>',
     }),
+    range: read(
+      [
+        name,
+        optional(
+          integer('start', {
+            min: -MAX_INTEGER,
+            help: 'index of the first value: 0 is the top, and -1 the bottom',
+          }),
+          0,
+        ),
+        optional(
+          integer('stop', { min: -MAX_INTEGER, help: 'index of the last value, which is included' }),
+          -1,
+        ),
+        optional(integer('limit', { help: 'list at most this many values' })),
+        optional(
+          text('after', {
+            min: 0,
+            max: 128,
+            help: 'continue a range: the "next" of its previous page over HTTP',
+          }),
+        ),
+      ],
+      {
+        summary: 'print the values of a stack, top first',
+        help: 'Prints the values from START to STOP, top first, without removing them. The output shows the stack at one moment. Exit status 1 if the stack does not exist, or if another client removes values before they have been read.',
+        includes: ['peek', 'expect'],
+        answers: [size, list('values', value()), text('next', { isNullable: true })],
+        notFound,
+        http: 'GET /v1/stacks/:name/range',
+        command: 'range <name> [start] [stop]',
+      },
+    ),
+    move: write([name, target, dropsEmpty], {
+      summary: 'move the top value to another stack',
+      help: 'Atomically pops the top value and pushes it onto the stack TO, which is created if necessary. Prints the value.',
+      since: StackLevel.trim,
+      inTransactions: true,
+      takes: [name, target],
+      answers: value(),
+      notFound,
+      empty,
+      http: 'POST /v1/stacks/:name/move',
+      command: 'move <name> <to>',
+    }),
+    // With `countsRemoved`, the number is that of the values to delete, as for an LTRIM with a negative index.
+    trim: write([name, keep, dropsEmpty, optional(flag('countsRemoved'))], {
+      summary: 'keep only the newest values of a stack',
+      help: 'Atomically deletes all values but the newest KEEP. Prints the number of deleted values.',
+      since: StackLevel.trim,
+      inTransactions: true,
+      makesRoom: true,
+      takes: [name, keep],
+      answers: integer('deleted'),
+      http: 'POST /v1/stacks/:name/trim',
+      command: 'trim <name> <keep>',
+    }),
+    clear: write([name], {
+      summary: 'delete all values of a stack',
+      help: 'Atomically deletes all values, and leaves an empty stack. Prints the number of deleted values.',
+      since: StackLevel.trim,
+      inTransactions: true,
+      makesRoom: true,
+      answers: integer('deleted'),
+      http: 'POST /v1/stacks/:name/clear',
+      command: 'clear <name>',
+    }),
     peek: read([name, { ...count, max: MAX_PEEKED_VALUES }], {
       summary: 'return the size and the top values, top first; stops at about 1 MiB',
       answers: [size, values()],
     }),
-    expect: read([name, optional(size), optional(values({ max: MAX_PEEKED_VALUES }))], {
-      summary: 'check that a stack has this size, and these values on top, top first',
-      inTransactions: true,
-    }),
+    expect: read(
+      [
+        name,
+        optional(size),
+        optional(values({ max: MAX_PEEKED_VALUES })),
+        optional(integer('start', { since: StackLevel.trim, needs: 'range' })),
+      ],
+      {
+        summary:
+          'check that a stack has this size, and these values from the top or from the index start, top first',
+        inTransactions: true,
+      },
+    ),
     size: read([name], {
       summary: 'print the number of values on a stack',
       includes: ['expect'],

@@ -1,8 +1,9 @@
-import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
+import { MAX_ADMIN_WAIT_MS, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { integer } from '../../../protocol/operations/fields.ts';
+import { integer, MAX_INTEGER } from '../../../protocol/operations/fields.ts';
 import type { Datum, Fields } from '../../../protocol/operations/operation.ts';
+import type { Client } from '../../client/client.ts';
 import {
   malformed,
   millisecondsOf,
@@ -10,6 +11,7 @@ import {
   parseField,
   requestOf,
 } from '../../operations/operation-request.ts';
+import { itemsOf, resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
 import { parseWords } from '../../operations/words.ts';
 import {
   type Command,
@@ -17,9 +19,10 @@ import {
   operationCommand,
   type RespContext,
   type RespExtension,
+  VALUE_OVERHEAD_BYTES,
 } from '../../server/resp/data-commands.ts';
-import { NO_LIST } from '../../server/resp/reply.ts';
-import { StackOp, Stacks } from './operations.ts';
+import { NO_LIST, OK } from '../../server/resp/reply.ts';
+import { MAX_RANGE_PAGE_VALUES, StackOp, Stacks } from './operations.ts';
 import { PushRun } from './push-run.ts';
 
 export const fastPath: NonNullable<RespExtension['fastPath']> = {
@@ -35,13 +38,44 @@ export const commands: NonNullable<RespExtension['commands']> = {
     const size = operationCommand(requestFor(context, 'size', args));
     return { ...size, run: (client, call) => size.run(client, call).catch(zeroIfMissing) };
   },
-  lindex: (args, context) => {
-    if (args.length !== 2 || !isWord(args[1], '0'))
-      throw malformed('a stack shows only its top: LINDEX NAME 0');
-    return operationCommand(requestFor(context, 'top', [args[0]!]));
-  },
+  lindex,
+  lrange,
+  ltrim,
+  lmove,
+  del,
   blpop,
 };
+
+const ONE_END = 'a list is a stack here, and changes only at its left end';
+
+/** The data of a program that has used `LPUSH` is in a stack, so the advice for the other list commands begins there. */
+export const advice: NonNullable<RespExtension['advice']> = [
+  [
+    /^(b?rpop|b?lmpop)$/,
+    `${ONE_END}: LPOP and BLPOP take the newest value. For first in, first out, change both sides to queue push and queue take`,
+  ],
+  [
+    /^(rpushx?|lpushx)$/,
+    `${ONE_END}: use LPUSH. For first in, first out, change both sides to queue push and queue take`,
+  ],
+  [
+    /^(b?rpoplpush|blmove)$/,
+    `${ONE_END}: LMOVE FROM TO LEFT LEFT moves the newest value, without waiting. For jobs, change both sides to queue push and queue take`,
+  ],
+  [
+    /^(lset|linsert|lrem|lpos|sort(_ro)?)$/,
+    `${ONE_END}: read it with LRANGE, and remove values with LPOP or LTRIM`,
+  ],
+  [/^unlink$/, 'use DEL for a list, which is a stack here, or map delete MAP KEY for a key of a map'],
+  [
+    /^(keys|scan|type)$/,
+    'use list [PREFIX] for lists, which are stacks here, or map list MAP [PREFIX] for the keys of a map',
+  ],
+  [
+    /^p?expire(at)?$/,
+    'a list is a stack here, and cannot expire: use LTRIM or DEL. For a key of a map, use map put MAP KEY VALUE --ttl TIME',
+  ],
+];
 
 /** Parses one of our commands. `--` keeps a name or value that begins with dashes from being an option. */
 function requestFor({ vocabulary }: RespContext, word: string, args: readonly Buffer[]): OperationRequest {
@@ -117,4 +151,129 @@ function blpop(args: readonly Buffer[], context: RespContext): Command {
     return NO_LIST;
   };
   return { ...pop({ waitMs: 1 }), run };
+}
+
+function nameIn(context: RespContext, word: Buffer): string {
+  return requestFor(context, 'size', [word]).fields['name'] as string;
+}
+
+/** Redis takes 64 bits, and programs pass the largest number for "all". */
+function indexIn(word: Buffer): number {
+  const text = word.toString('latin1', 0, 64);
+  if (!/^(0|-?[1-9]\d{0,18})$/.test(text))
+    throw malformed(`an index must be a whole number, not ${JSON.stringify(text)}`);
+  return Math.max(1 - MAX_INTEGER, Math.min(Number(text), MAX_INTEGER - 1));
+}
+
+function lindex(args: readonly Buffer[], context: RespContext): Command {
+  if (args.length !== 2) throw malformed('usage: LINDEX NAME INDEX');
+  const [name, index] = [nameIn(context, args[0]!), indexIn(args[1]!)];
+  const top = operationCommand(requestOf(Stacks.top, { name }));
+  // The permission for `top` is enough for index 0. Any other index is one query, too.
+  if (index === 0) return top;
+  return {
+    ...top,
+    run: async (client, call) => (await readRange(client, call, name, index, index))[0] ?? null,
+  };
+}
+
+/** How often `LRANGE` begins a range of several pages, if other clients remove its values meanwhile. */
+const RANGE_ATTEMPTS = 3;
+
+function lrange(args: readonly Buffer[], context: RespContext): Command {
+  if (args.length !== 3) throw malformed('usage: LRANGE NAME START STOP');
+  const [name, start, stop] = [nameIn(context, args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
+  const run: Command['run'] = async (client, call) => {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await readRange(client, call, name, start, stop);
+      } catch (error) {
+        if (attempt === RANGE_ATTEMPTS || !CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+      }
+    }
+  };
+  return { ...operationCommand(requestOf(Stacks.range, { name })), run };
+}
+
+/** Asks for the largest pages, because a range of one page cannot fail. */
+async function readRange(
+  client: Client,
+  call: RunOptions,
+  name: string,
+  start: number,
+  stop: number,
+): Promise<Datum[]> {
+  const { range } = Stacks;
+  const values: Uint8Array[] = [];
+  let after: unknown = null;
+  let bytes = 0;
+  do {
+    const answer = await sendBody(
+      client,
+      range,
+      encodeValue([range.op, name, start, stop, MAX_RANGE_PAGE_VALUES, after]),
+      call,
+    );
+    if (answer.status === Status.notFound) break;
+    const page = resultOf(range, { name }, answer)!;
+    for (const value of itemsOf(range, page)) values.push(value as Uint8Array);
+    bytes += answer.body.length;
+    if (bytes + VALUE_OVERHEAD_BYTES * values.length > MAX_REPLY_BYTES)
+      throw new CordwoodError(
+        'TOO_LARGE',
+        'the range needs more than 16 MiB: read it in several smaller ranges',
+      );
+    after = page['next'];
+  } while (after !== null);
+  return values;
+}
+
+function ltrim(args: readonly Buffer[], context: RespContext): Command {
+  if (args.length !== 3) throw malformed('usage: LTRIM NAME 0 STOP');
+  const [name, start, stop] = [nameIn(context, args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
+  if (start !== 0)
+    throw malformed(
+      'a list is a stack here, so LTRIM must start at 0: use LPOP NAME COUNT to remove the newest values, or DEL to remove all',
+    );
+  const fields = { name, keep: Math.abs(stop + 1), dropsEmpty: true, countsRemoved: stop < 0 || undefined };
+  const trim = operationCommand(requestOf(Stacks.trim, fields));
+  return { ...trim, run: (client, call) => trim.run(client, call).then(() => OK) };
+}
+
+function lmove(args: readonly Buffer[], context: RespContext): Command {
+  if (args.length !== 4 || !isWord(args[2], 'left') || !isWord(args[3], 'left'))
+    throw malformed(`${ONE_END}: use LMOVE FROM TO LEFT LEFT`);
+  const [name, to] = [nameIn(context, args[0]!), nameIn(context, args[1]!)];
+  return operationCommand(requestOf(Stacks.move, { name, to, dropsEmpty: true }));
+}
+
+/** So many drops of one `DEL` are in progress at a time. */
+const DROPS_AT_ONCE = 256;
+
+/** Each stack is dropped by a command of its own. */
+function del(args: readonly Buffer[], context: RespContext): Command {
+  const first = operationCommand(requestFor(context, 'drop', args.slice(0, 1)));
+  if (args.length === 1) return first;
+  const drops = args.map((name) => operationCommand(requestFor(context, 'drop', [name])));
+  const run: Command['run'] = async (client, call) => {
+    let dropped = 0;
+    for (let at = 0; at < drops.length; at += DROPS_AT_ONCE) {
+      const errors: unknown[] = [];
+      const some = drops.slice(at, at + DROPS_AT_ONCE);
+      for (const result of await Promise.allSettled(some.map((drop) => drop.run(client, call))))
+        if (result.status === 'rejected') errors.push(result.reason);
+        else if (result.value === true) dropped++;
+      if (errors.length === 0) continue;
+      const cause =
+        errors.find((error) => CordwoodError.is(error) && error.outcome === 'unknown') ?? errors[0];
+      if (dropped === 0) throw cause;
+      throw new CordwoodError(
+        'OUTCOME_UNKNOWN',
+        `only ${dropped} of the stacks are known to be deleted: ${(cause as Error).message}`,
+        { cause },
+      );
+    }
+    return dropped;
+  };
+  return { ...first, way: 'alone', run };
 }

@@ -23,6 +23,8 @@ export const MAX_RESULT_BYTES: number = 64 << 10;
 export const HOLDS_LEVEL = 3;
 /** The level at which an idempotency key remembers the `origin` of its transaction. */
 export const ORIGIN_LEVEL = 3;
+/** The level that came with `StackLevel.trim`. A commit asks for it in order to activate the level of such a step. */
+export const STACK_TRIM_LEVEL = 4;
 /** For how long one attempt may hold back its rivals, however patient their clients are. */
 export const MAX_HOLD_MS = 20_000;
 const MAX_ORIGIN_BYTES = 512;

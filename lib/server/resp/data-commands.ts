@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { type Right, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Datum, Result } from '../../../protocol/operations/operation.ts';
+import { type Datum, hasCursor, type Result } from '../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/client.ts';
@@ -39,6 +39,8 @@ export interface Command {
 export interface RespExtension {
   /** Redis commands that mean exactly the same here, by their names in lower case. */
   readonly commands?: Readonly<Record<string, (args: readonly Buffer[], context: RespContext) => Command>>;
+  /** What to tell the users of Redis commands that are refused. It takes precedence over `DataType.insteadOfRedis`. */
+  readonly advice?: readonly (readonly [names: RegExp, text: string])[];
   readonly fastPath?: { readonly names: RegExp; create(parser: RespParser): FastPath };
 }
 
@@ -67,12 +69,14 @@ export class DataCommands {
   readonly #calls: readonly NamedCall[];
   readonly #vocabulary: Vocabulary;
   readonly #context: RespContext;
+  readonly #advice: NonNullable<RespExtension['advice']>;
   readonly #others: ReadonlyMap<string, NonNullable<RespExtension['commands']>[string]>;
 
   constructor(node: Requests, extensions: ReadonlyMap<DataType, RespExtension>) {
     const calls = node.replica?.machine.calls ?? [];
     this.#types = [...extensions.keys()];
     this.#calls = calls;
+    this.#advice = [...extensions.values()].flatMap(({ advice = [] }) => advice);
     this.#vocabulary = new Vocabulary(operationsOf(this.#types));
     this.#context = {
       vocabulary: this.#vocabulary,
@@ -148,7 +152,9 @@ export class DataCommands {
       .find(([, redis]) => redis.test(name))?.[0];
     const near = nearName(name, [...new Set(all.map(([first]) => first!))]);
     let hint = near === undefined ? '' : `did you mean ${near}? `;
-    if (instead !== undefined) hint = `use ${usageOf(this.#vocabulary.find(instead.split(' '))!)}; `;
+    const [, advice] = this.#advice.find(([names]) => names.test(name)) ?? [];
+    if (advice !== undefined) hint = `${advice}; `;
+    else if (instead !== undefined) hint = `use ${usageOf(this.#vocabulary.find(instead.split(' '))!)}; `;
     return new Line(
       `-ERR unknown command '${name}': this is Cordwood, not Redis; ${hint}"commands" lists the supported commands`,
     );
@@ -202,6 +208,8 @@ function replyOf(request: OperationRequest, result: Result): RespReply {
 
 /** A reply is put together in memory, and a map may hold gigabytes. */
 const MAX_LIST_BYTES = 16 << 20;
+/** An allowance for the object of each value in a range. Otherwise a reply could have millions of tiny values. */
+export const VALUE_OVERHEAD_BYTES = 32;
 
 async function wholeList(client: Client, request: OperationRequest, call: RunOptions): Promise<RespReply> {
   const pages: (readonly Datum[])[] = [];
@@ -210,12 +218,13 @@ async function wholeList(client: Client, request: OperationRequest, call: RunOpt
   for await (const page of eachPage(client, request, call)) {
     pages.push(itemsOf(request.operation, page!));
     writeReply(scale, pages.at(-1)!, 2);
-    bytes += scale.position;
+    bytes +=
+      scale.position + (hasCursor(request.operation) ? VALUE_OVERHEAD_BYTES * pages.at(-1)!.length : 0);
     scale.clear();
     if (bytes > MAX_LIST_BYTES)
       throw new CordwoodError(
         'TOO_LARGE',
-        'the list is larger than 16 MiB: paginate with --limit and --after',
+        `the list is larger than 16 MiB: ${hasCursor(request.operation) ? 'read it in several smaller ranges' : 'paginate with --limit and --after'}`,
       );
   }
   return pages.flat();

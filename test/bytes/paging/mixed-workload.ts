@@ -20,6 +20,12 @@ export class MixedWorkload {
       () => [StackOp.pushMany, `s${below(6)}`, [this.#value(), 1, this.#value()]],
       () => [StackOp.pop, `s${below(6)}`],
       () => (below(20) === 0 ? [StackOp.drop, `s${below(6)}`] : [StackOp.popMany, `s${below(6)}`, 2]),
+      () =>
+        this.#random.pick([
+          [StackOp.push, `s${below(6)}`, this.#value(), 20, true],
+          [StackOp.move, `s${below(6)}`, `s${below(6)}`],
+          below(10) === 0 ? [StackOp.clear, `s${below(6)}`] : [StackOp.trim, `s${below(6)}`, below(30)],
+        ]),
       () => [MapOp.put, 'm', `k${below(600)}`, this.#value(), null, below(3) === 0 ? 3000 : null],
       () => [MapOp.put, 'm', `k${below(600)}`, Buffer.alloc(300, below(256))],
       () => (below(30) === 0 ? [MapOp.clear, 'm', `k${below(10)}`] : [MapOp.delete, 'm', `k${below(600)}`]),
@@ -36,6 +42,7 @@ export class MixedWorkload {
     return this.#random.pick([
       [StackOp.top, `s${below(6)}`],
       [StackOp.peek, `s${below(6)}`, 5],
+      [StackOp.range, `s${below(6)}`, -3, -2],
       [MapOp.get, 'm', `k${below(600)}`],
       [MapOp.list, 'm', `k${below(10)}`, null, 30, true],
       [MapOp.count, 'm', 'k'],

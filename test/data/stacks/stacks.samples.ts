@@ -4,6 +4,6 @@ import { type TypeSamples } from '../../operations/support/type-samples.ts';
 export const samples: TypeSamples = {
   of: 'stacks',
   make: (client, name) => client.pushMany(name, ['a', 'b', 'c']),
-  look: [Stacks.size, Stacks.top],
+  look: [Stacks.size, Stacks.top, Stacks.range],
   lists: [[Stacks.list, (item) => `create ${item}`]],
 };

@@ -57,7 +57,9 @@ function replyFields(operation: Operation): (Field | string)[] {
     max: MAX_INTEGER,
     ...more,
   });
-  const all = fieldsOf(yields).filter(({ name }) => name !== 'more');
+  const all = fieldsOf(yields).filter(
+    ({ name }) => name !== 'more' && (name !== 'next' || pagedBy === undefined),
+  );
   const items = fieldsOf(all.find(({ name }) => name === lists)?.of);
   if (pagedBy !== undefined)
     all.push(like('next', items.find(({ name }) => name === pagedBy)?.type ?? 'text', { isNullable: true }));

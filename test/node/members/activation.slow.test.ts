@@ -134,7 +134,7 @@ const ALL = [
   'timers',
   'notes',
   'release-2',
-  'level:3',
+  'level:4',
   'quorums',
   'merged-data',
   'engine-level:5',

@@ -102,7 +102,7 @@ t.test('Redis commands on stacks', async (t) => {
   );
   t.equal(await client.say('LPUSH l a b --key c', 'LLEN l', 'LINDEX l 0'), ':4 :4 $1 c');
   t.equal(await client.say('LPOP l', 'LPOP l 2', 'BLPOP l 0'), '$1 c *2 $5 --key $1 b *2 $1 l $1 a');
-  t.match(await client.say('LINDEX l 1', 'BLPOP a b 0', 'RPUSH l a'), /only its top.*one stack.*queue push/);
+  t.match(await client.say('LTRIM l 1 2', 'BLPOP a b 0', 'RPUSH l a'), /start at 0.*one stack.*queue push/);
   t.equal(await client.say('exists l'), ':0', 'a list ends with its last value');
   t.equal(
     await client.say('LPUSH l a', 'LPOP l', 'exists l', 'LPUSH l a', 'pop l', 'exists l'),

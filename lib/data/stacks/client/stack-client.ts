@@ -12,8 +12,9 @@ import { refusalOf } from '../../../client/calls/check-call.ts';
 import { notBytes } from '../../../client/calls/request-body.ts';
 import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
 import { Client } from '../../../client/client.ts';
-import { call, type Calls, limitOfPages, listItems } from '../../../client/part-calls.ts';
-import { Stack } from './stack.ts';
+import { call, type Calls, limitOfPages, listItems, withoutFields } from '../../../client/part-calls.ts';
+import { decodeTaken, Stack } from './stack.ts';
+import { BOUND_FIELDS, maxSizeIn, type StackBound, type StackPushOptions } from './stack-bound.ts';
 
 export interface ListOptions extends QueryOptions {
   /** List only names that begin with this text. */
@@ -40,6 +41,11 @@ export class StackClient extends Client {
     write: (options, decode, writeBody) => this.#write(options, 64, decode, writeBody),
     read: (options, decode, writeBody) => this.#read(options, decode, writeBody),
   };
+
+  /** @internal */
+  get stackRequests(): Calls {
+    return this.#calls;
+  }
 
   /** Returns a handle for one stack, without sending a request. */
   stack<T = unknown>(name: string): Stack<T> {
@@ -73,7 +79,7 @@ export class StackClient extends Client {
   }
 
   /** Pushes a value onto a stack, and creates the stack if necessary. Resolves to the new size. */
-  push(name: string, value: unknown, options?: CommandOptions): Promise<number> {
+  push(name: string, value: unknown, options?: StackPushOptions): Promise<number> {
     return this.#push(options, 64, (out) => {
       writeStackOp(out, StackOp.push, name, 3);
       writeValue(out, value);
@@ -81,7 +87,7 @@ export class StackClient extends Client {
   }
 
   /** Like `push`, for a value that is already encoded as msgpack. */
-  pushEncoded(name: string, value: Uint8Array, options?: CommandOptions): Promise<number> {
+  pushEncoded(name: string, value: Uint8Array, options?: StackPushOptions): Promise<number> {
     if (!isBytes(value)) return Promise.reject(notBytes('value', value));
     return this.#push(options, value.length + 64, (out) => {
       writeStackOp(out, StackOp.push, name, 3);
@@ -90,7 +96,11 @@ export class StackClient extends Client {
   }
 
   /** Pushes all values in one atomic step; the last ends up on top. Resolves to the new size. */
-  pushMany(name: string, values: readonly unknown[], options?: CommandOptions): Promise<number>;
+  pushMany(
+    name: string,
+    values: readonly unknown[] | ReadonlySet<unknown>,
+    options?: StackPushOptions,
+  ): Promise<number>;
   /**
    * Pushes a batch of `[stack name, value]` pairs. This is equivalent to separate calls of `push`, but much
    * cheaper. Resolves to the new stack sizes. Each push succeeds or fails independently: see `sendMany`.
@@ -100,20 +110,32 @@ export class StackClient extends Client {
    */
   pushMany(
     pushes: readonly (readonly [name: string, value: unknown])[],
-    options?: CallOptions,
+    options?: CallOptions & StackBound,
   ): Promise<number[]>;
   pushMany(
     to: string | readonly (readonly [name: string, value: unknown])[],
-    values?: readonly unknown[] | CallOptions,
-    options?: CommandOptions,
+    values?: readonly unknown[] | ReadonlySet<unknown> | CallOptions,
+    options?: StackPushOptions,
   ): Promise<number | number[]> {
-    if (typeof to === 'string') return this.#pushAll(to, values as readonly unknown[], options);
+    if (typeof to === 'string')
+      return this.#pushAll(
+        to,
+        values instanceof Set ? [...(values as Set<unknown>)] : (values as readonly unknown[]),
+        options,
+      );
     const fault = this.whyNot('stacks') ?? refusalOf(values, NOT_FOR_STACKS);
     if (fault !== null) return Promise.reject(fault);
-    return this.requestWriter.writeMany(to, values as CallOptions | undefined, decodeSize, writePush);
+    const ofAll = values as (CallOptions & StackBound) | undefined;
+    const writeBounded: typeof writePush = (out, push) => {
+      const start = out.position;
+      writePush(out, push);
+      appendBound(out, start, ofAll);
+    };
+    const others = withoutFields(ofAll, BOUND_FIELDS);
+    return this.requestWriter.writeMany(to, others, decodeSize, hasBound(ofAll) ? writeBounded : writePush);
   }
 
-  #pushAll(name: string, values: readonly unknown[], options?: CommandOptions): Promise<number> {
+  #pushAll(name: string, values: readonly unknown[], options?: StackPushOptions): Promise<number> {
     return this.#push(options, 64, (out) => {
       writeStackOp(out, StackOp.pushMany, name, 3);
       writeArrayHeader(out, values.length);
@@ -197,14 +219,20 @@ export class StackClient extends Client {
   }
 
   #push(
-    options: CommandOptions | undefined,
+    options: StackPushOptions | undefined,
     bodyBytes: number,
     writeBody: (out: ByteWriter) => void,
   ): Promise<number> {
-    const refusal = refusalOf(options, NOT_FOR_STACKS);
-    return refusal === null
-      ? this.#write(options, bodyBytes, decodeSize, writeBody)
-      : Promise.reject(refusal);
+    if (options === undefined) return this.#write(options, bodyBytes, decodeSize, writeBody);
+    const others = withoutFields(options, BOUND_FIELDS);
+    const refusal = refusalOf(others, NOT_FOR_STACKS);
+    if (refusal !== null) return Promise.reject(refusal);
+    if (!hasBound(options)) return this.#write(others, bodyBytes, decodeSize, writeBody);
+    return this.#write(others, bodyBytes, decodeSize, (out) => {
+      const start = out.position;
+      writeBody(out);
+      appendBound(out, start, options);
+    });
   }
 
   /** Like `write`, for commands that only the stack machine understands. */
@@ -250,6 +278,20 @@ function writePush(out: ByteWriter, [name, value]: readonly [name: string, value
   writeValue(out, value);
 }
 
+function hasBound(options: StackBound | undefined): boolean {
+  return options?.maxSize !== undefined || options?.dropOldest !== undefined;
+}
+
+/** Adds the last fields to the push that begins at `start`. */
+function appendBound(out: ByteWriter, start: number, bound: StackBound | undefined): void {
+  const maxSize = maxSizeIn(bound);
+  if (maxSize === undefined) return;
+  const dropsOldest = bound!.dropOldest === true;
+  out.buffer[start] = dropsOldest ? 0x95 : 0x94;
+  writeValue(out, maxSize);
+  if (dropsOldest) writeValue(out, true);
+}
+
 /** Writes `[op, name]`, or the beginning of `[op, name, x]` if `elements` is 3. */
 function writeStackOp(out: ByteWriter, op: StackOp, name: string, elements = 2): void {
   if (typeof name !== 'string') throw new TypeError('the name of a stack must be a string');
@@ -263,13 +305,6 @@ function decodeSize(status: number, bytes: Uint8Array, start: number, end: numbe
   if (typeof size !== 'number')
     throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid stack size');
   return size;
-}
-
-/** Returns the value, or undefined if the stack is empty. */
-function decodeTaken(status: number, bytes: Uint8Array, start: number, end: number): unknown {
-  if (status === Status.ok) return decodePlain(bytes, start, end);
-  if (status === Status.empty) return undefined;
-  throw stackError(status, bytes, start, end);
 }
 
 /** Like `decodeTaken`, but returns the value as the msgpack bytes that were stored. */

@@ -1,8 +1,10 @@
 import { ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { CordwoodError } from '../../../../protocol/errors.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
+import { assertLastOptions } from '../../../client/calls/check-call.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
@@ -11,13 +13,24 @@ import {
   checkReadOptions,
   checkRemovalOptions,
 } from '../../transactions/client/step-options.ts';
-import { MAX_PEEKED_VALUES, Stacks } from '../operations.ts';
+import { depthsOf, MAX_PEEKED_VALUES, Stacks } from '../operations.ts';
+import { assertIndexes } from './read-range.ts';
+import { assertSize, BOUND_FIELDS, maxSizeIn, type StackBound } from './stack-bound.ts';
+
+const PUSH_OPTIONS = [...BOUND_FIELDS];
 
 /** A stack inside `client.transaction`. Transactions that only push onto it never conflict over it. */
 export class StackInTransaction<T = unknown> {
   readonly name: string;
   readonly #attempt: Attempt;
+  /** The function's own values that are on the stack, bottom first. */
   readonly #pushed: Uint8Array[] = [];
+  /** The changes so far. Adjacent pops and plain pushes are combined, and only counted until another change follows. */
+  readonly #changes: [Operation, Fields][] = [];
+  #unlistedPops = 0;
+  #unlistedPushes = 0;
+  /** The stored values from this depth on have been trimmed. */
+  #trimmedFrom = Infinity;
   /** How often the function has popped beneath its own values, also in vain. */
   #pops = 0;
   /** The stored values that were fetched, top first, and how many of them the function has got. */
@@ -37,21 +50,64 @@ export class StackInTransaction<T = unknown> {
     attempt.unchecked--;
   }
 
+  /** If the stack is full when the transaction commits, and `dropOldest` is not set, the transaction fails with `LIMIT`. */
+  push(value: T, options?: StackBound): void;
+  /** Lets `push` be the callback of `forEach`. */
   push(value: T): void;
-  push(value: T, options?: unknown): void {
-    checkChangeOptions(this.#attempt, options);
+  push(value: T, options?: StackBound): void {
+    checkChangeOptions(this.#attempt, options, PUSH_OPTIONS);
+    const maxSize = maxSizeIn(options);
     this.#attempt.willChange();
-    this.#pushed.push(this.#attempt.encode(value));
+    const bytes = this.#attempt.encode(value);
+    const dropOldest = options?.dropOldest === true || undefined;
+    if (maxSize === undefined) this.#unlistedPushes++;
+    else this.#list(Stacks.push, { value: bytes, maxSize, dropOldest });
+    this.#pushed.push(bytes);
+    if (dropOldest) this.#keep(maxSize!);
+  }
+
+  /** Deletes all values but the newest `keep`. */
+  trim(keep: number): void;
+  trim(keep: number, options?: unknown): void {
+    checkRemovalOptions(this.#attempt, options);
+    assertSize('the number of values to keep', keep, 0);
+    this.#attempt.willChange();
+    this.#list(Stacks.trim, { keep });
+    this.#keep(keep);
+  }
+
+  /** Deletes all values. */
+  clear(): void;
+  clear(options?: object): void {
+    assertLastOptions(options);
+    checkRemovalOptions(this.#attempt, options);
+    this.#attempt.willChange();
+    this.#list(Stacks.clear, {});
+    this.#keep(0);
+  }
+
+  /** Pops the top value and pushes it onto `to`. Resolves like `pop`. Await it before you use `to` again. */
+  move(to: string | StackInTransaction<T>): Promise<T | undefined>;
+  async move(to: string | StackInTransaction<T>, options?: unknown): Promise<T | undefined> {
+    const attempt = this.#attempt;
+    checkChangeOptions(attempt, options);
+    if (typeof to !== 'string' && !(to instanceof StackInTransaction && to.#attempt === attempt))
+      throw badArgument(new TypeError('move takes the name of a stack, or a stack of the same transaction'));
+    const target =
+      typeof to === 'string' ? attempt.handle('stack', to, () => new StackInTransaction<T>(attempt, to)) : to;
+    const bytes = await this.#pop();
+    if (bytes === undefined) return undefined;
+    attempt.willChange();
+    target.#pushed.push(bytes);
+    target.#unlistedPushes++;
+    return decode(bytes) as T;
   }
 
   /** Removes the top value and resolves to it; to undefined if the stack is empty or does not exist. */
   pop(): Promise<T | undefined>;
   async pop(options?: unknown): Promise<T | undefined> {
     checkRemovalOptions(this.#attempt, options);
-    this.#attempt.willChange();
-    return decode(await this.#attempt.known(this.#pushed.pop() ?? this.#storedAt(this.#pops++))) as
-      | T
-      | undefined;
+    return decode(await this.#pop()) as T | undefined;
   }
 
   /** Resolves to the top value; to undefined if the stack is empty or does not exist. */
@@ -67,13 +123,78 @@ export class StackInTransaction<T = unknown> {
   size(): Promise<number>;
   async size(options?: unknown): Promise<number> {
     checkReadOptions(options);
-    const [pops, pushes] = [this.#pops, this.#pushed.length];
+    const [pops, pushes, trimmedFrom] = [this.#pops, this.#pushed.length, this.#trimmedFrom];
     await this.#attempt.known(this.#fetch(0));
     this.#isSizeSeen = true;
-    return Math.max(this.#size! - pops, 0) + pushes;
+    return Math.max(Math.min(this.#size!, trimmedFrom) - pops, 0) + pushes;
+  }
+
+  /** Like `Stack.range`, but a stack that does not exist counts as empty. */
+  range(start?: number, stop?: number): Promise<T[]>;
+  async range(start = 0, stop = -1, options?: unknown): Promise<T[]> {
+    checkReadOptions(options, true);
+    assertIndexes(start, stop);
+    const values: T[] = [];
+    for await (const value of this.#read(start, stop)) values.push(value);
+    return values;
+  }
+
+  /** Yields all values, top first. Unlike `Stack.values`, it is not disturbed by the pops and trims of other clients. */
+  values(): AsyncGenerator<T, void, undefined>;
+  values(options?: unknown): AsyncGenerator<T, void, undefined> {
+    checkReadOptions(options, true);
+    return this.#read(0, -1);
+  }
+
+  async *#read(first: number, last: number): AsyncGenerator<T, void, undefined> {
+    const { name } = this;
+    const attempt = this.#attempt;
+    const own = this.#pushed.toReversed();
+    const shift = this.#pops - own.length;
+    const [from, to] = depthsOf(await this.size(), first, last);
+    for (const bytes of own.slice(from, to)) yield decode(bytes) as T;
+    for (let start = Math.max(from, own.length) + shift; start < to + shift;) {
+      const page = { name, start, stop: to + shift - 1, limit: MAX_PEEKED_VALUES };
+      const [size, values] = await attempt.read(Stacks.range, page, decodePeek);
+      if (size !== this.#size) attempt.reader.lose();
+      attempt.expectValues(Stacks.expect, { name, values: arrayOf(values), start: start || undefined });
+      start += values.length;
+      for (const bytes of values) yield decode(bytes) as T;
+    }
+  }
+
+  #pop(): Promise<Uint8Array | undefined> {
+    this.#attempt.willChange();
+    if (this.#unlistedPushes > 0) this.#unlistedPushes--;
+    // A `popMany` of the function's own values could stop at its size limit unnoticed.
+    else if (this.#pushed.length > 0) this.#list(Stacks.pop, {});
+    else this.#unlistedPops++;
+    return this.#attempt.known(this.#pushed.pop() ?? this.#storedAt(this.#pops++));
+  }
+
+  #keep(count: number): void {
+    this.#pushed.splice(0, this.#pushed.length - count);
+    this.#trimmedFrom = Math.min(this.#trimmedFrom, this.#pops + count - this.#pushed.length);
+  }
+
+  #list(operation: Operation, fields: Fields): void {
+    this.#listCombined();
+    this.#changes.push([operation, { name: this.name, ...fields }]);
+  }
+
+  #listCombined(): void {
+    const { name } = this;
+    if (this.#unlistedPops > 0) this.#changes.push([Stacks.popMany, { name, count: this.#unlistedPops }]);
+    if (this.#unlistedPushes > 0)
+      this.#changes.push([
+        Stacks.pushMany,
+        { name, values: arrayOf(this.#pushed.slice(-this.#unlistedPushes)) },
+      ]);
+    this.#unlistedPops = this.#unlistedPushes = 0;
   }
 
   async #storedAt(depth: number): Promise<Uint8Array | undefined> {
+    if (depth >= this.#trimmedFrom) return undefined;
     await this.#fetch(depth + 1);
     const value = this.#stored[depth];
     if (value === undefined) this.#isSizeSeen = true;
@@ -111,12 +232,13 @@ export class StackInTransaction<T = unknown> {
     const values = arrayOf(this.#stored.slice(0, this.#seen));
     const size = this.#isSizeSeen ? this.#size : undefined;
     if (size !== undefined || this.#seen > 0) attempt.expect(Stacks.expect, { name, size, values });
-    if (this.#pops > 0) attempt.change(Stacks.popMany, { name, count: this.#pops });
-    if (this.#pushed.length > 0) attempt.change(Stacks.pushMany, { name, values: arrayOf(this.#pushed) });
+    this.#listCombined();
+    for (const [operation, fields] of this.#changes) attempt.change(operation, fields);
   }
 }
 
 const decodePeek: Decode<[size: number, values: Uint8Array[]]> = (status, bytes, start, end) => {
+  if (status === Status.notFound) return [0, []];
   if (status !== Status.ok) throw machineError(status, bytes, start, end);
   const fields: Uint8Array[] = [];
   eachElement(bytes, start, end, (from, to) => fields.push(copyOf(bytes, from, to)));

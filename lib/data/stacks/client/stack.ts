@@ -1,7 +1,18 @@
+import { Status } from '../../../../protocol/constants.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
+import { call, type Calls } from '../../../client/part-calls.ts';
+import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
+import { Stacks } from '../operations.ts';
+import { readRange, type StackRangeOptions } from './read-range.ts';
+import { assertSize, type StackPushOptions } from './stack-bound.ts';
 
 /** The methods of `Client` that a `Stack` uses. */
 export interface StackCalls {
+  /** @internal For the operations that only a handle offers. */
+  readonly stackRequests?: Calls;
   create(name: string, options?: CommandOptions): Promise<boolean>;
   push(name: string, value: unknown, options?: CommandOptions): Promise<number>;
   pushMany(name: string, values: readonly unknown[], options?: CommandOptions): Promise<number>;
@@ -38,13 +49,17 @@ export class Stack<T = unknown> {
   }
 
   /** @see Client.push */
-  push(value: T, options?: CommandOptions): Promise<number> {
+  push(value: T, options?: StackPushOptions): Promise<number> {
     return this.#client.push(this.name, value, options);
   }
 
   /** @see Client.pushMany */
-  pushMany(values: readonly T[], options?: CommandOptions): Promise<number> {
-    return this.#client.pushMany(this.name, values, options);
+  pushMany(values: readonly T[] | ReadonlySet<T>, options?: StackPushOptions): Promise<number> {
+    return this.#client.pushMany(
+      this.name,
+      values instanceof Set ? [...(values as Set<T>)] : (values as readonly T[]),
+      options,
+    );
   }
 
   /** @see Client.pop */
@@ -62,6 +77,66 @@ export class Stack<T = unknown> {
     return this.#client.top(this.name, options) as Promise<T | undefined>;
   }
 
+  /**
+   * Resolves to the values from index `start` to index `stop`, both included, top first. Index 0 is the top, and −1 the
+   * bottom. The result shows the stack at one moment.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist; `CONFLICT` as for `values`
+   * @example
+   * const lastTen = await history.range(0, 9);
+   */
+  async range(start = 0, stop = -1, options?: StackRangeOptions): Promise<T[]> {
+    const pages: unknown[][] = [];
+    for await (const page of readRange(this.#requests, this.name, start, stop, options)) pages.push(page);
+    return pages.flat() as T[];
+  }
+
+  /**
+   * Yields all values, top first, as they were when the first one was fetched. It keeps one page in memory. Other clients may
+   * push meanwhile, and pop the values that it has already fetched.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist; `CONFLICT` if values are removed before they are fetched
+   */
+  async *values(options?: StackRangeOptions): AsyncGenerator<T, void, undefined> {
+    for await (const page of readRange(this.#requests, this.name, 0, -1, options))
+      for (const value of page) yield value as T;
+  }
+
+  /** The same as `values()`. */
+  [Symbol.asyncIterator](): AsyncGenerator<T, void, undefined> {
+    return this.values();
+  }
+
+  /** Atomically deletes all values but the newest `keep`. Resolves to the number deleted; to 0 if the stack does not exist. */
+  async trim(keep: number, options?: CommandOptions): Promise<number> {
+    assertSize('the number of values to keep', keep, 0);
+    return call(this.#requests, Stacks.trim, { name: this.name, keep }, options);
+  }
+
+  /** Atomically deletes all values, and leaves an empty stack. Resolves like `trim`. */
+  async clear(options?: CommandOptions): Promise<number> {
+    assertLastOptions(options);
+    return call(this.#requests, Stacks.clear, { name: this.name }, options);
+  }
+
+  /**
+   * Atomically pops the top value and pushes it onto `to`, which is created if necessary. Resolves to the value, or to
+   * undefined if this stack is empty. It does not wait.
+   *
+   * @throws CordwoodError `NOT_FOUND` if this stack does not exist
+   */
+  async move(to: string | Stack<T>, options?: CommandOptions): Promise<T | undefined> {
+    // Another client may belong to another namespace or cluster.
+    if (typeof to !== 'string' && !(to instanceof Stack && to.#client === this.#client))
+      throw badArgument(new TypeError('move takes the name of a stack, or a stack of the same client'));
+    if ((options as TakeOptions | undefined)?.waitMs !== undefined)
+      throw cannotObey('waitMs', 'use it with pop()');
+    const fields = { name: this.name, to: typeof to === 'string' ? to : to.name };
+    return this.#requests.write(options, decodeTaken, (out) =>
+      writeRequest(out, Stacks.move, fields, AS_OBJECTS),
+    ) as Promise<T | undefined>;
+  }
+
   /** @see Client.size */
   size(options?: QueryOptions): Promise<number> {
     return this.#client.size(this.name, options);
@@ -76,4 +151,17 @@ export class Stack<T = unknown> {
   drop(options?: CommandOptions): Promise<boolean> {
     return this.#client.drop(this.name, options);
   }
+
+  get #requests(): Calls {
+    const { stackRequests } = this.#client;
+    if (stackRequests !== undefined) return stackRequests;
+    throw new CordwoodError('UNSUPPORTED', 'this method needs a handle from client.stack(name)');
+  }
+}
+
+/** @internal Returns the value, or undefined if the stack is empty. */
+export function decodeTaken(status: number, bytes: Uint8Array, start: number, end: number): unknown {
+  if (status === Status.ok) return decodePlain(bytes, start, end);
+  if (status === Status.empty) return undefined;
+  throw machineError(status, bytes, start, end, 'the stack does not exist');
 }

@@ -13,6 +13,7 @@ const PIECE_BYTES = 256 << 10;
 /** The values above a cut are moved within one command, which no lack of space can stop. It affects results. */
 const MAX_MOVED_BYTES = 32 << 20;
 
+/** Its bytes are counted from the floor of the stack. */
 interface Cut {
   readonly stack: SlabStack;
   readonly from: number;
@@ -23,8 +24,15 @@ interface Cut {
 function cutsOf(table: StackTable, ranges: readonly LostRange[]): Cut[] {
   const cuts = new Map<number, Cut>();
   for (const range of ranges) {
-    const [stack, [start, end]] = [table.byId(range.owner), bytesOfRange(range)];
+    const stack = table.byId(range.owner);
     if (stack === undefined) continue;
+    const { floor } = stack.bottom;
+    const [start, end] = bytesOfRange(range).map((position) => Math.max(0, position - floor)) as [
+      number,
+      number,
+    ];
+    // A trim has removed the range since the discard was proposed.
+    if (floor > 0 && end === 0) continue;
     const { from = stack.bytes, to = 0 } = cuts.get(stack.id) ?? {};
     cuts.set(stack.id, { stack, from: Math.min(from, start), to: Math.min(stack.bytes, Math.max(to, end)) });
   }
@@ -53,9 +61,9 @@ export function describeCut(
 
 /** Removes the values that have a byte in a cut. The stack gets a new id, so the same discard cannot cut it a second time. */
 export function cutStacks(table: StackTable, ranges: readonly LostRange[]): void {
-  const loose = (): SlabStack => new SlabStack(0, 0, 0, 0, 0, table.pool);
+  const loose = (): SlabStack => new SlabStack(0, 0, 0, 0, 0, table);
   for (const { stack, from, to } of cutsOf(table, ranges)) {
-    const stream = new Stream(table.pool, stack.slabs());
+    const stream = new Stream(table.pool, stack);
     const [kept, above] = [loose(), loose()];
     const below = readItems(stream, 0, from, null);
     readItems(stream, firstItemAbove(stream, stack.bytes, to), stack.bytes, above);
@@ -65,7 +73,7 @@ export function cutStacks(table: StackTable, ranges: readonly LostRange[]): void
     stack.truncate(below.size, below.bytes);
     stack.handOver(kept);
     table.drop(stack);
-    readItems(new Stream(table.pool, above.slabs()), 0, above.bytes, kept);
+    readItems(new Stream(table.pool, above), 0, above.bytes, kept);
     above.free();
     const successor = table.create(name, 0, name.length);
     kept.handOver(successor);
@@ -124,12 +132,13 @@ class Stream {
   readonly pool: SlabPool;
   readonly #slabs: readonly Slab[];
   #place = 0;
-  #offset = 0;
+  #offset: number;
   #bytes: Uint8Array | null = null;
 
-  constructor(pool: SlabPool, slabs: readonly Slab[]) {
+  constructor(pool: SlabPool, stack: SlabStack) {
     this.pool = pool;
-    this.#slabs = slabs;
+    this.#slabs = stack.slabs();
+    this.#offset = stack.bottom.start - stack.bottom.floor;
   }
 
   /** Returns the bytes from `position` to the end of their slab. */

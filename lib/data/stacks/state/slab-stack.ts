@@ -5,9 +5,22 @@ import { copyWords, LastView } from '../../../bytes/short-copy.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabHolder, type SlabPool } from '../../../bytes/slab-pool.ts';
 import { Limits } from '../../../../protocol/constants.ts';
 import { isOneByte, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
+import type { LogProgress } from './stack-range.ts';
+import {
+  type Bottom,
+  itemBytes,
+  type Seam,
+  type StackLayout,
+  StackStream,
+  trailerBytes,
+} from './stack-stream.ts';
 
 /** A stack's first slab grows by copying up to this size; later slabs are chained. */
 const MAX_FIRST_SLAB_BYTES = 4096;
+/** A trim copies what remains into smaller slabs only after this much has been removed. It affects snapshots. */
+const MIN_REPACK_BYTES = 512;
+const UNTRIMMED: Readonly<Bottom> = { origin: 0, start: 0, floor: 0, firstItem: 0 };
+const NO_SEAMS: readonly Seam[] = [];
 /** Length of a line in the processor's caches. */
 const LINE_BYTES = 64;
 const NO_MEMORY = new DataView(new ArrayBuffer(0));
@@ -22,12 +35,8 @@ const popping = new LastView();
 const located = { length: 0, trailer: 0 };
 
 /** The content of a stack at one moment. It shares the stack's slabs. */
-export interface StackCapture {
-  readonly id: number;
+export interface StackCapture extends StackLayout {
   readonly name: Uint8Array;
-  readonly size: number;
-  /** Length of the stream in the slabs. */
-  readonly bytes: number;
   readonly slabs: readonly Slab[];
 }
 
@@ -42,8 +51,11 @@ export interface StackCapture {
  *
  * All slabs but the top one are full, and an item may be spread over several. Values are always copied to contiguous
  * memory before they are parsed. A slab's size follows from where it begins, so slabs begin at the same bytes on all nodes.
+ *
+ * A trim raises the floor of the stream, and releases the slabs below it. The private fields count bytes from that floor, so
+ * the lowest slab may begin at a negative offset.
  */
-export class SlabStack implements Named, Tracked, SlabHolder {
+export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
   // The fields that a push needs come first, in the order in which they are laid out in memory: with many stacks, each
   // cache line of them must be fetched.
   /** Length of the name, and its position in the table's `NameBytes`. */
@@ -73,19 +85,45 @@ export class SlabStack implements Named, Tracked, SlabHolder {
   #topSlab: Slab = 0;
   /** The slabs beneath the top one, the lowest first; null if there have never been any. */
   #beneath: Slab[] | null = null;
+  /** The seam above each of those slabs. */
+  #seams: Seam[] | null = null;
+  /** Null if the stack has never been trimmed. */
+  #bottom: Bottom | null = null;
+  readonly #progress: LogProgress;
   readonly id: number;
   /** Hash of the name, for the table that finds this stack. */
   hash: number;
-  /** Number of values that were popped on this node. It is not part of the state. */
+  /** Number of values that were popped or trimmed on this node. It is not part of the state. */
   taken = 0;
 
-  constructor(id: number, nameBytes: number, nameAt: number, hash: number, mark: number, pool: SlabPool) {
+  constructor(
+    id: number,
+    nameBytes: number,
+    nameAt: number,
+    hash: number,
+    mark: number,
+    { pool, progress }: { readonly pool: SlabPool; readonly progress: LogProgress },
+  ) {
     this.id = id;
     this.hash = hash;
     this.nameBytes = nameBytes;
     this.nameAt = nameAt;
     this.mark = mark;
     this.#pool = pool;
+    this.#progress = progress;
+  }
+
+  get bottom(): Readonly<Bottom> {
+    return this.#bottom ?? UNTRIMMED;
+  }
+
+  get seams(): readonly Seam[] {
+    return this.#seams ?? NO_SEAMS;
+  }
+
+  /** How many more bytes fit without a new seam. */
+  get spareBytes(): number {
+    return Math.max(this.#room, MAX_FIRST_SLAB_BYTES) - this.#used;
   }
 
   /** Copies the value `source[start, end)` onto the stack. */
@@ -96,8 +134,9 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     if (this.#used + need > this.#room || this.bytes < this.#sharedTo || this.#top === NO_MEMORY) {
       this.#makeWritable(need);
       if (this.#used + need > this.#room) {
-        this.#append(from, start, end);
-        this.#append(trailerView, 0, writeTrailer(trailer, length));
+        const itemAt = this.bytes;
+        this.#append(from, start, end, itemAt);
+        this.#append(trailerView, 0, writeTrailer(trailer, length), itemAt);
         this.size++;
         return;
       }
@@ -153,15 +192,60 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.size--;
     this.taken++;
     this.bytes -= item;
-    if (item < this.#used) this.#used -= item;
+    if (item < this.#used && this.size > 0) this.#used -= item;
     else this.#dropSlabs(item);
+  }
+
+  /** The stack must not change while the result is in use. */
+  stream(): StackStream {
+    return new StackStream(this.#pool, this, (place) => this.#slabAt(place));
+  }
+
+  /** Keeps only the top `keep` items, which must be fewer than there are. To keep none, it reads nothing. */
+  trim(keep: number): void {
+    const removedBytes = this.#bytesBelow(keep);
+    const kept = this.#readForRepacking(removedBytes);
+    const bottom = (this.#bottom ??= { ...UNTRIMMED });
+    bottom.floor += removedBytes;
+    bottom.firstItem += this.size - keep;
+    this.taken += this.size - keep;
+    this.size = keep;
+    this.bytes -= removedBytes;
+    this.#sharedTo = Math.max(0, this.#sharedTo - removedBytes);
+    if (keep === 0 || kept !== null) {
+      this.free();
+      if (kept !== null) this.appendStream(kept, 0, kept.length, keep);
+      return;
+    }
+    const seams = this.#seams;
+    if (seams === null || seams.length === 0 || seams[0]!.start > bottom.floor) return;
+    let count = 1;
+    while (count < seams.length && seams[count]!.start <= bottom.floor) count++;
+    bottom.start = seams.splice(0, count).at(-1)!.start;
+    for (const slab of this.#beneath!.splice(0, count)) this.#pool.deferFree(slab);
+  }
+
+  /** Reads the slabs that `trim` would read. */
+  readForTrim(keep: number): void {
+    this.#readForRepacking(this.#bytesBelow(keep));
+  }
+
+  /** Lets this new stack begin where a trimmed one does. With `hasItems`, the next call must be `appendStream`. */
+  beginAt(bottom: Readonly<Bottom>, hasItems: boolean): void {
+    this.#bottom = { ...bottom };
+    if (!hasItems) return;
+    const { origin, start, floor } = bottom;
+    this.#setTop(
+      this.#pool.allocate(Math.max(floor - start, start === origin ? 0 : slabBytesAt(start - origin))),
+    );
+    this.#used = floor - start;
   }
 
   /** Appends a part of another stack's stream that consists of `count` whole items. */
   appendStream(source: Uint8Array, start: number, end: number, count: number): void {
     if (end === start) return;
     this.#makeWritable(end - start);
-    this.#append(pushing.of(source), start, end);
+    this.#append(pushing.of(source), start, end, this.bytes);
     this.size += count;
   }
 
@@ -173,7 +257,15 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.bytes = bytes;
     this.#beneath = beneath.length > 0 ? beneath : null;
     this.#setTop(slabs.at(-1)!);
-    this.#used = beneath.reduce((rest, slab) => rest - this.#pool.bytes(slab), bytes);
+    let { start } = this.bottom;
+    this.#seams =
+      this.#beneath?.map((slab) => ({
+        start: (start += this.#pool.bytes(slab)),
+        addedAt: 0,
+        item: -1,
+        itemAt: 0,
+      })) ?? null;
+    this.#used = this.bottom.floor + bytes - start;
     return this.#used > 0 && this.#used <= this.#room;
   }
 
@@ -187,17 +279,27 @@ export class SlabStack implements Named, Tracked, SlabHolder {
 
   /** Gives all its slabs to an empty stack. */
   handOver(successor: SlabStack): void {
+    successor.#bottom = this.#bottom;
     successor.adopt({ size: this.size, bytes: this.bytes, slabs: this.slabs() });
+    successor.#seams = this.#seams;
     successor.#sharedTo = this.#sharedTo;
     this.size = this.bytes = this.#room = this.#used = 0;
     this.#top = NO_MEMORY;
-    this.#beneath = null;
+    this.#beneath = this.#seams = this.#bottom = null;
   }
 
   /** Returns the current content, together with the stack's name. Later changes do not affect it. */
   capture(name: Uint8Array): StackCapture {
     if (this.bytes > this.#sharedTo) this.#sharedTo = this.bytes;
-    return { id: this.id, name, size: this.size, bytes: this.bytes, slabs: this.slabs() };
+    return {
+      id: this.id,
+      name,
+      size: this.size,
+      bytes: this.bytes,
+      slabs: this.slabs(),
+      bottom: this.#bottom === null ? UNTRIMMED : { ...this.#bottom },
+      seams: this.#seams?.slice() ?? NO_SEAMS,
+    };
   }
 
   /** Returns all slabs, the lowest first. */
@@ -205,7 +307,7 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     return this.#room > 0 ? [...(this.#beneath ?? []), this.#topSlab] : [];
   }
 
-  /** Releases the memory. The stack must not be used afterwards. */
+  /** Removes all items, and releases their memory. */
   free(): void {
     const count = this.bytes;
     this.bytes = 0;
@@ -213,16 +315,61 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.#dropSlabs(count);
   }
 
-  /** Leaves behind what was popped from the top slab, which a capture may still have. All other slabs are full. */
-  renewTop(): void {
+  /** Leaves behind what was popped from the top slab or trimmed from the lowest, which a capture may still have. */
+  renewEnds(): void {
+    const { start, floor } = this.bottom;
+    if (floor > start) {
+      const end = this.seams[0]?.start ?? floor + this.bytes;
+      this.replaceLowest(this.stream().read(floor, end - floor));
+    }
     if (this.#used === this.#room) return;
     this.#loadTop();
     this.#replaceTop(this.#room);
     this.#sharedTo = Math.min(this.#sharedTo, this.bytes - this.#used);
   }
 
+  /** Replaces the lowest slab, without reading it, by a new one that has `content` from the floor on. */
+  replaceLowest(content: Uint8Array): void {
+    const pool = this.#pool;
+    const old = this.#slabAt(0);
+    const slab = pool.takeFitting(pool.bytes(old));
+    pool.bytesOf(slab, this.bottom.floor - this.bottom.start, content.length).set(content);
+    if (this.#slabsBeneath() === 0) this.#setTop(slab);
+    else this.#beneath![0] = slab;
+    pool.deferFree(old);
+  }
+
   slabMoved(slab: Slab): void {
     if (slab === this.#topSlab) this.#top = NO_MEMORY;
+  }
+
+  /** Returns the length of the items beneath the top `keep`. */
+  #bytesBelow(keep: number): number {
+    if (keep === 0) return this.bytes;
+    const { start, floor } = this.bottom;
+    if (this.size - keep === 1) {
+      // A full stack loses one item with each push, so its lowest slab belongs in the cache.
+      const pool = this.#pool;
+      const slab = this.#slabAt(0);
+      const slabBytes = pool.bytes(slab);
+      const base = pool.start(slab, slabBytes);
+      const at = base + floor - start;
+      const end = msgpackEnd(pool.memory(slab), at, base + slabBytes, Limits.maxValueDepth);
+      if (end >= 0) return itemBytes(end - at);
+    }
+    return this.stream().positionAt(keep) - floor;
+  }
+
+  /**
+   * Returns the items that remain after a trim if they must move to new slabs; otherwise null. Slabs grow with their distance
+   * from the origin, so a short history would end up in slabs of the largest size. At most one byte moves for two removed.
+   */
+  #readForRepacking(removedBytes: number): Uint8Array | null {
+    const { origin, floor } = this.bottom;
+    const keptBytes = this.bytes - removedBytes;
+    if (keptBytes === 0 || keptBytes > MAX_SLAB_BYTES) return null;
+    if (floor + removedBytes - origin < 2 * keptBytes + MIN_REPACK_BYTES) return null;
+    return this.stream().read(floor + removedBytes, keptBytes);
   }
 
   #locate(): void {
@@ -309,14 +456,19 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.#giveUp(old, this.bytes - this.#used);
   }
 
-  /** Appends to the stream, and adds slabs as they fill up. Call `#makeWritable` first. */
-  #append(source: DataView, start: number, end: number): void {
+  /** Appends to the stream, and adds slabs as they fill up. Call `#makeWritable` first. The `size` items end at `itemAt`. */
+  #append(source: DataView, start: number, end: number, itemAt: number): void {
     while (start < end) {
       if (this.#used === this.#room) {
         (this.#beneath ??= []).push(this.#topSlab);
-        // A quarter of the present size wastes little in a small stack, and leads to few slabs in a large one.
-        const wanted = Math.min(this.bytes / 4, MAX_SLAB_BYTES) | 0;
-        this.#setTop(this.#pool.allocate(Math.max(MAX_FIRST_SLAB_BYTES, wanted)));
+        const { origin, floor, firstItem } = this.bottom;
+        (this.#seams ??= []).push({
+          start: floor + this.bytes,
+          addedAt: this.#progress.index,
+          item: firstItem + this.size,
+          itemAt: floor + itemAt,
+        });
+        this.#setTop(this.#pool.allocate(slabBytesAt(floor + this.bytes - origin)));
         this.#loadTop();
         this.#used = 0;
       }
@@ -333,10 +485,16 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     // Position in the stream at which the top slab begins.
     let slabStart = this.bytes + count - this.#used;
     let rest = count;
+    const bottom = this.#bottom;
+    if (this.bytes === 0 && bottom !== null) {
+      rest += bottom.floor - bottom.start;
+      bottom.origin = bottom.start = bottom.floor;
+    }
     while (this.#room > 0 && rest >= this.#used) {
       rest -= this.#used;
       this.#giveUp(this.#topSlab, slabStart);
       const below = this.#beneath?.pop();
+      this.#seams?.pop();
       if (below !== undefined) this.#setTop(below);
       else {
         // Clear the view as well as the length, because the view alone would keep a page.
@@ -379,12 +537,17 @@ export class SlabStack implements Named, Tracked, SlabHolder {
   }
 }
 
+/** A quarter of the distance from the origin wastes little in a small stack, and leads to few slabs in a large one. */
+function slabBytesAt(distance: number): number {
+  return Math.max(MAX_FIRST_SLAB_BYTES, Math.min(distance / 4, MAX_SLAB_BYTES) | 0);
+}
+
 /** Like `SlabStack.fromTop`, for a capture. */
 export function capturedFromTop(
   pool: SlabPool,
-  { slabs, bytes, size }: StackCapture,
+  { slabs, bytes, size, bottom, seams }: StackCapture,
 ): Generator<Uint8Array, void, undefined> {
-  const used = slabs.slice(0, -1).reduce((rest, slab) => rest - pool.bytes(slab), bytes);
+  const used = bottom.floor + bytes - (seams.at(-1) ?? bottom).start;
   return readFromTop(pool, (place) => slabs[place]!, slabs.length - 1, used, size);
 }
 
@@ -413,16 +576,6 @@ function* readFromTop(
     }
     yield readBack(length);
   }
-}
-
-/** Returns how many bytes an item of `length` bytes takes in a stack: the value, followed by its length. */
-export function itemBytes(length: number): number {
-  return length + trailerBytes(length);
-}
-
-/** Returns the size of the length trailer after a value of `length` bytes. */
-export function trailerBytes(length: number): number {
-  return length < 0x80 ? 1 : length < 0x4000 ? 2 : length < 0x200000 ? 3 : length < 0x10000000 ? 4 : 5;
 }
 
 /** Writes the trailer of `length` to `target` and returns its size. */

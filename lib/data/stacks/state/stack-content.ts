@@ -3,12 +3,14 @@ import type { ContentRange } from '../../../../protocol/peer/peer-repair.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import { type Copied, type Place, type PoolContent, quotedText } from '../../../bytes/paging/pool-content.ts';
-import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
+import type { Slab, SlabPool, SlabViews } from '../../../bytes/slab-pool.ts';
 import type { SlabStack } from './slab-stack.ts';
 
 /** What is needed of a `StackTable`. */
 interface Stacks {
   readonly pool: SlabPool;
+  readonly views: SlabViews;
+  touch(stack: SlabStack): void;
   byId(id: number): SlabStack | undefined;
   all(): Iterable<SlabStack>;
   nameOf(stack: SlabStack): Uint8Array;
@@ -57,12 +59,12 @@ export class StackContent implements PoolContent {
     if (stack === undefined || range.span === null) return { end: 'absent' };
     let from = range.span.offset;
     const end = from + range.span.bytes;
-    if (stack.bytes < end) return { end: 'absent' };
+    if (from < stack.bottom.floor || stack.bottom.floor + stack.bytes < end) return { end: 'absent' };
     try {
-      for (const { slab, offset, bytes } of this.#spansOf(stack)) {
+      for (const { slab, start, offset, bytes } of this.#spansOf(stack)) {
         const count = Math.min(offset + bytes, end) - from;
         if (count <= 0) continue;
-        out.bytes(this.#stacks.pool.bytesOf(slab, from - offset, count, true));
+        out.bytes(this.#stacks.pool.bytesOf(slab, from - start, count, true));
         from += count;
       }
       return { end: 'all' };
@@ -76,22 +78,33 @@ export class StackContent implements PoolContent {
     }
   }
 
-  refill(slab: Slab, { span }: Place, content: Uint8Array): boolean {
+  refill(slab: Slab, { owner, span }: Place, content: Uint8Array): boolean {
     if (content.length !== span?.bytes) return false;
-    this.#stacks.pool.refill(slab, content);
+    const { pool, views } = this.#stacks;
+    const stack = this.#stacks.byId(owner);
+    const trimmedBytes = span.offset === stack?.bottom.floor ? span.offset - stack.bottom.start : 0;
+    if (trimmedBytes === 0) pool.refill(slab, content);
+    else if (views.anyOpen(0, stack!.mark)) {
+      // A view from before the trim needs bytes that no peer has sent, so the slab must stay unreadable for it.
+      this.#stacks.touch(stack!);
+      stack!.replaceLowest(content);
+    } else pool.refill(slab, Buffer.concat([new Uint8Array(trimmedBytes), content]));
     return true;
   }
 
-  describe({ key, span }: Place): string {
-    return `the bytes ${span!.offset} to ${span!.offset + span!.bytes} of the stack ${quotedText(key)}, counted from its bottom`;
+  describe({ owner, key, span }: Place): string {
+    const from = Math.max(0, span!.offset - (this.#stacks.byId(owner)?.bottom.floor ?? 0));
+    return `the bytes ${from} to ${from + span!.bytes} of the stack ${quotedText(key)}, counted from its bottom`;
   }
 
-  #spansOf(stack: SlabStack | undefined): { slab: Slab; offset: number; bytes: number }[] {
-    let end = 0;
-    return (stack?.slabs() ?? []).map((slab) => {
-      const offset = end;
-      end = Math.min(offset + this.#stacks.pool.bytes(slab), stack!.bytes);
-      return { slab, offset, bytes: end - offset };
+  /** Returns the position of each slab, and the part of the stream that it holds. */
+  #spansOf(stack: SlabStack | undefined): { slab: Slab; start: number; offset: number; bytes: number }[] {
+    if (stack === undefined) return [];
+    const { bottom, seams } = stack;
+    return stack.slabs().map((slab, place) => {
+      const { start } = seams[place - 1] ?? bottom;
+      const offset = Math.max(start, bottom.floor);
+      return { slab, start, offset, bytes: (seams[place]?.start ?? bottom.floor + stack.bytes) - offset };
     });
   }
 }

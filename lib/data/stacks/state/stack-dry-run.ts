@@ -1,11 +1,19 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import type { CommandReader } from '../../../bytes/command-reader.ts';
-import { opOf, writeArrayHeader, writeText, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { type CommandReader, type Slot, TOO_MANY_FIELDS } from '../../../bytes/command-reader.ts';
+import {
+  arrayLength,
+  opOf,
+  writeArrayHeader,
+  writeText,
+  writeUint,
+} from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import type { DryRun } from '../../../machine/state-machine.ts';
 import { MAX_PEEKED_VALUES, MAX_RESULT_BYTES, StackOp } from '../operations.ts';
 import { itemBytesOf, type SlabStack } from './slab-stack.ts';
+import { checkBound, keptBy, pushedBy } from './stack-bounds.ts';
+import { type DraftValue, StackDraft } from './stack-draft.ts';
 import { stackBytes, type StackTable } from './stack-table.ts';
 
 /** What one `popMany` is sure to remove: its limit includes the header of its answer. */
@@ -16,9 +24,10 @@ export class StackDryRun implements DryRun {
   readonly #table: StackTable;
   readonly #reader: CommandReader;
   readonly #limits: { readonly maxBytes: number; readonly maxStacks: number };
-  readonly #newStacks = new Set<string>();
-  /** For each stack, the values that have not been counted as popped yet. */
-  readonly #unpopped = new Map<SlabStack, Iterator<Uint8Array, void>>();
+  /** Whether `StackLevel.trim` is in force. Before that, every verdict must be that of the earlier releases. */
+  readonly #hasTrim: boolean;
+  readonly #drafts = new Map<SlabStack | string, StackDraft>();
+  #newStacks = 0;
   #pushedBytes = 0;
   #pops = 0;
   #poppedBytes = 0;
@@ -27,7 +36,9 @@ export class StackDryRun implements DryRun {
     table: StackTable,
     reader: CommandReader,
     limits: { readonly maxBytes: number; readonly maxStacks: number },
+    hasTrim: boolean,
   ) {
+    this.#hasTrim = hasTrim;
     this.#table = table;
     this.#reader = reader;
     this.#limits = limits;
@@ -36,11 +47,13 @@ export class StackDryRun implements DryRun {
   condition(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
     const reader = this.#reader;
     if (opOf(bytes, start, end) !== StackOp.expect) return null;
+    if (!this.#hasTrim && arrayLength(bytes, start, end) > 4) return reader.refuse(out, TOO_MANY_FIELDS);
     if (reader.query(bytes, start, end) < 0) return reader.refuse(out);
-    const stack = this.#find();
+    const stack = this.#find(reader.slot('name'));
     const [size, values] = [reader.slot('size'), reader.slot('values')];
     if (size.isGiven && size.number !== (stack?.size ?? 0)) return verdict(out, false);
-    const stored = stack?.fromTop();
+    const depth = reader.slot('start').number;
+    const stored = depth === 0 ? stack?.fromTop() : stack && valuesFrom(stack, depth);
     // No msgpack value is the beginning of another one, so the expected ones need not be taken apart.
     for (let at = values.start; at < values.end;) {
       const value = stored?.next().value;
@@ -57,39 +70,97 @@ export class StackDryRun implements DryRun {
     const reader = this.#reader;
     const op = opOf(bytes, start, end);
     const isPush = op === StackOp.push || op === StackOp.pushMany;
-    if (!isPush && op !== StackOp.pop && op !== StackOp.popMany) return null;
+    const isNew = op === StackOp.trim || op === StackOp.clear || op === StackOp.move;
+    if (!isPush && op !== StackOp.pop && op !== StackOp.popMany && !(isNew && this.#hasTrim)) return null;
     if (reader.command(bytes, start, end) < 0) return reader.refuse(out);
     // The limits of later pushes count on the stacks that exist now.
-    if (!isPush && reader.slot('dropsEmpty').isGiven) return null;
-    if (!isPush) return this.#pop(op === StackOp.pop ? 1 : reader.slot('count').number, out);
-    const values = reader.slot(op === StackOp.push ? 'value' : 'values');
-    this.#pushedBytes += itemBytesOf(bytes, values.start, values.end);
-    const name = reader.slot('name').text;
-    if (this.#find() === undefined && !this.#newStacks.has(name.toString('latin1'))) {
-      this.#newStacks.add(name.toString('latin1'));
-      this.#pushedBytes += stackBytes(name.length);
+    if (!isPush && op !== StackOp.clear && reader.slot('dropsEmpty').isGiven) return null;
+    const draft = this.#draftOf(reader.slot('name'));
+    if (isPush) return this.#push(draft, op, bytes, out);
+    if (op === StackOp.move) return this.#move(draft, out);
+    if (!isNew) return this.#pop(draft, op === StackOp.pop ? 1 : reader.slot('count').number, out);
+    draft.trim(keptBy(op, reader, draft.size));
+    return Status.ok;
+  }
+
+  #push(draft: StackDraft, op: number, bytes: Uint8Array, out: ByteWriter): number {
+    const reader = this.#reader;
+    const { start, end } = reader.slot(op === StackOp.push ? 'value' : 'values');
+    const count = pushedBy(op, reader);
+    const status = checkBound(reader, draft.size + count, out);
+    if (status !== Status.ok) return status;
+    this.#pushedBytes += itemBytesOf(bytes, start, end);
+    if (this.#hasTrim) draft.push({ bytes, start, end, count });
+    draft.trim(reader.slot('maxSize').number || Infinity);
+    return this.#checkLimits(draft, reader.slot('name'), out);
+  }
+
+  #move(draft: StackDraft, out: ByteWriter): number {
+    this.#pops++;
+    if (draft.size === 0 || !this.#isAnswerSmall) return this.#checkAnswer(out);
+    // Each move repeats the value in the answer.
+    const value: DraftValue = { length: draft.pop().length, isFree: false };
+    this.#poppedBytes += value.length;
+    const to = this.#reader.slot('to');
+    const target = this.#draftOf(to);
+    target.push(value);
+    const status = this.#checkAnswer(out);
+    return status !== Status.ok || target.exists ? status : this.#checkLimits(target, to, out);
+  }
+
+  #pop(draft: StackDraft, count: number, out: ByteWriter): number {
+    this.#pops += count;
+    const wanted = Math.min(count, draft.size);
+    for (let i = 0, answerBytes = wanted > 15 ? 5 : 1; i < wanted && this.#isAnswerSmall; i++) {
+      const value = draft.pop();
+      if (!value.isFree) this.#poppedBytes += value.length;
+      answerBytes += value.length;
+      if (i === 0 || answerBytes <= MAX_RESULT_BYTES) continue;
+      // `popMany` stops here.
+      draft.push(value);
+      break;
     }
-    const { maxBytes, maxStacks } = this.#limits;
-    const isTooMany = this.#newStacks.size > 0 && this.#table.count + this.#newStacks.size > maxStacks;
-    return isTooMany || this.#table.bytes + this.#pushedBytes > maxBytes ? overLimit(out) : Status.ok;
+    return this.#checkAnswer(out);
   }
 
   /** What is popped is part of the answer, which must stay small. */
-  #pop(count: number, out: ByteWriter): number {
-    this.#pops += count;
-    const stack = this.#find();
-    if (stack !== undefined && !this.#unpopped.has(stack)) this.#unpopped.set(stack, stack.fromTop());
-    const values = stack && this.#unpopped.get(stack);
-    const isWithin = (): boolean =>
-      this.#pops <= MAX_PEEKED_VALUES && (this.#pops === 1 || this.#poppedBytes <= MAX_POPPED_BYTES);
-    for (let i = 0; i < count && isWithin(); i++) this.#poppedBytes += values?.next().value?.length ?? 0;
-    return isWithin() ? Status.ok : refuseWith(out, Status.limit, 'tooManyPops', MAX_PEEKED_VALUES);
+  get #isAnswerSmall(): boolean {
+    return this.#pops <= MAX_PEEKED_VALUES && (this.#pops === 1 || this.#poppedBytes <= MAX_POPPED_BYTES);
   }
 
-  #find(): SlabStack | undefined {
-    const { bytes, start, end } = this.#reader.slot('name');
+  #checkAnswer(out: ByteWriter): number {
+    return this.#isAnswerSmall ? Status.ok : refuseWith(out, Status.limit, 'tooManyPops', MAX_PEEKED_VALUES);
+  }
+
+  /** Creates the stack if necessary. */
+  #checkLimits(draft: StackDraft, name: Slot, out: ByteWriter): number {
+    if (!draft.exists) {
+      draft.exists = true;
+      this.#newStacks++;
+      this.#pushedBytes += stackBytes(name.end - name.start);
+    }
+    const { maxBytes, maxStacks } = this.#limits;
+    const isTooMany = this.#newStacks > 0 && this.#table.count + this.#newStacks > maxStacks;
+    return isTooMany || this.#table.bytes + this.#pushedBytes > maxBytes ? overLimit(out) : Status.ok;
+  }
+
+  #draftOf(name: Slot): StackDraft {
+    const stack = this.#find(name);
+    const key = stack ?? name.text.toString('latin1');
+    let draft = this.#drafts.get(key);
+    if (draft === undefined) this.#drafts.set(key, (draft = new StackDraft(stack)));
+    return draft;
+  }
+
+  #find({ bytes, start, end }: Slot): SlabStack | undefined {
     return this.#table.find(bytes, start, end);
   }
+}
+
+function* valuesFrom(stack: SlabStack, depth: number): Generator<Uint8Array, void, undefined> {
+  const stream = stack.stream();
+  let position = stream.positionAt(Math.min(depth, stack.size));
+  while ((position = stream.itemBelow(position)) >= 0) yield stream.read(position, stream.valueBytes);
 }
 
 /** Writes `[size, values]`, with up to `count` values from the top, and no more than a transaction can pop. */

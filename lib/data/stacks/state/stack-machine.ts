@@ -13,6 +13,7 @@ import {
   msgpackEnd,
   opOf,
   patchWideArrayHeader,
+  readUint,
   writeArrayHeader,
   writeBool,
   writeList,
@@ -48,9 +49,12 @@ import type {
 import { topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import { cutStacks, describeCut, objectionToCuts } from './cut-stack.ts';
-import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
+import { itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
+import { checkBound, keptBy, pushedBy } from './stack-bounds.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
+import { writeRange } from './stack-range.ts';
+import { itemBytes } from './stack-stream.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
 import { StackView } from './stack-view.ts';
 import { withFactory } from '../../../machine/factories.ts';
@@ -76,6 +80,7 @@ const HEAP_BYTES_PER_STACK = 400;
 const INDEX_BYTES_PER_STACK = 64;
 const MAX_OP = Math.max(...Object.values(StackOp));
 const MAX_DROPS_REMEMBERED = 4096;
+const TRUE = 0xc3;
 
 /**
  * The replicated stacks. Commands and queries are msgpack arrays `[op, name, …]` (`Stacks` lists them). Values can be
@@ -109,7 +114,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** @throws CordwoodError `BAD_OPTION` */
   constructor(limits: { readonly [Name in keyof StackLimits]?: StackLimits[Name] | undefined } = {}) {
-    super(new Level(StackLevel.unlimited, SINCE_RELEASE_2));
+    super(new Level(StackLevel.trim, SINCE_RELEASE_2));
     if (new.target === StackMachine) withFactory(this, () => new StackMachine(limits));
     // The limits affect the results of commands and can never change, so a misspelt one must be refused.
     for (const name of Object.keys(limits))
@@ -165,7 +170,15 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     return this.#reader.levelOf(bytes, start, end);
   }
 
-  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+  apply(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    out: ByteWriter,
+    meta?: { readonly index: number },
+  ): number {
+    const { progress } = this.#table;
+    if (meta?.index !== progress.index) progress.advance(meta?.index ?? progress.index + 1);
     // The fast path: a push or pop, in the form that every client writes, for a stack that exists. The name is looked up
     // where it is, and needs no check if it is found.
     const header = bytes[start]!;
@@ -183,14 +196,22 @@ export class StackMachine extends LeveledMachine implements StateMachine {
         return isPush ? this.#push(stack, bytes, nameEnd, end, out) : this.#pop(stack, out);
       }
     }
-    return this.#applyAny(bytes, start, end, out);
+    return header === 0x95 && op === StackOp.push
+      ? this.#pushDropping(bytes, start, end, out)
+      : this.#applyAny(bytes, start, end, out);
   }
 
   lookAhead(bytes: Uint8Array, starts: Int32Array, count: number): boolean {
     return this.#table.fetch(bytes, starts, count);
   }
 
-  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+  query(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    out: ByteWriter,
+    meta?: { readonly index: number },
+  ): number {
     const op = this.#reader.query(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
     if (op === StackOp.list) return this.#list(out);
@@ -205,6 +226,12 @@ export class StackMachine extends LeveledMachine implements StateMachine {
         return Status.ok;
       case StackOp.peek:
         return writePeek(stack, this.#reader.slot('count').number, out);
+      case StackOp.range: {
+        const { progress } = this.#table;
+        // A wrapper may not have passed the index on.
+        progress.advance(Math.max(meta?.index ?? 0, progress.index));
+        return writeRange(stack?.stream(), this.#reader, progress, out);
+      }
       case StackOp.expect:
         return this.dryRun().condition(bytes, start, end, out)!;
       case StackOp.top:
@@ -224,11 +251,16 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
-    return footprintOfName(this, bytes, start, end, opOf(bytes, start, end) === StackOp.rename ? 2 : 1);
+    const op = opOf(bytes, start, end);
+    return footprintOfName(this, bytes, start, end, op === StackOp.rename || op === StackOp.move ? 2 : 1);
   }
 
   dryRun(): DryRun {
-    return new StackDryRun(this.#table, this.#reader, this.limits);
+    const hasTrim = this.level.inForce >= StackLevel.trim;
+    // Before that level, transactions were still subject to the default limit.
+    const isUnlimited = hasTrim && this.limits.maxBytes === defaultStackLimits.maxBytes;
+    const limits = isUnlimited ? { maxStacks: this.limits.maxStacks, maxBytes: Infinity } : this.limits;
+    return new StackDryRun(this.#table, this.#reader, limits, hasTrim);
   }
 
   /** A client can wait for the next value of a stack, whether or not the stack exists. */
@@ -256,15 +288,16 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   readonly [LOSS]: LossHandling = {
     reads: (bytes, start, end) => {
       const op = this.#reader.command(bytes, start, end);
-      const isPop = op === StackOp.pop || op === StackOp.popMany;
-      const stack =
-        isPop || op === StackOp.push || op === StackOp.pushMany ? this.#find(this.#name) : undefined;
+      const stack = op < 0 ? undefined : this.#find(this.#name);
       if (stack === undefined || stack.size === 0) return;
-      if (!isPop) {
-        stack.topLength();
-        return;
-      }
-      let left = op === StackOp.pop ? 1 : this.#reader.slot('count').number;
+      const keep = keptBy(op, this.#reader, stack.size);
+      if (keep < stack.size) stack.readForTrim(keep);
+      if (keep > 0 && (op === StackOp.push || op === StackOp.pushMany)) stack.topLength();
+      if (op === StackOp.move) {
+        const target = this.#find(this.#reader.slot('to'));
+        if (target !== undefined && target.size > 0) target.topLength();
+      } else if (op !== StackOp.pop && op !== StackOp.popMany) return;
+      let left = op === StackOp.popMany ? this.#reader.slot('count').number : 1;
       let answerBytes = 0;
       for (const { length } of stack.fromTop())
         if (--left <= 0 || (answerBytes += length) >= MAX_RESULT_BYTES) break;
@@ -285,14 +318,27 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** @internal */
   [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
     if (this.makesRoom(bytes, start, end)) return 'frees';
-    if (opOf(bytes, start, end) !== StackOp.create || this.#reader.command(bytes, start, end) < 0)
-      return 'adds';
-    return this.#find(this.#name) === undefined ? 'supports' : 'replaces';
+    // A plain push, which need not be parsed.
+    if (bytes[start] === 0x93 && opOf(bytes, start, end) !== StackOp.move) return 'adds';
+    const op = this.#reader.command(bytes, start, end);
+    if (op === StackOp.create || op === StackOp.move)
+      return this.#find(op === StackOp.move ? this.#reader.slot('to') : this.#name) === undefined
+        ? 'supports'
+        : 'replaces';
+    if (op !== StackOp.push && op !== StackOp.pushMany) return 'adds';
+    const values = this.#reader.slot(op === StackOp.push ? 'value' : 'values');
+    return this.#trimmedBytes(op) > values.end - values.start ? 'offsets' : 'adds';
   }
 
   /** @internal */
   [GROWTH](bytes: Uint8Array, start: number, end: number): number {
     const op = this.#reader.command(bytes, start, end);
+    if (op === StackOp.trim || op === StackOp.clear) return -this.#trimmedBytes(op);
+    if (op === StackOp.push || op === StackOp.pushMany) {
+      const trimmedBytes = this.#trimmedBytes(op);
+      const values = this.#reader.slot(op === StackOp.push ? 'value' : 'values');
+      if (trimmedBytes > 0) return values.end - values.start - trimmedBytes;
+    }
     if (op !== StackOp.pop && op !== StackOp.popMany) return end - start;
     const values = this.#find(this.#name)?.fromTop();
     const count = op === StackOp.pop ? 1 : Math.min(this.#reader.slot('count').number, MAX_PEEKED_VALUES);
@@ -304,7 +350,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** Takes constant time: slabs are shared, and a stack is captured only when it changes while the view is open. */
   snapshot(): SnapshotView {
-    return new StackSnapshot(this.#table);
+    return new StackSnapshot(this.#table, this.level.inForce >= StackLevel.trim);
   }
 
   /** Keeps the old stacks until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
@@ -316,6 +362,36 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     return this.#table.find(bytes, start, end);
   }
 
+  /** Estimates how much the command that was just read removes from the bottom, by the average size of the values. */
+  #trimmedBytes(op: number): number {
+    const { size = 0, bytes = 0 } = this.#find(this.#name) ?? {};
+    return size === 0 ? 0 : Math.round((bytes / size) * (size - keptBy(op, this.#reader, size)));
+  }
+
+  /** The fast path for `[push, name, value, maxSize, true]` onto a stack that has values. */
+  #pushDropping(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+    const tag = bytes[start + 2]!;
+    if (
+      (tag === 0xd9 || (tag & 0xe0) === 0xa0) &&
+      bytes[end - 1] === TRUE &&
+      this.level.inForce >= StackLevel.trim
+    ) {
+      const nameStart = tag === 0xd9 ? start + 4 : start + 3;
+      const nameEnd = nameStart + (tag === 0xd9 ? bytes[start + 3]! : tag & 0x1f);
+      const valueEnd = msgpackEnd(bytes, nameEnd, end, Limits.maxValueDepth);
+      const maxSize =
+        valueEnd >= 0 && msgpackEnd(bytes, valueEnd, end, 0) === end - 1 ? readUint(bytes, valueEnd, end) : 0;
+      const stack =
+        maxSize >= 1 && maxSize < 2 ** 32 ? this.#table.find(bytes, nameStart, nameEnd) : undefined;
+      if (stack !== undefined && stack.size > 0 && !this.#exceedsLimit(itemBytes(valueEnd - nameEnd))) {
+        this.#applied[StackOp.push]!++;
+        this.#table.trim(stack, maxSize - 1);
+        return this.#push(stack, bytes, nameEnd, valueEnd, out);
+      }
+    }
+    return this.#applyAny(bytes, start, end, out);
+  }
+
   #applyAny(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
@@ -324,12 +400,15 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     const stack = this.#find(this.#name);
     if (op === StackOp.create || op === StackOp.push || op === StackOp.pushMany)
       return this.#add(op, stack, bytes, out);
+    if (op === StackOp.trim || op === StackOp.clear) return this.#trim(op, stack, out);
     if (stack === undefined) return answerNil(out, Status.notFound);
     switch (op) {
       case StackOp.pop:
         return this.#dropIfEmpty(stack, this.#pop(stack, out));
       case StackOp.popMany:
         return this.#dropIfEmpty(stack, this.#popMany(stack, out));
+      case StackOp.move:
+        return this.#dropIfEmpty(stack, this.#move(stack, out));
       case StackOp.rename:
         return this.#rename(stack, out);
       case StackOp.drop:
@@ -344,6 +423,11 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** Carries out a command that creates its stack if there is none. */
   #add(op: number, found: SlabStack | undefined, bytes: Uint8Array, out: ByteWriter): number {
     if (op === StackOp.create && found !== undefined) return answerNil(out, Status.exists);
+    const reader = this.#reader;
+    if (op !== StackOp.create) {
+      const status = checkBound(reader, (found?.size ?? 0) + pushedBy(op, reader), out);
+      if (status !== Status.ok) return status;
+    }
     const table = this.#table;
     const name = this.#name;
     const { start, end, number: count } = op === StackOp.pushMany ? this.#reader.slot('values') : this.#value;
@@ -353,10 +437,13 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     if (found === undefined && table.count >= this.limits.maxStacks) return overLimit(out);
     const stack = found ?? table.create(name.bytes, name.start, name.end);
     if (op === StackOp.create) return answerNil(out, Status.ok);
+    table.trim(stack, keptBy(op, reader, stack.size));
     if (op === StackOp.push) return this.#push(stack, bytes, start, end, out);
     table.touch(stack);
     table.bytes += need;
     pushValues(stack, bytes, start, end, count);
+    // The command itself may have more values than the stack keeps.
+    table.trim(stack, reader.slot('maxSize').number || Infinity);
     writeUint(out, stack.size);
     return Status.ok;
   }
@@ -388,7 +475,40 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     return Status.ok;
   }
 
-  /** Passes on the status of a pop, after dropping the stack if it is empty and the command asks for that. */
+  #trim(op: number, stack: SlabStack | undefined, out: ByteWriter): number {
+    const size = stack?.size ?? 0;
+    const keep = keptBy(op, this.#reader, size);
+    writeUint(out, size - keep);
+    if (stack === undefined) return Status.ok;
+    this.#table.trim(stack, keep);
+    return op === StackOp.trim ? this.#dropIfEmpty(stack, Status.ok) : Status.ok;
+  }
+
+  #move(stack: SlabStack, out: ByteWriter): number {
+    if (stack.size === 0) return answerNil(out, Status.empty);
+    const table = this.#table;
+    const to = this.#reader.slot('to');
+    const found = this.#find(to);
+    if (found === stack) {
+      stack.top(out);
+      return Status.ok;
+    }
+    if (
+      found === undefined &&
+      (table.count >= this.limits.maxStacks || this.#exceedsLimit(stackBytes(to.end - to.start)))
+    )
+      return overLimit(out);
+    const valueAt = out.position;
+    table.touch(stack);
+    stack.pop(out);
+    const target = found ?? table.create(to.bytes, to.start, to.end);
+    table.touch(target);
+    target.push(out.buffer, valueAt, out.position);
+    this.#topics?.touch(to.bytes, to.start, to.end, StackOp.pop);
+    return Status.ok;
+  }
+
+  /** Passes on the status of a removal, after dropping the stack if it is empty and the command asks for that. */
   #dropIfEmpty(stack: SlabStack, status: number): number {
     if (stack.size > 0 || this.#reader.slot('dropsEmpty').number === 0) return status;
     const name = this.#name.text.toString();

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { ByteWriter, readU32 } from '../../../../protocol/byte-writer.ts';
+import { ByteWriter, readU32, readU64 } from '../../../../protocol/byte-writer.ts';
 import { Limits } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { MAX_STACK_NAME_BYTES } from '../operations.ts';
@@ -8,7 +8,8 @@ import type { Pager } from '../../../bytes/paging/pager.ts';
 import { readSlabTable, type SlabTable } from '../../../bytes/paging/slab-table.ts';
 import { scanSlab, ViewReader } from '../../../bytes/paging/view-reader.ts';
 import { MAX_SLAB_BYTES, type SlabPool } from '../../../bytes/slab-pool.ts';
-import { type SlabStack, type StackCapture, trailerBytes, writeTrailer } from './slab-stack.ts';
+import { type SlabStack, type StackCapture, writeTrailer } from './slab-stack.ts';
+import { type Bottom, trailerBytes } from './stack-stream.ts';
 import type { LiveView } from '../../../machine/shared/live-views.ts';
 import { msgpackEnd, TRUNCATED } from '../../../bytes/msgpack-in-place.ts';
 import { StackTable } from './stack-table.ts';
@@ -28,10 +29,16 @@ import { offerChunks } from '../../../machine/shared/snapshot-chunks.ts';
  *
  * In a backup, a stack with lost slabs has a flag in `nameBytes`, and in place of its stream `| slabs u32 |` and
  * `| slabBytes u32 | bytes u32 | … |` for each. Those that are lost have no bytes.
+ *
+ * `StackLevel.trim` adds two flags. A stack that has been trimmed has `| origin u64 | start u64 | floor u64 |` after its name
+ * (see `Bottom`). In a snapshot by reference, the slabs are followed by `| item u64 | itemAt u64 |` for each `Seam`, where the
+ * oldest item is 1, and 0 stands for an unknown one.
  */
 const FORMAT = 1;
 const FORMAT_BY_REFERENCE = 2;
 const WITH_GAPS = 0x1000_0000;
+const TRIMMED = 0x2000_0000;
+const WITH_SEAMS = 0x4000_0000;
 const CHUNK_BYTES = 256 * 1024;
 const STACK_HEADER_BYTES = 28;
 
@@ -40,12 +47,14 @@ export class StackSnapshot implements SnapshotView {
   readonly #table: StackTable;
   readonly #nextId: number;
   readonly #slabs: SlabTable | null;
+  readonly #savesSeams: boolean;
 
-  constructor(table: StackTable) {
+  constructor(table: StackTable, maySaveSeams: boolean) {
     this.#table = table;
     this.#nextId = table.nextId;
     this.#view = table.view();
     this.#slabs = table.pool.capture();
+    this.#savesSeams = maySaveSeams && this.#slabs !== null;
   }
 
   chunks(): Generator<Uint8Array, void, undefined> {
@@ -63,18 +72,26 @@ export class StackSnapshot implements SnapshotView {
       yield* this.#slabs.chunks();
     }
     for (const stack of this.#view.read()) {
-      const { name } = stack;
+      const { name, bottom } = stack;
+      const seams = this.#savesSeams ? stack.seams : [];
       if (out.position + STACK_HEADER_BYTES + name.length > CHUNK_BYTES) yield* this.#flush(out);
       const hasGaps = this.#slabs === null && this.#mayHaveGaps(stack);
       out
         .u64(stack.id)
         .u64(stack.size)
         .u64(stack.bytes)
-        .u32(name.length + (hasGaps ? WITH_GAPS : 0))
+        .u32(
+          name.length +
+            (hasGaps ? WITH_GAPS : 0) +
+            (bottom.floor > 0 ? TRIMMED : 0) +
+            (seams.length > 0 ? WITH_SEAMS : 0),
+        )
         .bytes(name);
+      if (bottom.floor > 0) out.u64(bottom.origin).u64(bottom.start).u64(bottom.floor);
       if (this.#slabs !== null) {
         out.u32(stack.slabs.length);
         for (const slab of stack.slabs) out.u32(slab);
+        for (const { item, itemAt } of seams) out.u64(Math.max(0, item - bottom.firstItem + 1)).u64(itemAt);
       } else yield* this.#writeStream(stack, out, hasGaps);
     }
     yield* this.#flush(out);
@@ -96,17 +113,20 @@ export class StackSnapshot implements SnapshotView {
   }
 
   *#writeStream(
-    { slabs, bytes }: StackCapture,
+    { slabs, bytes, bottom }: StackCapture,
     out: ByteWriter,
     hasGaps: boolean,
   ): Generator<Uint8Array, void, undefined> {
     const { pool } = this.#table;
     if (hasGaps) out.u32(slabs.length);
-    for (let at = 0, rest = bytes; at < slabs.length; rest -= pool.bytes(slabs[at++]!)) {
+    const trimmedBytes = bottom.floor - bottom.start;
+    for (let at = 0, rest = trimmedBytes + bytes; at < slabs.length; rest -= pool.bytes(slabs[at++]!)) {
       const piece = yield* scanSlab(pool, slabs, at);
       if (hasGaps) out.u32(pool.bytes(slabs[at]!)).u32(piece === null ? 0 : Math.min(rest, piece.length));
+      const from = at === 0 ? trimmedBytes : 0;
+      if (hasGaps && piece !== null) out.bytes(new Uint8Array(from));
       // Copy before yielding: the slab may be evicted while the reader waits for the disk.
-      if (piece !== null) out.bytes(piece, 0, Math.min(rest, piece.length));
+      if (piece !== null) out.bytes(piece, from, Math.min(rest, piece.length));
       else if (!hasGaps)
         throw new CordwoodError(
           'BUSY',
@@ -158,7 +178,7 @@ async function readStack(
   const size = await reader.u64();
   const bytes = await reader.u64();
   const nameField = await reader.u32();
-  const nameBytes = nameField & ~WITH_GAPS;
+  const nameBytes = nameField & ~(WITH_GAPS | TRIMMED | WITH_SEAMS);
   if (id < 1 || id >= nextId || table.has(id)) throw damaged('a stack has an invalid ID');
   if (nameBytes < 1 || nameBytes > MAX_STACK_NAME_BYTES) throw damaged('the name of a stack is too long');
   await reader.fill(nameBytes);
@@ -169,7 +189,9 @@ async function readStack(
   if (table.find(reader.buffer, nameStart, reader.at) !== undefined)
     throw damaged('two stacks have the same name');
   const stack = table.create(reader.buffer, nameStart, reader.at, id);
-  if (!isByReference && nameField === nameBytes) await readItems(reader, stack, bytes);
+  const isStream = !isByReference && (nameField & WITH_GAPS) === 0;
+  if ((nameField & TRIMMED) !== 0) stack.beginAt(await readBottom(reader, bytes), isStream && bytes > 0);
+  if (isStream) await readItems(reader, stack, bytes);
   else if (
     !stack.adopt({
       size,
@@ -179,7 +201,25 @@ async function readStack(
   )
     throw damaged('the storage blocks of a stack do not match its recorded length');
   if (stack.size !== size) throw damaged('the size of a stack is wrong');
+  if ((nameField & WITH_SEAMS) !== 0) await readSeams(reader, stack);
   table.bytes += bytes;
+}
+
+async function readBottom(reader: ChunkReader, bytes: number): Promise<Bottom> {
+  const [origin, start, floor] = [await reader.u64(), await reader.u64(), await reader.u64()];
+  if (origin > start || start > floor || floor - start >= (bytes === 0 ? 1 : MAX_SLAB_BYTES))
+    throw damaged('the bottom of a stack has an invalid position');
+  return { origin, start, floor, firstItem: 0 };
+}
+
+async function readSeams(reader: ChunkReader, { seams, size }: SlabStack): Promise<void> {
+  await reader.fill(16 * seams.length);
+  for (const seam of seams) {
+    seam.item = readU64(reader.buffer, reader.at) - 1;
+    seam.itemAt = readU64(reader.buffer, reader.at + 8);
+    reader.at += 16;
+    if (seam.item >= size || seam.itemAt > seam.start) throw damaged('the index of a stack is invalid');
+  }
 }
 
 async function readSlabs(reader: ChunkReader): Promise<number[]> {
@@ -208,17 +248,23 @@ async function readItems(reader: ChunkReader, stack: SlabStack, bytes: number): 
   while (rest > 0) {
     if (reader.available === 0) await reader.fill(1);
     const end = Math.min(reader.end, reader.at + rest);
-    const start = reader.at;
+    let start = reader.at;
     let at = start;
     let items = 0;
     while (at < end) {
       const after = itemEnd(reader.buffer, at, end);
       if (after === TRUNCATED) break;
+      // A seam records the first item of the piece that crosses it.
+      if (after - start > stack.spareBytes) {
+        stack.appendStream(reader.buffer, start, at, items);
+        start = at;
+        items = 0;
+      }
       at = after;
       items++;
     }
     stack.appendStream(reader.buffer, start, at, items);
-    rest -= at - start;
+    rest -= at - reader.at;
     reader.at = at;
     const partial = end - at;
     if (partial > 0) {

@@ -4,6 +4,7 @@ import { SlabPool } from '../../../bytes/slab-pool.ts';
 import { SlabStack, type StackCapture } from './slab-stack.ts';
 import { StackContent } from './stack-content.ts';
 import { StackIndex } from './stack-index.ts';
+import { LogProgress } from './stack-range.ts';
 
 /** Size that counts for each stack in addition to its items, against the limit. */
 const STACK_OVERHEAD_BYTES = 256;
@@ -23,6 +24,7 @@ export class StackTable {
     },
   );
   readonly pool: SlabPool = new SlabPool(this.views);
+  readonly progress: LogProgress = new LogProgress();
   readonly #names = new NameBytes();
   /** Stacks in order of creation. */
   readonly #byId = new ById<SlabStack>();
@@ -32,7 +34,7 @@ export class StackTable {
 
   constructor() {
     this.pool.content = new StackContent(this);
-    this.pool.survey = () => this.#renewTops();
+    this.pool.survey = () => this.#renewEnds();
   }
 
   get count(): number {
@@ -58,7 +60,7 @@ export class StackTable {
   create(source: Uint8Array, start: number, end: number, id: number = this.#nextId): SlabStack {
     const hash = this.#index.hashOf(source, start, end);
     const nameAt = this.#names.add(source, start, end);
-    const stack = new SlabStack(id, end - start, nameAt, hash, this.views.lastId, this.pool);
+    const stack = new SlabStack(id, end - start, nameAt, hash, this.views.lastId, this);
     if (id >= this.#nextId) this.#nextId = id + 1;
     this.#index.add(stack);
     this.#byId.add(stack);
@@ -94,6 +96,15 @@ export class StackTable {
     this.#order.drop(stack);
     this.#names.drop(stack, this.#byId);
     stack.free();
+  }
+
+  /** Keeps at most the top `keep` values of a stack. */
+  trim(stack: SlabStack, keep: number): void {
+    if (stack.size <= keep) return;
+    this.touch(stack);
+    const before = stack.bytes;
+    stack.trim(keep);
+    this.bytes += stack.bytes - before;
   }
 
   /** Gives a stack another name, which must not be taken. */
@@ -134,12 +145,12 @@ export class StackTable {
     return this.#names.of(stack.nameAt, stack.nameBytes);
   }
 
-  *#renewTops(): Generator<void, boolean, undefined> {
+  *#renewEnds(): Generator<void, boolean, undefined> {
     const nextId = this.#nextId;
     for (const stack of this.#byId.values()) {
       if (stack.id >= nextId) break;
       this.touch(stack);
-      stack.renewTop();
+      stack.renewEnds();
       yield;
     }
     return true;

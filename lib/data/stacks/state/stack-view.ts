@@ -4,11 +4,13 @@ import type { PartView } from '../../../machine/read-views.ts';
 import { StackOp } from '../operations.ts';
 import { capturedFromTop, type SlabStack, type StackCapture } from './slab-stack.ts';
 import { writePeek } from './stack-dry-run.ts';
+import { LogProgress, writeRange } from './stack-range.ts';
+import { StackStream } from './stack-stream.ts';
 import type { StackTable } from './stack-table.ts';
 
 /** An allowance for the objects of a capture, and for each of its slabs. */
 const CAPTURE_BYTES = 400;
-const SLAB_NUMBER_BYTES = 8;
+const SLAB_NUMBER_BYTES = 16;
 
 /** The stacks at one moment, for transactions. A stack is captured before it first changes, is renamed or is dropped. */
 export class StackView implements PartView {
@@ -35,7 +37,11 @@ export class StackView implements PartView {
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
     const reader = this.#reader;
-    if (reader.query(bytes, start, end) !== StackOp.peek) return null;
+    const op = reader.query(bytes, start, end);
+    // A view does not change, so its readers continue by index.
+    if (op === StackOp.range && !reader.slot('after').isGiven)
+      return writeRange(this.#find(reader.slot('name'))?.stream(), reader, new LogProgress(), out);
+    if (op !== StackOp.peek) return null;
     return writePeek(this.#find(reader.slot('name')), reader.slot('count').number, out);
   }
 
@@ -43,11 +49,15 @@ export class StackView implements PartView {
     this.#table.views.close(this.#id);
   }
 
-  #find(name: Slot): Pick<SlabStack, 'size' | 'fromTop'> | undefined {
+  #find(name: Slot): Pick<SlabStack, 'size' | 'fromTop' | 'stream'> | undefined {
     const table = this.#table;
     const capture = this.#changed?.get(name.text.toString('latin1'));
     if (capture !== undefined)
-      return { size: capture.size, fromTop: () => capturedFromTop(table.pool, capture) };
+      return {
+        size: capture.size,
+        fromTop: () => capturedFromTop(table.pool, capture),
+        stream: () => new StackStream(table.pool, capture, (place) => capture.slabs[place]!),
+      };
     const stack = table.find(name.bytes, name.start, name.end);
     // Any other has got this name since.
     return stack !== undefined && stack.mark < this.#id ? stack : undefined;

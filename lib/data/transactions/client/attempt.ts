@@ -77,6 +77,7 @@ export class Attempt {
   #phase: (typeof Phase)[keyof typeof Phase] = Phase.running;
   #valueBytes = 0;
   #cachedBytes = 0;
+  #expectedBytes = 0;
   #readsUnderWay = 0;
   #onAnswered: (() => void) | null = null;
   #readsInARow = 0;
@@ -139,6 +140,12 @@ export class Attempt {
     }
   }
 
+  /** @internal Like `expect`, for a condition that repeats the `values` that were read. No commit can carry more than a frame of them. */
+  expectValues(operation: Operation, fields: Fields & { readonly values: Uint8Array }): void {
+    this.#expectedBytes += fields.values.length;
+    this.expect(operation, fields);
+  }
+
   /** Adds a condition that running the function again would not fulfil, such as a fencing token. */
   require(operation: Operation, fields: Fields): void {
     this.#add(this.required, 'read', operation, fields);
@@ -146,7 +153,7 @@ export class Attempt {
 
   /** `write` may write the request by hand, for speed. */
   change(operation: Operation, fields: Fields, write?: (out: ByteWriter, fields: Fields) => void): void {
-    if (this.isOverflowing && this.#phase < Phase.ended) throw tooManySteps();
+    if (this.isOverflowing && this.#phase < Phase.ended) throw this.#tooMuch();
     this.#add(this.changes, 'write', operation, fields, write);
   }
 
@@ -265,7 +272,18 @@ export class Attempt {
   }
 
   get #isFull(): boolean {
-    return this.observed.length + this.required.length + this.changes.length >= MAX_STEPS;
+    return (
+      this.observed.length + this.required.length + this.changes.length >= MAX_STEPS ||
+      this.#expectedBytes > Limits.maxFrameBytes
+    );
+  }
+
+  #tooMuch(): CordwoodError {
+    if (this.#expectedBytes <= Limits.maxFrameBytes) return tooManySteps();
+    return new CordwoodError(
+      'LIMIT',
+      'a transaction that writes can read at most 4 MiB from stacks: split it into several transactions',
+    );
   }
 
   /** Counts the time since the function last used the transaction, unless it has waited for a read. Returns the time. */
@@ -325,7 +343,7 @@ export class Attempt {
       const role = right === 'read' ? 'condition' : 'change';
       throw new CordwoodError('UNSUPPORTED', `${nameOfStep(operation)} cannot be a ${role} of a transaction`);
     }
-    if (this.#isFull) throw tooManySteps();
+    if (this.#isFull) throw this.#tooMuch();
     if (steps !== this.observed) this.#strays.onChange(this.#phase === Phase.ending);
     steps.push(new Step(operation, fields, write));
   }

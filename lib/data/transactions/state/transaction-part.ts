@@ -36,7 +36,14 @@ import {
   thrownText,
 } from '../../../machine/state-machine.ts';
 import type { Footprint, KeySpan, WriteHolds } from '../../../machine/write-holds.ts';
-import { HOLDS_LEVEL, MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
+import {
+  HOLDS_LEVEL,
+  MAX_STEPS,
+  STACK_TRIM_LEVEL,
+  TRANSACTION_OPS,
+  TransactionOp,
+  Transactions,
+} from '../operations.ts';
 import { Reservations, type SavedReservation } from './reservations.ts';
 import { spaceUseOfChanges } from './space-use.ts';
 import { type TimerHold, TimerHolds } from './timer-holds.ts';
@@ -95,7 +102,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   #refusals = 0;
 
   constructor() {
-    super(new Level(HOLDS_LEVEL));
+    super(new Level(STACK_TRIM_LEVEL));
     if (new.target === TransactionPart) withFactory(this, () => new TransactionPart());
   }
 
@@ -112,14 +119,15 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
   /** Putting a level in force activates all that the members have, and so the parts that the steps need. */
   levelOf(bytes?: Uint8Array, start = 0, end = 0): number {
-    if (bytes === undefined || this.level.inForce >= HOLDS_LEVEL) return 2;
-    if (this.#reader.levelOf(bytes, start, end) > 2) return HOLDS_LEVEL;
+    if (bytes === undefined || this.level.inForce >= STACK_TRIM_LEVEL) return 2;
+    const next = this.level.inForce < HOLDS_LEVEL ? HOLDS_LEVEL : STACK_TRIM_LEVEL;
+    if (next === HOLDS_LEVEL && this.#reader.levelOf(bytes, start, end) > 2) return HOLDS_LEVEL;
     const bounds = this.stepsOf(bytes, start, end);
     for (let i = 0; i < bounds.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
       if (owner?.dryRun === undefined || !(owner instanceof LeveledMachine)) continue;
       const needed = owner.levelOf(bytes, bounds[i]!, bounds[i + 1]!);
-      if (needed > Math.max(FIRST_STEP_LEVEL, owner.level.inForce)) return HOLDS_LEVEL;
+      if (needed > Math.max(FIRST_STEP_LEVEL, owner.level.inForce)) return next;
     }
     return 2;
   }

@@ -1,0 +1,60 @@
+import { Status } from '../../../../protocol/constants.ts';
+import { badArgument } from '../../../../protocol/errors.ts';
+import type { Decode } from '../../../client/calls/call.ts';
+import { cannotObey } from '../../../client/calls/check-call.ts';
+import type { QueryOptions } from '../../../client/options.ts';
+import { type Calls, limitOfPages } from '../../../client/part-calls.ts';
+import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
+import { shown } from '../../../util/check-options.ts';
+import { Stacks } from '../operations.ts';
+
+export interface StackRangeOptions extends QueryOptions {
+  /** Number of values to fetch per request. A request also stops at about 1 MiB. Default 10,000. */
+  readonly pageSize?: number | undefined;
+}
+
+type Page = [size: number, values: unknown[], next: string | null];
+
+/** Yields the values of a range, page by page. */
+export async function* readRange(
+  calls: Calls,
+  name: string,
+  start: number,
+  stop: number,
+  options: StackRangeOptions | undefined,
+): AsyncGenerator<unknown[], void, undefined> {
+  assertIndexes(start, stop);
+  if (typeof options === 'number')
+    throw badArgument(
+      new TypeError('the options must be an object: to read a part of a stack, use range(start, stop)'),
+    );
+  for (const option of ['prefix', 'after'])
+    if (Reflect.get(Object(options) as object, option) !== undefined)
+      throw cannotObey(option, 'use range(start, stop)');
+  const limit = limitOfPages({ pageSize: options?.pageSize ?? 10_000 });
+  for (let after: string | null | undefined; after !== null;) {
+    const fields = { name, start, stop, limit, after };
+    const [, values, next]: Page = await calls.read(options, decodePage, (out) =>
+      writeRequest(out, Stacks.range, fields, AS_OBJECTS),
+    );
+    after = next;
+    yield values;
+  }
+}
+
+/** @throws TypeError `BAD_OPTION` */
+export function assertIndexes(...indexes: readonly number[]): void {
+  for (const index of indexes)
+    if (!Number.isSafeInteger(index))
+      throw badArgument(
+        new TypeError(
+          `range(start, stop) takes two integers, where 0 is the top and -1 the bottom, not ${shown(index)}`,
+        ),
+      );
+}
+
+const decodePage: Decode<Page> = (status, bytes, start, end) => {
+  if (status !== Status.ok) throw machineError(status, bytes, start, end, 'the stack does not exist');
+  return decodePlain(bytes, start, end) as Page;
+};
