@@ -255,7 +255,7 @@ function print(
   }
   for (const { fromMs, toMs, firstIndex, lastIndex } of report.ranges)
     printLine(`restores    ${isoTime(fromMs)} to ${isoTime(toMs)}, entries ${firstIndex} to ${lastIndex}`);
-  for (const { index, timeMs, namespace, command, undo, remedy, repeats } of destructive ?? []) {
+  for (const { index, timeMs, namespace, command, undo, remedy, repeats, duplicates } of destructive ?? []) {
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in ${oneLine(namespace)}`;
     printLine(
       `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: ${choice}--to ${index - 1}`,
@@ -269,6 +269,10 @@ function print(
     if (remedy !== undefined) printLine(`            ${remedy}`);
     if (repeats !== undefined)
       printLine(`            the deletion continues, or is repeated, at ${repeats.join(', ')}`);
+    if (duplicates !== undefined)
+      printLine(
+        `            the client sent the command again at ${duplicates.join(', ')}, which deleted nothing`,
+      );
   }
   if (searchedSinceMs !== undefined)
     printLine(

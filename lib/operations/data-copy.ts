@@ -62,6 +62,8 @@ export interface PreviewOptions extends Pick<
 > {
   /** Whether the running queue will be deleted before the copy. */
   readonly replaces?: boolean;
+  /** Whether the jobs go to another name, and so become new jobs by request. */
+  readonly isBeside?: boolean | undefined;
 }
 
 export type JobId = number | string;
@@ -80,6 +82,8 @@ export interface JobChoice {
   setAside?: Set<JobId>;
   /** Those of `spent` with an unknown outcome, which the operator wants to be left out. */
   skipped?: Set<JobId>;
+  /** Those that are left out because newer jobs had their keys or IDs when the plan was made. */
+  blocked?: Set<JobId>;
   /** The copy sets this if it has left jobs that a repeat may be able to bring back. */
   hasDeferred?: boolean;
 }
@@ -102,8 +106,20 @@ export interface SourceJob {
   readonly isFailed: boolean;
   /** Whether a newer job with the same key can keep it out. */
   readonly hasKey?: boolean;
+  /** The names that the app has given to the job's work, with which it may add that work again. */
+  readonly keys?: readonly string[] | undefined;
+  /** Set if a worker holds the job for the last run that `maxRuns` allows, or else for the last attempt of `maxTries`. */
+  readonly last?: 'run' | 'attempt' | undefined;
   /** Whether the running queue has the job. */
   readonly isLive?: boolean;
+}
+
+/** A schedule at the restore point. */
+export interface SourceSchedule {
+  readonly name: string;
+  readonly nextMs: number;
+  /** Present if the queue already contains the job for that time. */
+  readonly jobId?: JobId;
 }
 
 /** Where a job stands in a replayed state. */
@@ -122,6 +138,10 @@ export interface JobObserver {
   onRemoval(name: string, id: JobId, standing: () => JobStanding): void;
   /** Called when a restore adds a job under its original ID. */
   onReturn(name: string, id: JobId): void;
+  /** Called when any other job is added. See `SourceJob.keys`. */
+  onAddition(name: string, id: JobId, keys: readonly string[] | undefined): void;
+  /** Called when a schedule without a `SourceSchedule.jobId` adds a job. */
+  onFiring(name: string, schedule: string): void;
 }
 
 /** What a command in the log says about the jobs of a queue, whether or not the cluster has applied it. */
@@ -157,12 +177,13 @@ export interface JobTracking {
     | ((source: CopySource, name: string, client: Client) => Promise<((id: JobId) => boolean) | null>)
     | undefined;
   /**
-   * Resolves to warnings about jobs that cannot be restored as the same jobs, and adds those that are already back to
-   * `JobChoice.live`. It changes nothing in the cluster. Absent if jobs always keep their identity.
+   * Resolves to warnings about jobs that cannot be restored as the same jobs. It adds those that are already back to
+   * `JobChoice.live`, and sets `JobChoice.blocked`. It changes nothing in the cluster. Absent if jobs always keep their identity.
    */
   readonly preview?:
     | ((source: CopySource, name: string, options: PreviewOptions) => Promise<string[]>)
     | undefined;
+  schedules(source: CopySource, name: string): SourceSchedule[];
   /** Yields the IDs of the jobs in a running queue that have not succeeded. */
   idsOn(client: Client, name: string): AsyncIterable<JobId>;
   /** Returns null unless `state` contains this very job. */

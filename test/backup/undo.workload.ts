@@ -70,6 +70,10 @@ async function undo(program: Program, client: Client, { entry, history }: Entry)
         program.trace(line);
         ({ outcome } = JSON.parse(line) as { outcome: string });
       },
+    }).catch((error: unknown) => {
+      // `deletionsOf` also finds the copies that a client has sent again, each after its original.
+      if (!String(error).includes('is a duplicate of entry')) throw error;
+      outcome = 'nothing';
     }),
   );
   return outcome;

@@ -12,14 +12,16 @@ import {
   partOf,
   PAUSED_BY_RESTORE,
   type PendingLink,
+  schedulerIdsOf,
   schedulerSteps,
   settingsOn,
   settlingSteps,
   setup,
 } from './import-steps.ts';
-import { finishedOn, reportOf, standingOf } from './job-reports.ts';
+import { finishedOn, keysOf, reportOf, standingOf } from './job-reports.ts';
 import type { Commands } from './state/bull-part.ts';
 import { BULL_OP, List, type StoredJob } from './state/calls.ts';
+import { jobIdOf, schedulerOf } from './state/scheduling.ts';
 import { firstOf } from './state/store.ts';
 import { deletionOf } from './undo.ts';
 
@@ -115,14 +117,22 @@ export const copy: DataCopy = {
       for (const list of LISTS.filter((each) => each !== List.completed))
         for (const jobs of pagesIn(source, name, [list]))
           yield* await Promise.all(
-            jobs.map(async ([id, , , , timestamp]) => ({
+            jobs.map(async ({ 0: id, 4: timestamp, 12: details }) => ({
               id,
+              keys: keysOf(id, details),
               identity: timestamp,
               isLive: client !== null && (await jobOn(client, name, id))?.[4] === timestamp,
               isFailed: list === List.failed,
             })),
           );
     },
+    schedules: (source, name) =>
+      partOf(source).look(name, (store, queue) =>
+        schedulerIdsOf(store, queue).flatMap((id) => {
+          const nextMs = schedulerOf(store, queue, id)?.next;
+          return nextMs === undefined ? [] : { name: id, nextMs, jobId: jobIdOf(id, nextMs) };
+        }),
+      ),
     async *idsOn(client, name) {
       for (const list of LISTS.filter((each) => each !== List.completed))
         for (let start = 0, isDone = false; !isDone; start += PAGE) {
@@ -141,6 +151,7 @@ export const copy: DataCopy = {
     observe: (state, observer) =>
       partOf(state).observe((job, fate) => {
         if (fate === 'restored') observer.onReturn(job.queue.name, job.id);
+        else if (fate === 'added') observer.onAddition(job.queue.name, job.id, keysOf(job.id, job.details));
         else observer.onRemoval(job.queue.name, job.id, () => standingOf(job));
       }),
     acceptsFailed: () => true,

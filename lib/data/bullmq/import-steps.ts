@@ -164,8 +164,15 @@ function* pagesOf<Item>(items: readonly Item[]): Generator<Item[]> {
   if (page.length > 0) yield page;
 }
 
+export function schedulerIdsOf(store: Store, queue: QueueRecord): string[] {
+  return Array.from(
+    store.tables.lists.entries({ prefix: `${List.schedulers}${queue.name}\0` }),
+    ([, id]) => id,
+  );
+}
+
 export function schedulerSteps(store: Store, queue: QueueRecord, as: string): CopyStep[] {
-  return Array.from(store.tables.lists.entries({ prefix: `${List.schedulers}${queue.name}\0` }), ([, id]) =>
+  return schedulerIdsOf(store, queue).map((id) =>
     setup('importScheduler', as, id, schedulerOf(store, queue, id)),
   );
 }

@@ -17,6 +17,17 @@ export function reportOf([, command, given]: Elements): JobReport {
   return { name, succeeded: completions.map(([, [id, token]]) => [id as string, token]) };
 }
 
+/** See `SourceJob.keys`. BullMQ does not accept an integer as a custom job ID. */
+export function keysOf(
+  id: string,
+  details: Pick<NonNullable<JobRecord['details']>, 'deduplicationId'> | null | undefined,
+): string[] | undefined {
+  const keys = [/^\d+$/.test(id) ? undefined : id, details?.deduplicationId].filter(
+    (key) => key !== undefined,
+  );
+  return keys.length === 0 ? undefined : keys;
+}
+
 /** The record of a failure is its reason. A job that its options remove as it completes or fails has finished. */
 export function standingOf({ details, finishedOn: endMs, state, token }: JobRecord): JobStanding {
   if (state === List.failed) return { state: 'failed', failure: encodeValue(details?.failedReason ?? '') };

@@ -24,6 +24,7 @@ import {
   setup,
   withLaterFailure,
 } from './import-steps.ts';
+import { keysOf } from './job-reports.ts';
 import { type ImportedJob, List, PAGE_JOBS } from './state/calls.ts';
 import type { JobRecord, QueueRecord } from './state/records.ts';
 import type { Store } from './state/store.ts';
@@ -34,6 +35,8 @@ interface Kept {
   readonly id: string;
   readonly timestamp: number;
   readonly state: List;
+  /** See `SourceJob.keys`. */
+  readonly keys: readonly string[];
   /** The first imports the job, and the others its log and its links. */
   readonly bodies: readonly Uint8Array[];
   readonly awaited: readonly PendingLink[];
@@ -90,7 +93,8 @@ function capture(stash: Stash, command: string, name: string): Capture {
     const key = `${LISTS.findIndex((list) => list === job.state)}/${Buffer.from(job.place).toString('hex').slice(0, 500)}`;
     const awaited: PendingLink[] = [];
     const bodies = Array.from(jobSteps(store, [job], name, stash.source.nowMs, awaited), ({ body }) => body);
-    stash.put(key, { key, id, timestamp, state: job.state!, bodies, awaited } satisfies Kept);
+    const keys = keysOf(id, job.details) ?? [];
+    stash.put(key, { key, id, timestamp, state: job.state!, keys, bodies, awaited } satisfies Kept);
     return { id, key };
   }
 
@@ -110,6 +114,7 @@ function capture(stash: Stash, command: string, name: string): Capture {
         for (const [i, { id, timestamp }] of wanted.entries())
           if (others[i] !== null && others[i]![4] !== timestamp) blocked.push(id);
       }
+      if (jobs !== undefined) jobs.blocked = new Set(blocked);
       const why = `cannot be restored yet, because newer jobs have their IDs (${idsText(blocked)})`;
       return blocked.length === 0
         ? []
@@ -122,9 +127,9 @@ function capture(stash: Stash, command: string, name: string): Capture {
       return command === 'drain' ? [...cursors.values()].some((cursor) => cursor !== undefined) : undefined;
     },
     *jobs() {
-      for (const { id, key, state, timestamp } of stash.values() as Iterable<Kept>)
+      for (const { id, key, keys, state, timestamp } of stash.values() as Iterable<Kept>)
         if (removed.has(key) && state !== List.completed)
-          yield { id, identity: timestamp, isFailed: state === List.failed };
+          yield { id, identity: timestamp, isFailed: state === List.failed, keys };
     },
     piece([, , given], state, run) {
       const [part, inputs] = [partOf(state), given as Elements];
@@ -193,7 +198,7 @@ async function* importSteps(
     const [job, ...details] = bodies;
     const isBack = others[i]?.[4] === timestamp;
     if (!isBack && (jobs?.spent.has(id) === true || jobs?.live.has(id) === true)) onLeft(whySpent(id, jobs));
-    else if (!isBack && others[i] !== null) {
+    else if (!isBack && (others[i] !== null || jobs?.blocked?.has(id) === true)) {
       if (jobs !== undefined) jobs.hasDeferred = true;
       onLeft(
         `the job ${id}, whose ID is in use by a newer job; it can be restored once the newer job has been removed`,

@@ -159,6 +159,11 @@ export const copy: DataCopy = {
         yield { ...job, ...sourceJobOf(past) };
       }
     },
+    schedules: (source, name) =>
+      schedulesIn(readable(() => runOn(source, Queues.schedules, { name }))).map((each) => ({
+        name: each['name'] as string,
+        nextMs: each['nextMs'] as number,
+      })),
     async *idsOn(client, name) {
       for (const state of STATES)
         for await (const { id } of itemsOn(client, Queues.jobs, { name, state })) yield id as number;

@@ -14,9 +14,10 @@ const NO_DEDUPLICATION = 'so an idempotency key that is derived from job.id will
 /** See `JobTracking.preview`. */
 export async function previewJobs(
   past: Iterable<PastJob>,
-  { as: name, client, destination, jobs, keepsIds, replaces }: PreviewOptions,
+  { as: name, client, destination, isBeside, jobs, keepsIds, replaces }: PreviewOptions,
 ): Promise<string[]> {
   const isThere = replaces !== true && (await tryOn(client, Queues.info, { name })) !== null;
+  if (isBeside === true && !isThere) return [];
   const mayCollide = keepsIds && isThere;
   const blocked: number[] = [];
   const counts = { restored: 0, reported: 0, unconfirmed: 0, colliding: 0 };
@@ -31,6 +32,7 @@ export async function previewJobs(
       blocked.push(id);
       return;
     }
+    if (isBeside === true) return;
     counts.restored++;
     if (holder !== null) counts.colliding++;
     if (push['failedTries'] === undefined) return;
@@ -41,6 +43,7 @@ export async function previewJobs(
   for (const job of past)
     if (asked.push(job) === ASKED_AT_ONCE) await Promise.all(asked.splice(0).map(examine));
   await Promise.all(asked.map(examine));
+  if (jobs !== undefined) jobs.blocked = new Set(blocked);
 
   const warnings: string[] = [];
   const warn = (count: number, text: string): void => {

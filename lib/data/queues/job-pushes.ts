@@ -29,7 +29,8 @@ export async function* pushSteps(
       return without(0);
     }
     const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;
-    if (mayHaveKeys && (await isKeyInUse(client, name, push))) {
+    // The newer job may have ended since the plan said that this one is skipped.
+    if (jobs?.blocked?.has(id) === true || (mayHaveKeys && (await isKeyInUse(client, name, push)))) {
       const what = `the job ${id}, whose key ${JSON.stringify(push['key'])} is in use by a newer job`;
       if (push['failedTries'] === undefined || jobs === undefined) {
         onLeft(what);

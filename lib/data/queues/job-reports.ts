@@ -33,9 +33,13 @@ export function identityOf(value: Uint8Array): string {
   return createHash('sha256').update(value).digest().toString('latin1', 0, 12);
 }
 
-export function sourceJobOf({ id, original, push }: PastJob): SourceJob {
+export function sourceJobOf({ id, isInLastAttempt, original, push }: PastJob): SourceJob {
   const identity = identityOf(push['value'] as Uint8Array);
-  return { id, identity, isFailed: original!.failedMs > 0, hasKey: push['key'] !== undefined };
+  const isFailed = original!.failedMs > 0;
+  const keys = push['key'] === undefined ? undefined : [push['key'] as string];
+  const isInLastRun = !isFailed && push['failedTries'] !== undefined;
+  const last = isInLastRun ? 'run' : isInLastAttempt === true ? 'attempt' : undefined;
+  return { id, identity, isFailed, hasKey: keys !== undefined, keys, last };
 }
 
 function idsCancelledBy(name: string, [key, id]: Elements, source: CopySource): number[] {

@@ -25,7 +25,7 @@ import {
 } from '../source/backup-source.ts';
 import { checkPausable, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 import { isWorthPaging, writePagedBase } from './paged-base.ts';
-import { endDryRun } from '../plan/show-plan.ts';
+import { endDryRun, printSummary } from '../plan/show-plan.ts';
 import { planRewind } from './plan-rewind.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import { wallTimeOf } from '../../backup/wall-times.ts';
@@ -134,9 +134,11 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
   const { clusterId, machine, meta } = base.about;
   const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);
   // The plan needs two replays, which must not delay the recovery from a disaster.
-  const plan =
+  const shown =
     (options.to ?? options.dryRun) === undefined ? undefined : await planRewind(repository, point, options);
+  const plan = shown && shown.entries;
   if (options.dryRun === true) {
+    printSummary(options, shown);
     endDryRun(options, describePoint(point), { plan });
     return;
   }
@@ -169,4 +171,5 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
   // The old cluster may still be shipping, and each host would then find another latest state.
   if (options.json !== true && cluster.places.length < cluster.members.length && options.to === undefined)
     printLine(`On the other hosts, add: --history ${history.name} --to ${end.index}`);
+  printSummary(options, shown);
 }

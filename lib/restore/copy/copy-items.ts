@@ -14,7 +14,7 @@ export const NEVER_COPIED = 'locks, CRDTs, idempotency keys and the results of f
 export async function itemsOf(
   source: CopySource,
   only: string | undefined,
-  options: { readonly as?: string },
+  options: { readonly as?: string; readonly skips?: (copy: DataCopy) => boolean },
   onGap: (what: string) => void,
 ): Promise<Item[]> {
   const wanted = only && (Reflect.get(options, only) as string);
@@ -33,6 +33,7 @@ export async function itemsOf(
     const ofKind = chosen ? chosen.filter((each) => each.kind === kind) : null;
     if (ofKind?.length === 0) continue;
     const { copy } = await load();
+    if (options.skips?.(copy) === true) continue;
     if (kind === only) ({ noun } = copy);
     const names = new Set<string>();
     const isCut = unlessLost(() => {

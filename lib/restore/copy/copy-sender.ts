@@ -16,10 +16,31 @@ const IDS_IN_RECEIPT = 1000;
 
 /**
  * What is known of a job. It is unfinished if it is `waiting`, `failed`, `cancelled` or
- * `refused`, and its outcome is unknown if it is `held`, `unrecorded` or `substituted`. See also `Fate`.
+ * `refused`, and its outcome is unknown if it is `held`, `doubted`, `unrecorded` or `substituted`. See also `Fate`.
  */
-export type Verdict = Unfinished | 'held' | 'unrecorded' | 'substituted' | 'finished' | 'present';
+export type Verdict = Unfinished | 'held' | 'doubted' | 'unrecorded' | 'substituted' | 'finished' | 'present';
 type Unfinished = 'waiting' | 'failed' | 'cancelled' | 'refused';
+
+/**
+ * What a command does with a job. `expire`: a new cluster inherits the lease of the job's last attempt, and decides at the end
+ * of that lease whether the attempt counts.
+ */
+export type JobAction = 'run' | 'expire' | 'fail' | 'skip';
+
+/** What is known of the jobs of a queue, and what will become of them. */
+export interface QueuePlan {
+  readonly verdicts: Partial<Record<Verdict, JobId[]>>;
+  /** The jobs whose state at the restore point keeps them from simply running. */
+  readonly stopped: Map<JobId, 'expire' | 'fail'>;
+  /** The removed jobs whose keys later jobs have used, with those keys. */
+  readonly reusedKeys: Map<JobId, string>;
+  /** The schedules that add a job for a time that has passed: again, or for the first time that the logs show. */
+  readonly schedules: Record<'repeated' | 'overdue', string[]>;
+  /** See `JobTracking.preview`. */
+  cautions: readonly string[];
+  /** How many jobs were added after the restore point. Absent unless the later log was replayed. */
+  later?: number;
+}
 
 /** One map, queue, … that is to be copied. */
 export interface Item {
@@ -34,7 +55,7 @@ export interface Item {
   /** See `CopyOptions.onNote`. */
   readonly notes: string[];
   jobs?: JobChoice;
-  plan?: Partial<Record<Verdict, JobId[]>>;
+  plan?: QueuePlan;
   /** For the map of a workflow: what has become of the runs that had not ended at the restore point. */
   runs?: { present: number; readonly finished: string[]; readonly unknown: Set<string> };
   /** The jobs or runs that `--replace` deletes, and does not restore. */

@@ -1,10 +1,13 @@
 import { randomUUID } from 'node:crypto';
 import { Status } from '../../../protocol/constants.ts';
+import { DEFAULT_NAMESPACE, isNamespace } from '../../../protocol/namespaces.ts';
+import type { Answer } from '../../client/client-core.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import {
   type CopySource,
   type JobId,
+  type JobObserver,
   type JobStanding,
   runOn,
   type SourceJob,
@@ -12,24 +15,20 @@ import {
 import { hashOf } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { queueMark, type Substitutes, substitutesAt, substitutesIn } from '../copy/receipts.ts';
-import {
-  commandOf,
-  type LoggedCommand,
-  namespaceDroppedBy,
-  opIn,
-  readChange,
-  visitCommands,
-} from '../replay/logged-commands.ts';
+import type { CommandDeletion, DestructiveCommands } from '../replay/destructive-commands.ts';
+import { commandOf, type LoggedCommand, opIn, readChange, visitCommands } from '../replay/logged-commands.ts';
 import type { PastState } from '../replay/past-state.ts';
+import { DeletionOrder } from './deletion-order.ts';
 import type { LaterLog } from './later-log.ts';
 
 /** The last thing that the logs record of a job. */
 export interface Fate extends SourceJob {
   /**
    * `refused`: the job's transaction has no effect in the running cluster. `unrecorded`: the logs have a gap in which the job
-   * may have run.
+   * may have run. `doubted`: its worker reported success after both the job and other data were deleted, so the handler may
+   * have returned because it found nothing to do.
    */
-  state: JobStanding['state'] | 'refused' | 'unrecorded';
+  state: JobStanding['state'] | 'refused' | 'unrecorded' | 'doubted';
   token?: unknown;
   failure?: (() => Uint8Array) | undefined;
   /** The command that removed the job. Absent while its queue has it. */
@@ -39,6 +38,8 @@ export interface Fate extends SourceJob {
   hasReturned?: boolean;
   /** See `Substitutes`. */
   hasSubstitute?: boolean;
+  /** `DeletionOrder.count` when the job was last added. Absent if that was before the replayed log. */
+  addedAt?: number;
 }
 
 type Position = Readonly<{ index: number; revision: number; isTransaction: boolean }>;
@@ -50,6 +51,26 @@ export interface TracedQueue {
   readonly fates: Map<JobId, Fate>;
   /** Of its last drop. */
   dropRevision: number;
+  /** The schedules that have added a job since the restore point. */
+  readonly fired: Set<string>;
+}
+
+/** A kind of queue. */
+export type QueueKind = Pick<Item, 'kind' | 'copy'>;
+
+/** A queue that has no plan, with the number of jobs that were added to it after the restore point. */
+export interface LaterQueue extends QueueKind {
+  readonly namespace: string;
+  readonly name: string;
+  later: number;
+}
+
+export interface TraceScope {
+  readonly queues: readonly TracedQueue[];
+  readonly kinds: readonly QueueKind[];
+  /** Whether `JobTrace.others` is wanted. */
+  readonly countsOthers: boolean;
+  readonly commands: DestructiveCommands;
 }
 
 export interface TraceDeps {
@@ -59,24 +80,31 @@ export interface TraceDeps {
   readonly fromRevision?: number;
   /** Waits until the page files of the sources have taken what was written. */
   caughtUp(): Promise<void> | undefined;
+  /** See `MemoryBudget.check`. */
+  readonly checkMemory?: () => void;
 }
 
 /** Replays logs, and records what their commands and timers did to the jobs of a backup. */
 export class JobTrace {
+  /** The queues of all namespaces that are not traced. */
+  readonly others: Map<string, LaterQueue> = new Map();
   readonly #queues: ReadonlyMap<string, TracedQueue>;
-  /** One item of each kind. */
-  readonly #kinds: readonly Item[];
+  readonly #scope: TraceScope;
+  readonly #deletions = new DeletionOrder();
+  /** The jobs of each queue by their keys, from the first later job with a key on. */
+  readonly #keyed = new Map<TracedQueue, Map<string, Fate[]>>();
   readonly #sources: ReadonlyMap<string, CopySource>;
   readonly #deps: TraceDeps;
   /** The map for the records of failures. It is in the sources, because they are paged. */
   readonly #records = randomUUID();
   #at: Position = { index: 0, revision: 0, isTransaction: false };
 
-  constructor(queues: readonly TracedQueue[], deps: TraceDeps) {
+  constructor(scope: TraceScope, deps: TraceDeps) {
+    const { queues } = scope;
     this.#queues = new Map(
       queues.map((queue) => [`${queue.namespace} ${queue.item.kind} ${queue.item.name}`, queue]),
     );
-    this.#kinds = [...new Map(queues.map(({ item }) => [item.kind, item])).values()];
+    this.#scope = scope;
     this.#sources = new Map(queues.map(({ namespace, source }) => [namespace, source]));
     this.#deps = deps;
   }
@@ -103,28 +131,40 @@ export class JobTrace {
         .filter(({ removal }) => removal === undefined)
         .map((fate) => [fate, standingOf(queue, fate, state)]);
     };
+    let isStarted = false as boolean;
+    const isLater = (): boolean => isStarted && this.#at.revision >= fromRevision;
     const observe = (namespace: string): void => {
-      if (observed.has(namespace) || !past.hasNamespace(namespace)) return;
+      if (!this.#scope.countsOthers && !this.#sources.has(namespace)) return;
+      if (observed.has(namespace) || !isNamespace(namespace)) return;
+      if (namespace !== DEFAULT_NAMESPACE && !past.hasNamespace(namespace)) past.createNamespace(namespace);
+      if (!past.hasNamespace(namespace)) return;
       observed.add(namespace);
-      for (const { copy, kind } of this.#kinds) {
-        const find = (name: string, id: JobId, use: (queue: TracedQueue, fate: Fate) => void): void => {
-          const queue = this.#queues.get(`${namespace} ${kind} ${name}`);
-          if (queue?.fates.has(id) === true && this.#at.revision >= fromRevision)
-            use(queue, queue.fates.get(id)!);
-        };
-        copy.jobs!.observe(past.source(namespace, 0), {
-          onRemoval: (name, id, standing) =>
-            find(name, id, (queue, fate) => fate.removal ?? this.#record(queue, fate, standing(), this.#at)),
-          onReturn: (name, id) => find(name, id, (...job) => returned.push(job)),
-        });
+      for (const each of this.#scope.kinds)
+        each.copy.jobs!.observe(
+          past.source(namespace, 0),
+          this.#observerOf(namespace, each, isLater, returned),
+        );
+    };
+    const noteApplied = (deletions: readonly CommandDeletion[]): void => {
+      for (const deletion of deletions) {
+        this.#deletions.add(deletion);
+        // A namespace that is created again has new parts.
+        if (deletion.kind === undefined) observed.delete(deletion.name);
       }
     };
-    let isStarted = false as boolean;
+    const onEarlier = (body: Uint8Array, run: () => Answer): void => {
+      const command = commandOf(body);
+      observe(command.namespace);
+      if (run().status === Status.ok) noteApplied(this.#scope.commands.deletionsIn(command));
+    };
     const start = (): void => {
       isStarted = true;
-      for (const namespace of past.namespaces()) noteSubstitutes(substitutesAt(past.source(namespace, 0)));
+      for (const namespace of past.namespaces()) {
+        noteSubstitutes(substitutesAt(past.source(namespace, 0)));
+        observe(namespace);
+      }
       for (const queue of all) {
-        observe(queue.namespace);
+        queue.item.plan!.later ??= 0;
         if (isHeir) this.#inherit(queue, stateOf(queue), log);
       }
     };
@@ -133,20 +173,24 @@ export class JobTrace {
         index: log.index + 1,
         isDone: false,
         onStart: start,
+        onEarlier,
         onEntry: () => this.#deps.caughtUp(),
         onCommand: (body, { index, revision = 0 }, run) => {
           const command = commandOf(body);
           this.#at = { index, revision, isTransaction: command.conditions !== null };
           // A note that was refused can only make a job unknown, which is the safe side.
           noteSubstitutes(command.changes.flatMap(substitutesIn));
-          if (revision < fromRevision) return;
-          if (this.#sources.has(command.namespace)) observe(command.namespace);
-          const dropped = this.#deletedBy(command, false).map((queue) => [queue, survey(queue)] as const);
+          if (revision < fromRevision) {
+            onEarlier(body, run);
+            return;
+          }
+          observe(command.namespace);
+          const deletions = this.#scope.commands.deletionsIn(command);
+          const dropped = this.#queuesOf(deletions, false).map((queue) => [queue, survey(queue)] as const);
           const isApplied = run().status === Status.ok;
+          if (isApplied) noteApplied(deletions);
           for (const [queue, jobs] of isApplied ? dropped : []) {
             queue.dropRevision = revision;
-            // A namespace that is created again has new parts.
-            if (!past.hasNamespace(queue.namespace)) observed.delete(queue.namespace);
             for (const [fate, standing] of jobs) this.#record(queue, fate, standing, this.#at);
           }
           for (const [queue, fate] of returned.splice(0))
@@ -169,10 +213,69 @@ export class JobTrace {
   async scan(log: LaterLog): Promise<void> {
     await visitCommands(log.entries(), (command) => {
       this.#readReports(command, null);
+      const deletions = this.#scope.commands.deletionsIn(command);
+      for (const deletion of deletions) this.#deletions.add(deletion);
       // Other jobs may get the same IDs.
-      for (const { fates } of this.#deletedBy(command, true))
+      for (const { fates } of this.#queuesOf(deletions, true))
         for (const fate of fates.values()) fate.removal ??= this.#at;
     });
+  }
+
+  /** `isLater` says whether the replay has passed the restore point. The jobs that a restore adds are put into `returned`. */
+  #observerOf(
+    namespace: string,
+    { copy, kind }: QueueKind,
+    isLater: () => boolean,
+    returned: [TracedQueue, Fate][],
+  ): JobObserver {
+    const keyOf = (name: string): string => `${namespace} ${kind} ${name}`;
+    const find = (name: string, id: JobId): [TracedQueue | undefined, Fate | undefined] => {
+      const queue = this.#queues.get(keyOf(name));
+      return [queue, queue?.fates.get(id)];
+    };
+    const count = (name: string, queue: TracedQueue | undefined): void => {
+      if (queue !== undefined) queue.item.plan!.later!++;
+      else if (this.others.has(keyOf(name))) this.others.get(keyOf(name))!.later++;
+      else if (this.#scope.countsOthers)
+        this.others.set(keyOf(name), { namespace, kind, copy, name, later: 1 });
+    };
+    return {
+      onRemoval: (name, id, standing) => {
+        const [queue, fate] = isLater() ? find(name, id) : [];
+        if (fate !== undefined && fate.removal === undefined)
+          this.#record(queue!, fate, standing(), this.#at);
+      },
+      onReturn: (name, id) => {
+        const [queue, fate] = find(name, id);
+        if (fate !== undefined) fate.addedAt = this.#deletions.count;
+        if (!isLater()) return;
+        if (fate !== undefined) returned.push([queue!, fate]);
+        else if (queue?.item.jobs!.live.has(id) !== true) count(name, queue);
+      },
+      onAddition: (name, id, keys = []) => {
+        const [queue, fate] = find(name, id);
+        if (isLater()) {
+          count(name, queue);
+          for (const key of keys) if (queue !== undefined) this.#noteKey(queue, key);
+        } else if (fate !== undefined) fate.addedAt = this.#deletions.count;
+      },
+      onFiring: (name, schedule) => {
+        if (isLater()) this.#queues.get(keyOf(name))?.fired.add(schedule);
+      },
+    };
+  }
+
+  /** Notes that a later job has this key. While a job is in its queue, such a job is its successor, and not its substitute. */
+  #noteKey(queue: TracedQueue, key: string): void {
+    let byKey = this.#keyed.get(queue);
+    if (byKey === undefined) {
+      this.#keyed.set(queue, (byKey = new Map<string, Fate[]>()));
+      for (const fate of queue.fates.values())
+        for (const each of fate.isFailed ? [] : (fate.keys ?? []))
+          if (byKey.get(each)?.push(fate) === undefined) byKey.set(each, [fate]);
+    }
+    for (const { id, removal, state } of byKey.get(key) ?? [])
+      if (removal !== undefined && state !== 'finished') queue.item.plan!.reusedKeys.set(id, key);
   }
 
   /** Carries the jobs over into the first state of a restored cluster, which lacks all that happened after the fork. */
@@ -197,6 +300,7 @@ export class JobTrace {
 
   #record({ item, source }: TracedQueue, fate: Fate, standing: JobStanding | null, removal?: Position): void {
     const { failure, state = 'unrecorded', token } = standing ?? {};
+    this.#deps.checkMemory?.();
     Object.assign(fate, { state, token, removal, failure: undefined, isCancelled: false });
     if (failure === undefined || fate.isFailed) return;
     const where = { name: this.#records, key: hashOf([item.kind, item.name, fate.id], 32) };
@@ -207,7 +311,7 @@ export class JobTrace {
   /** Reads what workers and clients have said of jobs that were gone. `isApplied` is null without a replay. */
   #readReports({ changes, conditions, namespace }: LoggedCommand, isApplied: boolean | null): void {
     for (const step of [...(conditions ?? []), ...changes])
-      for (const { copy, kind } of this.#kinds.filter((each) =>
+      for (const { copy, kind } of this.#scope.kinds.filter((each) =>
         each.copy.jobs!.reporting.includes(opIn(step)),
       )) {
         const source = this.#sources.get(namespace);
@@ -226,22 +330,21 @@ export class JobTrace {
               ? isApplied === null
               : fate.state === 'held' && (token ?? fate.token) === fate.token;
           // The handler has run to its end, unless its transaction was refused first: it may have caught that error.
-          if (fate !== undefined && isOfJob && !['refused', 'finished'].includes(fate.state))
-            fate.state = conditions === null ? 'finished' : 'refused';
+          if (fate === undefined || !isOfJob || ['refused', 'finished'].includes(fate.state)) continue;
+          const mayLackData =
+            fate.removal !== undefined &&
+            this.#deletions.hasOtherSince(fate.addedAt ?? 0, namespace, queue.item);
+          fate.state = conditions !== null ? 'refused' : mayLackData ? 'doubted' : 'finished';
         }
       }
   }
 
-  /** Returns the queues that a command drops, and with `orEmpties` also those from which it deletes jobs. */
-  #deletedBy({ changes, namespace }: LoggedCommand, orEmpties: boolean): TracedQueue[] {
-    return changes.flatMap((change) => {
-      const dropped = namespaceDroppedBy(change);
-      if (dropped !== null) return [...this.#queues.values()].filter((queue) => queue.namespace === dropped);
-      return this.#kinds.flatMap(({ copy, kind }) => {
-        const deletion = copy.destructive.includes(opIn(change)) ? readChange(change, copy.deletionOf) : null;
-        if (deletion === null || (deletion.capture !== undefined && !orEmpties)) return [];
-        return this.#queues.get(`${namespace} ${kind} ${deletion.name}`) ?? [];
-      });
+  /** Returns the queues that these deletions drop, and with `orEmpties` also those from which they delete jobs. */
+  #queuesOf(deletions: readonly CommandDeletion[], orEmpties: boolean): TracedQueue[] {
+    return deletions.flatMap(({ capture, kind, name, namespace }) => {
+      if (kind === undefined) return this.#scope.queues.filter((queue) => queue.namespace === name);
+      if (capture !== undefined && !orEmpties) return [];
+      return this.#queues.get(`${namespace} ${kind} ${name}`) ?? [];
     });
   }
 }

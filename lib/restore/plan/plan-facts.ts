@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import type { CopySource } from '../../operations/data-copy.ts';
+import type { CopySource, Destination } from '../../operations/data-copy.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import type { Receipts } from '../copy/receipts.ts';
 import type { TraceDeps } from './job-trace.ts';
@@ -19,6 +19,8 @@ export interface PlanFacts extends TraceDeps {
   readonly mode: 'undo' | 'merge' | 'replace';
   /** Null if the jobs go into a new cluster. */
   readonly client: Client | null;
+  /** Present with a `client`. */
+  readonly destination?: Destination;
   /** Whether the jobs go to another name. Such a copy has all of them, so the logs only say which ones it repeats. */
   readonly isBeside?: boolean;
   /** Whether that cluster is the one of the backup, or descends from it. */

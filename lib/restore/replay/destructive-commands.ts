@@ -18,6 +18,7 @@ import {
   recordsIn,
 } from '../../../protocol/record.ts';
 import { bodyOf, commandOf, framesOf, type LoggedCommand, opIn, readChange } from './logged-commands.ts';
+import { ResentCommands } from './resent-commands.ts';
 
 /** A command in the log that deletes much at once. The log does not say whether it found anything to delete. */
 export interface DestructiveCommand {
@@ -31,16 +32,24 @@ export interface DestructiveCommand {
   readonly remedy?: string;
   /** The same for the first commands right after it that look alike. They are its later pieces, or repeat it. */
   repeats?: string[];
+  /** The first entries in which its client sent it again. The cluster did not apply those copies. */
+  duplicates?: string[];
 }
 
-/** A deletion in one entry. */
-export interface LoggedDeletion extends Deletion {
+/** A deletion in one command. */
+export interface CommandDeletion extends Deletion {
   /** A key of `COPY_IMPORTS`; undefined for a whole namespace. */
   readonly kind: string | undefined;
   readonly namespace: string;
-  /** The whole command, and the part of it that deletes. */
-  readonly body: Uint8Array;
+  /** The part of the command that deletes. */
   readonly change: Uint8Array;
+}
+
+/** A deletion in one entry. */
+export interface LoggedDeletion extends CommandDeletion {
+  /** The whole command, with and without its header. */
+  readonly frame: Uint8Array;
+  readonly body: Uint8Array;
 }
 
 /** No such command is longer, and decoding every job would take as long as a restore. */
@@ -67,6 +76,9 @@ type Reader = readonly [kind: string | undefined, deletionOf: DataCopy['deletion
 /** Collects the destructive commands in records of the log. */
 export class DestructiveCommands {
   readonly found: DestructiveCommand[] = [];
+  /** For each copy that a client has sent again, the deletion that the cluster applied. Both are named as `undo` is. */
+  readonly originals: Map<string, string> = new Map();
+  readonly #resent = new ResentCommands<{ readonly undo: string; readonly listed: DestructiveCommand }>();
   readonly #readers: ReadonlyMap<number, Reader>;
   readonly #deciders: readonly DroppedBy[];
   readonly #lastSeen = new Map<string, { readonly timeMs: number; readonly first: DestructiveCommand }>();
@@ -114,15 +126,20 @@ export class DestructiveCommands {
     for (const frame of framesOf(records, at)) {
       const body = bodyOf(frame);
       if (body === null) continue;
-      const command = commandOf(body);
-      for (const change of command.changes) {
-        const reader = change.length > MAX_COMMAND_BYTES ? undefined : this.#readerOf(command, opIn(change));
-        const deletion = reader && readChange(change, reader[1]);
-        // Workers clear the steps of each run that they remove.
-        if (!deletion || (opIn(change) === MapOp.clearAtOnce && deletion.name.startsWith(storeName(''))))
-          continue;
-        deletions.push({ ...deletion, kind: reader[0], namespace: command.namespace, body, change });
-      }
+      for (const deletion of this.deletionsIn(commandOf(body))) deletions.push({ ...deletion, frame, body });
+    }
+    return deletions;
+  }
+
+  deletionsIn(command: LoggedCommand): CommandDeletion[] {
+    const deletions: CommandDeletion[] = [];
+    for (const change of command.changes) {
+      const reader = change.length > MAX_COMMAND_BYTES ? undefined : this.#readerOf(command, opIn(change));
+      const deletion = reader && readChange(change, reader[1]);
+      // Workers clear the steps of each run that they remove.
+      if (!deletion || (opIn(change) === MapOp.clearAtOnce && deletion.name.startsWith(storeName(''))))
+        continue;
+      deletions.push({ ...deletion, kind: reader[0], namespace: command.namespace, change });
     }
     return deletions;
   }
@@ -150,6 +167,7 @@ export class DestructiveCommands {
 
   #readBatch(records: Uint8Array, at: number, index: Index, timeMs: number): void {
     for (const frame of framesOf(records, at)) {
+      this.#resent.count(frame);
       if (frame[4] !== DISCARD_KIND) continue;
       const discard = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
       if (discard.onlyPauses === true) continue;
@@ -158,14 +176,23 @@ export class DestructiveCommands {
       this.found.push({ index, timeMs, namespace, command, remedy: LOST_REMEDY });
     }
     const deletions = this.deletionsAt(records, at);
-    for (const [i, { hasLikePieces, namespace, text: command }] of deletions.entries()) {
+    for (const [i, deletion] of deletions.entries()) {
+      const { hasLikePieces, namespace, text: command } = deletion;
       const undo = deletions.length === 1 ? String(index) : `${index}.${i + 1}`;
+      const original = this.#resent.find(deletion, timeMs);
+      if (original !== undefined) {
+        this.originals.set(undo, original.undo);
+        original.listed.duplicates = [...(original.listed.duplicates ?? []), undo].slice(0, MOST_REPEATS);
+        continue;
+      }
       const key = `${namespace} ${command}`;
       const last = hasLikePieces === true ? this.#lastSeen.get(key) : undefined;
       const isRepeat = last !== undefined && timeMs - last.timeMs <= SAME_MS;
       const first: DestructiveCommand = isRepeat ? last.first : { index, timeMs, namespace, command, undo };
       if (isRepeat) first.repeats = [...(first.repeats ?? []), undo].slice(0, MOST_REPEATS);
       else this.found.push(first);
+      this.#resent.add(deletion, timeMs, { undo, listed: first });
+      if (deletion.kind === undefined) this.#resent.forgetKeysOf(deletion.name);
       if (hasLikePieces === true) this.#lastSeen.set(key, { timeMs, first });
     }
   }

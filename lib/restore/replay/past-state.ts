@@ -17,6 +17,7 @@ import { applyRecord } from '../../node/loop/applier.ts';
 import type { CopySource } from '../../operations/data-copy.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE, namespacePrefix } from '../../../protocol/namespaces.ts';
 import { AnswerComparison, GIVE_MACHINE, knownFeatures, ownPartsIn, withStandIns } from './past-machine.ts';
 import { StepProgress } from '../source/progress-disk.ts';
@@ -57,6 +58,8 @@ export interface ReplayWatcher {
   readonly index: number;
   /** Called before that entry is applied, if the log contains it. */
   onStart?(): void;
+  /** Like `onCommand`, for the commands between the base and that entry. */
+  onEarlier?(body: Uint8Array, run: () => Answer): void;
   /** Is given each command that the cluster ran, with the state right before it. The command runs afterwards, unless `run` was called. */
   onCommand(body: Uint8Array, at: ApplyMeta, run: () => Answer): void;
   onEntry(timeMs: number): Promise<void> | undefined;
@@ -67,14 +70,16 @@ export interface ReplayWatcher {
 function watch(machine: StateMachine, watcher: ReplayWatcher): () => void {
   const apply = machine.apply.bind(machine);
   machine.apply = (bytes, start, end, out, meta) => {
-    if (meta.index < watcher.index) return apply(bytes, start, end, out, meta);
+    const isEarlier = meta.index < watcher.index;
+    if (isEarlier && watcher.onEarlier === undefined) return apply(bytes, start, end, out, meta);
     const at = out.position;
     let status: number | undefined;
     const run = (): Answer => ({
       status: (status ??= apply(bytes, start, end, out, meta)),
       body: out.buffer.subarray(at, out.position),
     });
-    if (!watcher.isDone) watcher.onCommand(bytes.subarray(start, end), meta, run);
+    if (isEarlier) watcher.onEarlier!(bytes.subarray(start, end), run);
+    else if (!watcher.isDone) watcher.onCommand(bytes.subarray(start, end), meta, run);
     return watcher.isDone ? (status ?? Status.ok) : run().status;
   };
   return () => void (machine.apply = apply);
@@ -125,12 +130,25 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
   }
 }
 
+/** Bounds the memory of a state. */
+export interface MemoryBudget {
+  readonly cacheBytes: number;
+  /** Called after each small step of work. It throws to abandon the work. */
+  check(): void;
+}
+
+const UNCHECKED: MemoryBudget = { cacheBytes: CACHE_BYTES, check: () => undefined };
+
 /** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
 export class PastState {
   #state!: ReplicatedState;
+  /** Bypasses the watcher. */
+  #apply!: StateMachine['apply'];
   readonly #scratch: Scratch;
+  readonly #budget: MemoryBudget;
 
-  constructor(scratch: Scratch = temporaryScratch()) {
+  constructor(scratch: Scratch = temporaryScratch(), budget: MemoryBudget = UNCHECKED) {
+    this.#budget = budget;
     this.#scratch = scratch;
   }
 
@@ -152,11 +170,13 @@ export class PastState {
     const { effects } = state;
     const comparison = new AnswerComparison(hasStandIns);
     if (effects !== null) state.observe(comparison);
-    state.startPaging(this.#scratch.pages, CACHE_BYTES);
+    const budget = this.#budget;
+    state.startPaging(this.#scratch.pages, budget.cacheBytes);
     const progress = new StepProgress('reading the backup', backup.bytes);
     async function* counted(): AsyncGenerator<Uint8Array> {
       for await (const chunk of backup.content()) {
         progress.add(chunk.length);
+        budget.check();
         yield chunk;
       }
     }
@@ -165,6 +185,7 @@ export class PastState {
         if (!CordwoodError.is(error) || error.code !== 'INCOMPATIBLE_VERSION') throw error;
         throw unfit(error.message.replace(/\.$/, ''));
       });
+      this.#apply = state.machine.apply.bind(state.machine);
       const unwatch = watcher && watch(state.machine, watcher);
       replay: for await (const { bytes, answers = [] } of backup.entries()) {
         const records = new Map(answers.map((record) => [record.index, record]));
@@ -173,6 +194,7 @@ export class PastState {
           if (state.pager.isBehind) await state.pager.caughtUp();
           if (state.appliedIndex + 1 === watcher?.index) watcher.onStart?.();
           applyNext(state, bytes, at);
+          budget.check();
           if (watcher !== undefined && state.appliedIndex >= watcher.index) {
             await watcher.onEntry(state.timeMs);
             if (watcher.isDone) break replay;
@@ -236,6 +258,13 @@ export class PastState {
     return this.namespaces().has(namespace);
   }
 
+  /** Lets a watcher see the parts of a namespace before the command that creates it. Any command does that, even a refused one. */
+  createNamespace(namespace: string): void {
+    const { appliedIndex: index, revision, timeMs } = this.#state;
+    const bytes = Buffer.concat([namespacePrefix(namespace), encodeValue([0])]);
+    this.#apply(bytes, 0, bytes.length, new ByteWriter(256), { index, revision, timeMs });
+  }
+
   /** @throws CordwoodError `NOT_FOUND` */
   source(namespace: string, nowMs: number): CopySource {
     const { appliedIndex: index, machine, pager, revision, timeMs } = this.#state;
@@ -258,6 +287,7 @@ export class PastState {
           : machine.apply(bytes, 0, bytes.length, out, { ...meta, revision: ++meta.revision }),
       );
       pager.maintain();
+      this.#budget.check();
       if (pager.failure !== null) throw pager.failure;
       return { status, body: out.take() };
     };

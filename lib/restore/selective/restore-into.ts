@@ -42,8 +42,9 @@ import type { PartRestore, Read } from './part-restore.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
 import { laterLogs, unlessObstacle } from '../plan/later-log.ts';
 import type { PlanFacts, UnknownJobs } from '../plan/plan-facts.ts';
-import { planJobs } from '../plan/plan-jobs.ts';
-import { endDryRun, showPlan } from '../plan/show-plan.ts';
+import { actionOf, planJobs } from '../plan/plan-jobs.ts';
+import { amountText, byLine } from '../plan/plan-summary.ts';
+import { endDryRun, printSummary, type ShownPlan, showPlan } from '../plan/show-plan.ts';
 import { copyAll, findExisting, forAll, interrupted, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
 import { mayKeepNotes, Receipts } from '../copy/receipts.ts';
@@ -149,6 +150,7 @@ async function restorePart(
       const facts: PlanFacts = {
         mode: replaces ? 'replace' : 'merge',
         client,
+        destination,
         isRelated,
         receipts,
         isBeside,
@@ -166,7 +168,7 @@ async function restorePart(
         if (done === null && !replaces) await checkRoom(part, options);
         return done;
       };
-      const makePlan = async (done: number | null): Promise<object[]> => {
+      const makePlan = async (done: number | null): Promise<ShownPlan> => {
         if (done !== null)
           toStderr(
             'this continues a restore that was interrupted; to restart it from the beginning, use --replace',
@@ -178,20 +180,16 @@ async function restorePart(
         if (!isRelated && items.some(({ copy }) => copy.jobs)) toStderr(UNSEEN_COPY);
         if (!replaces) await findExisting(client, items, options.onlyMissing);
         if (done !== null && options.onlyMissing === true) await progress.recallMissing(items);
-        await planJobs([part], facts);
-        const plan = showPlan([part], facts);
-        // A copy under another name consists of new jobs by request.
-        for (const { as, copy, jobs, name } of isBeside ? [] : items) {
-          const previewing = { as, client, destination, jobs, keepsIds: isInPlace, replaces };
-          for (const text of (await copy.jobs?.preview?.(source, name, previewing)) ?? [])
-            toStderr(oneLine(text));
-        }
+        const plan = showPlan([part], await planJobs([part], facts), facts);
+        for (const text of items.flatMap((item) => item.plan?.cautions ?? [])) toStderr(oneLine(text));
         return plan;
       };
       // A command that is refused must not take the guards from one that is at work.
       const doneBefore = await check();
       if (options.dryRun === true) {
-        endDryRun(options, origin.text, { namespace: to, plan: await makePlan(doneBefore) });
+        const shown = await makePlan(doneBefore);
+        printSummary(options, shown);
+        endDryRun(options, origin.text, { namespace: to, plan: shown.entries });
         return ExitCode.ok;
       }
       const plan = await progress.guarded(items, async () => {
@@ -230,7 +228,7 @@ async function restorePart(
         return shown;
       });
       for (const item of items) item.notes.unshift(...notesOf(item, facts));
-      report(origin.text, to, items, lost, options.json === true ? plan : null);
+      report(origin.text, to, items, lost, options.json === true ? plan.entries : null);
       if (options.json !== true)
         printLine(
           `Not restored: data written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`,
@@ -239,6 +237,7 @@ async function restorePart(
         printLine(
           'All other data in the namespace is unchanged, including maps that were empty at the restore point.',
         );
+      printSummary(options, plan);
       if (origin.isLatest && items.every(({ written }) => written === 0))
         toStderr(
           "nothing was added from the backup's latest state. To restore the state " +
@@ -409,14 +408,20 @@ function partly(error: unknown, origin: Read, { replace }: RestoreIntoOptions): 
   interrupted(error, advice);
 }
 
-function* notesOf({ jobs, plan, written }: Item, { isBeside, mode, repeats }: PlanFacts): Generator<string> {
+function* notesOf(item: Item, { isBeside, mode, repeats }: PlanFacts): Generator<string> {
+  const { jobs, plan } = item;
   const text = (ids: readonly JobId[]): string =>
     `${counted(ids.length, 'job')} (${oneLine(idsText(ids, 10))})`;
   if (plan === undefined) return;
-  if (mode === 'replace' && isBeside !== true && written > 0)
+  const { finished = [], unrecorded = [] } = plan.verdicts;
+  if (
+    mode === 'replace' &&
+    isBeside !== true &&
+    [...finished, ...unrecorded].some((id) => actionOf(item, id) === 'run')
+  )
     yield 'with --replace, jobs that finished after the restore point will run again';
   if (repeats) return;
-  const { failed = [], finished = [] } = plan;
+  const failed = (plan.verdicts.failed ?? []).filter((id) => actionOf(item, id) === 'fail');
   if (failed.length > 0 && isBeside !== true)
     yield `removed after the restore point, and restored as failed: ${text(failed)}`;
   const skipped = finished.filter((id) => jobs!.spent.has(id));
@@ -455,9 +460,10 @@ function report(
     return;
   }
   printLine(`restored from ${oneLine(origin)}, into the namespace ${namespace}:`);
-  for (const { copy, as, written, kept, notes } of items) {
+  for (const group of byLine(items)) {
+    const kept = group.reduce((sum, item) => sum + item.kept, 0);
     const newer = kept === 0 ? '' : `; ${kept} more exist already, and were left as they are`;
-    printLine(`${copy.noun} ${oneLine(as)}: ${counted(written, copy.item)}${newer}`);
-    for (const note of notes) printLine(`  ${note}`);
+    printLine(amountText(group, ({ written }) => written) + newer);
+    for (const note of group[0]!.notes) printLine(`  ${note}`);
   }
 }

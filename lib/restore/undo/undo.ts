@@ -23,7 +23,7 @@ import {
   tryOn,
 } from '../../operations/data-copy.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
-import { counted, oneLine } from '../../util/text.ts';
+import { oneLine, shellCommand } from '../../util/text.ts';
 import { EntryKind } from '../../core/types.ts';
 import { recordKind, recordTimeMs } from '../../../protocol/record.ts';
 import { followDrop } from './after-drop.ts';
@@ -32,12 +32,14 @@ import { isContinuous, openRepository, sourceFlags, type SourceOptions } from '.
 import { laterLogs } from '../plan/later-log.ts';
 import type { PlanFacts, UnknownJobs } from '../plan/plan-facts.ts';
 import { planJobs } from '../plan/plan-jobs.ts';
-import { planToStderr, showPlan } from '../plan/show-plan.ts';
+import { amountText, byLine, PlanSummary } from '../plan/plan-summary.ts';
+import { planToStderr, type ShownPlan, showPlan } from '../plan/show-plan.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { copyAll, findExisting, interrupted, itemsOf, newItem, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { DeletionReplay } from './deletion-replay.ts';
+import { findOriginal } from './find-original.ts';
 import { DestructiveCommands, type LoggedDeletion } from '../replay/destructive-commands.ts';
 import { notesOn, Receipts } from '../copy/receipts.ts';
 import { furtherMachines, importMachine } from '../replay/past-machine.ts';
@@ -70,6 +72,8 @@ interface Mistake {
   readonly before: RestorePoint;
   readonly deletion: LoggedDeletion;
   readonly index: number;
+  /** See `DestructiveCommand.undo`. */
+  readonly entry: string;
   readonly timeMs: number;
   /** Where the data goes. */
   readonly namespace: string;
@@ -153,7 +157,17 @@ async function findMistake(repository: Repository, entry: string, options: UndoO
     (each) => each.text === deletion.text && Buffer.compare(each.body, deletion.body) === 0,
   );
   const key = `${UNDONE}${before.history.name}/${index}.${first + 1}`;
-  return { repository, before, deletion, index, timeMs: recordTimeMs(slice!.bytes, 0), namespace, key };
+  const name = deletions.length === 1 ? String(index) : entry;
+  return {
+    repository,
+    before,
+    deletion,
+    index,
+    entry: name,
+    timeMs: recordTimeMs(slice!.bytes, 0),
+    namespace,
+    key,
+  };
 }
 
 class Undo {
@@ -166,7 +180,7 @@ class Undo {
   readonly #left: string[] = [];
   #leftCount = 0;
   readonly #warnings: string[] = [];
-  #plan: object[] | undefined;
+  #plan: ShownPlan | undefined;
   #caution: string | undefined;
   #items: (Item & { removed?: number })[] = [];
   #isConfirmed = false;
@@ -205,16 +219,18 @@ class Undo {
       scratch.beginEmpty(timeMs);
       const replay = new DeletionReplay(deletion, index, { past, scratch, onLeft: this.#leave });
       const source = await this.#findItems(past, replay, machine);
+      if (replay.revision === null) return await this.#endUnapplied();
       if (replay.isOpen)
         this.#say(
           'but not',
           'data removed by later batches of this deletion: repeat this command when ' +
             (isCurrent ? 'the deletion has ended' : 'the backup has caught up'),
         );
-      const fromRevision = replay.revision ?? 0;
+      const fromRevision = replay.revision;
       const facts: PlanFacts = {
         mode: 'undo',
         client,
+        destination: this.#destination,
         isRelated,
         receipts: new Receipts(client, clusterId, namespace, isRelated ? fromRevision : 0),
         logs,
@@ -246,6 +262,28 @@ class Undo {
     }
   }
 
+  /** For a command that is in the log, but that the cluster did not apply there. */
+  async #endUnapplied(): Promise<number> {
+    const { before, entry, repository } = this.#mistake;
+    const options = this.#options;
+    this.#plan = { entries: [], summary: new PlanSummary() };
+    const original = await findOriginal(repository, before, entry, options);
+    if (original === undefined)
+      return this.#end(
+        'nothing',
+        'the cluster did not apply this command: run cordwood inspect to look for an earlier copy of it',
+      );
+    const text = `entry ${entry} is a duplicate of entry ${original}, which the client sent again`;
+    if (await this.#isUndone(original.includes('.') ? original : `${original}.1`))
+      return this.#end('nothing', `${text}, and that deletion has already been undone`);
+    const flags = [...sourceFlags(options), ...this.#destination.connection];
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `${text}. The duplicate deleted nothing, and nothing was changed. To restore the data, run: ` +
+        shellCommand('cordwood', 'undo', repository.url, original, ...flags),
+    );
+  }
+
   /** Resolves to the exit status if the plan is not to be executed. */
   async #decline({ capture }: DeletionReplay): Promise<number | null> {
     if (this.#items.length === 0)
@@ -253,7 +291,10 @@ class Undo {
     if (this.#isConfirmed) return null;
     this.#caution = capture?.caution;
     if (this.#caution !== undefined) this.#say('beware', this.#caution);
-    if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
+    if (this.#options.dryRun === true) {
+      this.#summarize();
+      return this.#end('dryRun', 'this was a dry run');
+    }
     if (this.#caution !== undefined && this.#options.acceptCancelled !== true) {
       const commands = Array.from(capture!.childWorkflows ?? [], (name) =>
         this.#restoreCommand('--workflow', name, '--merge'),
@@ -266,6 +307,7 @@ class Undo {
           'To accept that the run fails, only add --accept-cancelled',
       );
     }
+    if (this.#options.yes !== true) this.#summarize();
     this.#isConfirmed = this.#options.yes === true || (await confirm('Restore this data?'));
     return this.#isConfirmed ? null : this.#end('declined', 'the undo was not confirmed');
   }
@@ -328,6 +370,7 @@ class Undo {
           ...plain.jobs,
           compare: () => capture.jobs!(),
           finishedOn: undefined,
+          schedules: () => [],
           preview: capture.preview,
         };
       const copy = { ...plain, steps, jobs, item: capture.item ?? plain.item };
@@ -363,22 +406,25 @@ class Undo {
     }
     const selections = [{ namespace, source, items: this.#items }];
     await findExisting(client, this.#items);
-    await planJobs(selections, facts);
-    for (const item of this.#items) {
+    const others = await planJobs(selections, facts);
+    for (const item of this.#items)
       item.removed = (capture?.count ?? item.copy.count(source, item.name)) - (item.jobs?.spent.size ?? 0);
-      say('brings back', `${item.copy.noun} ${item.name}: ${counted(item.removed, item.copy.item)}`);
-    }
+    for (const group of byLine(this.#items))
+      say(
+        'brings back',
+        amountText(
+          group,
+          ({ jobs, removed }) => removed! - (jobs?.live.size ?? 0) - (jobs?.blocked?.size ?? 0),
+        ),
+      );
     if (deletion.kind === undefined && this.#items.length > 0) say('but not', NEVER_COPIED);
-    this.#plan = showPlan(selections, facts, (text) => this.#isNew(text) && this.#host.inform(text));
-    for (const { as, copy, jobs, name } of this.#items) {
-      const options = { as, client, destination: this.#destination, jobs, keepsIds: facts.isRelated };
-      for (const warning of (await copy.jobs?.preview?.(source, name, options)) ?? []) {
-        this.#warnings.push(warning);
-        if (!this.#isNew(warning)) continue;
-        // JSON is printed only at the end, when the change has been made.
-        if (this.#options.json === true) this.#host.warn(oneLine(warning));
-        else this.#say('beware', warning);
-      }
+    this.#plan = showPlan(selections, others, facts, (text) => this.#isNew(text) && this.#host.inform(text));
+    for (const warning of this.#items.flatMap(({ plan }) => plan?.cautions ?? [])) {
+      this.#warnings.push(warning);
+      if (!this.#isNew(warning)) continue;
+      // JSON is printed only at the end, when the change has been made.
+      if (this.#options.json === true) this.#host.warn(oneLine(warning));
+      else this.#say('beware', warning);
     }
   }
 
@@ -419,22 +465,26 @@ class Undo {
     const hasRest = replay.isOpen || (!isNamespace && items.some(({ jobs }) => jobs?.hasDeferred === true));
     if (!hasRest) await tryOn(client, Maps.put, { name: NOTES_MAP, key, value: encodeValue(deletion.text) });
     await progress.forget();
-    for (const { copy, lost, name, notes, written } of items) {
+    for (const { copy, lost, name } of items)
       for (const what of lost) this.#leave(`${copy.noun} ${name}: ${what}, which the backup lacks`);
-      this.#say('restored', `${copy.noun} ${name}: ${counted(written, copy.item)}`);
-      for (const note of notes) this.#say('', note);
+    for (const group of byLine(items)) {
+      this.#say(
+        'restored',
+        amountText(group, ({ written }) => written),
+      );
+      for (const note of group[0]!.notes) this.#say('', note);
     }
+    this.#summarize();
     if (hasRest) this.#say('', 'repeat this command later to restore the remaining data');
     return this.#end(hasRest ? 'partly' : 'undone');
   }
 
   /** A restored cluster ships the log that it has inherited, so the entry may have been undone under an earlier history's name. */
-  async #isUndone(): Promise<boolean> {
-    const { before, deletion, key } = this.#mistake;
-    const entry = key.slice(key.lastIndexOf('/'));
+  async #isUndone(entry = this.#mistake.key.split('/').at(-1)!): Promise<boolean> {
+    const { before, deletion } = this.#mistake;
     for await (const note of notesOn(this.#client, `${UNDONE}${before.history.line}-`))
       if (
-        (note['key'] as string).endsWith(entry) &&
+        (note['key'] as string).endsWith(`/${entry}`) &&
         decodeValue(note['value'] as Uint8Array) === deletion.text
       )
         return true;
@@ -453,6 +503,13 @@ class Undo {
       index - 1,
       ...part,
     );
+  }
+
+  /** Called at most once for each plan. */
+  #summarize(): void {
+    const { summary } = this.#plan!;
+    summary.add('left', this.#leftCount);
+    if (this.#options.json !== true) for (const line of summary.lines()) this.#host.print(line);
   }
 
   #isNew(line: string): boolean {
@@ -489,7 +546,7 @@ class Undo {
           index,
           namespace,
           items,
-          plan: this.#plan,
+          plan: this.#plan?.entries,
           left: this.#left,
           leftCount: this.#leftCount,
           caution: this.#caution,

@@ -7,6 +7,14 @@ import { encodeDrop, encodeRetire, encodeSettle } from '../../../lib/data/crdts/
 import { REPLICA_BYTES } from '../../../lib/data/crdts/state/replicas.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
+import { MapOp } from '../../../lib/data/maps/operations.ts';
+import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
+import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeCommand, encodeKeyedCommand } from '../../../protocol/client/client-codec.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
 
 await t.test('of the decisions about CRDTs, only drops are listed, and each once', async (t) => {
@@ -24,5 +32,33 @@ await t.test('of the decisions about CRDTs, only drops are listed, and each once
   t.strictSame(
     commands.found.map(({ index, command }) => [index, command]),
     [[2, 'drop of the CRDT counter likes']],
+  );
+});
+
+await t.test('a command is a duplicate only if the cluster would not apply it again', async (t) => {
+  const drop = Buffer.concat([namespacePrefix('shop'), encodeValue([QueueOp.drop, 'pay'])]);
+  const clears = encodeValue([TransactionOp.commit, [], ['a', 'b'].map((name) => [MapOp.clearAtOnce, name])]);
+  const numbered =
+    (session: number, seq: number, body: Uint8Array = drop) =>
+    (out: ByteWriter) =>
+      encodeCommand(out, 1, session, seq, 0, body);
+  const keyed = (key: string) => (out: ByteWriter) => encodeKeyedCommand(out, 1, Buffer.from(key), drop);
+  const listed = async (frames: readonly ((out: ByteWriter) => void)[], pauseMs = 1): Promise<string> => {
+    const commands = await DestructiveCommands.load();
+    for (const [i, write] of frames.entries()) {
+      const out = new ByteWriter(256);
+      write(out);
+      commands.read(encodeRecord(EntryKind.batch, 1, i + 1, i * pauseMs, out.take()));
+    }
+    return commands.found.map(({ duplicates = [], undo }) => [undo, ...duplicates].join('=')).join(' ');
+  };
+  t.equal(await listed([numbered(7, 1), numbered(7, 2), numbered(8, 1), numbered(7, 1)]), '1=4 2 3');
+  t.equal(await listed([numbered(0, 0), numbered(0, 0)]), '1 2');
+  t.equal(await listed([numbered(7, 1, clears), numbered(7, 1, clears)]), '1.1=2.1 1.2=2.2');
+  t.equal(await listed([keyed('a'), keyed('b'), keyed('a')]), '1=3 2');
+  t.equal(await listed([keyed('a'), keyed('a')], 25 * 3_600_000), '1 2');
+  t.equal(
+    await listed([keyed('a'), numbered(7, 1, encodeValue([NamespaceOp.drop, 'shop'])), keyed('a')]),
+    '1 2 3',
   );
 });

@@ -29,6 +29,7 @@ export function create(
     if (deduplication !== undefined) job.note({ deduplicationId: store.checked(deduplication.id) });
   }
   queue.emit(['added', id, 'name', name]);
+  store.onFate?.(job, 'added');
   return job;
 }
 

@@ -20,7 +20,7 @@ export function isNextOfScheduler(store: Store, job: JobRecord): boolean {
   return scheduler !== undefined && job.id === jobIdOf(id!, scheduler.next);
 }
 
-function jobIdOf(id: string, dueMs: number): string {
+export function jobIdOf(id: string, dueMs: number): string {
   return `repeat:${id}:${dueMs}`;
 }
 

@@ -137,7 +137,7 @@ export class Store {
   /** Set for a command that runs without lost values. */
   skipped: SkippedContents | null = null;
   /** Set only in the private state that a restore replays. */
-  onFate: ((job: JobRecord, fate: 'removed' | 'restored') => void) | null = null;
+  onFate: ((job: JobRecord, fate: 'added' | 'removed' | 'restored') => void) | null = null;
   readonly #revision: number;
   /** The queues that were looked at. */
   readonly queues: QueueRecord[] = [];

@@ -93,6 +93,7 @@ export class JobMoves {
     end: number,
   ): void {
     this.assignId(job, this.lastId + 1, nowMs);
+    this.#jobs.onPush?.(job, key, 'job');
     this.#jobs.add(
       job,
       delayMs > 0 ? State.delayed : State.waiting,

@@ -78,6 +78,8 @@ export class JobStore {
   topics: Topics | null = null;
   /** Set only in the private state that a restore replays. The listener must not change the store. */
   onFate: ((job: JobCursor, fate: 'finished' | 'removed' | 'replaced' | 'restored') => void) | null = null;
+  /** Like `onFate`, for a job that is pushed, and before that for the schedule that pushes it. */
+  onPush: ((job: JobCursor, key: Text | null, what: 'job' | 'schedule') => void) | null = null;
   readonly holders: JobHolders = new JobHolders();
 
   readonly store: KeyedStore = new KeyedStore();

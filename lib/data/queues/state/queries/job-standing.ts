@@ -32,6 +32,16 @@ export function findJob(jobs: JobStore, name: string, id: number): FoundJob | nu
 
 export function observeJobs(jobs: JobStore, observer: JobObserver): void {
   const text = new ByteWriter(256);
+  const queueOf = (job: JobCursor): string => {
+    text.clear();
+    jobs.names.get(text, job.key.bytes, JOB_AT, ID_AT);
+    return text.buffer.toString('utf8', 0, text.position);
+  };
+  jobs.onPush = (job, key, what) => {
+    const keys = key === null ? undefined : [Buffer.from(key.bytes.subarray(key.start, key.end)).toString()];
+    if (what === 'schedule') observer.onFiring(queueOf(job), keys![0]!);
+    else observer.onAddition(queueOf(job), job.key.id, keys);
+  };
   let isReplaced = false;
   jobs.onFate = (job, fate) => {
     // A debounced push removes a job only to add its new value under the same ID.
@@ -39,9 +49,7 @@ export function observeJobs(jobs: JobStore, observer: JobObserver): void {
       isReplaced = fate === 'replaced';
       return;
     }
-    text.clear();
-    jobs.names.get(text, job.key.bytes, JOB_AT, ID_AT);
-    const name = text.buffer.toString('utf8', 0, text.position);
+    const name = queueOf(job);
     if (fate === 'restored') observer.onReturn(name, job.key.id);
     else
       observer.onRemoval(name, job.key.id, () =>

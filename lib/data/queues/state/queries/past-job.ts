@@ -2,6 +2,7 @@ import type { Fields } from '../../../../../protocol/operations/operation.ts';
 import { Note, NOTHING } from '../attempts/job-record.ts';
 import { JobRuns } from '../attempts/run-counts.ts';
 import type { JobStore } from '../job-store.ts';
+import { maxTriesOf } from '../job-moves.ts';
 import { State } from '../queue-head.ts';
 import { ASIDE_MS } from '../successors.ts';
 import type { OriginalJob } from '../attempts/original-job.ts';
@@ -19,6 +20,8 @@ export interface PastJob {
   readonly original?: OriginalJob;
   /** True if a worker had begun to report its failure, and had not confirmed that. */
   readonly isBeingReported?: boolean;
+  /** True if a worker holds it for the last attempt that `maxTries` allows. */
+  readonly isInLastAttempt?: boolean;
 }
 
 /** Returns what is needed to restore a job; null if it does not exist, or would be removed after its attempt. */
@@ -60,7 +63,9 @@ export function pastJobOf(jobs: JobStore, name: string, id: number): PastJob | n
   };
   const isBeingReported =
     state === State.failed && jobs.notices.isPending(job.key) && !jobs.notices.isUnseen(job.key);
-  return { id, push, original: originalOf(jobs, job, push.failedTries !== undefined), isBeingReported };
+  const isInLastAttempt = state === State.taken && !job.holdsPlace && job.tries >= maxTriesOf(job);
+  const original = originalOf(jobs, job, push.failedTries !== undefined);
+  return { id, push, original, isBeingReported, isInLastAttempt };
 }
 
 function originalOf(jobs: JobStore, job: JobCursor, returnsAsFailed: boolean): OriginalJob {

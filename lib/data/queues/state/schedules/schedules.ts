@@ -192,6 +192,7 @@ export class Schedules {
       run.set(Run.jobId, this.#moves.lastId + 1);
       run.set(Run.dueMs, dueMs);
     }
+    jobs.onPush?.(job, name, 'schedule');
     job.extras.clear();
     this.#moves.push(job, nowMs, 0, name, buffer, valueAt, position);
   }
