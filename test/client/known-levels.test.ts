@@ -31,7 +31,7 @@ t.test('the names of features become levels', async (t) => {
     bullmq: 2,
     transaction: 2,
     namespace: 2,
-    machine: 4,
+    machine: 3,
     engine: 3,
   });
 });
