@@ -1,5 +1,6 @@
 import { copyOf } from '../../protocol/byte-writer.ts';
 import type { LeaderHint, Levels } from '../../protocol/client/client-codec.ts';
+import { checkArguments } from './calls/ignored-arguments.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
 import { isBytes } from '../../protocol/msgpack/encodable.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -222,6 +223,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
    * values, use `send`.
    */
   command(body: Uint8Array, options?: TakeOptions): Promise<Answer> {
+    if (arguments.length > 1) options = checkArguments('client.command', arguments, 1, options);
     if (!isBytes(body)) return Promise.reject(notBytes('command', body));
     return this.#requests.write(options, body.length, decodeAnswer, (out) => out.bytes(body));
   }
@@ -240,6 +242,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
    * const total = await client.send<number>({ name: 'visits', by: 1 });
    */
   send<Result = unknown>(command: unknown, options?: TakeOptions): Promise<Result> {
+    if (arguments.length > 1) options = checkArguments('client.send', arguments, 1, options);
     return this.#requests.write(options, 64, decodeAnswerValue as Decode<Result>, (out) => {
       writeValue(out, command);
     });
@@ -257,6 +260,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
    * const totals = await client.sendMany<number>(visits.map((name) => ({ name, by: 1 })));
    */
   sendMany<Result = unknown>(commands: readonly unknown[], options?: CallOptions): Promise<Result[]> {
+    if (arguments.length > 1) options = checkArguments('client.sendMany', arguments, 1, options);
     return this.#requests.writeMany(commands, options, decodeAnswerValue as Decode<Result>, writeValue);
   }
 

@@ -11,6 +11,7 @@ import {
   wholeNumber,
 } from '../../util/check-options.ts';
 import type { MapCondition } from '../maps/client/map-codec.ts';
+import { checkArguments } from '../../client/calls/ignored-arguments.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import type { CommandOptions, QueryOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
@@ -113,6 +114,7 @@ export class Cache<Value = unknown> {
     value: Value,
     options?: CommandOptions & { readonly ttlMs?: number | undefined },
   ): Promise<void> {
+    if (arguments.length > 2) options = checkArguments('cache.set', arguments, 2, options);
     const stored = storedKeyOf(key);
     this.#loading.delete(stored);
     // A load that is in progress elsewhere stores its older value if the key is absent, as it is after an eviction or a
@@ -130,6 +132,7 @@ export class Cache<Value = unknown> {
 
   /** Removes a value. Resolves to false if there was none. */
   delete(key: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('cache.delete', arguments, 1, options);
     const stored = storedKeyOf(key);
     this.#loading.delete(stored);
     // Sent first, so that no load is stored between the two. Except for a refusal, what fails it fails the second one too.

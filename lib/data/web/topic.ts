@@ -1,4 +1,5 @@
 import { MAX_TOPIC_NAME_BYTES, MESSAGE_KEY, TOPIC_PREFIX } from '../../../protocol/client/topic-frames.ts';
+import { checkArguments } from '../../client/calls/ignored-arguments.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { cannotObey } from '../../client/calls/check-call.ts';
 import type { ClientCore } from '../../client/client-core.ts';
@@ -97,6 +98,7 @@ export class Topic<Message = unknown> {
    * not the topic has subscribers.
    */
   publish(message: Message, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('topic.publish', arguments, 1, options);
     if (this.#isDurable) return this.#commit(message, options);
     if (options?.idempotencyKey !== undefined)
       return Promise.reject(cannotObey('idempotencyKey', 'use it with a durable topic'));

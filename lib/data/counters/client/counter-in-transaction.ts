@@ -1,6 +1,7 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
 import { checkRemovalOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import { mustBeAwaited } from '../../transactions/client/stray-reads.ts';
 import { Counters } from '../operations.ts';
@@ -33,6 +34,7 @@ export class CounterInTransaction {
 
   /** Adds a whole number. With `ttlMs`, a counter that has no TTL yet expires that long after the commit. */
   add(by = 1, options: { readonly ttlMs?: number | undefined } = {}): void {
+    if (arguments.length > 1) checkExtraArguments('tx.counter.add', arguments, 1);
     assertKnown(options, ['ttlMs']);
     if (!Number.isSafeInteger(by))
       throw badArgument(new RangeError(`a counter can add only whole numbers, not ${by}`));
@@ -48,6 +50,7 @@ export class CounterInTransaction {
   /** Resets the counter to 0. */
   delete(): void;
   delete(options?: unknown): void {
+    if (arguments.length > 0) options = checkArguments('tx.counter.delete', arguments, 0, options);
     checkRemovalOptions(this.#attempt, options);
     this.#attempt.change(Counters.delete, { name: this.name });
     this.#base = this.#added = 0;

@@ -1,5 +1,6 @@
 import { Counters } from '../operations.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
+import { checkArguments } from '../../../client/calls/ignored-arguments.ts';
 import { call, type PartCalls, TTL, withoutFields } from '../../../client/part-calls.ts';
 
 /** A counter, as `client.counters` lists it. */
@@ -45,6 +46,7 @@ export class Counter {
    * @throws CordwoodError `LIMIT` if the sum would be beyond ±(2^53 − 1); the counter has not changed
    */
   add(by = 1, options?: AddOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('counter.add', arguments, 1, options);
     if (options?.ttlMs === undefined)
       return call(this.#calls, Counters.add, { name: this.name, by }, options);
     return this.addExpiring(by, options.ttlMs, withoutFields(options, TTL)).then(({ value }) => value);
@@ -59,6 +61,7 @@ export class Counter {
    * if (value > 5) throw new Error(`try again in ${remainingMs} ms`);
    */
   addExpiring(by: number, ttlMs: number, options?: CommandOptions): Promise<ExpiringCount> {
+    if (arguments.length > 2) options = checkArguments('counter.addExpiring', arguments, 2, options);
     return call(this.#calls, Counters.addExpiring, { name: this.name, by, ttlMs }, options);
   }
 
@@ -69,6 +72,7 @@ export class Counter {
 
   /** Resets the counter to 0; resolves to false if it was never used. */
   delete(options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 0) options = checkArguments('counter.delete', arguments, 0, options);
     return call(this.#calls, Counters.delete, { name: this.name }, options);
   }
 }

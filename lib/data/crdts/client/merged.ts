@@ -1,4 +1,5 @@
 import type { ClientCore } from '../../../client/client-core.ts';
+import { checkArguments } from '../../../client/calls/ignored-arguments.ts';
 import { Merged as Table } from '../operations.ts';
 import type { CallOptions, CommandOptions } from '../../../client/options.ts';
 import { call, listItems } from '../../../client/part-calls.ts';
@@ -100,6 +101,7 @@ export class MergedCounter {
    * @throws CordwoodError `LIMIT` if the sum would be beyond ±(2^53 − 1); the counter has not changed
    */
   add(by = 1, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('merged.counter.add', arguments, 1, options);
     return call(this.#calls.additions, Table.add, { name: this.name, by }, options);
   }
 
@@ -113,6 +115,7 @@ export class MergedCounter {
    * learns of the removal is removed, too.
    */
   drop(options?: CommandOptions): Promise<void> {
+    if (arguments.length > 0) options = checkArguments('merged.counter.drop', arguments, 0, options);
     return this.#calls.drop('counter', this.name, options);
   }
 }
@@ -139,11 +142,13 @@ export class MergedSet {
 
   /** Adds a member. Resolves to false if the asked node had it already. */
   add(member: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('merged.set.add', arguments, 1, options);
     return call(this.#calls, Table.setAdd, { name: this.name, member }, options);
   }
 
   /** Removes a member. Resolves to false if the asked node did not have it. */
   remove(member: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('merged.set.remove', arguments, 1, options);
     return call(this.#calls, Table.setRemove, { name: this.name, member }, options);
   }
 
@@ -161,6 +166,7 @@ export class MergedSet {
    * too.
    */
   drop(options?: CommandOptions): Promise<void> {
+    if (arguments.length > 0) options = checkArguments('merged.set.drop', arguments, 0, options);
     return this.#calls.drop('set', this.name, options);
   }
 }
@@ -193,11 +199,13 @@ export class MergedMap<Value = unknown> {
 
   /** Sets the value of a key. */
   put(key: string, value: Value, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 2) options = checkArguments('merged.map.put', arguments, 2, options);
     return call(this.#calls, Table.mapPut, { name: this.name, key, value }, options);
   }
 
   /** Deletes a key. Resolves to false if the asked node had no such key. */
   delete(key: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('merged.map.delete', arguments, 1, options);
     return call(this.#calls, Table.mapDelete, { name: this.name, key }, options);
   }
 
@@ -217,6 +225,7 @@ export class MergedMap<Value = unknown> {
    * too.
    */
   drop(options?: CommandOptions): Promise<void> {
+    if (arguments.length > 0) options = checkArguments('merged.map.drop', arguments, 0, options);
     return this.#calls.drop('map', this.name, options);
   }
 }

@@ -1,4 +1,5 @@
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
+import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { eachTyped, typed, withTypedValue } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
@@ -36,10 +37,12 @@ export class CheckedMap extends ReplicatedMap {
   }
 
   override put(key: string, value: unknown, options?: PutOptions): Promise<number> {
+    if (arguments.length > 2) checkExtraArguments('map.put', arguments, 2);
     return sendChecked(this.#schema, [value], this.#what, ([output]) => super.put(key, output, options));
   }
 
   override transact(transaction: MapTransaction, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('map.transact', arguments, 1, options);
     const given: unknown = (transaction as MapTransaction | undefined)?.changes;
     if (!Array.isArray(given)) return super.transact(transaction, options);
     const isOwnPut = (change: Change): change is Change & { value: unknown } =>

@@ -2,6 +2,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { badOption, MAX_TIMER_MS, wholeNumber } from '../../../util/check-options.ts';
 import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
+import { checkArguments } from '../../../client/calls/ignored-arguments.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { containsBytes, copyPlainData } from '../../../util/capture-value.ts';
@@ -80,6 +81,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
 
   /** Replaces the value. */
   async update(value: Value, options: CallOptions = {}): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('entry.update', arguments, 1, options);
     if (this.#released !== null)
       throw new CordwoodError(
         'CLOSED',

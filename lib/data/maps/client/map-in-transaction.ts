@@ -4,6 +4,7 @@ import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import { arrayLength, msgpackEnd, readUint, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
+import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import {
   assertKnown,
@@ -120,6 +121,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
 
   /** Sets the value of a key. Without `ttlMs` or `keepTtl`, the entry does not expire. */
   put(key: string, value: Input, options: TransactionPutOptions = NO_OPTIONS): void {
+    if (arguments.length > 2) checkExtraArguments('tx.map.put', arguments, 2);
     if (options !== NO_OPTIONS) assertKnown(options, OF_PUT);
     const { name, schema } = this;
     const bytes = this.#attempt.encode(
@@ -136,6 +138,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
 
   /** Deletes a key, if it is there. */
   delete(key: string, options?: ChangeConditions): void {
+    if (arguments.length > 1) options = checkArguments('tx.map.delete', arguments, 1, options);
     checkRemovalOptions(this.#attempt, options, CONDITIONS);
     this.#write(Maps.delete, { name: this.name, key }, options ?? NO_OPTIONS);
     this.#own.set(key, undefined);
@@ -146,6 +149,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
    * conflict. One transaction clears at most 10,000 keys.
    */
   clear(prefix?: string, options?: Pick<ChangeConditions, 'ifLock'>): void {
+    if (arguments.length > 1) options = checkArguments('tx.map.clear', arguments, 1, options);
     checkChangeOptions(this.#attempt, options, ['ifLock']);
     // `clear(user.prefix)` with a misspelled property must not delete the whole map.
     if (prefix === undefined ? arguments.length === 1 : typeof prefix !== 'string' || prefix === '')

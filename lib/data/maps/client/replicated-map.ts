@@ -5,6 +5,7 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Decode } from '../../../client/calls/call.ts';
+import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
 import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import {
@@ -124,6 +125,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
   put(key: string, value: Input, options?: PutOptions): Promise<number> {
+    if (arguments.length > 2) checkExtraArguments('map.put', arguments, 2);
     return this.#calls.write(withoutFields(options, OF_PUT), decodeRevision, (out) => {
       assertLastOptions(options);
       const { ifRevision, ttlMs, ifLock } = options ?? NO_OPTIONS;
@@ -153,6 +155,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    * await using self = await client.map('services').keep('web-1', '10.0.0.5:80');
    */
   keep(key: string, value: Input, options: KeepOptions = {}): Promise<KeptEntry<Input>> {
+    if (arguments.length > 2) checkExtraArguments('map.keep', arguments, 2);
     return KeptEntry.begin<Input>(this, key, value, options);
   }
 
@@ -162,6 +165,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('map.delete', arguments, 1, options);
     warnIfNull(options?.ifRevision);
     const fields = { name: this.name, key, ifRevision: options?.ifRevision, ifLock: options?.ifLock };
     return call(this.#calls, Maps.delete, fields, withoutFields(options, CONDITIONS));
@@ -179,6 +183,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    * });
    */
   transact(transaction: MapTransaction, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('map.transact', arguments, 1, options);
     // All other changes take the lock among their options, so programs give it there.
     const ifLock = (options as DeleteOptions | undefined)?.ifLock;
     return this.#calls.write(withoutFields(options, IF_LOCK), decodeRevision, (out) => {
@@ -222,6 +227,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    * prefix is refused.
    */
   clear(prefix?: string, options?: Omit<DeleteOptions, 'ifRevision'>): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('map.clear', arguments, 1, options);
     return callInSteps(
       this.#calls,
       Maps.clear,

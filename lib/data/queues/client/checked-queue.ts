@@ -1,4 +1,5 @@
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
+import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { eachTyped, typed, withTypedValue } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
@@ -17,10 +18,16 @@ export class CheckedQueue extends JobQueue {
   }
 
   override push(value: unknown, options?: PushOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('queue.push', arguments, 1, options);
     return sendChecked(this.#schema, [value], this.#what, ([output]) => super.push(output, options));
   }
 
-  override pushMany(values: readonly unknown[], options?: CommandOptions & JobOptions): Promise<number[]> {
+  override pushMany(
+    values: readonly unknown[] | ReadonlySet<unknown>,
+    options?: CommandOptions & JobOptions,
+  ): Promise<number[]> {
+    if (arguments.length > 1) options = checkArguments('queue.pushMany', arguments, 1, options);
+    values = listOfValues('queue.pushMany', values);
     if (!Array.isArray(values)) return super.pushMany(values, options);
     return sendChecked(this.#schema, values, this.#what, (outputs) => super.pushMany(outputs, options));
   }
@@ -55,6 +62,7 @@ export class CheckedQueue extends JobQueue {
     value: unknown,
     options?: ScheduleOptions,
   ): Promise<number> {
+    if (arguments.length > 3) options = checkArguments('queue.schedule', arguments, 3, options);
     return sendChecked(this.#schema, [value], this.#what, ([output]) =>
       super.schedule(name, recurrence, output, options),
     );

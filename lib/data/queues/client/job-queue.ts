@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation, Result as Row } from '../../../../protocol/operations/operation.ts';
 import { LinkedSignal, TIME_UP } from '../../../client/calls/linked-signal.ts';
+import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import { QueueLevel } from '../levels.ts';
 import { DEFAULT_KEEP_RESULT_MS, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { jobFailed, QUEUE_SETTINGS, QueueOp, Queues, resultLost } from '../operations.ts';
@@ -114,6 +115,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * @throws CordwoodError `LIMIT` if the queue is full
    */
   push(value: Input, options?: PushOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('queue.push', arguments, 1, options);
     if (hasRules(options ?? NO_OPTIONS) || typeof this.name !== 'string' || isTracing())
       return this.#push(Queues.push, value, undefined, options);
     const { delayMs, key } = options ?? NO_OPTIONS;
@@ -132,12 +134,17 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /** Adds up to 10,000 jobs atomically, and resolves to their IDs. */
-  async pushMany(values: readonly Input[], options?: CommandOptions & JobOptions): Promise<number[]> {
+  async pushMany(
+    values: readonly Input[] | ReadonlySet<Input>,
+    options?: CommandOptions & JobOptions,
+  ): Promise<number[]> {
+    if (arguments.length > 1) options = checkArguments('queue.pushMany', arguments, 1, options);
     const { key, debounce = false, maxWaitMs } = (options ?? NO_OPTIONS) as PushOptions;
     if (key !== undefined || debounce || maxWaitMs !== undefined)
       throw badArgument(
         new TypeError('pushMany does not accept a key, because only a single job can have a key: use push'),
       );
+    values = listOfValues('queue.pushMany', values);
     // The caller may reuse its array before the answer comes.
     const { length } = values;
     if (length === 0) return [];
@@ -160,6 +167,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * const rows = await imports.run({ file: 'users.csv' }, { onProgress: console.log });
    */
   async run(value: Input, options: PushOptions & ResultOptions = {}): Promise<Result> {
+    if (arguments.length > 1) options = checkArguments('queue.run', arguments, 1, options);
     const { keepResultMs = DEFAULT_KEEP_RESULT_MS, onProgress, ...others } = options;
     const ofResult = { onProgress, signal: others.signal, timeoutMs: others.timeoutMs };
     checkOptions(ofResult, RESULT_RULES);
@@ -260,6 +268,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * count as a failure. Resolves to false if there is no such job.
    */
   async cancel(keyOrId: string | number, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('queue.cancel', arguments, 1, options);
     const job = typeof keyOrId === 'number' ? { id: keyOrId } : { key: keyOrId };
     if ((await this.#call(Queues.cancel, job, options).catch(unlessNotFound)) !== undefined) return true;
     // An id from an address is a text. It cannot simply be tried as one, because the key '17' may be that of a user.
@@ -276,11 +285,13 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * queue does not exist yet.
    */
   async take(options?: TakeJobOptions): Promise<Job<Value> | undefined> {
+    if (arguments.length > 0) options = checkArguments('queue.take', arguments, 0, options);
     return (await this.#source.take(undefined, options))[0];
   }
 
   /** Like `take`, but takes up to `count` jobs with one command. Fewer jobs are returned if they are large. */
   async takeMany(count: number, options?: TakeJobOptions): Promise<Job<Value>[]> {
+    if (arguments.length > 1) options = checkArguments('queue.takeMany', arguments, 1, options);
     checkWhole('count', count, 1, MAX_JOBS_AT_ONCE);
     return this.#source.take(count, options);
   }
@@ -348,21 +359,25 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * added.
    */
   async pause(options?: CommandOptions): Promise<void> {
+    if (arguments.length > 0) options = checkArguments('queue.pause', arguments, 0, options);
     await this.#call(Queues.pause, {}, options);
   }
 
   /** Resumes a paused queue. */
   async resume(options?: CommandOptions): Promise<void> {
+    if (arguments.length > 0) options = checkArguments('queue.resume', arguments, 0, options);
     await this.#call(Queues.resume, {}, options);
   }
 
   /** Like `pause`, for the jobs of one group. */
   async pauseGroup(group: string, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('queue.pauseGroup', arguments, 1, options);
     await this.#call(Queues.pause, { group: groupName(group) }, options);
   }
 
   /** Resumes a paused group. */
   async resumeGroup(group: string, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('queue.resumeGroup', arguments, 1, options);
     await this.#call(Queues.resume, { group: groupName(group) }, options);
   }
 
@@ -395,6 +410,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /** Changes the settings of the queue. Settings that are left out stay unchanged. */
   async set(settings: QueueSettings, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('queue.set', arguments, 1, options);
     assertKnown(
       settings,
       QUEUE_SETTINGS.map(({ name }) => name),
@@ -404,6 +420,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /** Overrides `groupMaxTaken` and `groupPerMinute` for one group. `{}` removes the overrides. */
   async setGroup(group: string, limits: GroupLimits, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 2) options = checkArguments('queue.setGroup', arguments, 2, options);
     assertKnown(limits, ['maxTaken', 'perMinute']);
     await this.#call(Queues.setGroup, { ...limits, group }, options);
   }
@@ -435,6 +452,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` for the id of such a job
    */
   retry(which?: number | JobFilter, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('queue.retry', arguments, 1, options);
     return moveJobs(this.#calls, Queues.retry, this.name, which, options);
   }
 
@@ -445,6 +463,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` if a worker has the job
    */
   discard(which?: number | JobFilter, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('queue.discard', arguments, 1, options);
     return moveJobs(this.#calls, Queues.discard, this.name, which, options);
   }
 
@@ -456,6 +475,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * await mails.promote({ onlyRetries: true }); // the mail server is back
    */
   promote(which?: number | DelayedJobFilter, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('queue.promote', arguments, 1, options);
     return moveJobs(this.#calls, Queues.promote, this.name, which, options);
   }
 
@@ -473,6 +493,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     value: Input,
     options?: ScheduleOptions,
   ): Promise<number> {
+    if (arguments.length > 3) options = checkArguments('queue.schedule', arguments, 3, options);
     if (typeof recurrence !== 'object')
       throw badArgument(
         new TypeError(
@@ -498,6 +519,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /** Removes a schedule. Resolves to false if there is none with this name. */
   unschedule(name: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('queue.unschedule', arguments, 1, options);
     return this.#call(Queues.unschedule, { schedule: name }, options);
   }
 
@@ -511,6 +533,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /** Removes the queue with all jobs, schedules and settings. Resolves to false if there is none. */
   drop(options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 0) options = checkArguments('queue.drop', arguments, 0, options);
     return this.#call(Queues.drop, {}, options);
   }
 

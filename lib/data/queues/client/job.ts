@@ -6,6 +6,7 @@ import { QueueOp, Queues } from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import { refusalOf } from '../../../client/calls/check-call.ts';
+import { checkArguments } from '../../../client/calls/ignored-arguments.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
@@ -195,6 +196,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Extends the lease to `leaseMs` from now, but not past the job's time limit. Default: the previous duration. */
   extend(leaseMs?: number, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('job.extend', arguments, 1, options);
     return this.#extend(leaseMs, NO_FIELDS, options);
   }
 
@@ -211,6 +213,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
    * report is stored, and rejects like any command, or with `NOT_FOUND` if the job was cancelled.
    */
   progress(progress: unknown, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('job.progress', arguments, 1, options);
     const reported = this.#send(options, QueueOp.progress, [progress ?? null]).then(() => undefined);
     // Progress often comes from an event listener, where a rejection would be unhandled and end the process.
     reported.catch((error: unknown) => {
@@ -225,6 +228,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Acknowledges that the job is done: no worker gets it again. */
   async ack(options?: CommandOptions): Promise<void> {
+    if (arguments.length > 0) options = checkArguments('job.ack', arguments, 0, options);
     if (options !== undefined || !this.needsOnlyAck) {
       await this.#report(QueueOp.ack, NO_FIELDS, options);
       return;
@@ -246,11 +250,13 @@ export class Job<Value = unknown> implements AsyncDisposable {
    * is not set.
    */
   async finish(result: unknown, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('job.finish', arguments, 1, options);
     await this.#report(QueueOp.ack, fieldsOf(captureValue(result)), options);
   }
 
   /** Returns the job without counting an attempt; it counts towards `maxRuns`. Another worker gets it after `delayMs`. */
   async giveBack(delayMs?: number, options?: CommandOptions): Promise<void> {
+    if (arguments.length > 1) options = checkArguments('job.giveBack', arguments, 1, options);
     const refusal = delayMs === undefined ? refusalOf(options, ['delayMs']) : null;
     if (refusal !== null) throw refusal;
     await this.#report(QueueOp.giveBack, fieldsOf(wholeMs(delayMs)), options);
@@ -263,6 +269,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
    * such as a full quota, does not count as an attempt.
    */
   fail(reason: unknown = '', options?: FailOptions): Promise<number | null> {
+    if (arguments.length > 1) options = checkArguments('job.fail', arguments, 1, options);
     const isFinal = options?.final ?? isUnrecoverable(reason);
     const fields = isFinal ? [reasonOf(reason), isFinal] : [reasonOf(reason)];
     this.failure = { error: reason };

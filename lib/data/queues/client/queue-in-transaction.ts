@@ -3,6 +3,7 @@ import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { writeValue, decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
+import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import { PlainFields } from '../../transactions/client/short-lived.ts';
@@ -45,6 +46,7 @@ export class QueueInTransaction<Value = unknown> {
     value: Value,
     options: Omit<PushOptions, 'idempotencyKey' | 'signal' | 'timeoutMs'> = NO_OPTIONS,
   ): void {
+    if (arguments.length > 1) checkExtraArguments('tx.queue.push', arguments, 1);
     if (options !== NO_OPTIONS) assertKnown(options, PUSH_OPTIONS);
     const checked =
       this.schema === undefined
@@ -82,6 +84,7 @@ export class QueueInTransaction<Value = unknown> {
   /** Cancels the job with a key or an id, like `queue.cancel`. If there is none, that is no error. */
   cancel(keyOrId: string | number): void;
   cancel(keyOrId: string | number, options?: unknown): void {
+    if (arguments.length > 1) options = checkArguments('tx.queue.cancel', arguments, 1, options);
     checkChangeOptions(this.#attempt, options);
     if (typeof keyOrId !== 'string' && typeof keyOrId !== 'number')
       throw badArgument(new TypeError('cancel takes a job key or a job ID'));

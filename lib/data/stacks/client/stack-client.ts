@@ -8,6 +8,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import type { Decode } from '../../../client/calls/call.ts';
+import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import { refusalOf } from '../../../client/calls/check-call.ts';
 import { notBytes } from '../../../client/calls/request-body.ts';
 import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
@@ -59,11 +60,13 @@ export class StackClient extends Client {
 
   /** Creates an empty stack. Resolves to false if the stack exists already; it then stays as it is. */
   create(name: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('stack.create', arguments, 1, options);
     return call(this.#calls, Stacks.create, { name }, options);
   }
 
   /** Deletes a stack and all its values. Resolves to false if the stack did not exist. */
   drop(name: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('stack.drop', arguments, 1, options);
     return call(this.#calls, Stacks.drop, { name }, options);
   }
 
@@ -73,6 +76,7 @@ export class StackClient extends Client {
    * @throws CordwoodError `NOT_FOUND` if the stack does not exist, `CONFLICT` if one with the new name does
    */
   rename(name: string, to: string, options?: CommandOptions): Promise<number> {
+    if (arguments.length > 2) options = checkArguments('stack.rename', arguments, 2, options);
     return this.#write(options, 64, decodeSize, (out) => {
       writeRequest(out, Stacks.rename, { name, to }, AS_OBJECTS);
     });
@@ -80,6 +84,7 @@ export class StackClient extends Client {
 
   /** Pushes a value onto a stack, and creates the stack if necessary. Resolves to the new size. */
   push(name: string, value: unknown, options?: StackPushOptions): Promise<number> {
+    if (arguments.length > 2) options = checkArguments('stack.push', arguments, 2, options);
     return this.#push(options, 64, (out) => {
       writeStackOp(out, StackOp.push, name, 3);
       writeValue(out, value);
@@ -88,6 +93,7 @@ export class StackClient extends Client {
 
   /** Like `push`, for a value that is already encoded as msgpack. */
   pushEncoded(name: string, value: Uint8Array, options?: StackPushOptions): Promise<number> {
+    if (arguments.length > 2) options = checkArguments('stack.pushEncoded', arguments, 2, options);
     if (!isBytes(value)) return Promise.reject(notBytes('value', value));
     return this.#push(options, value.length + 64, (out) => {
       writeStackOp(out, StackOp.push, name, 3);
@@ -117,12 +123,11 @@ export class StackClient extends Client {
     values?: readonly unknown[] | ReadonlySet<unknown> | CallOptions,
     options?: StackPushOptions,
   ): Promise<number | number[]> {
-    if (typeof to === 'string')
-      return this.#pushAll(
-        to,
-        values instanceof Set ? [...(values as Set<unknown>)] : (values as readonly unknown[]),
-        options,
-      );
+    if (typeof to === 'string') {
+      if (arguments.length > 2) options = checkArguments('stack.pushMany', arguments, 2, options);
+      return this.#pushAll(to, listOfValues('stack.pushMany', values as readonly unknown[]), options);
+    }
+    if (arguments.length > 1) values = checkArguments('stack.pushMany', arguments, 1, values);
     const fault = this.whyNot('stacks') ?? refusalOf(values, NOT_FOR_STACKS);
     if (fault !== null) return Promise.reject(fault);
     const ofAll = values as (CallOptions & StackBound) | undefined;
@@ -152,11 +157,13 @@ export class StackClient extends Client {
    * const wood = await client.pop('woodpile', { waitMs: 30_000 }); // undefined if none came
    */
   pop(name: string, options?: TakeOptions): Promise<unknown> {
+    if (arguments.length > 1) options = checkArguments('stack.pop', arguments, 1, options);
     return this.#writeStack(StackOp.pop, name, options, decodeTaken);
   }
 
   /** Like `pop`, but resolves to the value as msgpack. */
   popEncoded(name: string, options?: TakeOptions): Promise<Uint8Array | undefined> {
+    if (arguments.length > 1) options = checkArguments('stack.popEncoded', arguments, 1, options);
     return this.#writeStack(StackOp.pop, name, options, decodeTakenBytes);
   }
 
@@ -167,6 +174,7 @@ export class StackClient extends Client {
    * @throws CordwoodError `NOT_FOUND` if the stack does not exist
    */
   popMany(name: string, count: number, options?: CommandOptions): Promise<unknown[]> {
+    if (arguments.length > 2) options = checkArguments('stack.popMany', arguments, 2, options);
     return this.#write(options, 64, decodeValues, (out) => {
       if (!Number.isSafeInteger(count) || count < 0)
         throw new RangeError(`count must be a non-negative integer, not ${count}`);

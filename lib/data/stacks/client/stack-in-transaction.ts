@@ -4,6 +4,7 @@ import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
+import { checkArguments } from '../../../client/calls/ignored-arguments.ts';
 import { assertLastOptions } from '../../../client/calls/check-call.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
@@ -55,6 +56,7 @@ export class StackInTransaction<T = unknown> {
   /** Lets `push` be the callback of `forEach`. */
   push(value: T): void;
   push(value: T, options?: StackBound): void {
+    if (arguments.length > 1) options = checkArguments('tx.stack.push', arguments, 1, options);
     checkChangeOptions(this.#attempt, options, PUSH_OPTIONS);
     const maxSize = maxSizeIn(options);
     this.#attempt.willChange();
@@ -68,7 +70,8 @@ export class StackInTransaction<T = unknown> {
 
   /** Deletes all values but the newest `keep`. */
   trim(keep: number): void;
-  trim(keep: number, options?: unknown): void {
+  trim(keep: number, options?: object): void {
+    assertLastOptions(options);
     checkRemovalOptions(this.#attempt, options);
     assertSize('the number of values to keep', keep, 0);
     this.#attempt.willChange();
@@ -89,6 +92,7 @@ export class StackInTransaction<T = unknown> {
   /** Pops the top value and pushes it onto `to`. Resolves like `pop`. Await it before you use `to` again. */
   move(to: string | StackInTransaction<T>): Promise<T | undefined>;
   async move(to: string | StackInTransaction<T>, options?: unknown): Promise<T | undefined> {
+    if (arguments.length > 1) options = checkArguments('tx.stack.move', arguments, 1, options);
     const attempt = this.#attempt;
     checkChangeOptions(attempt, options);
     if (typeof to !== 'string' && !(to instanceof StackInTransaction && to.#attempt === attempt))
@@ -106,6 +110,7 @@ export class StackInTransaction<T = unknown> {
   /** Removes the top value and resolves to it; to undefined if the stack is empty or does not exist. */
   pop(): Promise<T | undefined>;
   async pop(options?: unknown): Promise<T | undefined> {
+    if (arguments.length > 0) options = checkArguments('tx.stack.pop', arguments, 0, options);
     checkRemovalOptions(this.#attempt, options);
     return decode(await this.#pop()) as T | undefined;
   }

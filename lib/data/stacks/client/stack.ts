@@ -1,6 +1,7 @@
 import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
+import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
 import { call, type Calls } from '../../../client/part-calls.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
@@ -45,30 +46,31 @@ export class Stack<T = unknown> {
 
   /** @see Client.create */
   create(options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 0) options = checkArguments('stack.create', arguments, 0, options);
     return this.#client.create(this.name, options);
   }
 
   /** @see Client.push */
   push(value: T, options?: StackPushOptions): Promise<number> {
+    if (arguments.length > 1) options = checkArguments('stack.push', arguments, 1, options);
     return this.#client.push(this.name, value, options);
   }
 
   /** @see Client.pushMany */
   pushMany(values: readonly T[] | ReadonlySet<T>, options?: StackPushOptions): Promise<number> {
-    return this.#client.pushMany(
-      this.name,
-      values instanceof Set ? [...(values as Set<T>)] : (values as readonly T[]),
-      options,
-    );
+    if (arguments.length > 1) options = checkArguments('stack.pushMany', arguments, 1, options);
+    return this.#client.pushMany(this.name, listOfValues('stack.pushMany', values), options);
   }
 
   /** @see Client.pop */
   pop(options?: TakeOptions): Promise<T | undefined> {
+    if (arguments.length > 0) options = checkArguments('stack.pop', arguments, 0, options);
     return this.#client.pop(this.name, options) as Promise<T | undefined>;
   }
 
   /** @see Client.popMany */
   popMany(count: number, options?: CommandOptions): Promise<T[]> {
+    if (arguments.length > 1) options = checkArguments('stack.popMany', arguments, 1, options);
     return this.#client.popMany(this.name, count, options) as Promise<T[]>;
   }
 
@@ -109,6 +111,8 @@ export class Stack<T = unknown> {
 
   /** Atomically deletes all values but the newest `keep`. Resolves to the number deleted; to 0 if the stack does not exist. */
   async trim(keep: number, options?: CommandOptions): Promise<number> {
+    // `trim(0, 99)`, as in Redis, would delete everything.
+    assertLastOptions(options);
     assertSize('the number of values to keep', keep, 0);
     return call(this.#requests, Stacks.trim, { name: this.name, keep }, options);
   }
@@ -126,6 +130,7 @@ export class Stack<T = unknown> {
    * @throws CordwoodError `NOT_FOUND` if this stack does not exist
    */
   async move(to: string | Stack<T>, options?: CommandOptions): Promise<T | undefined> {
+    if (arguments.length > 1) options = checkArguments('stack.move', arguments, 1, options);
     // Another client may belong to another namespace or cluster.
     if (typeof to !== 'string' && !(to instanceof Stack && to.#client === this.#client))
       throw badArgument(new TypeError('move takes the name of a stack, or a stack of the same client'));
@@ -149,6 +154,7 @@ export class Stack<T = unknown> {
 
   /** @see Client.drop */
   drop(options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 0) options = checkArguments('stack.drop', arguments, 0, options);
     return this.#client.drop(this.name, options);
   }
 

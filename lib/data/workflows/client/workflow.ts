@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { LinkedSignal, TIME_UP } from '../../../client/calls/linked-signal.ts';
+import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import type { PinningCalls } from '../../../client/part-calls.ts';
@@ -115,6 +116,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     input: Input,
     options: RunStartOptions & RunReuseOptions & RunCommandOptions = {},
   ): Promise<string> {
+    if (arguments.length > 1) checkExtraArguments('workflow.start', arguments, 1);
     return (await this.tryStart(input, options)).id;
   }
 
@@ -176,6 +178,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     value?: Events[Name],
     options: RunSendOptions = {},
   ): Promise<void> {
+    if (arguments.length > 3) checkExtraArguments('workflow.send', arguments, 3);
     checkId(id, options, SEND_RULES);
     if (options.idempotencyKey !== undefined)
       checkName('the idempotency key of an event', options.idempotencyKey);
@@ -325,6 +328,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     input: Input,
     options?: CommandOptions,
   ): Promise<number> {
+    if (arguments.length > 3) options = checkArguments('workflow.schedule', arguments, 3, options);
     checkScheduleName(name);
     return this.#checked(this.definition.schema, input, (checked) => {
       checkSize('the input of a run', encodeValue(checked), MAX_VALUE_BYTES);
@@ -340,6 +344,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
 
   /** Removes a schedule. Resolves to false if there is none. */
   async unschedule(name: string, options?: CommandOptions): Promise<boolean> {
+    if (arguments.length > 1) options = checkArguments('workflow.unschedule', arguments, 1, options);
     checkScheduleName(name);
     return this.#upkeep.unschedule(SCHEDULES + name, options);
   }
