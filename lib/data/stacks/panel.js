@@ -1,10 +1,10 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { counted } from '../../server/ui/page/format.js';
+import { count, counted, indented } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
-import { button } from '../../server/ui/page/widgets.js';
+import { button, buttons } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
@@ -18,6 +18,10 @@ export const panel = {
   open: openStack,
 };
 
+const PAGE = 20;
+
+/** @typedef {{ start: number, size: number, values: string[], next: string | null }} Page */
+
 /**
  * @param {Sized} stack
  * @param {readonly string[]} rights
@@ -29,9 +33,30 @@ function openStack({ name, size }, rights, onNews) {
   const show = async () => {
     value = await topOf(name).catch(messageOf);
   };
+  /** @type {Page | null} */
+  let page = null;
+  const turnTo = (/** @type {number} */ start, after = '') =>
+    attempt(async () => {
+      page = await pageOf(name, start, after);
+    });
+  const pageView = (/** @type {Page} */ { start, values, next }) => [
+    values.map((text, i) => [h('p', null, `Index ${count(start + i)}`), valueView(text)]),
+    buttons(
+      button('Reload from the top', () => turnTo(0)),
+      next !== null && button('Next page', () => turnTo(start + values.length, next)),
+    ),
+  ];
+  const topView = () => [
+    value !== null && valueView(value),
+    buttons(
+      value === null && button('Show the top value', () => attempt(show)),
+      button('Show all values', () => turnTo(0)),
+    ),
+  ];
+  /** @type {ReturnType<typeof openDialog>} */
   const attempt = openDialog(name, () => [
-    h('p', null, counted(size, 'value')),
-    value === null ? button('Show the top value', () => attempt(show)) : valueView(value),
+    h('p', null, counted(page?.size ?? size, 'value')),
+    page === null ? topView() : pageView(page),
     closeView(
       rights.includes('write') &&
         removeButton('Drop this stack …', {
@@ -46,6 +71,40 @@ function openStack({ name, size }, rights, onNews) {
         }),
     ),
   ]);
+}
+
+/**
+ * @param {string} name
+ * @param {number} start the index at which `after` continues
+ * @param {string} after
+ * @returns {Promise<Page>}
+ */
+async function pageOf(name, start, after) {
+  const query = new URLSearchParams({ after, limit: String(PAGE) });
+  /** @type {string} */
+  const answer = await ask(`${pathOf(name)}/range?${query}`, { read: asText });
+  const { size, next } = JSON.parse(answer);
+  return { start, size, next, values: valuesIn(answer).map(indented) };
+}
+
+/**
+ * Returns the JSON of each value in a page. Parsing them would round large numbers.
+ *
+ * @param {string} answer
+ */
+function valuesIn(answer) {
+  const list = answer.slice(answer.indexOf('[') + 1, answer.lastIndexOf(']'));
+  const values = [];
+  let [depth, from] = [0, 0];
+  for (const { 0: token, index } of list.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{},]/g)) {
+    if (token === '[' || token === '{') depth++;
+    else if (token === ']' || token === '}') depth--;
+    else if (token === ',' && depth === 0) {
+      values.push(list.slice(from, index));
+      from = index + 1;
+    }
+  }
+  return list === '' ? [] : [...values, list.slice(from)];
 }
 
 /** @param {string} name */

@@ -70,6 +70,18 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     t.equal(await page.getByLabel('Value').count(), 0, 'no value is shown by itself');
     await button('Show the top value').click();
     t.equal(await page.getByLabel('Value').textContent(), '"<script>alert(2)</script>"');
+    await client.pushMany(name, [['a,"]', 1], ...Array(20).keys()]);
+    await button('Show all values').click();
+    await page.getByText('Index 19').waitFor();
+    t.equal(await page.getByLabel('Value').first().textContent(), '19');
+    await client.push(name, 'later');
+    await button('Next page').click();
+    await page.getByText('Index 21').waitFor();
+    t.strictSame(await page.getByLabel('Value').allTextContents(), [
+      JSON.stringify(['a,"]', 1], null, 2),
+      '"<script>alert(2)</script>"',
+    ]);
+    t.equal(await button('Next page').count(), 0);
     await button('Drop this stack …').click();
     t.ok(await button('Drop the stack').isDisabled());
     await page.getByLabel(/^Type/).fill(name);
