@@ -102,6 +102,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'what namespaces cost',
     short: '--secs=0.05 --rounds=1 --empty=3 --log-ahead=0',
   },
+  stacks: {
+    program: 'stacks',
+    measures: 'bounded pushes, and reading a large stack',
+    short: '--bounds=10 --sizes=100,1000 --secs=0.05 --rounds=1 --heat=0 --nodes=1',
+  },
   resp: {
     program: 'resp',
     measures: '`redis-benchmark`, beside the binary protocol and Redis',

@@ -164,3 +164,28 @@ t.test('a list that grows is told from one that shrinks', async (t) => {
     t.notOk(allowsAllOf(other, [push]));
   t.notOk(allowsAllOf([{ kind: 'queues' }], undefined));
 });
+
+// Whoever may only push can neither delete nor obtain values, not even with a stack of their own.
+const beyondPushing = [
+  [StackOp.push, 's', 1, 5, true],
+  [StackOp.pushMany, 's', [1, 2], 5, true],
+  [StackOp.trim, 's', 1],
+  [StackOp.clear, 's'],
+  [StackOp.move, 's', 'own'],
+  [StackOp.range, 's'],
+  [StackOp.expect, 's', null, [1], 2000],
+];
+check(
+  [
+    { kind: 'stacks', name: 's', operations: ['push', 'size'] },
+    { kind: 'stacks', name: 'own' },
+  ],
+  [
+    [StackOp.push, 's', 1, 5],
+    [StackOp.pushMany, 's', [1], 5, false],
+    [StackOp.push, 'own', 1, 5, true],
+  ],
+  [...beyondPushing, ...beyondPushing.map((step) => [TransactionOp.commit, [], [step]])],
+);
+check([{ kind: 'stacks', operations: ['push', 'trim', 'clear', 'move', 'range'] }], beyondPushing, []);
+check([{ kind: 'stacks', operations: ['trim'] }], [], [[StackOp.push, 's', 1, 5, true]]);

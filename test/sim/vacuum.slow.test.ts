@@ -28,6 +28,7 @@ async function leaveSecrets(cluster: PagedCluster): Promise<void> {
     ...upTo(60).map((n) => map.put(`key ${n}`, n % 2 === 0 ? secretOf(bytesOf(n)) : 'x'.repeat(bytesOf(n)))),
     map.put('large', secretOf(280_000)),
     ...upTo(8).map((n) => client.push('s', n < 3 ? n : secretOf(100))),
+    ...[10, 5000].map((bytes) => client.pushMany(`t${bytes}`, [secretOf(100), 'x'.repeat(bytes)])),
     client.queue('q').push(secretOf(100)),
     merged.put('k', secretOf(100)),
   ]);
@@ -37,6 +38,7 @@ async function leaveSecrets(cluster: PagedCluster): Promise<void> {
     ...upTo(30).map((n) => map.delete(`key ${2 * n}`)),
     map.put('large', 'x'.repeat(270_000)),
     ...upTo(5).map(() => client.pop('s')),
+    ...[10, 5000].map((bytes) => client.stack(`t${bytes}`).trim(1)),
     client.queue('q').drop(),
     merged.delete('k'),
   ]);
@@ -72,6 +74,7 @@ for (const [cache, seed] of [
     t.strictSame(nodes.map(grep), [[], [], []], 'nothing comes back from memory');
     for (const node of nodes) node.crash(true);
     t.strictSame(await cluster.done(upTo(4).map(() => client.pop('s'))), [2, 1, 0, undefined]);
+    t.strictSame(await cluster.done([client.pop('t10'), client.pop('t5000')]), ['x'.repeat(10), 'x'.repeat(5000)]);
     await cluster.verify();
   });
 

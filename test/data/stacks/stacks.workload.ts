@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { pick } from '../../../lib/testing/scenario.ts';
 import {
   type ApiName,
@@ -91,7 +92,57 @@ const hangingUp = (name: RawApiName): Workload => ({
   },
 });
 
+/** Each program keeps an undo history of its own, and compares it with arrays. The values fill several slabs. */
+const history: Workload = {
+  name: 'stacks: a bounded history',
+  since: '0.7.0',
+  canEmbed: true,
+  create() {
+    /** The stacks of the programs that have ended normally, top first. */
+    const final = new Map<string, string[]>();
+    return {
+      async main(program) {
+        const client = await program.connect();
+        const open = () => ({ stack: client.stack<string>(program.unique()), values: [] as string[] });
+        const [done, undone] = [open(), open()];
+        const bound = { maxSize: 8, dropOldest: true };
+        const once = <T>(call: (options: { idempotencyKey: string }) => Promise<T>): Promise<T> => {
+          const idempotencyKey = program.unique();
+          return program.insist(() => call({ idempotencyKey }));
+        };
+        const move = async (from: typeof done, to: typeof done): Promise<void> => {
+          assert.equal(await once((key) => from.stack.move(to.stack, key)), from.values[0]);
+          to.values.unshift(...from.values.splice(0, 1));
+        };
+        const edit = async (): Promise<void> => {
+          const values = [1, 2, 3].map(() => program.unique().padEnd(700));
+          await once((key) => done.stack.pushMany(values, { ...bound, ...key }));
+          done.values = [...values.reverse(), ...done.values].slice(0, bound.maxSize);
+          assert.equal(await once((key) => undone.stack.clear(key)), undone.values.splice(0).length);
+        };
+        const trim = async (): Promise<void> =>
+          assert.equal(await once((key) => done.stack.trim(6, key)), done.values.splice(6).length);
+        for (const { stack } of [done, undone]) await once((key) => stack.create(key));
+        await program.repeat(async () => {
+          await pick(program.rng, [edit, edit, trim, () => move(done, undone), () => move(undone, done)])();
+          const read = await program.attempt(() => done.stack.range(0, -1, { pageSize: 5 }), 'CONFLICT');
+          if (read.outcome !== 'applied') return;
+          assert.deepEqual(read.value, done.values);
+          program.progress();
+        });
+        for (const { stack, values } of [done, undone]) final.set(stack.name, values);
+      },
+      async verify(program) {
+        const client = await program.connect();
+        for (const [name, values] of final) assert.deepEqual(await client.stack(name).range(), values);
+        for await (const { name } of client.stacks()) await client.drop(name);
+      },
+    };
+  },
+};
+
 export const workloads: readonly Workload[] = [
   ...apiNames.flatMap((name) => [waiting(name), keyed(name)]),
   ...rawApiNames.map(hangingUp),
+  history,
 ];

@@ -39,7 +39,10 @@ t.test('typed lines', async (t) => {
   t.match(await typed(port, 'psuh a 1\n'), /^-ERR unknown command 'psuh': .*did you mean push\?/);
   t.match(await typed(port, 'set a 1\n'), /^-ERR .*use map put MAP KEY VALUE/);
   t.match(await typed(port, 'counter ad\n'), /'counter ad': counter has add, get/);
-  t.equal(await typed(port, 'push a\n'), '-MALFORMED usage: push NAME VALUE (not_applied)\r\n');
+  t.equal(
+    await typed(port, 'push a\n'),
+    '-MALFORMED usage: push NAME VALUE [--max-size] [--drop-oldest] (not_applied)\r\n',
+  );
   t.match(await typed(port, 'size 1\npush "a\nsize 1\n'), /^:1\r\n-PROTOCOL_ERROR a quote[^\n]*\n$/);
 });
 
@@ -75,7 +78,7 @@ t.test('replies are numbers, values, lists or records', async (t) => {
   t.equal(await client.say(`queue ack q 1 ${/token :(\d+)/.exec(taken)![1]}`, 'merged put m k v'), '+OK +OK');
   t.match(await client.say('commands map put'), /^\*1 .* map put MAP KEY VALUE .*\[--ttl\]/);
   t.match(
-    await client.say('SET a', 'GET a', 'DEL a', 'KEYS a', 'INCR a', 'RPOP a', 'SADD a'),
+    await client.say('SET a', 'GET a', 'HDEL a', 'KEYS a', 'INCR a', 'XREAD a', 'SADD a'),
     /^(-ERR [^;]+; use [^;]+;[^-]+){7}$/,
   );
   await local.push('r', { a: [1] });

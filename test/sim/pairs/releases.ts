@@ -34,9 +34,9 @@ export const RELEASE_0_3: Release = {
 };
 
 /** A version that has brought something new. */
-export type Version = '0.2.0' | '0.3.0' | '0.4.0';
+export type Version = '0.2.0' | '0.3.0' | '0.4.0' | '0.7.0';
 
-const ORDER: Record<Version, number> = { '0.2.0': 2, '0.3.0': 3, '0.4.0': 4 };
+const ORDER: Record<Version, number> = { '0.2.0': 2, '0.3.0': 3, '0.4.0': 4, '0.7.0': 7 };
 
 /** Whether `release` lacks what came with `version`. */
 export function isBefore(release: Release, version: Version): boolean {

@@ -4,6 +4,7 @@ import { Batcher } from '../../../lib/node/loop/batcher.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';
+import { historyChaos } from '../support/history-chaos.ts';
 import { runSeeds } from '../support/seeds.ts';
 
 const COUNT = 60;
@@ -74,4 +75,16 @@ t.test('with slow commands, batches are split and snapshots follow the replay ti
 
 t.test('a node dials again if a busy peer loses power before it answers the handshake', async (t) => {
   await t.resolves(stackChaos(7_530_012, { hasSlowCommands: true }));
+});
+
+t.test('ranges, trims, bounded pushes and moves are linearizable', async (t) => {
+  let [operations, undecided] = [0, 0];
+  // The second range of seeds has a cache of a few pages.
+  for (const first of [1, 500_000_000])
+    for (let seed = first; seed < first + 8; seed++) {
+      const result = await historyChaos(seed);
+      operations += result.operations;
+      undecided += result.events.get('undecided histories') ?? 0;
+    }
+  t.ok(operations > 600 && undecided < 4, `${operations} operations, ${undecided} undecided histories`);
 });

@@ -3,6 +3,7 @@ import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import { importAll } from '../../support/import-all.ts';
 import type { Pair } from '../pairs/pair-run.ts';
+import { historyChaos } from '../support/history-chaos.ts';
 import { fullDiskChaos, lossChaos, rotChaos } from '../support/disk-chaos.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
@@ -46,6 +47,11 @@ export const kinds: Kinds = {
     chunk: 4,
     shrinks: true,
     run: async (seed, options) => (await stackChaos(seed, { ...options, hasSlowCommands: true })).virtualMs,
+  },
+  histories: {
+    chunk: 4,
+    shrinks: true,
+    run: async (seed, options) => (await historyChaos(seed, options)).virtualMs,
   },
   maps: { chunk: 4, run: async (seed, { trace }) => (await mapChaos(seed, trace)).simulatedMs },
   queues: { chunk: 4, run: async (seed, { trace }) => (await queueScenario(seed, trace)).simulatedMs },
