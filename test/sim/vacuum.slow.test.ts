@@ -74,7 +74,10 @@ for (const [cache, seed] of [
     t.strictSame(nodes.map(grep), [[], [], []], 'nothing comes back from memory');
     for (const node of nodes) node.crash(true);
     t.strictSame(await cluster.done(upTo(4).map(() => client.pop('s'))), [2, 1, 0, undefined]);
-    t.strictSame(await cluster.done([client.pop('t10'), client.pop('t5000')]), ['x'.repeat(10), 'x'.repeat(5000)]);
+    t.strictSame(await cluster.done([client.pop('t10'), client.pop('t5000')]), [
+      'x'.repeat(10),
+      'x'.repeat(5000),
+    ]);
     await cluster.verify();
   });
 

@@ -5,6 +5,7 @@ import { type Datum, hasCursor, type Result } from '../../../protocol/operations
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/client.ts';
+import { covers } from '../../machine/features.ts';
 import { holds } from '../../machine/holdings.ts';
 import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
@@ -82,7 +83,7 @@ export class DataCommands {
       vocabulary: this.#vocabulary,
       isActive(command) {
         const feature = node.replica?.machine.featureOf?.(command, 0, command.length);
-        return typeof feature === 'string' && node.replica!.features.includes(feature);
+        return typeof feature === 'string' && covers(node.replica!.features, feature);
       },
     };
     this.#others = new Map([

@@ -9,38 +9,60 @@ import { hasRedis, startRedis } from '../bullmq/support/redis.ts';
 const ours = new RespClient((await serveOneNode(t)).port);
 t.teardown(() => ours.socket.destroy());
 
-t.test('random pipelines of list commands get the same replies', { skip: !hasRedis && 'needs redis-server' }, async (t) => {
-  const redis = new RespClient((await startRedis(t)).port);
-  t.teardown(() => redis.socket.destroy());
-  const rng = new Random(Number(process.env['PROPERTY_SEED'] ?? 1));
-  const key = (): string => pick(rng, ['a', 'a', 'b', '--key']);
-  const index = (): string =>
-    below(rng, 10) === 0 ? pick(rng, ['9223372036854775807', '-9223372036854775807']) : String(below(rng, 15) - 7);
-  const value = (): string | Buffer => pick<string | Buffer>(rng, [`v${below(rng, 1000)}`, `${below(rng, 99)}`, '', '--max-size', Buffer.of(255, 0)]);
-  const command = (): Buffer =>
-    encode(...pick<(string | Buffer)[]>(rng, [
-      ['LPUSH', key(), value()],
-      ['LPUSH', key(), value(), value(), value(), value(), value()],
-      ['LPOP', key()],
-      ['LPOP', key(), String(below(rng, 3))],
-      [pick(rng, ['LLEN', 'EXISTS']), key()],
-      ['LINDEX', key(), index()],
-      ['LRANGE', key(), index(), index()],
-      ['LRANGE', key(), '0', '-1'],
-      ['LTRIM', key(), '0', index()],
-      ['LMOVE', key(), key(), 'LEFT', 'left'],
-      pick(rng, [['DEL', key()], ['DEL', key(), key(), 'none'], ['EXISTS', key()]]),
-    ]));
-  for (const version of [2, 3]) {
-    for (const client of [ours, redis]) await client.say(`HELLO ${version}`);
-    for (let round = 0; round < 15; round++) {
-      const commands = Array.from({ length: 60 }, command);
-      t.equal(await ours.say(...commands), await redis.say(...commands), `RESP${version}, round ${round}`);
+t.test(
+  'random pipelines of list commands get the same replies',
+  { skip: !hasRedis && 'needs redis-server' },
+  async (t) => {
+    const redis = new RespClient((await startRedis(t)).port);
+    t.teardown(() => redis.socket.destroy());
+    const rng = new Random(Number(process.env['PROPERTY_SEED'] ?? 1));
+    const key = (): string => pick(rng, ['a', 'a', 'b', '--key']);
+    const index = (): string =>
+      below(rng, 10) === 0
+        ? pick(rng, ['9223372036854775807', '-9223372036854775807'])
+        : String(below(rng, 15) - 7);
+    const value = (): string | Buffer =>
+      pick<string | Buffer>(rng, [
+        `v${below(rng, 1000)}`,
+        `${below(rng, 99)}`,
+        '',
+        '--max-size',
+        Buffer.of(255, 0),
+      ]);
+    const command = (): Buffer =>
+      encode(
+        ...pick<(string | Buffer)[]>(rng, [
+          ['LPUSH', key(), value()],
+          ['LPUSH', key(), value(), value(), value(), value(), value()],
+          ['LPOP', key()],
+          ['LPOP', key(), String(below(rng, 3))],
+          [pick(rng, ['LLEN', 'EXISTS']), key()],
+          ['LINDEX', key(), index()],
+          ['LRANGE', key(), index(), index()],
+          ['LRANGE', key(), '0', '-1'],
+          ['LTRIM', key(), '0', index()],
+          ['LMOVE', key(), key(), 'LEFT', 'left'],
+          pick(rng, [
+            ['DEL', key()],
+            ['DEL', key(), key(), 'none'],
+            ['EXISTS', key()],
+          ]),
+        ]),
+      );
+    for (const version of [2, 3]) {
+      for (const client of [ours, redis]) await client.say(`HELLO ${version}`);
+      for (let round = 0; round < 15; round++) {
+        const commands = Array.from({ length: 60 }, command);
+        t.equal(await ours.say(...commands), await redis.say(...commands), `RESP${version}, round ${round}`);
+      }
     }
-  }
-  const pages = [...Array.from({ length: 5 }, (_, i) => encode('LPUSH', 'long', `${i}`.repeat(600_000))), 'LRANGE long 1 -1'];
-  t.ok((await ours.say(...pages)) === (await redis.say(...pages)), 'a range of several pages');
-});
+    const pages = [
+      ...Array.from({ length: 5 }, (_, i) => encode('LPUSH', 'long', `${i}`.repeat(600_000))),
+      'LRANGE long 1 -1',
+    ];
+    t.ok((await ours.say(...pages)) === (await redis.say(...pages)), 'a range of several pages');
+  },
+);
 
 t.test('the other list commands are refused with advice that reaches the list', async (t) => {
   await ours.say('LPUSH jobs a b');
@@ -63,7 +85,10 @@ t.test('the other list commands are refused with advice that reaches the list', 
 t.test('the replies that the manual lists as different from Redis', async (t) => {
   await ours.say('LPUSH x 1 2', 'create y', 'map put m k v');
   t.match(await ours.say('RENAME x y'), /^-CONFLICT/);
-  t.equal(await ours.say('RENAME x z', 'RENAME x z', 'EXISTS y', 'EXISTS m', 'DEL m', 'MOVE z 1'), ':1 :0 :1 :0 :0 $1 2');
+  t.equal(
+    await ours.say('RENAME x z', 'RENAME x z', 'EXISTS y', 'EXISTS m', 'DEL m', 'MOVE z 1'),
+    ':1 :0 :1 :0 :0 $1 2',
+  );
   t.match(await ours.say('EXISTS y z'), /^-MALFORMED/);
   t.match(await ours.say('SELECT 1'), /^-/);
 });

@@ -17,20 +17,38 @@ import { until } from '../../support/until.ts';
 type History = Record<'edit' | 'undo' | 'redo' | 'list', (state?: string) => Promise<unknown>>;
 
 const recipe = /^async function openHistory[^]*?^}/m.exec(readDocument('docs/stacks.md'))![0];
-const openHistory = runInThisContext(`(${recipe})`) as (client: Client, name: string, maxSize: number) => Promise<History>;
+const openHistory = runInThisContext(`(${recipe})`) as (
+  client: Client,
+  name: string,
+  maxSize: number,
+) => Promise<History>;
 const MAX_SIZE = 5;
 
 t.test('the histories match their models while two leaders are killed', async (t) => {
   const data = testDir(t);
   const basePort = (await freePortRange(50)) + 1;
-  const up = start(process.execPath, [PROGRAM, 'local', 'up', '--base-port', String(basePort), '--data', data]);
+  const up = start(process.execPath, [
+    PROGRAM,
+    'local',
+    'up',
+    '--base-port',
+    String(basePort),
+    '--data',
+    data,
+  ]);
   t.teardown(async () => {
     up.child.kill('SIGINT');
     await up.finished;
   });
-  await until(() => up.stdout() + up.stderr(), () => up.stdout().includes('Ctrl-C stops all nodes'));
+  await until(
+    () => up.stdout() + up.stderr(),
+    () => up.stdout().includes('Ctrl-C stops all nodes'),
+  );
   const reports = async () => (await sendControl(controlSocketPath(data), { command: 'status' }))!.nodes!;
-  const client = await Client.connect({ addresses: localLayout(5, basePort).map(({ clientAddress }) => clientAddress), timeoutMs: 60_000 });
+  const client = await Client.connect({
+    addresses: localLayout(5, basePort).map(({ clientAddress }) => clientAddress),
+    timeoutMs: 60_000,
+  });
   t.teardown(() => client.close());
 
   let [steps, isOver] = [0, false];
@@ -56,11 +74,15 @@ t.test('the histories match their models while two leaders are killed', async (t
   const killTwo = async (): Promise<void> => {
     for (let kills = 0; kills < 2; kills++) {
       await progress();
-      const leader = await until('a leader', async () => (await reports()).find(({ status }) => status?.role === 'leader'));
+      const leader = await until('a leader', async () =>
+        (await reports()).find(({ status }) => status?.role === 'leader'),
+      );
       process.kill(leader.pid!, 'SIGKILL');
     }
     await progress();
   };
-  await Promise.all([killTwo(), ...[1, 2, 3, 4, 5, 6].map(write)].map((task) => task.finally(() => (isOver = true))));
+  await Promise.all(
+    [killTwo(), ...[1, 2, 3, 4, 5, 6].map(write)].map((task) => task.finally(() => (isOver = true))),
+  );
   t.strictSame((await reports()).map(({ state }) => state === 'up').sort(), [false, false, true, true, true]);
 });

@@ -1,5 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { CLUSTER_FEATURES, supportedFeatures } from '../../../lib/machine/features.ts';
 import { asIfLarge, codeOf, crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 
 const markOf = (n: number): string => `<this is the value ${n}>`;
@@ -40,3 +42,38 @@ t.test('a lost slab fails only what needs it, and a trim above it ends the loss'
   t.strictSame(await cluster.one(stack.range()), VALUES.slice(30).reverse());
   await cluster.healed();
 });
+
+t.test('after a restart, the saved index leads past a lost slab', async (t) => {
+  const cluster = await withTrimmedStack();
+  for (const node of cluster.nodes) crashAndRot(node, Buffer.from(markOf(290)));
+  for (const node of cluster.nodes) node.start();
+  t.strictSame(await cluster.one(cluster.client.stack('s').range(130, 130)), [VALUES[169]]);
+});
+
+t.test(
+  'a stack without a saved index is read before the upgrade is finalized, and trimmed afterwards',
+  async (t) => {
+    let features: string[] | undefined = [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map(
+      (name) => name.replace(/^((transaction\.)?level):\d+$/, '$1:3'),
+    );
+    const cluster = new DamagedCluster(3, { features: () => features });
+    const { client, nodes, simulation } = cluster;
+    const stack = client.stack('s');
+    const trim = () => client.transaction((tx) => tx.stack('s').trim(140));
+    await cluster.one(stack.pushMany(VALUES));
+    t.equal(await cluster.one(codeOf(stack.clear())), 'UNSUPPORTED');
+    t.equal(await cluster.one(codeOf(trim())), 'UNSUPPORTED');
+    await cluster.saveAll();
+    features = undefined;
+    for (const node of nodes) node.crash(false);
+    for (const node of nodes) node.start();
+    await simulation.run(3000);
+    for (const index of [100, 280, 50, 170])
+      t.strictSame(await cluster.one(stack.range(index, index)), [VALUES[299 - index]]);
+    await cluster.one(client.transaction((tx) => tx.stack('other').push(1)));
+    t.ok(cluster.leader.core.config.features!.includes('level:3'), 'the nodes can still be rolled back');
+    await cluster.one(trim());
+    t.strictSame(await cluster.one(stack.range()), VALUES.slice(-140).reverse());
+    await cluster.verify();
+  },
+);
