@@ -54,6 +54,11 @@ export class Topics {
   recalls = 0;
   /** The revision of the latest snapshot that this process has begun. Replay cannot rebuild the changes up to it. */
   snapshotRevision = 0;
+  /**
+   * Whether a watch depends on this node's history of changes. It is never reset, because a watch whose program is busy
+   * with an event has no request here, and cannot be distinguished from one that has ended.
+   */
+  hasServedWatch = false;
   /** A bit for the length of each prefix that has had a topic, modulo 32. */
   #prefixLengths = 0;
   readonly #subscribers = new Map<number, Set<Subscriber>>();

@@ -1,5 +1,6 @@
 // Nodes whose machines take virtual time. All durations here are virtual.
 import t from '../support/tap.ts';
+import { Client } from '../../lib/built-in/client.ts';
 import { RemoteSnapshots } from '../../lib/log/snapshots/remote-snapshots.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import type { RaftNode } from '../../lib/node/node.ts';
@@ -172,16 +173,43 @@ t.test('a returning follower takes a small snapshot instead of slow commands', a
   t.ok(log.ms > 5000 && chosen.ms < 2000, `${chosen.ms} ms instead of ${log.ms} ms`);
 });
 
-t.test('a follower applies the log if its machine is slow to load a snapshot', async (t) => {
-  const [cluster, , slow] = await SlowCluster.start(WITH_SNAPSHOTS, { restoreMs: 8000 });
-  cluster.costs[slow.id]!.commandMs = 50;
-  await cluster.write(100);
-  await cluster.simulation.run(10_000);
-  t.equal(cluster.installs, 1, 'the first installation shows how long it takes');
-  await cluster.write(100);
-  await cluster.simulation.run(10_000);
-  t.equal(cluster.installs, 1);
+t.test('a paused follower applies its log', async (t) => {
+  const [cluster, leader, paused] = await SlowCluster.start(WITH_SNAPSHOTS, { restoreMs: 8000 });
+  paused.pause();
+  await cluster.write(300);
+  paused.resume();
+  await cluster.in(paused, (raft) => raft.ready());
+  t.equal(cluster.installs, 0);
+  t.equal(paused.raft!.state.hash(), leader.raft!.state.hash());
 });
+
+for (const namespace of [undefined, 'created-meanwhile'])
+  t.test(
+    `a returning follower applies its log for a watch in the namespace ${namespace ?? 'default'}`,
+    async (t) => {
+      const [cluster, leader, absent] = await SlowCluster.start(WITH_SNAPSHOTS);
+      const { simulation } = cluster;
+      await cluster.write(1);
+      absent.crash(false);
+      await cluster.write(250);
+      let after = 0;
+      await cluster.in(leader, async (raft) => {
+        const client = Client.local(raft, { namespace });
+        after = await client.map('prices').put('birch', 1);
+        await client.map('prices').put('birch', 2);
+        await client.close();
+      });
+      await cluster.write(100);
+      absent.start();
+      await simulation.until('the node is back', () => absent.raft !== null, 5000);
+      await cluster.in(absent, async (raft) => {
+        const client = Client.local(raft, { namespace });
+        t.match(await client.map('prices').watch('', { after }).next(), { value: { value: 2 } });
+        await client.close();
+      });
+      t.equal(cluster.installs, 0);
+    },
+  );
 
 t.test('a follower on which writes depend loads no snapshot in place of its log', async (t) => {
   const [cluster, leader, absent, other] = await SlowCluster.start(WITH_SNAPSHOTS, { restoreMs: 3000 });
@@ -234,13 +262,12 @@ for (const fault of ['process', 'disk'] as const)
     t.equal(simulation.leader, leader);
   });
 
-t.test('a follower that is too slow for the load keeps up by snapshots', async (t) => {
+t.test('a follower that is too slow for the load applies its log', async (t) => {
   const [cluster, leader, slow] = await SlowCluster.start(WITH_SNAPSHOTS);
   cluster.costs[slow.id]!.commandMs = 50;
   await cluster.write(500);
-  t.ok(cluster.installs > 1);
-  t.ok(slow.raft!.status().backlogMs! < 3000);
-  await cluster.simulation.run(3000);
+  await cluster.in(slow, (raft) => raft.ready());
+  t.equal(cluster.installs, 0);
   t.equal(slow.raft!.state.hash(), leader.raft!.state.hash());
   slow.crash(true);
   await cluster.catchUp(slow);

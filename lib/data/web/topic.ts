@@ -35,7 +35,8 @@ export interface SubscribeOptions {
   /**
    * Called if messages may have been skipped. Durable messages are skipped if the subscriber was disconnected or slow for
    * longer than nodes keep changes; others are skipped if a connection breaks or a buffer overflows. The subscription
-   * continues with the next message.
+   * continues with the next message. Without this option, a gap in durable messages causes the process warning
+   * `CORDWOOD_MESSAGES_MISSED`.
    */
   readonly onMissed?: (() => void) | undefined;
   /** Ends the subscription. */

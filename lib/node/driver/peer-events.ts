@@ -199,6 +199,7 @@ export class PeerEvents implements TransportEvents {
         return;
       }
       backlog.hearOf(message.commit);
+      this.#driver.shortcut.noteAppend(message);
       this.#driver.answered.share(from, message.last);
     }
     if (message.kind === 'append' && space.refuses(message)) {

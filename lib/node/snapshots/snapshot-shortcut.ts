@@ -5,7 +5,7 @@ import {
   type SnapshotOffer,
 } from '../../../protocol/peer/peer-backlog.ts';
 import { canWrite } from '../../core/quorum.ts';
-import type { Message, NodeId } from '../../core/types.ts';
+import type { Append, Index, Message, NodeId } from '../../core/types.ts';
 import { streamBytesOf } from '../../log/snapshots/snapshot-file.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerFrames } from '../hooks.ts';
@@ -66,7 +66,10 @@ interface Attempt {
 /**
  * Lets a follower install the leader's snapshot instead of applying the log, if that is faster. The leader offers its
  * snapshot to followers that are behind. The follower decides, because only it knows its speed. It measures both ways, and
- * continues with the faster one only. A wrong estimate therefore costs only time.
+ * continues with the faster one only.
+ *
+ * A snapshot does not contain the changes that watches report, and no read is answered while it loads. A follower therefore
+ * skips its log only until it has first caught up after its start, and only if it serves no watch.
  */
 export class SnapshotShortcut {
   readonly peerFrames: PeerFrames = {
@@ -82,6 +85,8 @@ export class SnapshotShortcut {
   /** Attempts that have failed since this node last had no backlog. */
   #failures = 0;
   #retryMs = 0;
+  /** The node has caught up after its start once it has applied this entry. `Infinity` until it knows a leader's log. */
+  #startupIndex: Index = Infinity;
 
   constructor(deps: SnapshotShortcutDeps) {
     this.#deps = deps;
@@ -91,6 +96,12 @@ export class SnapshotShortcut {
         "this node is fetching the leader's snapshot, which is faster than applying the log; the hold ends when the transfer does",
       applyLimit: () => (this.#attempt === null ? Infinity : 0),
     });
+  }
+
+  /** Called for each append. The first one shows how far the cluster has advanced without this node. */
+  noteAppend({ commit, last }: Pick<Append, 'commit' | 'last'>): void {
+    // A new leader may not know yet how much of its log is committed.
+    if (this.#startupIndex === Infinity) this.#startupIndex = Math.max(commit, last);
   }
 
   /** Whether to drop `message`. Entries that the snapshot covers would compete with it, unless commits depend on this node. */
@@ -113,6 +124,7 @@ export class SnapshotShortcut {
 
   turn(nowMs: number): void {
     const { backlog, core, options, peerBacklogs, transfers, transport } = this.#deps;
+    if (this.#startupIndex === Infinity && core.role === 'leader') this.#startupIndex = core.lastIndex;
     if (this.#attempt !== null) this.#follow(this.#attempt, nowMs);
     else if (this.#failures > 0 && backlog.entries === 0) {
       this.#failures = 0;
@@ -143,6 +155,11 @@ export class SnapshotShortcut {
     if (holds.isOutOfService || core.quarantined || answers.isInDoubt) return false;
     if (answerRecorder?.isChecking === true || pageRepair.hasGaps || !state.pager.bad.isEmpty) return false;
     return !core.config.members.some(({ id }) => holds.isPeerBlocked(id));
+  }
+
+  get #maySkipLog(): boolean {
+    const { applier, state } = this.#deps;
+    return applier.applied < this.#startupIndex && !state.topics.hasServedWatch && this.#isUndisturbed;
   }
 
   /** How long this node last took to load a snapshot. */
@@ -179,7 +196,7 @@ export class SnapshotShortcut {
     const { backlog, memory, options, receiver, space, transport, wake } = this.#deps;
     const nowMs = options.runtime.now();
     if (receiver.arrival !== null) return;
-    if (nowMs < this.#retryMs || !this.#isUndisturbed || memory.full) return;
+    if (nowMs < this.#retryMs || !this.#maySkipLog || memory.full) return;
     if (space.known && offer.bytes + 2 * space.markBytes > space.freeBytes) return;
     const logMs = backlog.msThrough(offer.index);
     const loadMs = Math.max(offer.loadMs, this.#loadedMs);
@@ -210,7 +227,7 @@ export class SnapshotShortcut {
     const { arrival } = receiver;
     if (applier.applied >= attempt.index) this.#end();
     else if (core.installing) return;
-    else if (core.role === 'leader' || !this.#isUndisturbed) this.#giveUp(nowMs);
+    else if (core.role === 'leader' || !this.#maySkipLog) this.#giveUp(nowMs);
     else if (arrival === null) {
       const isLost = attempt.beganMs < Infinity || nowMs - attempt.progressMs > options.electionTimeoutMs;
       if (isLost) this.#giveUp(nowMs);

@@ -1,7 +1,7 @@
-// @shares-process
 import t from '../../support/tap.ts';
 import { combine, MapPart } from '../../../lib/primitives/index.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
 import { until } from '../../support/until.ts';
 
 t.test('a message goes to all who listen, in order, and is kept for nobody', async (t) => {
@@ -49,4 +49,22 @@ t.test('a subscriber that has missed messages is told so, and goes on', async (t
     { message: /did you mean onMissed/ },
   );
   t.throws(() => client.topic(undefined as never), { code: 'BAD_OPTION' });
+});
+
+t.test('missed durable messages cause a warning only without onMissed', async (t) => {
+  expectWarnings(t, 'CORDWOOD_MESSAGES_MISSED');
+  const warnings: Error[] = [];
+  process.on('warning', (warning) => warnings.push(warning));
+  const machine = combine({ name: 'small', parts: [new MapPart({ recentBytes: 64 << 10 })] });
+  const { client } = await startTestNode({ machine, after: (close) => t.teardown(close) });
+  const flood = (name: string): Promise<unknown> =>
+    Promise.all(Array.from({ length: 100 }, () => client.topic(name).publish('x'.repeat(10_000))));
+  let missed = 0;
+  await client.topic('handled').subscribe(() => undefined, { onMissed: () => missed++ });
+  await flood('handled');
+  await until('the gap', () => missed > 0);
+  await client.topic('unhandled').subscribe(() => undefined);
+  await flood('unhandled');
+  await until('the warning', () => warnings.length > 0);
+  t.match(warnings, [{ code: 'CORDWOOD_MESSAGES_MISSED', message: /"unhandled".*onMissed/ }]);
 });

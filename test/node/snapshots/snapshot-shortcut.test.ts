@@ -37,7 +37,7 @@ function rig() {
       logger: { info: () => undefined },
     },
     registry: { supports: (): boolean => true },
-    state: { pager: { bad: { isEmpty: true } } },
+    state: { pager: { bad: { isEmpty: true } }, topics: { hasServedWatch: false } },
     transport: { send: () => calls.push('accept') > 0 },
     wake: () => undefined,
     backlog: { entries: 800, observedMs: 1000, msThrough: (): number => 20_000 },
@@ -86,6 +86,7 @@ t.test('a follower declines if the log is faster, or its state must stay', async
     'a slow restore': ({ opened }) => (opened.restoredMs = 19_000),
     'a small disk': ({ space }) => (space.freeBytes = 1000 * MIB),
     'full memory': ({ memory }) => (memory.full = true),
+    'a watch': ({ state }) => (state.topics.hasServedWatch = true),
     'another leader': ({ core }) => (core.leader = 3),
   };
   for (const [reason, change] of Object.entries(reasons)) {
@@ -191,4 +192,36 @@ t.test('a repair that begins ends the transfer', async (t) => {
   parts.state.pager.bad.isEmpty = false;
   pass(100, 100);
   t.strictSame([calls, parts.holds.applyLimit], [['accept', 'abandon'], Infinity]);
+});
+
+t.test('a watch that begins ends the transfer', async (t) => {
+  const { calls, parts, pass, shortcut } = rig();
+  shortcut.handle(1, OFFER);
+  parts.state.topics.hasServedWatch = true;
+  pass(100, 100);
+  t.strictSame([calls, parts.holds.applyLimit], [['accept', 'abandon'], Infinity]);
+});
+
+t.test('only the first append says what a node has missed before its start', async (t) => {
+  for (const [commit, last, expected] of [
+    [100, 100, []],
+    [900, 100, ['accept']],
+    [0, 900, ['accept']],
+  ] as const) {
+    const { calls, shortcut } = rig();
+    shortcut.noteAppend({ commit, last });
+    shortcut.noteAppend({ commit: 1000, last: 1000 });
+    shortcut.handle(1, OFFER);
+    t.strictSame(calls, expected, `commit ${commit}, last ${last}`);
+  }
+});
+
+t.test('a former leader applies its log', async (t) => {
+  const { calls, parts, pass, shortcut } = rig();
+  parts.core.role = 'leader';
+  pass(100, null);
+  parts.core.role = 'follower';
+  shortcut.noteAppend({ commit: 1000, last: 1000 });
+  shortcut.handle(1, OFFER);
+  t.strictSame(calls, []);
 });

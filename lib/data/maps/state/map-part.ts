@@ -350,7 +350,13 @@ export class MapPart extends LeveledMachine implements MachinePart {
       this.#changes.hasNews(this.#command.key, Math.max(position, checked))
     )
       return 0;
+    this.#noteWatch();
     return this.#command.reader.slot('waitMs').number;
+  }
+
+  #noteWatch(): void {
+    const { topics } = this.#changes;
+    if (topics !== null) topics.hasServedWatch = true;
   }
 
   /** @internal */
@@ -441,6 +447,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
       ? Math.max(this.#command.position.number, checked)
       : revision;
     if (after >= this.#since) {
+      this.#noteWatch();
       this.#changes.write(out, this.#command.key, after, revision);
       return Status.ok;
     }

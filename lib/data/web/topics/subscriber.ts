@@ -5,6 +5,7 @@ import type { PartCalls } from '../../../client/part-calls.ts';
 import { isRetryable, retry } from '../../../client/retry.ts';
 import { isolated } from '../../../util/listeners.ts';
 import { throwIfAborted } from '../../../util/runtime.ts';
+import { warnOfFault } from '../../../util/warn-once.ts';
 import { ReplicatedMap } from '../../maps/client/replicated-map.ts';
 import type { Envelope } from './envelope.ts';
 import { MessageOrder } from './message-order.ts';
@@ -96,6 +97,18 @@ export class Subscriber implements DirectListener {
     if (onMissed !== undefined && !this.signal.aborted) isolated(onMissed);
   }
 
+  /** Durable messages are promised to every subscriber, so their loss must not go unnoticed. */
+  #warnOfGap(): void {
+    const { name, onMissed } = this.#options;
+    if (onMissed !== undefined || this.signal.aborted) return;
+    warnOfFault(
+      'CORDWOOD_MESSAGES_MISSED',
+      `A subscriber of the topic ${JSON.stringify(name)} may have missed durable messages, because its node no longer ` +
+        'has those changes. The subscription continues with the next message. Pass onMissed to subscribe() in order to ' +
+        'reload your state, or use a queue for messages that must wait for their receiver.',
+    );
+  }
+
   /** Reads the log after the revision `first`. With null, it skips to the present as soon as a leader answers. */
   async #follow(first: number | null): Promise<never> {
     const { signal } = this;
@@ -112,6 +125,7 @@ export class Subscriber implements DirectListener {
         }
       } catch (error) {
         if (!CordwoodError.is(error) || error.code !== 'COMPACTED') throw error;
+        this.#warnOfGap();
       }
     }
   }
