@@ -34,7 +34,7 @@ export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {
     if (sql === undefined) return reply(Status.badCommand, 'Send a statement name and its parameters.');
     fs.accessSync(work.file); // Stops the node if the file was deleted, because SQLite would create an empty one.
     try {
-      const use = (db) => (isQuery ? run(db, sql, parameters) : transact(db, name + sql, sql, parameters));
+      const use = (db) => (isQuery ? run(db, sql, parameters) : transact(db, groups, name, sql, parameters));
       return reply(Status.ok, connect(work.file, isQuery ? null : meta.timeMs, use));
     } catch (error) {
       if (CommandError.is(error)) return reply(Status.badCommand, error.message);
@@ -67,15 +67,19 @@ export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {
 }
 
 /** Nodes compare their replies, so the checksum reveals a replica that has written different rows. */
-function transact(db, key, sql, parameters) {
+function transact(db, groups, name, sql, parameters) {
+  const applied = appliedTexts(db, groups, name);
+  if (applied.length > 0 && !applied.includes(String(sql)))
+    refuse(`The migration ${name} has already run with another text. Restore it, and add a new migration.`);
   const result = { rows: [], checksum: 0 };
   const note = (...row) => (result.checksum = (result.checksum + crc32(encodeValue(row))) >>> 0);
   db.function('note', { varargs: true, useBigIntArguments: true }, note);
   if (Array.isArray(sql) || /^\s*(CREATE|ALTER|DROP)/i.test(sql)) {
     if (parameters.length > 0) refuse(RUNS_ONCE); // A second call would succeed without storing them.
+    if (applied.length > 0) return result;
     // With foreign keys on, rebuilding a table would delete the rows that refer to it. They are checked afterwards.
     db.exec('PRAGMA foreign_keys = OFF; BEGIN; CREATE TABLE IF NOT EXISTS _migrations (key TEXT UNIQUE)');
-    if (db.prepare('INSERT OR IGNORE INTO _migrations VALUES (?)').run(key).changes === 0) return result;
+    db.prepare('INSERT INTO _migrations VALUES (?)').run(name + sql);
     for (const step of [sql].flat()) run(db, step, []);
     if (db.prepare('PRAGMA foreign_key_check').get()) refuse('The migration would violate a foreign key.');
     for (const { id, columns } of db.prepare(TABLES).all()) db.exec(`SELECT note(${columns}) FROM ${id} new`);
@@ -90,6 +94,15 @@ function transact(db, key, sql, parameters) {
   }
   db.exec('COMMIT'); // After an error, closing the connection rolls back.
   return result;
+}
+
+/** Returns the texts with which the migration `name` has run. Each key is a name, followed by its statements. */
+function appliedTexts(db, groups, name) {
+  if (!db.prepare("SELECT 1 FROM sqlite_schema WHERE name = '_migrations'").get()) return [];
+  const names = groups.flatMap(Object.keys).sort((a, b) => b.length - a.length); // One name may begin with another.
+  const nameOf = (key) => names.find((one) => key.startsWith(one) && STATEMENT.test(key.slice(one.length)));
+  const rows = db.prepare('SELECT key FROM _migrations WHERE instr(key, ?) = 1').all(String(name));
+  return rows.flatMap(({ key }) => (nameOf(key) === String(name) ? key.slice(nameOf(key).length) : []));
 }
 
 function run(db, sql, parameters) {

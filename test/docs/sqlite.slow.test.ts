@@ -135,6 +135,20 @@ t.test('a migration keeps child rows, and runs completely, once or not at all', 
   ]);
 });
 
+t.test('a migration is identified by its name, and refused if its text has changed', { skip }, async (t) => {
+  const run = await runner(t);
+  const output = await run(`${singleReplica}
+    const seed = ["INSERT INTO notes (text) VALUES ('a')"];
+    sql.upgrades = { second: { seed, 'seed with more': seed } };
+    await open(); await send('seed with more'); await send('seed'); await node.takeSnapshot(); await close();
+    for (const text of [[seed[0] + ' '], seed[0] + ' ', seed]) {
+      sql.upgrades.second.seed = text;
+      await open(); await send('seed'); await ask('count'); await node.takeSnapshot(); await close();
+    }`);
+  const two = '[{"notes":2}]';
+  t.strictSame(output, ['[]', '[]', 'BAD_COMMAND', two, 'BAD_COMMAND', two, '[]', two]);
+});
+
 t.test(
   'time comes from the log entry, and other nondeterministic functions are refused',
   { skip },
