@@ -36,10 +36,8 @@ export interface UpgradeAbilities {
 export const PACE: unique symbol = Symbol.for('cordwood.pace');
 export const TIMER_TRACE: unique symbol = Symbol.for('cordwood.timerTrace');
 
-/** What tells a timer that is working through a backlog from one that is stuck. */
+/** What a machine records about the calls of its timer. */
 export interface TimerTrace {
-  /** The first key that the latest call of `dueMs` has found in a range. */
-  readonly firstKey: string | undefined;
   /** Whether the latest `tick` has written anything; undefined if that is not known. */
   readonly hasWritten: boolean | undefined;
 }
@@ -49,7 +47,7 @@ export interface TimerAbilities {
   [PACE]?: ((dueMs: number | null) => number | null) | undefined;
 
   /** @internal */
-  readonly [TIMER_TRACE]?: TimerTrace;
+  [TIMER_TRACE]?: TimerTrace | undefined;
 }
 
 export const TOPIC_OF: unique symbol = Symbol.for('cordwood.topicOf');

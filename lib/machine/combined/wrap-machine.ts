@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { CLASSIFY, LACKS_MAKES_ROOM, TOPIC_OF, LOSS, PACE } from '../abilities.ts';
+import { CLASSIFY, LACKS_MAKES_ROOM, TOPIC_OF, LOSS, PACE, TIMER_TRACE } from '../abilities.ts';
 import { adapt } from '../published/adapt.ts';
 import { having, MEMBER_FORMS } from '../published/member-forms.ts';
 import { INSIDE } from '../published/offered-members.ts';
@@ -55,6 +55,7 @@ export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): As
   }
   if (own.stock !== undefined || own.waitMs !== undefined) wrapper[TOPIC_OF] = () => null;
   if (own.dueMs !== undefined) wrapper[PACE] = undefined;
+  if (own.tick !== undefined) wrapper[TIMER_TRACE] = undefined;
   // Repairs must find the parts inside. They change these past the wrapper, so it must have no state that depends on them.
   if (own.pools !== undefined || own.snapshot !== undefined) return wrapper;
   if (INSIDE in child) Reflect.set(wrapper, INSIDE, { [CONTENTS]: contents });

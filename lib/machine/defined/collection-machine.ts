@@ -159,12 +159,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     interned: new Map(),
     onKey: null,
     atCommit: undefined,
-    onVisit: undefined,
   };
-  readonly #trace: { -readonly [Key in keyof TimerTrace]: TimerTrace[Key] } = {
-    firstKey: undefined,
-    hasWritten: undefined,
-  };
+  readonly #trace: { hasWritten: boolean | undefined } = { hasWritten: undefined };
   /** @internal */
   readonly [TIMER_TRACE]: TimerTrace = this.#trace;
   /** The numbers that the effects have for the commands, and for `tick`. */
@@ -223,18 +219,12 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       );
   }
 
-  readonly #traceKey = (key: string): void => void (this.#trace.firstKey ??= key);
-
   #askDue(dueMs: () => number | null): number | null {
     const ask = (): { dueMs: number | null } | { error: unknown } => {
-      this.#trace.firstKey = undefined;
-      this.#access.onVisit = this.#traceKey;
       try {
         return { dueMs: this.#with('read', dueMs) };
       } catch (error) {
         return { error };
-      } finally {
-        this.#access.onVisit = undefined;
       }
     };
     // The outcome decides when `tick` runs. It must not rest on the error of a page that `dueMs` has caught.

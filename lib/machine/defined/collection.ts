@@ -115,8 +115,6 @@ export interface CollectionAccess {
   readonly interned: Map<string, number>;
   /** Is told of each key that is looked up or changed, see `KeyTemplates`. */
   onKey: ((collection: Prefetchable, key: string) => void) | null;
-  /** Is told of each key that is found in a range, see `TimerTrace`. */
-  onVisit?: ((key: string) => void) | undefined;
 }
 
 /** A larger buffer is released after use. */
@@ -231,7 +229,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     while (cursor.next()) {
       const out = emptied();
       cursor.entry.copyValue(out);
-      yield [this.#visited(cursor.key), readStored(out)];
+      yield [keyText(cursor.key), readStored(out)];
       this.#mayRead();
     }
   }
@@ -241,7 +239,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     if ((from ?? after ?? before ?? offset) !== undefined || reverse === true)
       return this.entries(range).next().value ?? undefined;
     const value = this.firstValue(prefix);
-    return value === undefined ? undefined : [this.#visited(foundKey), value];
+    return value === undefined ? undefined : [keyText(foundKey), value];
   }
 
   firstValue(prefix: string | KeyBytes): unknown {
@@ -266,7 +264,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     this.#mayRead();
     const cursor = this.#cursor(range);
     while (cursor.next()) {
-      yield this.#visited(cursor.key);
+      yield keyText(cursor.key);
       this.#mayRead();
     }
   }
@@ -278,12 +276,6 @@ export class KeyedCollection implements ByteCollection<unknown> {
 
   [Symbol.iterator](): Generator<[string, unknown], void, undefined> {
     return this.entries();
-  }
-
-  #visited({ buffer, position }: ByteWriter): string {
-    const key = buffer.toString('utf8', 0, position);
-    this.#access.onVisit?.(key);
-    return key;
   }
 
   /** Writes a key to `keyBytes` and returns its length. */
@@ -448,4 +440,8 @@ function copyWithin(out: ByteWriter, start: number, end: number): void {
   out.ensure(end - start);
   out.buffer.copyWithin(out.position, start, end);
   out.position += end - start;
+}
+
+function keyText({ buffer, position }: ByteWriter): string {
+  return buffer.toString('utf8', 0, position);
 }

@@ -3,6 +3,7 @@ import { poolsOf } from '../../bytes/slab-pool.ts';
 import { InvariantError } from '../../core/invariant.ts';
 import { LOSS, NESTED, PACE } from '../abilities.ts';
 import { CommandError } from './command-error.ts';
+import { isHostError } from './is-host-error.ts';
 import { type Askable, CONTENTS } from '../router.ts';
 import { thrownText } from '../state-machine.ts';
 
@@ -20,8 +21,8 @@ export interface CallbackFault {
   readonly cost: FaultCost;
 }
 
-/** `timers` and `overdue` last until the record is cleared. The other two concern a single call. */
-export type FaultCost = 'request' | 'ignored' | 'timers' | 'overdue';
+/** `timers`, `slowed` and `overdue` last until the record is cleared. The other two concern a single call. */
+export type FaultCost = 'request' | 'ignored' | 'timers' | 'slowed' | 'overdue';
 
 /** An error message may quote a whole command. */
 const MAX_MISTAKE_LENGTH = 200;
@@ -82,8 +83,7 @@ export function isExhaustion(error: unknown): boolean {
  */
 export function isLocalFault(machine: Askable, error: unknown): boolean {
   if (isExhaustion(error) || error instanceof InvariantError || isOfStorage(machine, error)) return true;
-  // The operating system and SQLite report their errors with these properties.
-  return typeof error === 'object' && error !== null && ('errno' in error || 'errcode' in error);
+  return isHostError(error);
 }
 
 function isOfStorage(machine: Askable, error: unknown): boolean {

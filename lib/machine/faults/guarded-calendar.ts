@@ -14,12 +14,12 @@ export function calendarOf(machine: Askable): Calendar | undefined {
   return new GuardedCalendar(machine);
 }
 
-/** Treats a program's calendar as empty while it fails, and slows it down if its commands remain due. */
+/** Treats a program's calendar as empty and slows it down while it fails, and reports it if its commands remain due. */
 class GuardedCalendar implements Calendar {
   readonly #machine: Askable;
   readonly #backoff: TimerBackoff;
-  /** What the last call has returned, and when. */
-  #last: { readonly bytes: Buffer; readonly wallMs: number } | null = null;
+  /** The time of the last call, if that has failed or returned commands. */
+  #lastMs: number | null = null;
 
   constructor(machine: Askable) {
     this.#machine = machine;
@@ -33,7 +33,7 @@ class GuardedCalendar implements Calendar {
   }
 
   get nextMs(): number {
-    if (this.#last !== null) return this.#last.wallMs + this.#backoff.pauseMs;
+    if (this.#lastMs !== null) return this.#lastMs + this.#backoff.pauseMs;
     return this.#ask('nextMs', Infinity, ({ nextMs }) => {
       if (Number.isNaN(timeOf(nextMs))) throw new TypeError(`nextMs must be a time, not ${String(nextMs)}`);
       return timeOf(nextMs);
@@ -41,23 +41,22 @@ class GuardedCalendar implements Calendar {
   }
 
   commandsAt(wallMs: number, clusterMs?: number): readonly Uint8Array[] {
-    const last = this.#last;
+    const lastMs = this.#lastMs;
     // The wall clock may have been set back.
-    if (last !== null && wallMs >= last.wallMs && wallMs < this.nextMs) return [];
+    if (lastMs !== null && wallMs >= lastMs && wallMs < this.nextMs) return [];
     const commands = this.#ask('commandsAt', null, (calendar) =>
       checked(calendar.commandsAt(wallMs, clusterMs)),
     );
     if (commands?.length === 0) this.#settle();
     else {
-      const bytes = Buffer.concat(commands ?? []);
-      if (last !== null) this.#backoff.repeat(bytes.equals(last.bytes));
-      this.#last = { bytes, wallMs };
+      if (lastMs !== null) this.#backoff.repeat(wallMs, commands === null);
+      this.#lastMs = wallMs;
     }
     return commands ?? [];
   }
 
   #settle(): void {
-    this.#last = null;
+    this.#lastMs = null;
     this.#backoff.reset();
   }
 

@@ -10,7 +10,6 @@ import {
   isLocalFault,
   noteFault,
   noteThrown,
-  sizeOf,
   timeOf,
 } from './callback-faults.ts';
 import { TimerBackoff } from './timer-backoff.ts';
@@ -37,12 +36,11 @@ export function timerOf(machine: Askable): Timer {
   };
 }
 
-/** What was known when a `tick` that was due began, and whether that call achieved anything. */
+/** The latest call of `tick` that was due. */
 interface LastTick {
   readonly timeMs: number;
   readonly dueMs: number;
-  readonly firstKey: string | undefined;
-  readonly storedBytes: number;
+  /** Whether the call has failed, or is known to have written nothing. */
   isFutile: boolean;
   /** Whether the backoff has counted this call. */
   isCounted: boolean;
@@ -64,8 +62,9 @@ class GuardedTimer implements Timer {
 
   constructor(machine: Askable) {
     this.#machine = machine;
-    const [end] = endsOf(machine, TIMER_TRACE);
-    this.#trace = end?.machine[TIMER_TRACE];
+    // The trace of one part says nothing about the writes of the others.
+    const timed = [...endsOf(machine, TIMER_TRACE)].filter((end) => end.machine.tick !== undefined);
+    this.#trace = timed.length === 1 ? timed[0]!.machine[TIMER_TRACE] : undefined;
     this.#backoff = new TimerBackoff(machine, 'dueMs and tick');
   }
 
@@ -91,10 +90,11 @@ class GuardedTimer implements Timer {
   pace(given: number | null): number | null {
     const dueMs = timeOf(given ?? NaN);
     const last = this.#last;
-    if (last !== null && dueMs <= last.timeMs && !this.#hasProgressed(last, dueMs)) {
-      if (!last.isCounted) this.#backoff.repeat(last.isFutile);
+    if (last !== null && dueMs <= last.timeMs) {
+      if (!last.isCounted) this.#backoff.repeat(last.timeMs, last.isFutile);
       last.isCounted = true;
-      return last.timeMs + this.#backoff.pauseMs;
+      // If a command has changed the deadline since a futile call, the new deadline has not been tried yet.
+      return last.isFutile && dueMs === last.dueMs ? last.timeMs + this.#backoff.pauseMs : dueMs;
     }
     if (last !== null) {
       this.#last = null;
@@ -108,9 +108,7 @@ class GuardedTimer implements Timer {
     const machine = this.#machine;
     const dueMs = timeOf(given ?? NaN);
     const { timeMs } = meta;
-    const storedBytes = sizeOf(machine, 'storedBytes') ?? 0;
-    const firstKey = this.#trace?.firstKey;
-    const last = { timeMs, dueMs, firstKey, storedBytes, isFutile: true, isCounted: false };
+    const last = { timeMs, dueMs, isFutile: true, isCounted: false };
     this.#last = dueMs <= timeMs ? last : null;
     try {
       machine.tick!(meta);
@@ -120,17 +118,6 @@ class GuardedTimer implements Timer {
       if (blameOf(error)?.isUndone !== true) throw blame(error, { machine, callback: 'tick' });
       noteThrown(machine, 'tick', this.#last === null ? 'ignored' : 'timers', error);
     }
-  }
-
-  /** Whether a timer that is still overdue has got further in its backlog since `last`. */
-  #hasProgressed(last: LastTick, dueMs: number): boolean {
-    // A timer that repeats with an interval of 0 always gets further, and never catches up.
-    if (dueMs > last.dueMs) return dueMs < last.timeMs;
-    if (last.isFutile) return false;
-    return (
-      this.#trace?.firstKey !== last.firstKey ||
-      (sizeOf(this.#machine, 'storedBytes') ?? 0) < last.storedBytes
-    );
   }
 
   #refuse(dueMs: unknown): void {

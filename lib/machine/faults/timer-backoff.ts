@@ -1,21 +1,22 @@
 import { clearFault, noteFault } from './callback-faults.ts';
 
 const MAX_PAUSE_MS = 10_000;
-/**
- * A machine that works through a backlog may look like one that is stuck. So this many calls in a row need no pause, and
- * the pause then grows slowly.
- */
-const FREE_CALLS = 512;
-const STEP_MS = 4;
 /** A pause of this length is reported. */
-const REPORTED_MS = 100;
+const REPORTED_PAUSE_MS = 100;
+/** A timer that is not slowed down is reported after it has been overdue for this long. */
+const REPORTED_OVERDUE_MS = 5_000;
 
-/** The growing pause between the calls of a timer that remains overdue. It only decides when a leader proposes an entry. */
+/**
+ * Follows the calls of a timer that remains overdue. The timer is slowed down only if its call has failed, or is known to
+ * have written nothing. Any other timer may be working through a backlog, so it is only reported.
+ */
 export class TimerBackoff {
+  /** It only decides when a leader proposes an entry. */
   pauseMs = 0;
   readonly #machine: object;
   readonly #callback: string;
   #calls = 0;
+  #firstCallMs = 0;
 
   /** @param callback the callback that the finding names */
   constructor(machine: object, callback: string) {
@@ -23,17 +24,21 @@ export class TimerBackoff {
     this.#callback = callback;
   }
 
-  /** Counts a call that has left the timer overdue. `isFutile`: the call is known to have changed nothing. */
-  repeat(isFutile: boolean): void {
-    this.#calls++;
-    if (isFutile) this.pauseMs = Math.min(2 * this.pauseMs + 1, MAX_PAUSE_MS);
-    else if (this.#calls > FREE_CALLS) this.pauseMs = Math.min(this.pauseMs + STEP_MS, MAX_PAUSE_MS);
-    if (this.pauseMs >= REPORTED_MS)
-      noteFault(this.#machine, this.#callback, 'overdue', `is still overdue after ${this.#calls} calls`);
+  /** Counts a call at `timeMs` that has left the timer overdue. `isFutile`: it has failed, or has written nothing. */
+  repeat(timeMs: number, isFutile: boolean): void {
+    if (this.#calls++ === 0) this.#firstCallMs = timeMs;
+    this.pauseMs = isFutile ? Math.min(2 * this.pauseMs + 1, MAX_PAUSE_MS) : 0;
+    if (this.pauseMs >= REPORTED_PAUSE_MS) this.#report('slowed');
+    else if (timeMs - this.#firstCallMs >= REPORTED_OVERDUE_MS) this.#report('overdue');
+    else clearFault(this.#machine, this.#callback);
   }
 
   reset(): void {
-    if (this.pauseMs >= REPORTED_MS) clearFault(this.#machine, this.#callback);
+    if (this.#calls > 0) clearFault(this.#machine, this.#callback);
     this.pauseMs = this.#calls = 0;
+  }
+
+  #report(cost: 'overdue' | 'slowed'): void {
+    noteFault(this.#machine, this.#callback, cost, `is still overdue after ${this.#calls} calls`);
   }
 }

@@ -10,7 +10,9 @@ const CONSEQUENCES: Readonly<Record<FaultCost, string>> = {
   ignored: 'The node continues without its result',
   timers:
     'The timers of this machine are suspended until the callback succeeds; commands and queries still work',
-  overdue: 'The leader now makes these calls less often, so the timers of this machine run late',
+  overdue:
+    'The calls continue without a pause, and each adds a log entry. That is expected only while the machine works through a backlog',
+  slowed: 'The leader now makes these calls less often, so the timers of this machine run late',
 };
 
 /** Reports the callbacks of a program's machine that have failed without stopping the node. */
@@ -30,7 +32,8 @@ export class MachineFindings {
       const message = `${callback} of the machine "${name}" ${mistake}. ${CONSEQUENCES[cost]}`;
       const details = { data: { machine: name, callback } };
       if (!this.#firstSeenMs.has(fault)) this.#firstSeenMs.set(fault, now);
-      if (cost === 'overdue') yield problem('node', 'TIMER_OVERDUE', message, details);
+      if (cost === 'overdue') yield warning('node', 'TIMER_OVERDUE', message, details);
+      else if (cost === 'slowed') yield problem('node', 'TIMER_OVERDUE', message, details);
       else if (cost === 'timers') yield problem('node', 'CALLBACK_FAILED', message, details);
       else if (now < this.#firstSeenMs.get(fault)! + SHOWN_MS)
         yield warning('node', 'CALLBACK_FAILED', message, details);

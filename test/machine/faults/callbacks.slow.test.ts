@@ -156,7 +156,6 @@ const CALENDARS: Record<string, [commandsAt: () => unknown, nextMs: number, find
   'returns no bytes': [() => [['add']], 0, 'CALLBACK_FAILED calendar.commandsAt'],
   'returns nothing': [() => undefined, 0, 'CALLBACK_FAILED calendar.commandsAt'],
   'has no next time': [() => [], NaN, 'CALLBACK_FAILED calendar.nextMs'],
-  'stays due': [() => [ADD], 0, 'TIMER_OVERDUE calendar'],
 };
 
 for (const [what, [commandsAt, nextMs, finding]] of Object.entries(CALENDARS))
@@ -174,6 +173,20 @@ for (const [what, [commandsAt, nextMs, finding]] of Object.entries(CALENDARS))
       await cluster.simulation.run(61_000);
       t.match(await cluster.settle(queue.take()), { value: 'job' });
     });
+
+t.test('a calendar that repeats one command is reported, but not slowed down', async (t) => {
+  const calendar = { isEmpty: false, nextMs: 0, commandsAt: () => [ADD] };
+  const machine = (): StateMachine => builtInMachine({ parts: [wrapMachine(notes(), { calendar })] });
+  const cluster = await MachineCluster.start(machine, { nodes: 1 });
+  const entries = await cluster.entriesIn(3000);
+  t.ok((await cluster.entriesIn(3000)) > 0.8 * entries);
+  t.strictSame(cluster.faults(), ['TIMER_OVERDUE calendar']);
+  t.ok(cluster.leader.explain().healthy);
+  const queue = cluster.client.queue('reports');
+  await cluster.settle(queue.schedule('secondly', { cron: '* * * * * *' }, 'job'));
+  await cluster.simulation.run(1100);
+  t.match(await cluster.settle(queue.take()), { value: 'job' }, 'other schedules run');
+});
 
 t.test('after a stack overflow, the advice of both errors leads to a node that serves', async (t) => {
   const depthOf = (levels: number): number => (levels === 0 ? 0 : 1 + depthOf(levels - 1));

@@ -1,4 +1,6 @@
 // @shares-process
+import { readFileSync } from 'node:fs';
+import { gunzipSync } from 'node:zlib';
 import t from '../../support/tap.ts';
 import {
   builtInMachine,
@@ -108,7 +110,6 @@ t.test('a new version that corrects tick resumes the timers', async (t) => {
 });
 
 const STUCK: Record<string, Tick> = {
-  'does nothing': () => undefined,
   'forgets to remove its deadline': ({ done }) => done.set(String(done.size), true),
   'repeats with an interval of 0': ({ ends }, { timeMs }) => {
     const [key] = ends.first() ?? [];
@@ -117,19 +118,73 @@ const STUCK: Record<string, Tick> = {
 };
 
 for (const [what, tick] of Object.entries(STUCK))
-  t.test(`a tick that ${what} backs off, and does not delay other timers`, async (t) => {
+  t.test(`a tick that ${what} is reported, but not slowed down`, async (t) => {
     const cluster = await MachineCluster.start(() => builtInMachine({ parts: [loans(tick)] }), { nodes: 1 });
     await cluster.send('lend', { book: 'atlas', ms: 10 });
-    await cluster.simulation.run(60_000);
-    t.ok((await cluster.entriesIn(10_000)) < 20);
+    const entries = await cluster.entriesIn(3000);
+    t.strictSame(cluster.faults(), []);
+    t.ok((await cluster.entriesIn(3000)) > 0.8 * entries);
     t.strictSame(cluster.faults(), ['TIMER_OVERDUE dueMs and tick']);
-    await cluster.settle(cluster.client.map('cache').put('key', 1, { ttlMs: 100 }));
-    await cluster.simulation.run(120);
-    t.equal(await cluster.settle(cluster.client.map('cache').get('key')), undefined);
+    t.ok(cluster.leader.explain().healthy);
+    t.ok(await cluster.settle(cluster.leader.isCaughtUp()));
+    await cluster.send('dropFirst');
+    t.strictSame(cluster.faults(), []);
   });
 
+/** Each machine needs 1,000 calls for one deadline, and neither its keys nor its size change meanwhile. */
+const WITH_CURSOR: Record<string, () => StateMachine> = {
+  'a collection': () =>
+    loans(({ ends }) => {
+      const [key, cursor] = ends.first() ?? [];
+      if (cursor === 1000) ends.delete(key!);
+      else if (key !== undefined) ends.set(key, (cursor as number) + 1);
+    }),
+  'a wrapper': () => {
+    let cursor = 0;
+    const inner = loans(({ ends }) => cursor === 1000 && ends.delete(ends.first()![0]));
+    return wrapMachine(inner, {
+      tick(meta) {
+        if (!meta.newLeader) cursor++;
+        inner.tick!(meta);
+      },
+    });
+  },
+};
+
+for (const [where, machine] of Object.entries(WITH_CURSOR))
+  t.test(`a tick that advances a cursor in ${where} is not slowed down`, async (t) => {
+    const cluster = await MachineCluster.start(machine, { nodes: 1 });
+    await cluster.send('lend', { book: 1, ms: 1000 });
+    t.equal(await cluster.entriesIn(20_000), 1000);
+    t.strictSame(cluster.faults(), []);
+  });
+
+t.test('an error of a pure library in tick stops no node, although it has an errno', async (t) => {
+  const cluster = await MachineCluster.start(() =>
+    loans(({ ends }) => ends.size > 0 && gunzipSync('not gzip')),
+  );
+  await cluster.send('lend', { book: 'atlas', ms: 10 });
+  await cluster.simulation.run(1000);
+  t.ok(cluster.faults().includes('CALLBACK_FAILED tick'));
+  await cluster.send('dropFirst');
+  t.strictSame(cluster.faults(), []);
+  t.ok(await cluster.agree());
+});
+
+t.test('a tick that writes nothing backs off, and does not delay other timers', async (t) => {
+  const cluster = await MachineCluster.start(() => builtInMachine({ parts: [loans(() => undefined)] }), {
+    nodes: 1,
+  });
+  await cluster.send('lend', { book: 'atlas', ms: 10 });
+  await cluster.simulation.run(60_000);
+  t.ok((await cluster.entriesIn(10_000)) < 20);
+  t.strictSame(cluster.faults(), ['TIMER_OVERDUE dueMs and tick']);
+  await cluster.settle(cluster.client.map('cache').put('key', 1, { ttlMs: 100 }));
+  await cluster.simulation.run(120);
+  t.equal(await cluster.settle(cluster.client.map('cache').get('key')), undefined);
+});
+
 t.test('a long backlog of timers with the same deadline is not slowed down', async (t) => {
-  // The size stays the same, so only the keys show the progress.
   const postponeOne: Tick = ({ ends }, { timeMs }) => {
     const [key] = ends.first({ before: `${timeMs + 1}` }) ?? [];
     if (key !== undefined && ends.delete(key)) ends.set(`9${key.slice(1)}`, 'atlas');
@@ -185,10 +240,11 @@ t.test(
   async (t) => {
     const overflow = (): number => overflow() + 1;
     const ioError = (): never => {
-      throw Object.assign(new Error('EIO'), { errno: -5 });
+      throw Object.assign(new Error('EIO'), { errno: -5, syscall: 'read' });
     };
     const machines: [string, StateMachine][] = [
       ['tick', loans(overflow)],
+      ['tick', loans(() => readFileSync(''))],
       ['dueMs', defineMachine({ ...definition(expire), dueMs: overflow })],
       ['dueMs', wrapMachine(loans(), { dueMs: ioError })],
       ['tick', wrapMachine(loans(), { tick: () => JSON.parse('') as never })],
