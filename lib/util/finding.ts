@@ -72,6 +72,7 @@ export const FindingCodes = [
   'FEATURES_INACTIVE',
   'WAITS_TO_JOIN',
   'REPLICAS',
+  'DIRECTORY_UNUSED',
   // encryption
   'CERT_EXPIRES',
   'CERT_FILES',

@@ -44,6 +44,8 @@ export interface ReplicaSlot {
   hasStopped(id: NodeId): boolean;
   /** Whether the next process of this replica would take the unused directory of a voter instead of this one. */
   isVoterWaiting(): Promise<boolean>;
+  /** Resolves to the paths of the directories on the volume whose nodes the cluster has removed. */
+  unusedDirectories(clusterId: string, retired: readonly NodeId[]): Promise<readonly string[]>;
   /** Null if this replica cannot run other nodes: it shares no volume, or has no way to create another machine. */
   readonly standIns: StandIns | null;
   /** While stand-ins run in this process: the node that is to become the only voter. Otherwise null. */

@@ -15,6 +15,7 @@ import { LastReplica } from './last-replica.ts';
 import { Locator, removedError } from './locator.ts';
 import { LEAST_VOTERS } from './next-changes.ts';
 import { LEAVE_LIMIT, Steering } from './steering.ts';
+import { UnusedDirectories } from './unused-directories.ts';
 
 /** The times below are counted in election timeouts. */
 const LOOK_EVERY = 0.25;
@@ -38,6 +39,7 @@ class Autopilot implements NodeService {
   readonly #locator: Locator;
   readonly #steering: Steering;
   readonly #lastReplica: LastReplica;
+  readonly #unused: UnusedDirectories;
   /** Set permanently when the node first has the role that it is going to have. */
   #isSettled = false;
   /** When to check next whether the replica would be of more use with another directory. */
@@ -53,6 +55,7 @@ class Autopilot implements NodeService {
     this.#locator = new Locator(deps, slot);
     this.#steering = new Steering(deps, { slot, locator: this.#locator, signal: this.#closed.signal });
     this.#lastReplica = new LastReplica(deps, slot);
+    this.#unused = new UnusedDirectories(deps, slot);
     this.#uselessAtMs = deps.runtime.now() + slot.replaceAfterMs;
     deps.registry.locator = this.#locator;
     deps.joiningNodes.listen((request) => this.#answer(request));
@@ -136,7 +139,10 @@ class Autopilot implements NodeService {
       );
     const advice = this.#adviceOnClosedVoters();
     if (advice !== null) messages.push(advice);
-    return messages.map((message) => warning('members', 'REPLICAS', message));
+    return [
+      ...messages.map((message) => warning('members', 'REPLICAS', message)),
+      ...this.#unused.findings(),
+    ];
   }
 
   /** Says how to scale down, if voters have been closed for a while and are needed for a majority. */
@@ -256,7 +262,7 @@ class Autopilot implements NodeService {
     const advice = this.#adviceOnClosedVoters();
     if (advice !== null && advice !== this.#loggedAdvice) this.#deps.logger.warn({}, advice);
     this.#loggedAdvice = advice;
-    this.#giveWayToVoter().catch((err: unknown) =>
+    Promise.all([this.#giveWayToVoter(), this.#unused.look()]).catch((err: unknown) =>
       this.#deps.logger.warn({ err }, 'cannot read the data volume'),
     );
   }

@@ -20,6 +20,9 @@ export type LastReplicaDeps = Pick<CommonDeps, 'connected' | 'core' | 'options'>
  * and would then depend on a single directory. So the last replica waits until it is clear that it stays. Then it runs
  * their nodes from their directories, as *stand-ins*, until an ordinary change of the members has made it the only
  * voter. No step is forced, so a crash or a returning replica at any moment is harmless.
+ *
+ * Their slots are only borrowed. A returning replica waits for them, so they are given back as soon as the change is done,
+ * another member is connected, or the change has taken too long.
  */
 export class LastReplica {
   readonly #deps: LastReplicaDeps;

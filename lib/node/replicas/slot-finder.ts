@@ -122,11 +122,20 @@ export class SlotFinder {
   /** @throws CordwoodError `DIRECTORY_LOCKED` */
   async #claimBest(takesAny: boolean): Promise<SlotClaim> {
     const { placement, volume } = this.#deps;
+    const hadBorrower = await volume.hasBorrower();
     const slots = await volume.survey();
     // This throws while the predecessor runs, and names its process.
     for (const { slot } of predecessors(slots, placement)) await (await volume.files.lock(slot)).release();
     if (predecessors(slots, placement).length > 0) return this.#claimBest(takesAny);
     const directories = freeDirectories(slots, placement, false);
+    const voter = await this.#claimAny(directories.filter(({ state }) => state.votes > 0));
+    if (voter !== null) return voter;
+    // The borrowing may have ended or begun since the survey.
+    if (hadBorrower || (await volume.hasBorrower())) {
+      await this.#awaitBorrowedSlots();
+      return this.#claimBest(takesAny);
+    }
+    // The voters are included again, because `#claimAny` must stop at a slot that another process of this replica has won.
     const claim = await this.#claimAny([
       ...directories.filter(
         ({ state }) => takesAny || state.votes > 0 || state.slot <= placement.list.length,
@@ -139,6 +148,19 @@ export class SlotFinder {
       'DIRECTORY_LOCKED',
       `all slots (replica data directories) in ${volume.files.path} are in use by other replicas`,
     );
+  }
+
+  /** The borrower limits this wait (`LastReplica`). Taking an empty slot instead would abandon a member's data. */
+  async #awaitBorrowedSlots(): Promise<void> {
+    const { host, logger, signal, volume } = this.#deps;
+    logger.info(
+      {},
+      `waiting for the replica that has borrowed a slot in ${volume.files.path} to give it back`,
+    );
+    while (await volume.hasBorrower()) {
+      await pause(host.runtime, RETRY_MS);
+      throwIfAborted(signal, 'startup was aborted');
+    }
   }
 
   async #claimAny(candidates: readonly Candidate[]): Promise<SlotClaim | null> {

@@ -1,5 +1,6 @@
 import type { NodeId } from '../../core/types.ts';
 import type { StandIns } from '../options/node-options.ts';
+import type { SlotLock } from './volume-files.ts';
 import type { SlotState, Volume } from './volume.ts';
 
 export interface Closable {
@@ -15,6 +16,8 @@ export class VolumeStandIns implements StandIns {
   readonly #ownSlot: number;
   readonly #startOne: StartStandIn;
   #nodes: Closable[] = [];
+  /** Held from before the first slot is taken until after the last one is released. */
+  #borrowing: SlotLock | null = null;
 
   constructor(volume: Volume, ownSlot: number, startOne: StartStandIn) {
     this.#volume = volume;
@@ -38,6 +41,7 @@ export class VolumeStandIns implements StandIns {
       return isClosed && identity.clusterId === clusterId && voters.includes(id) ? [{ id, slot }] : [];
     });
     if (!enough(closed.map(({ id }) => id))) return null;
+    this.#borrowing = await this.#volume.announceBorrowing();
     const started: NodeId[] = [];
     for (const { id, slot } of closed) {
       const node = enough(started) ? null : await this.#startOne(slot, slots);
@@ -52,7 +56,10 @@ export class VolumeStandIns implements StandIns {
     try {
       await Promise.all(this.#nodes.map((node) => node.close()));
     } finally {
+      const borrowing = this.#borrowing;
       this.#nodes = [];
+      this.#borrowing = null;
+      await borrowing?.release();
     }
   }
 }

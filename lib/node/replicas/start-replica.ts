@@ -279,6 +279,7 @@ class ReplicaStart<Node extends Closable> {
       addresses: async () => [...list, ...(await volume.running())],
       hasStopped: (member) => volume.hasStopped(member),
       isVoterWaiting: () => this.#finder.isVoterWaiting(claim.slot),
+      unusedDirectories: (clusterId, retired) => volume.unusedDirectories(clusterId, retired),
       standIns,
       soleVoter: () => this.#runFor ?? (standIns?.areRunning === true ? id : null),
       noteVoters: ({ voters, outgoing }, configIndex, incarnation) => {

@@ -14,6 +14,8 @@ import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
 import { renameWhenUnshared } from '../../log/disk/sharing.ts';
 import { badOption } from '../../util/check-options.ts';
 
+const SET_ASIDE_NAME = /^\d+\.removed(-before-\d+)?$/;
+
 export interface SlotLock {
   release(): Promise<void>;
 }
@@ -26,6 +28,8 @@ export interface VolumeFiles {
   directoryOf(slot: number): string;
   /** The slots that have a data directory, a note or a lock. */
   slots(): Promise<number[]>;
+  /** The paths of the directories that `setAside` has moved. */
+  setAsideDirectories(): Promise<string[]>;
   /** Returns whose data is in a slot: null if it has none, and an error if that cannot be read. */
   contentOf(slot: number): Identity | CordwoodError | null;
   /** Moves the data directory out of its slot. Resolves to where it is now. */
@@ -47,6 +51,7 @@ export interface VolumeFiles {
  * 2.removed/         the last directory in slot 2 whose node the cluster has removed
  * restoring/         the directories that a restore is writing
  * before-restore-…/  the slots that a restore has found
+ * places/0/          the lock of a process that is borrowing slots
  * places/2/          the lock of the process that has slot 2, and its note
  * places/list        if the settings have no list: the names proposed for a new cluster
  * ```
@@ -83,6 +88,11 @@ export class SystemVolumeFiles implements VolumeFiles {
       ...(await fs.readdir(this.#file()).catch(ifMissing([]))),
     ];
     return [...new Set(names)].filter((name) => /^[1-9]\d{0,6}$/.test(name)).map(Number);
+  }
+
+  async setAsideDirectories(): Promise<string[]> {
+    const names = (await fs.readdir(this.path)).filter((name) => SET_ASIDE_NAME.test(name));
+    return names.sort().map((name) => path.join(this.path, name));
   }
 
   contentOf(slot: number): Identity | CordwoodError | null {

@@ -4,7 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { outerAddress, type OwnHost, ownHost } from '../auto-id/own-address.ts';
-import type { VolumeFiles } from './volume-files.ts';
+import type { SlotLock, VolumeFiles } from './volume-files.ts';
 
 /** What the replica in a slot tells the others on its volume. A note may be lost or stale: no safety rule needs one. */
 export interface Note {
@@ -54,6 +54,9 @@ export interface SlotState {
   readonly votes: number;
 }
 
+/** No slot has this number. Unlike a note, its lock cannot outlast a process that crashes while it borrows slots. */
+const BORROWER_LOCK = 0;
+
 /** A connection to port 0 fails at once, and asks no name server. */
 const NOWHERE: Address = { host: '127.0.0.1', port: 0 };
 
@@ -86,6 +89,30 @@ export class Volume {
     for (const { isCurrent, note } of states)
       if (isCurrent && this.#isReachable(note)) this.#listening.set(note.peerAddress!, note.listens!);
     return states.map((state) => ({ ...state, votes: votesOf(state.identity, states) }));
+  }
+
+  /**
+   * Tells starting replicas that some slots are only borrowed, until the result is released. Resolves to null if that is
+   * not possible, as on a full volume: the cluster must regain its quorum even then.
+   */
+  announceBorrowing(): Promise<SlotLock | null> {
+    return this.files.lock(BORROWER_LOCK).catch(() => null);
+  }
+
+  /** Whether a running replica is borrowing slots for its stand-ins, and will give them back. */
+  async hasBorrower(): Promise<boolean> {
+    return (await this.files.lockedSinceMs(BORROWER_LOCK)) !== null;
+  }
+
+  /** Resolves to the paths of the directories whose nodes the cluster has removed. */
+  async unusedDirectories(clusterId: string, retired: readonly NodeId[]): Promise<string[]> {
+    const { files } = this;
+    const slots = (await files.slots()).filter((slot) => {
+      const identity = files.contentOf(slot);
+      if (identity === null || CordwoodError.is(identity)) return false;
+      return identity.clusterId === clusterId && retired.includes(identity.nodeId);
+    });
+    return [...slots.map((slot) => files.directoryOf(slot)), ...(await files.setAsideDirectories())];
   }
 
   /** Replaces the note of a slot that this process has. */

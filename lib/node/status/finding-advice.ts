@@ -104,6 +104,10 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'Run the suggested command to add the waiting node to the cluster, or stop that node.',
   ],
   REPLICAS: () => ['The replicas cannot fix this automatically. Follow the instructions in the message.'],
+  DIRECTORY_UNUSED: () => [
+    'When the cluster is healthy and no replica is starting, check that the finding still names these directories, and delete them.',
+    'If a node was removed with --force, read "Unused directories" in docs/replicas.md first.',
+  ],
   INSTALLING: WAIT,
   QUORUM_UNREACHABLE: () => [
     'Start the unreachable nodes, or repair the network. The cluster then recovers automatically.',

@@ -6,6 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '../../support/tap.ts';
 import { builtInMachine, Client, RaftNode, type ReplicaOptions } from '../../../lib/index.ts';
 import { ANNOUNCE_MS } from '../../../lib/node/auto-id/joining-nodes.ts';
+import { ownHost } from '../../../lib/node/auto-id/own-address.ts';
+import { SystemVolumeFiles } from '../../../lib/node/replicas/volume-files.ts';
+import { Volume } from '../../../lib/node/replicas/volume.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 
@@ -333,6 +336,69 @@ t.test('three voters are scaled down to one, and up again', async (t) => {
   t.equal(await count(two!), 3);
   await replicas.startMany(2);
   await replicas.become([1, 2, 3]);
+});
+
+for (const how of ['voters', 'cluster'])
+  t.test(
+    `with ${how}, a returning replica waits for a slot that the last replica has borrowed`,
+    async (t) => {
+      let returning: Promise<RaftNode[]> | undefined;
+      const quiet = (): void => undefined;
+      const info = (_fields: object, message: string): void => {
+        if (message.includes('temporarily runs')) returning ??= replicas.startMany(2);
+      };
+      const logger = { debug: quiet, info, warn: quiet, error: quiet };
+      const settings = how === 'voters' ? { voters: 3 } : { cluster: await list() };
+      const replicas: Replicas = new Replicas(t, { ...settings, ...quick, logger, replaceAfterMs: 2000 });
+      const [one, two, three] = await replicas.startMany(3);
+      t.equal(await count(two!), 1);
+      for (const node of [one!, three!]) await replicas.stop(node, true);
+      await until('a borrowed slot', () => returning !== undefined);
+      t.strictSame(
+        (await returning!).map(({ id }) => id),
+        [1, 3],
+      );
+      t.strictSame(readdirSync(replicas.dataDir).sort(), ['1', '2', '3', 'places']);
+      await replicas.become([1, 2, 3], []);
+      t.equal(
+        (await replicas.start()).id,
+        4,
+        'an additional replica does not wait for slots that are in use',
+      );
+    },
+  );
+
+t.test('the wait for a borrowed slot can be aborted', async (t) => {
+  const replicas = new Replicas(t, { voters: 1 });
+  await replicas.start();
+  const borrowing = await new Volume(new SystemVolumeFiles(replicas.dataDir), ownHost).announceBorrowing();
+  const abort = new AbortController();
+  const quiet = (): void => undefined;
+  const info = (_fields: object, message: string): void => {
+    if (message.includes('has borrowed a slot')) abort.abort();
+  };
+  const logger = { debug: quiet, info, warn: quiet, error: quiet };
+  await t.rejects(replicas.start({ joinSignal: abort.signal, logger }), { code: 'ABORTED' });
+  await borrowing!.release();
+});
+
+t.test('the directory of a removed node is reported until an operator deletes it', async (t) => {
+  const replicas = new Replicas(t, { voters: 1, ...quick, replaceAfterMs: 500 });
+  const voter = await replicas.start();
+  const report = (): string =>
+    voter.explain().findings.find(({ code }) => code === 'DIRECTORY_UNUSED')?.message ?? '';
+  const learner = await replicas.start();
+  await replicas.become([1], [2]);
+  await replicas.stop(learner);
+  t.equal(report(), '', 'a member may return');
+  await voter.reconfigure({ voters: [1] });
+  const directory = path.join(replicas.dataDir, '2');
+  await until('the slot to be reported', () => report().includes(`: ${directory}. `));
+  await replicas.start();
+  await until('its new name to be reported', () => report().includes(`: ${directory}.removed. `));
+  t.ok(existsSync(path.join(`${directory}.removed`, 'identity')));
+  rmSync(`${directory}.removed`, { recursive: true });
+  await until('the end of the finding', () => report() === '');
 });
 
 t.test('a replica never takes the directory of another cluster, and a copy may have any name', async (t) => {

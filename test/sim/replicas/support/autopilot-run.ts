@@ -34,6 +34,7 @@ export function simulatedSlot(
     addresses: async () => others,
     hasStopped: () => false,
     isVoterWaiting: async () => false,
+    unusedDirectories: async () => [],
     standIns: null,
     soleVoter: () => null,
     noteVoters: () => undefined,

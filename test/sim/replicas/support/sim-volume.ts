@@ -59,7 +59,12 @@ export class SimVolume {
       path: '/data',
       directoryOf: (slot) => `/data/${slot}`,
       slots: () =>
-        later(() => [...new Set([...this.directories.keys(), ...this.notes.keys(), ...this.#locks.keys()])]),
+        later(() =>
+          [...new Set([...this.directories.keys(), ...this.notes.keys(), ...this.#locks.keys()])].filter(
+            (slot) => slot > 0,
+          ),
+        ),
+      setAsideDirectories: () => later(() => []),
       contentOf: (slot) => {
         const directory = this.directories.get(slot);
         if (directory?.damage !== 'identity') return directory?.identity ?? null;
