@@ -174,9 +174,12 @@ t.test('a returning follower takes a small snapshot instead of slow commands', a
 });
 
 t.test('a paused follower applies its log', async (t) => {
-  const [cluster, leader, paused] = await SlowCluster.start(WITH_SNAPSHOTS, { restoreMs: 8000 });
+  const [cluster, leader, paused] = await SlowCluster.start(WITH_SNAPSHOTS);
+  await cluster.write(1);
   paused.pause();
-  await cluster.write(300);
+  await cluster.write(200);
+  await cluster.in(leader, (raft) => raft.takeSnapshot());
+  cluster.costs[paused.id]!.commandMs = 50;
   paused.resume();
   await cluster.in(paused, (raft) => raft.ready());
   t.equal(cluster.installs, 0);
