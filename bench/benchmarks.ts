@@ -67,6 +67,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'CPU at moderate rates, cold nodes, a rolling restart',
     short: '--parts=cold --rounds=1 --scale=0.02',
   },
+  export: {
+    program: 'export',
+    measures: 'rate and memory of cordwood export and cordwood import',
+    short: '--types=map --sizes-mb=0.1 --nodes=1',
+  },
   backup: {
     program: 'backup',
     measures: 'a continuous backup: what it loses and costs, and a restore',

@@ -24,6 +24,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Explore and monitor': ['nc', 'bench', 'status', 'log', 'members', 'explain', 'help'],
   'Maintain the cluster': ['member', 'transfer', 'activate', 'vacuum'],
   'Secure the cluster': ['token', 'cert', 'reload'],
+  'Move data in and out': ['export', 'import'],
   'Back up and recover': ['backup', 'undo', 'restore', 'resume', 'inspect', 'recover', 'discard', 'settle'],
 };
 

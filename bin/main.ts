@@ -38,6 +38,7 @@ const MODULES: readonly (readonly [
   [['reload'], () => import('./commands/reload.ts')],
   [['token'], () => import('./commands/token.ts')],
   [['backup', 'undo', 'restore', 'resume', 'inspect', 'recover'], () => import('./commands/files.ts')],
+  [['export', 'import'], () => import('./commands/export.ts')],
   [['settle'], () => import('./commands/settle.ts')],
   [['cert'], () => import('./commands/cert.ts')],
 ];
@@ -107,6 +108,7 @@ const READS = [
   'members',
   'explain',
   'inspect',
+  'export',
   'help',
   'cert show',
   'local status',

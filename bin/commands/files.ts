@@ -48,7 +48,7 @@ function registerBackup(program: Command): void {
   });
 }
 
-const MACHINE_HELP =
+export const MACHINE_HELP =
   'module whose default export creates your custom state machine, if one is needed to read the backup';
 
 function unknownJobsOption(): Option {
@@ -200,7 +200,7 @@ function registerRestore(program: Command): void {
 }
 
 /** By default the last value would win, and the other data would stay lost without a word. */
-function once(flag: string): (name: string, before: string | undefined) => string {
+export function once(flag: string): (name: string, before: string | undefined) => string {
   return (name, before) => {
     if (before !== undefined) throw new UsageError(`${flag} takes one name: run the command once for each`);
     return name;
@@ -272,7 +272,7 @@ function registerRecover(program: Command): void {
     });
 }
 
-function sourceOptions(command: Command): Command {
+export function sourceOptions(command: Command): Command {
   return command
     .option(
       '--history <name>',

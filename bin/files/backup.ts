@@ -58,7 +58,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
 }
 
 /** Returns the file to write: for a link, its target. Only regular files are replaced. */
-function placeOf(given: string, force: boolean): string {
+export function placeOf(given: string, force: boolean): string {
   const file = path.resolve(given);
   if (fs.lstatSync(file, { throwIfNoEntry: false }) === undefined) return file;
   const found = fs.statSync(file, { throwIfNoEntry: false });
@@ -108,7 +108,7 @@ function pruneSeries(newest: string, ending: string, keep: number): void {
 const STALLED = 'the backup has stalled: see cordwood explain, or try a longer --timeout';
 
 /** Fetches a backup from the first node that can make one. It is durable under the name `file`. Resolves to what it lacks. */
-async function fetchBackup(file: string, options: ClusterOptions): Promise<string[]> {
+export async function fetchBackup(file: string, options: ClusterOptions): Promise<string[]> {
   let told: CordwoodError | null = null;
   const connect = connectOptions(options);
   // A variable that is set for other commands must not make a nightly backup lack most of the data.

@@ -3,24 +3,41 @@ import { TextDecoder } from 'node:util';
 import { hasUtf8Mark, markedUtf16, utf16Of } from '../bytes/marked-text.ts';
 import { textValue } from '../operations/encoded-value.ts';
 import { parseJson } from '../operations/operation-request.ts';
+import { asBuffer } from '../../protocol/byte-writer.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { asUsage, UsageError } from './exit-codes.ts';
 import { printError } from './print.ts';
 
 /**
- * Returns the encoded values of a push. `-` means all of stdin, unchanged except for a byte order mark; with `json`,
- * each value is parsed as JSON first.
+ * Returns the encoded values of a push. `-` means all of stdin, where text with a byte order mark is converted to UTF-8
+ * without one. With `json`, each value is parsed as JSON first. With `asBytes`, each is stored unchanged as bytes.
  */
-export async function readValues(texts: readonly string[], json: boolean): Promise<Uint8Array[]> {
+export async function readValues(
+  texts: readonly string[],
+  json: boolean,
+  asBytes = false,
+): Promise<Uint8Array[]> {
   if (texts.filter((text) => text === '-').length > 1)
     throw new UsageError('- (stdin) can be read only once');
   const values: Uint8Array[] = [];
   for (const text of texts) {
-    const bytes = text === '-' ? unmarked(await readStdin()) : Buffer.from(text);
-    values.push(json ? encodeJson(bytes) : encodeText(bytes));
+    const given = text === '-' ? await readStdin() : Buffer.from(text);
+    const bytes = text === '-' && !asBytes ? unmarked(given) : given;
+    values.push(asBytes ? encodeValue(bytes) : json ? encodeJson(bytes) : encodeText(bytes));
   }
+  if (json && values.some(hasBinObject)) printError(BIN_WARNING);
   return values;
+}
+
+const BIN_WARNING =
+  'warning: {"$bin": …} is stored as an object, not as bytes. To store bytes, use --bytes-value or cordwood import';
+/** The msgpack of a map whose only key is `$bin`, which is how listings show bytes. */
+const BIN_OBJECT = Buffer.from('\x81\xa4$bin', 'latin1');
+
+function hasBinObject(value: Uint8Array): boolean {
+  return asBuffer(value).includes(BIN_OBJECT);
 }
 
 function encodeText(bytes: Buffer): Uint8Array {

@@ -43,7 +43,14 @@ function registerOperation(parent: Command, syntax: Syntax): void {
     return [field.name, option.attributeName()] as const;
   });
   if (takes.some(({ type }) => type === 'value'))
-    command.option('--json-value', 'parse values as JSON: numbers, lists, objects, …');
+    command
+      .option('--json-value', 'parse values as JSON: numbers, lists, objects, …')
+      .addOption(
+        new Option(
+          '--bytes-value',
+          'store values as bytes, unchanged; by default, text from stdin is converted to UTF-8 without a byte order mark',
+        ).conflicts('jsonValue'),
+      );
   if (viewOf(operation, 'command').only === 'value' && answered.some(({ type }) => type === 'value'))
     command.option('--raw', 'print no newline after the value');
   if (right === 'write')
@@ -93,7 +100,8 @@ function descriptionOf(operation: Operation): string {
 }
 
 function helpOf({ type, help, fallback }: Field): string {
-  const text = help ?? (type === 'value' ? 'text, or - to read stdin' : '');
+  const text =
+    help ?? (type === 'value' ? 'text, or - to read stdin, where text is converted (see --bytes-value)' : '');
   return fallback === undefined ? text : `${text} (default: ${String(fallback)})`;
 }
 
@@ -116,6 +124,7 @@ function parserOf(field: Field, what: string): (text: string) => unknown {
 
 interface OperationOptions extends ClusterOptions {
   readonly jsonValue?: boolean;
+  readonly bytesValue?: boolean;
   readonly jsonLines?: boolean;
   readonly raw?: boolean;
   readonly idempotencyKey?: string;
@@ -130,7 +139,10 @@ export async function runCommand(
 ): Promise<void> {
   const { value, ...fields } = given;
   if (value !== undefined)
-    addValues(fields, await readValues([value].flat() as string[], options.jsonValue === true));
+    addValues(
+      fields,
+      await readValues([value].flat() as string[], options.jsonValue === true, options.bytesValue),
+    );
   const request = asUsage(() => requestOf(operation, fields, 'command', flagOf));
   const { lists } = request.operation;
   await withClient(options, async (client, { timeoutMs }) => {

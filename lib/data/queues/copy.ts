@@ -48,7 +48,7 @@ async function detailsOn(client: Client, name: string): Promise<Result | undefin
   return ((page?.['queues'] ?? []) as Result[]).find((queue) => queue['name'] === name);
 }
 
-function detailsIn(source: CopySource, name: string): Result {
+export function detailsIn(source: CopySource, name: string): Result {
   return (runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })!['queues'] as Result[])[0]!;
 }
 
@@ -182,7 +182,7 @@ export const copy: DataCopy = {
   },
 };
 
-function partOf({ parts }: CopySource): QueuePart {
+export function partOf({ parts }: CopySource): QueuePart {
   return parts.find((each) => each instanceof QueuePart)!;
 }
 
@@ -204,7 +204,7 @@ function* allIds(source: CopySource, name: string, onGap: (what: string) => void
 }
 
 /** Yields the ids of the jobs in a state. A list that meets lost data does not say where that ends, so this searches. */
-function* readableIds(
+export function* readableIds(
   source: CopySource,
   name: string,
   state: string,
@@ -277,7 +277,7 @@ function setup(operation: Parameters<typeof encoded>[0], fields: Fields): CopySt
 }
 
 /** The later settings are left out unless they are used, because they would end an upgrade of the cluster. */
-function listOf(settings: Result): (number | null)[] {
+export function listOf(settings: Fields): (number | null)[] {
   const list = QUEUE_SETTINGS.map(({ name }) => (settings[name] as number | undefined) ?? null);
   const end = [EARLIER_SETTINGS, SETTINGS_BEFORE_RUNS].find((count) => !list.slice(count).some(Boolean));
   return list.slice(0, end);
@@ -293,7 +293,7 @@ function schedulesIn(answer: Result | null | undefined): Result[] {
   return (answer?.['schedules'] ?? []) as Result[];
 }
 
-function ownLimits({ maxTaken, perMinute }: Result, settings: Result): Fields {
+export function ownLimits({ maxTaken, perMinute }: Result, settings: Result): Fields {
   return {
     ...(maxTaken !== settings['groupMaxTaken'] && { maxTaken }),
     ...(perMinute !== settings['groupPerMinute'] && { perMinute }),

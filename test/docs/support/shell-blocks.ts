@@ -11,6 +11,7 @@ import { Workplace } from './workplace.ts';
 export const DATA_DOCUMENTS: readonly string[] = [
   'bullmq',
   'counters',
+  'export',
   'locks',
   'map',
   'merged',

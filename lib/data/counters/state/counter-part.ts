@@ -261,6 +261,12 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     this.#counters.ends.prefetch(key, NUMBER_BYTES, end);
   };
 
+  /** @internal Returns a counter of a backup, with the time at which it expires. No query tells that time. */
+  pastCounter(name: string): { value: number | null; endMs: number | null } {
+    this.#name.end = NUMBER_BYTES + this.#key.write(name, NUMBER_BYTES);
+    return { value: this.#find(this.#counters.values), endMs: this.#find(this.#counters.ends) };
+  }
+
   dueMs(): number | null {
     return this.#counters.times.firstMs;
   }

@@ -43,7 +43,7 @@ import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts'
 import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
-import { type PastJob, pastJobOf } from './queries/past-job.ts';
+import { maxIdleMsOf, type PastJob, pastJobOf } from './queries/past-job.ts';
 import { findJob, type FoundJob, observeJobs } from './queries/job-standing.ts';
 import type { JobObserver } from '../../../operations/data-copy.ts';
 import { QueueChanges } from './queue-changes.ts';
@@ -306,6 +306,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal See `pastJobOf`. */
   pastJob(name: string, id: number): PastJob | null {
     return pastJobOf(this.#jobs, name, id);
+  }
+
+  /** @internal Returns the `maxIdleMs` of a schedule in a backup, or 0. No query tells it. */
+  pastMaxIdleMs(name: string, schedule: string): number {
+    return maxIdleMsOf(this.#jobs, name, schedule);
   }
 
   /** @internal */

@@ -4,6 +4,7 @@ import { JobRuns } from '../attempts/run-counts.ts';
 import type { JobStore } from '../job-store.ts';
 import { maxTriesOf } from '../job-moves.ts';
 import { State } from '../queue-head.ts';
+import { Run } from '../schedules/schedule-runs.ts';
 import { ASIDE_MS } from '../successors.ts';
 import type { OriginalJob } from '../attempts/original-job.ts';
 import type { JobCursor } from '../job-cursor.ts';
@@ -66,6 +67,19 @@ export function pastJobOf(jobs: JobStore, name: string, id: number): PastJob | n
   const isInLastAttempt = state === State.taken && !job.holdsPlace && job.tries >= maxTriesOf(job);
   const original = originalOf(jobs, job, push.failedTries !== undefined);
   return { id, push, original, isBeingReported, isInLastAttempt };
+}
+
+/** Returns how long an existing schedule may be without a worker; 0 if there is no limit. */
+export function maxIdleMsOf(jobs: JobStore, name: string, schedule: string): number {
+  const job = jobs.cursor();
+  const [queue, own] = [name, schedule].map((text) => ({
+    bytes: Buffer.from(text),
+    start: 0,
+    end: Buffer.byteLength(text),
+  }));
+  jobs.findQueue(job, queue!);
+  job.key.id = jobs.scheduleIds.idOf(job.key.queue, own!);
+  return jobs.runs.find(job.key)?.get(Run.maxIdleMs) ?? 0;
 }
 
 function originalOf(jobs: JobStore, job: JobCursor, returnsAsFailed: boolean): OriginalJob {

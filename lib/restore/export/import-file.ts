@@ -1,0 +1,235 @@
+import { createReadStream, statSync } from 'node:fs';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import {
+  DEFAULT_NAMESPACE,
+  isNamespace,
+  MAX_NAMESPACES,
+  NAMESPACE_FORM,
+} from '../../../protocol/namespaces.ts';
+import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
+import type { Client } from '../../client/client.ts';
+import { type ClusterOptions, connectionFlags } from '../../command-line/cluster-options.ts';
+import { connectOptions } from '../../command-line/connect-options.ts';
+import { UsageError } from '../../command-line/exit-codes.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { printError, printOn } from '../../command-line/print.ts';
+import { whileConnected } from '../../command-line/with-client.ts';
+import { Counters } from '../../data/counters/operations.ts';
+import { QueueLevel } from '../../data/queues/levels.ts';
+import { commandIn, type DataCopy, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
+import { malformed } from '../../operations/operation-request.ts';
+import { counted } from '../../util/text.ts';
+import { StepProgress } from '../source/progress-disk.ts';
+import { ImportPlan, type NameCheck, type Target } from './import-plan.ts';
+import { ImportSender } from './import-sender.ts';
+import { type Choice, describeName, type Kind, KINDS } from './line-format.ts';
+import { readLines } from './read-lines.ts';
+
+export interface ImportOptions extends ClusterOptions, Choice {
+  readonly as?: string;
+}
+
+type Senders = ReadonlyMap<string, ImportSender>;
+
+/** Added to the counter of the first namespace when all are complete, because their counters cannot be deleted atomically. */
+const COMPLETE = 2 ** 48;
+const CHECKED_AT_ONCE = 512;
+const SHOWN_NAMES = 10;
+
+/** `cordwood import FILE`. The file is read only once, so it can be a pipe, and cannot change after its check. */
+export async function importFile(file: string, options: ImportOptions): Promise<void> {
+  const plan = new ImportPlan();
+  try {
+    const namesDefault = await readPlan(file, options, plan);
+    const counter = `${PROGRESS_PREFIX}import:${plan.finish()}`;
+    const senders = new Map<string, ImportSender>();
+    const connect = ([namespace, ...others]: readonly string[]): Promise<void> => {
+      if (namespace === undefined) return execute(plan, senders, counter, options);
+      // If nothing names a namespace, a confined token selects its own.
+      return whileConnected(
+        namespace === DEFAULT_NAMESPACE && !namesDefault ? options : { ...options, namespace },
+        async (client) => {
+          const done = (await tryOn(client, Counters.get, { name: counter }))!['value'] as number;
+          senders.set(namespace, new ImportSender(client, counter, done));
+          await connect(others);
+        },
+      );
+    };
+    await connect([...plan.namespaces.keys()]);
+  } finally {
+    plan.close();
+  }
+}
+
+/** Adds the chosen lines to `plan`. Resolves to whether an option or a line names a namespace. */
+async function readPlan(file: string, options: ImportOptions, plan: ImportPlan): Promise<boolean> {
+  const only = connectOptions(options).namespace;
+  const chosen = new Set(KINDS.flatMap((kind) => (options[kind] ?? []).map((name) => `${kind} ${name}`)));
+  const missing = new Set(chosen);
+  const [newNamespace, newName] =
+    chosen.size === 0 && options.namespace !== undefined ? [options.as] : [undefined, options.as];
+  if (newNamespace !== undefined && !isNamespace(newNamespace))
+    throw new UsageError(`--as: the name of a namespace ${NAMESPACE_FORM}`);
+  const progress = new StepProgress('checking the file', file === '-' ? null : statSync(file).size || null);
+  async function* chunks(): AsyncGenerator<Buffer> {
+    for await (const chunk of (file === '-'
+      ? process.stdin
+      : createReadStream(file)) as AsyncIterable<Buffer>) {
+      progress.add(chunk.length);
+      yield chunk;
+    }
+  }
+  let namesNamespace = only !== undefined;
+  let first: Target | undefined;
+  const skipped = { lines: 0, namespace: '' };
+  await readLines(chunks(), (line, number) => {
+    const kind = KINDS.find((each) => each === line.type) ?? 'queue';
+    const name = line['name'] as string;
+    const namespace = (line['namespace'] as string | undefined) ?? only ?? DEFAULT_NAMESPACE;
+    if (chosen.size > 0 && !chosen.has(`${kind} ${name}`)) return;
+    if (namespace !== (only ?? namespace)) {
+      skipped.lines++;
+      skipped.namespace = namespace;
+      return;
+    }
+    if (missing.size > 0) missing.delete(`${kind} ${name}`);
+    namesNamespace ||= line['namespace'] !== undefined;
+    first ??= { kind, name, namespace };
+    if (
+      newName !== undefined &&
+      (first.kind !== kind || first.name !== name || first.namespace !== namespace)
+    )
+      throw malformed(
+        `--as needs a single name, and ${describeName(kind, name, namespace)} is a second one: ` +
+          'choose one with --stack, --map, --counter, --queue or --namespace',
+      );
+    plan.add(line, number, { kind, name: newName ?? name, namespace: newNamespace ?? namespace });
+    if (plan.namespaces.size > MAX_NAMESPACES + Number(plan.namespaces.has(DEFAULT_NAMESPACE)))
+      throw malformed(`a cluster has at most ${MAX_NAMESPACES} namespaces`);
+  }).finally(() => progress.end());
+  if (missing.size > 0 || (plan.lines === 0 && skipped.lines > 0)) {
+    const what = `${[...missing].join(', ') || 'data'}${only === undefined ? '' : ` in the namespace ${only}`}`;
+    const advice =
+      missing.size > 0
+        ? 'check the name and --namespace'
+        : `to import into that namespace, use --namespace ${skipped.namespace} --as ${newNamespace ?? only!}`;
+    throw new CordwoodError('NOT_FOUND', `the file has no ${what}. Nothing was imported: ${advice}`);
+  }
+  if (skipped.lines > 0)
+    printError(`not imported: ${counted(skipped.lines, 'line')} outside the namespace ${only!}`);
+  return namesNamespace;
+}
+
+async function execute(
+  plan: ImportPlan,
+  senders: Senders,
+  counter: string,
+  options: ImportOptions,
+): Promise<void> {
+  const commandFor = (namespace: string, ...words: string[]): string =>
+    commandIn({ namespace, connection: connectionFlags(options) }, ...words);
+  const all = [...senders.values()];
+  const [first] = all;
+  if (all.some(({ doneBefore }) => doneBefore > 0)) printError('continuing an import that was interrupted');
+  const isComplete = first === undefined || first.doneBefore >= COMPLETE;
+  if (!isComplete) checkLevel(plan, first.client);
+  await checkNames(plan, senders, isComplete, (namespace) =>
+    commandFor(isComplete ? [...senders.keys()][0]! : namespace, 'counter', 'delete', counter),
+  );
+  const progress = new StepProgress('importing', plan.bytes);
+  try {
+    if (!isComplete) {
+      for (const step of plan.steps()) {
+        await senders.get(step[0])!.add(step);
+        progress.add(step[2].length);
+      }
+      for (const sender of all) await sender.end();
+      await tryOn(first.client, Counters.add, { name: counter, by: COMPLETE });
+    }
+    for (const { client } of all.slice(1)) await tryOn(client, Counters.delete, { name: counter });
+  } catch (cause) {
+    const message = `${messageOf(cause).replace(/\.$/, '')}. Some data may have been imported: run the same command again to complete the import`;
+    throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
+      outcome: 'unknown',
+      cause,
+    });
+  } finally {
+    progress.end();
+  }
+  const { lines, names } = plan;
+  const expired = all.reduce((sum, sender) => sum + sender.expired, 0);
+  const paused = Array.from(plan.queues.values(), ({ name, namespace, wasPaused }) => ({
+    namespace,
+    name,
+    wasPaused,
+    resume: commandFor(namespace, 'queue', 'resume', name),
+  }));
+  // The report comes before the last counter is deleted, because after that a repeat is refused.
+  await printOn(
+    options.json === true
+      ? [JSON.stringify({ lines: lines - expired, expired, names, paused })]
+      : [
+          `imported ${counted(lines - expired, 'line')}: ${KINDS.map((kind) => counted(names[kind], kind)).join(', ')}`,
+          ...(expired > 0 ? [`skipped ${counted(expired, 'line')} whose expiry time has passed`] : []),
+          ...paused.map(
+            ({ name, namespace, resume, wasPaused }) =>
+              `${describeName('queue', name, namespace)} is paused${wasPaused ? ', as it was when it was exported' : ''}. To resume it: ${resume}`,
+          ),
+        ],
+  );
+  if (first === undefined) return;
+  await tryOn(first.client, Counters.delete, { name: counter }).catch((error: unknown) => {
+    toStderr(
+      `${messageOf(error)}. All data was imported, but the counter ${counter} may still exist: delete it`,
+    );
+  });
+}
+
+/** The commands of an import would finalize such an upgrade, and so prevent its rollback. */
+function checkLevel(plan: ImportPlan, client: Client): void {
+  const level = client.partCalls.level('queue');
+  if (level > 0 && level < (plan.queues.size > 0 ? QueueLevel.originals : QueueLevel.debounce))
+    throw new CordwoodError(
+      'UNSUPPORTED',
+      'the cluster runs an older version, or its upgrade is not finalized. Nothing was imported: upgrade all nodes, and run cordwood activate',
+    );
+}
+
+/** Refuses names that exist, unless an interrupted run of this import has created them. Those must still exist. */
+async function checkNames(
+  plan: ImportPlan,
+  senders: Senders,
+  isComplete: boolean,
+  howToForget: (namespace: string) => string,
+): Promise<void> {
+  const copies = new Map<Kind, DataCopy>();
+  for (const kind of KINDS) copies.set(kind, (await COPY_IMPORTS[kind]!()).copy);
+  const taken: string[] = [];
+  const check = async ([namespace, kind, name, step, isFirst, lasts]: NameCheck): Promise<void> => {
+    const { client, doneBefore } = senders.get(namespace)!;
+    const isDone = isComplete || step <= doneBefore;
+    if (!(isDone ? lasts : isFirst)) return;
+    const copy = copies.get(kind)!;
+    if ((await (copy.isThere?.(client, name) ?? copy.exists(client, name))) === isDone) return;
+    const what = describeName(kind, name, namespace);
+    if (isDone)
+      throw new CordwoodError(
+        'CONFLICT',
+        `${what} has been deleted since this import was interrupted. Nothing was changed. To restart the import ` +
+          `of that namespace, delete the other names that it has created, and run: ${howToForget(namespace)}`,
+      );
+    taken.push(what);
+  };
+  const waiting: NameCheck[] = [];
+  for (const each of plan.checks.items()) {
+    if (waiting.push(each) === CHECKED_AT_ONCE) await Promise.all(waiting.splice(0).map(check));
+    if (taken.length > SHOWN_NAMES) break;
+  }
+  await Promise.all(waiting.map(check));
+  if (taken.length > 0)
+    throw new CordwoodError(
+      'CONFLICT',
+      `${taken.slice(0, SHOWN_NAMES).join(', ')}${taken.length > SHOWN_NAMES ? ' and more' : ''} already ` +
+        `${taken.length === 1 ? 'exists' : 'exist'}. Nothing was imported: use --as to choose another name`,
+    );
+}
