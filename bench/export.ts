@@ -88,7 +88,7 @@ function writeLines(type: string, bytes: number): number {
         type === 'counter'
           ? { name: key, value: lines }
           : { name: 'data', value: String(lines).padEnd(valueBytes, 'x') };
-      text += `${JSON.stringify({ type, namespace: 'default', ...fields, key: type === 'map' ? key : undefined })}\n`;
+      text += `${JSON.stringify({ type, namespace: 'default', ...fields, key: type === 'map' ? key : undefined, id: type === 'job' ? lines : undefined })}\n`;
     }
     appendFileSync(file, text);
     written += text.length;

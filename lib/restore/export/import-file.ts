@@ -16,9 +16,10 @@ import { printError, printOn } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { QueueLevel } from '../../data/queues/levels.ts';
-import { commandIn, type DataCopy, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
+import { commandIn, type DataCopy, itemsOn, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { counted } from '../../util/text.ts';
+import { ifAuthorized } from '../source/await-shipped.ts';
 import { StepProgress } from '../source/progress-disk.ts';
 import { ImportPlan, type NameCheck, type Target } from './import-plan.ts';
 import { ImportSender } from './import-sender.ts';
@@ -34,6 +35,7 @@ type Senders = ReadonlyMap<string, ImportSender>;
 /** Added to the counter of the first namespace when all are complete, because their counters cannot be deleted atomically. */
 const COMPLETE = 2 ** 48;
 const CHECKED_AT_ONCE = 512;
+const MAX_LISTED_COUNTERS = 10_000;
 const SHOWN_NAMES = 10;
 
 /** `cordwood import FILE`. The file is read only once, so it can be a pipe, and cannot change after its check. */
@@ -204,13 +206,18 @@ async function checkNames(
 ): Promise<void> {
   const copies = new Map<Kind, DataCopy>();
   for (const kind of KINDS) copies.set(kind, (await COPY_IMPORTS[kind]!()).copy);
+  const counters = new Map<string, Set<unknown> | null>();
+  if (plan.names.counter > CHECKED_AT_ONCE)
+    for (const [namespace, { client }] of senders)
+      counters.set(namespace, await ifAuthorized(fewCountersOn(client)));
   const taken: string[] = [];
   const check = async ([namespace, kind, name, step, isFirst, lasts]: NameCheck): Promise<void> => {
     const { client, doneBefore } = senders.get(namespace)!;
     const isDone = isComplete || step <= doneBefore;
     if (!(isDone ? lasts : isFirst)) return;
     const copy = copies.get(kind)!;
-    if ((await (copy.isThere?.(client, name) ?? copy.exists(client, name))) === isDone) return;
+    const listed = kind === 'counter' ? counters.get(namespace)?.has(name) : undefined;
+    if ((listed ?? (await (copy.isThere?.(client, name) ?? copy.exists(client, name)))) === isDone) return;
     const what = describeName(kind, name, namespace);
     if (isDone)
       throw new CordwoodError(
@@ -232,4 +239,12 @@ async function checkNames(
       `${taken.slice(0, SHOWN_NAMES).join(', ')}${taken.length > SHOWN_NAMES ? ' and more' : ''} already ` +
         `${taken.length === 1 ? 'exists' : 'exist'}. Nothing was imported: use --as to choose another name`,
     );
+}
+
+/** Resolves to the names of all counters, which saves a query for each imported one; to null if there are too many. */
+async function fewCountersOn(client: Client): Promise<Set<unknown> | null> {
+  const names = new Set<unknown>();
+  for await (const { name } of itemsOn(client, Counters.counters))
+    if (names.add(name).size > MAX_LISTED_COUNTERS) return null;
+  return names;
 }

@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
-import { encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { writeNumber, writeString } from '../../../protocol/msgpack/msgpack-write.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Operation } from '../../../protocol/operations/operation.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { MAX_TTL_MS, Maps } from '../../data/maps/operations.ts';
@@ -210,7 +211,8 @@ export class ImportPlan {
     steps.add([namespace, this.#number, out.buffer.subarray(0, out.position), commandAt, expiresAt, isSetup]);
     if (steps === this.#steps) this.namespaces.set(namespace, (this.namespaces.get(namespace) ?? 0) + 1);
     this.bytes += out.position;
-    writeValue(out, [namespace, expiresAt]);
+    writeString(out, namespace);
+    writeNumber(out, expiresAt ?? -1);
     this.#hash.update(out.buffer.subarray(0, out.position));
   }
 }

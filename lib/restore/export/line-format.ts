@@ -136,13 +136,28 @@ function membersOf(json: Uint8Array): Record<string, unknown> {
   const members: Record<string, unknown> = {};
   for (let at = headerBytes(bytes[0]!); at < bytes.length;) {
     const start = endOf(bytes, at);
-    const name = decodeValue(bytes, at, start) as string;
+    const name = decodeMember(bytes, at, start) as string;
     if (name === '__proto__') throw malformed('no type has a field "__proto__"');
     at = endOf(bytes, start);
-    members[name] =
-      name === 'value' ? untagged(bytes.subarray(start, at)) : decodeValue(bytes, start, at, MAX_DEPTH);
+    members[name] = name === 'value' ? untagged(bytes.subarray(start, at)) : decodeMember(bytes, start, at);
   }
   return members;
+}
+
+/** The short strings that were last seen at each offset of a line. */
+const recent: string[] = Array.from({ length: 256 }, () => '');
+
+/** Consecutive lines mostly have the same keys and names, and comparing a string is much faster than creating it. */
+function decodeMember(bytes: Buffer, start: number, end: number): unknown {
+  if (bytes[start]! >> 5 !== 0b101) return decodeValue(bytes, start, end, MAX_DEPTH);
+  const slot = start % recent.length;
+  const known = recent[slot]!;
+  let at = start + 1;
+  if (known.length === end - at) {
+    while (at < end && bytes[at]! < 0x80 && bytes[at] === known.charCodeAt(at - start - 1)) at++;
+    if (at === end) return known;
+  }
+  return (recent[slot] = bytes.toString('utf8', start + 1, end));
 }
 
 function checked({ isDate, max, min, name, type }: Field, given: unknown): unknown {

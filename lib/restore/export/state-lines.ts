@@ -68,19 +68,20 @@ export const STATE_LINES: Readonly<Record<Kind, LinesOf>> = {
       const maxIdleMs = part.pastMaxIdleMs(name, schedule as string) || undefined;
       yield { type: 'schedule', name, schedule, ...recurrenceOf(rule), nextAt, maxIdleMs, value };
     }
+    const readJob = part.pastJobReader(name);
     const idsOf = (state: string): Generator<number> =>
       readableIds(source, name, state, (what) => onLeft(`${what}, ${LOST}`));
     // As in a restore, a job that holds a key comes after the failed jobs with that key, and before those that wait for it.
     const waitingForKeys: number[] = [];
     for (const ids of [idsOf('failed'), merged(['taken', 'waiting', 'delayed'].map(idsOf))])
       for (const id of ids) {
-        const job = unlessLost(() => part.pastJob(name, id));
+        const job = unlessLost(() => readJob(id));
         if (job instanceof UnreadablePage) onLeft(`the job ${id}, ${LOST}`);
         else if (job === null) onLeft(`the job ${id}, which was cancelled or replaced by a newer job`);
         else if (job.push['waitsForKey'] === true) waitingForKeys.push(id);
         else yield jobLine(name, job);
       }
-    for (const id of waitingForKeys) yield jobLine(name, part.pastJob(name, id)!);
+    for (const id of waitingForKeys) yield jobLine(name, readJob(id)!);
   },
 };
 

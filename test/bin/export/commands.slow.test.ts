@@ -65,6 +65,15 @@ t.test('names that exist are refused, even without data, and --as chooses others
       code: 1,
       stderr: /already exists.*--as/,
     });
+  const counters = Array.from({ length: 600 }, (_, i) => ({
+    type: 'counter',
+    name: `c${i || ''}`,
+    value: 1,
+  }));
+  t.match(await load(counters, '--namespace', 'a'), {
+    code: 1,
+    stderr: /CONFLICT the counter "c" in the namespace a already/,
+  });
   t.strictSame(await dump('a'), SIMPLE);
   const again = (...args: string[]): Promise<CommandResult> => cli('import', inDir('out'), ...args);
   t.match(await again('--as', 'x'), { code: 2, stderr: /line 3: --as needs a single name/ });

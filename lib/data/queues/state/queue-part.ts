@@ -308,6 +308,12 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     return pastJobOf(this.#jobs, name, id);
   }
 
+  /** @internal Returns a faster `pastJob` for one queue. Each call overwrites the value of the previous result. */
+  pastJobReader(name: string): (id: number) => PastJob | null {
+    const cursor = this.#jobs.cursor();
+    return (id) => pastJobOf(this.#jobs, name, id, cursor);
+  }
+
   /** @internal Returns the `maxIdleMs` of a schedule in a backup, or 0. No query tells it. */
   pastMaxIdleMs(name: string, schedule: string): number {
     return maxIdleMsOf(this.#jobs, name, schedule);

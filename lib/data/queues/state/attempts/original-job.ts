@@ -92,5 +92,9 @@ function toArray<T>(layout: Layout<T>, fields: Record<keyof T, unknown>): unknow
 }
 
 function fromArray<T>(layout: Layout<T>, array: unknown): T {
-  return Object.fromEntries(Object.keys(layout).map((name, i) => [name, (array as unknown[])[i]])) as T;
+  // An import reads this twice for each job, and `Object.fromEntries` is several times slower.
+  const fields: Record<string, unknown> = {};
+  let i = 0;
+  for (const name of Object.keys(layout)) fields[name] = (array as unknown[])[i++];
+  return fields as T;
 }

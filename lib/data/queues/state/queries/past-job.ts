@@ -26,8 +26,12 @@ export interface PastJob {
 }
 
 /** Returns what is needed to restore a job; null if it does not exist, or would be removed after its attempt. */
-export function pastJobOf(jobs: JobStore, name: string, id: number): PastJob | null {
-  const job = jobs.cursor();
+export function pastJobOf(
+  jobs: JobStore,
+  name: string,
+  id: number,
+  job: JobCursor = jobs.cursor(),
+): PastJob | null {
   const bytes = Buffer.from(name);
   if (!jobs.findQueue(job, { bytes, start: 0, end: bytes.length })) return null;
   job.key.id = id;
@@ -35,7 +39,8 @@ export function pastJobOf(jobs: JobStore, name: string, id: number): PastJob | n
   const { body, extras, record, state, timeMs } = job;
   // The push of its successor would find the key in use, and the newer value would be dropped.
   if (state === State.taken && jobs.successors.partnerOf(job.key) > 0) return null;
-  const textOf = (text: Uint8Array): string | undefined => Buffer.from(text).toString() || undefined;
+  const textOf = (text: Uint8Array): string | undefined =>
+    text.length === 0 ? undefined : Buffer.from(text).toString();
   const key = textOf(jobs.keyOf(job));
   const waitsForKey = key !== undefined && !job.isKeyed && state === State.delayed;
   if (waitsForKey && jobs.formerKeys.isSuperseded(job)) return null;
