@@ -17,6 +17,9 @@ import { flagOf, type SourceOptions } from '../../lib/restore/source/backup-sour
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { fetchBackup, placeOf } from './backup.ts';
 
+/** The data is read once and in order, so a larger cache would only cost memory. */
+const CACHE_BYTES = 64 << 20;
+
 export interface ExportOptions extends ClusterOptions, SourceOptions, Choice {
   readonly from?: string;
   readonly machine?: string;
@@ -67,7 +70,7 @@ async function writeExport(given: ExportOptions, write: (text: string) => Promis
   const options = { ...given, ...(namespace !== undefined && { namespace }) };
   if (namespace !== given.namespace)
     printError(`not exported: namespaces other than ${namespace!}, because CORDWOOD_NAMESPACE is set`);
-  const past = new PastState();
+  const past = new PastState(undefined, { cacheBytes: CACHE_BYTES, check: () => undefined });
   try {
     if (options.from !== undefined)
       return await exportState(past, await loadBackup(past, options.from, options), options, write);
