@@ -128,7 +128,7 @@ function membersOf(json: Uint8Array): Record<string, unknown> {
     bytes = asBuffer(jsonToMsgpack(json, MAX_LINE_DEPTH).bytes);
   } catch (error) {
     throw malformed(
-      `${error instanceof SyntaxError ? 'not one complete JSON object' : 'invalid value'}: ${messageOf(error)}`,
+      `${error instanceof SyntaxError ? 'each line must be one complete JSON object, and this one is not' : 'invalid value'}: ${messageOf(error)}`,
     );
   }
   if (mapLength(bytes, 0, bytes.length) < 0)

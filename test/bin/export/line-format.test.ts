@@ -35,6 +35,7 @@ t.test('ordinary values are ordinary JSON, and tags are as documented', async (t
     ...readFileSync(path.join(root, 'docs/export.md'), 'utf8').matchAll(/\| `(\{"\$.*)` \|/g),
   ];
   t.equal(examples.length, 9);
+  t.equal(lineOf(valueIn(lineWith('{"$date":"2030-01-31 10:00+0100"}'))), lineWith(examples[1]![1]!));
   for (const [, json] of examples) t.equal(lineOf(valueIn(lineWith(json!))), lineWith(json!));
 });
 

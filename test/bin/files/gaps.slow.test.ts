@@ -1,5 +1,6 @@
 // Backups of a cluster that has lost data: what a restore of a part makes of them, and what `--keep` keeps.
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import t from '../../support/tap.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
@@ -118,6 +119,21 @@ await t.test('a restore of a part lists the gaps, and copies all around them', a
     runs.map((run) => run?.state),
     ['running', undefined, 'running'],
   );
+});
+
+await t.test('an export names the gaps, and has the data around them', async (t) => {
+  const { code, stderr } = await host.run(['export', `${dir}/export`, '--from', file]);
+  t.equal(code, 0, stderr);
+  for (const gap of [
+    'the keys from',
+    'the key "key 2"',
+    '"undo": the lowest',
+    'the job 3, which the backup lacks',
+  ])
+    t.match(stderr, gap);
+  const text = await readFile(`${dir}/export`, 'utf8');
+  t.strictSame(text.match(/(?<="name":"jobs","id":)\d/g), ['1', '2', '4', '5']);
+  t.strictSame(text.match(/(?<="name":"values","key":"key )\d/g), ['0', '1', '3', '4']);
 });
 
 await t.test('--keep goes on pruning, and keeps each backup that has more than all later ones', async (t) => {

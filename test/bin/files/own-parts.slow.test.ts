@@ -76,3 +76,13 @@ await t.test('their code is asked for if a timer has shifted the revisions', asy
   t.match(await run(['restore', backupTo.url, '--addr', server.address, ...queue]), { code: 0 });
   t.equal((await client.queue('later').take())?.value, 'parcel');
 });
+
+await t.test('an export names them, and has the built-in data', async (t) => {
+  await client.counter('visits').add(7);
+  for (const args of [[], ['--machine', modulePath('test/bin/files/own-parts-machine.ts')]])
+    t.match(await run(['export', '--addr', server.address, ...args]), {
+      code: 0,
+      stdout: '"name":"visits","value":7',
+      stderr: 'not exported: the custom state machine "notes"',
+    });
+});

@@ -34,6 +34,7 @@ import type {
 } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import { recogniseAcrossCopies } from '../../../util/across-copies.ts';
 
 /** Below level 3, the limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -383,3 +384,5 @@ export class CounterPart extends LeveledMachine implements MachinePart {
 function numberOf({ entry }: KeyedReader): number {
   return entry.page.getFloat64(entry.headAt, true);
 }
+
+recogniseAcrossCopies(CounterPart, 'CounterPart');
