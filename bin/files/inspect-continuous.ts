@@ -62,6 +62,8 @@ interface HistoryReport {
   /** Set if the log before this time was not searched. */
   readonly searchedSinceMs?: number;
   readonly destructive?: readonly DestructiveCommand[];
+  /** See `DestructiveCommands.omitted`. */
+  readonly omitted?: number;
 }
 
 /** `cordwood inspect URL`. Resolves to the exit status. */
@@ -191,6 +193,7 @@ async function reportOf(
       ...whose,
       ...(skipped && { searchedSinceMs: sinceMs ?? wall(skipped.timeMs) }),
       destructive,
+      ...(commands.omitted > 0 && { omitted: commands.omitted }),
     };
   } finally {
     progress.end();
@@ -255,7 +258,17 @@ function print(
   }
   for (const { fromMs, toMs, firstIndex, lastIndex } of report.ranges)
     printLine(`restores    ${isoTime(fromMs)} to ${isoTime(toMs)}, entries ${firstIndex} to ${lastIndex}`);
-  for (const { index, timeMs, namespace, command, undo, remedy, repeats, duplicates } of destructive ?? []) {
+  for (const {
+    index,
+    timeMs,
+    namespace,
+    command,
+    undo,
+    remedy,
+    restore,
+    repeats,
+    duplicates,
+  } of destructive ?? []) {
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in ${oneLine(namespace)}`;
     printLine(
       `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: ${choice}--to ${index - 1}`,
@@ -267,6 +280,8 @@ function print(
     if (undo !== undefined)
       printLine(`            ${oneLine(shellCommand('cordwood', 'undo', url, undo, ...flags))}`);
     if (remedy !== undefined) printLine(`            ${remedy}`);
+    if (restore !== undefined)
+      printLine(`            ${oneLine(shellCommand('cordwood', 'restore', url, ...restore, ...flags))}`);
     if (repeats !== undefined)
       printLine(`            the deletion continues, or is repeated, at ${repeats.join(', ')}`);
     if (duplicates !== undefined)
@@ -274,6 +289,10 @@ function print(
         `            the client sent the command again at ${duplicates.join(', ')}, which deleted nothing`,
       );
   }
+  if (report.omitted !== undefined)
+    printLine(
+      `            not listed: ${report.omitted} of the earlier stack trims, and stack clears in transactions`,
+    );
   if (searchedSinceMs !== undefined)
     printLine(
       `            deletions before ${isoTime(searchedSinceMs)} are not listed: use --since to list earlier ones`,

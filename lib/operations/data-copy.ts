@@ -253,6 +253,8 @@ export interface DataCopy {
   obstacle?(source: CopySource, name: string, client: Client, as: string): Promise<string | null>;
   /** The ops of the commands that delete much at once. */
   readonly destructive: readonly number[];
+  /** Those of them that are also listed as steps of a transaction. */
+  readonly destructiveSteps?: readonly number[];
   /** Describes a command with such an op, given its elements; null if it is harmless, or continues an earlier one. */
   readonly deletionOf: (command: Elements) => Deletion | null;
   /** How many keys, jobs or values the backup has under this name. */
@@ -273,6 +275,12 @@ export interface Deletion {
   readonly name: string;
   /** Whether its later pieces cannot be told from a new command without their answers. */
   readonly hasLikePieces?: boolean;
+  /** Set if `undo` cannot reverse it: the reason, in words for people. */
+  readonly whyFinal?: string | undefined;
+  /** Whether an app may send it with every write. */
+  readonly isRoutine?: boolean;
+  /** For `DataCopy.destructiveSteps`: whether another step of the transaction changes the same data. */
+  readonly isChangedBy?: (step: Elements) => boolean;
   /** Absent if it removes everything under `name` in one step, so that the state before it is what must come back. */
   readonly capture?: (stash: Stash) => Capture;
 }

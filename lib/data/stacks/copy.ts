@@ -5,6 +5,8 @@ import { Status } from '../../../protocol/constants.ts';
 import {
   type CopySource,
   type DataCopy,
+  type Deletion,
+  type Elements,
   encoded,
   namesIn,
   runOn,
@@ -44,11 +46,9 @@ export const copy: DataCopy = {
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
   isThere: async (client, name) => (await tryOn(client, Stacks.size, { name })) !== null,
   remove: (client, name) => tryOn(client, Stacks.drop, { name }),
-  destructive: [StackOp.drop, StackOp.clear],
-  deletionOf: ([op, name]) => ({
-    text: `${op === StackOp.clear ? 'clear' : 'drop'} ${String(name)}`,
-    name: String(name),
-  }),
+  destructive: [StackOp.drop, StackOp.clear, StackOp.trim],
+  destructiveSteps: [StackOp.clear, StackOp.trim],
+  deletionOf,
   count: (source, name) => runOn(source, Stacks.size, { name })!['size'] as number,
 };
 
@@ -59,4 +59,19 @@ function* popAll(source: CopySource, name: string, count: number): Generator<Uin
     if (status !== Status.ok || arrayLength(body, 0, body.length) <= 0) return;
     yield body;
   }
+}
+
+function deletionOf([op, given, keep]: Elements): Deletion {
+  const name = String(given);
+  if (op === StackOp.trim) {
+    const whyFinal = 'values cannot be put back below the top of a stack';
+    return { text: `trim ${name} ${String(keep)}`, name, isRoutine: true, whyFinal };
+  }
+  return {
+    text: `${op === StackOp.clear ? 'clear' : 'drop'} ${name}`,
+    name,
+    isChangedBy: ([other, from, to]) =>
+      Object.values<unknown>(StackOp).includes(other) &&
+      (from === name || (other === StackOp.move && to === name)),
+  };
 }

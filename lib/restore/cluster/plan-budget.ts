@@ -1,7 +1,7 @@
 import { freemem } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
-import { getHeapStatistics } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { containerUsedBytes } from '../../node/shortage/memory-limits.ts';
 import { processMemory } from '../../node/shortage/process-memory.ts';
 import type { MemoryBudget } from '../replay/past-state.ts';
@@ -17,7 +17,7 @@ const LARGER_HEAP = 'needs a larger --max-old-space-size in NODE_OPTIONS';
 
 /** Abandons the plan for a new cluster before a lack of memory would end the process, and with it the restore. */
 export class PlanBudget implements MemoryBudget {
-  readonly cacheBytes: number = 24 * MIB;
+  readonly cacheBytes: number = 16 * MIB;
   /** Once this is set, every check throws it. */
   failure: Error | null = null;
   readonly #memory = processMemory();
@@ -26,6 +26,11 @@ export class PlanBudget implements MemoryBudget {
   readonly #limitBytes = Math.min(this.#hardLimitBytes, process.constrainedMemory() || Infinity);
   readonly #heapBytes = this.#memory.heapLimitBytes;
   #nextMs = 0;
+
+  constructor() {
+    // The young generation would grow to 128 MiB.
+    setFlagsFromString('--semi-space-growth-factor=1');
+  }
 
   check(): void {
     if (this.failure !== null) throw this.failure;

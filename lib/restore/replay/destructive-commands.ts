@@ -30,6 +30,8 @@ export interface DestructiveCommand {
   readonly undo?: string;
   /** Instead of `undo`: why not, and what brings the data back. */
   readonly remedy?: string;
+  /** With `remedy`: the options of the `cordwood restore` that copies the data to another name. */
+  readonly restore?: readonly string[];
   /** The same for the first commands right after it that look alike. They are its later pieces, or repeat it. */
   repeats?: string[];
   /** The first entries in which its client sent it again. The cluster did not apply those copies. */
@@ -43,6 +45,8 @@ export interface CommandDeletion extends Deletion {
   readonly namespace: string;
   /** The part of the command that deletes. */
   readonly change: Uint8Array;
+  /** Whether it is a step of a transaction, which may have been refused. */
+  readonly isStep: boolean;
 }
 
 /** A deletion in one entry. */
@@ -57,6 +61,9 @@ const MAX_COMMAND_BYTES = 4096;
 /** A large deletion takes many commands. */
 const SAME_MS = 5000;
 const MOST_REPEATS = 5;
+/** Of routine deletions, only the latest are listed: so many of the same command, and so many different commands. */
+const MOST_ALIKE = 3;
+const MOST_ROUTINES = 1000;
 
 const LOST_REMEDY =
   'undo cannot reverse it, because the cluster could not read those keys. To restore ' +
@@ -71,13 +78,41 @@ function crdtRemedy(index: Index): string {
   );
 }
 
-type Reader = readonly [kind: string | undefined, deletionOf: DataCopy['deletionOf']];
+/** Says what to do instead of undoing a deletion with `whyFinal` in the entry `index`. */
+export function remedyOf(
+  { kind, name, namespace, whyFinal }: CommandDeletion,
+  index: Index,
+): { remedy: string; restore: string[] } {
+  return {
+    remedy: `undo cannot reverse it, because ${whyFinal!}. To copy the earlier ${kind!} to another name, run:`,
+    restore: [
+      '--to',
+      String(index - 1),
+      '--namespace',
+      namespace,
+      `--${kind!}`,
+      name,
+      '--as',
+      `${name}-restored`,
+    ],
+  };
+}
+
+type Reader = readonly [
+  kind: string | undefined,
+  deletionOf: DataCopy['deletionOf'],
+  readsSteps?: boolean | undefined,
+];
 
 /** Collects the destructive commands in records of the log. */
 export class DestructiveCommands {
-  readonly found: DestructiveCommand[] = [];
+  /** How many routine deletions `found` leaves out. */
+  omitted = 0;
   /** For each copy that a client has sent again, the deletion that the cluster applied. Both are named as `undo` is. */
   readonly originals: Map<string, string> = new Map();
+  readonly #found: DestructiveCommand[] = [];
+  /** In the order of their last use. */
+  readonly #routines = new Map<string, DestructiveCommand[]>();
   readonly #resent = new ResentCommands<{ readonly undo: string; readonly listed: DestructiveCommand }>();
   readonly #readers: ReadonlyMap<number, Reader>;
   readonly #deciders: readonly DroppedBy[];
@@ -93,7 +128,8 @@ export class DestructiveCommands {
     ]);
     for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
       const { copy } = await load();
-      for (const op of copy.destructive) readers.set(op, [kind, copy.deletionOf]);
+      for (const op of copy.destructive)
+        readers.set(op, [kind, copy.deletionOf, copy.destructiveSteps?.includes(op)]);
     }
     const deciders = await Promise.all(DECISION_IMPORTS.map(async (load) => (await load()).droppedBy));
     return new DestructiveCommands(readers, deciders);
@@ -102,6 +138,10 @@ export class DestructiveCommands {
   private constructor(readers: ReadonlyMap<number, Reader>, deciders: readonly DroppedBy[]) {
     this.#readers = readers;
     this.#deciders = deciders;
+  }
+
+  get found(): DestructiveCommand[] {
+    return [this.#found, ...this.#routines.values()].flat().sort((a, b) => a.index - b.index);
   }
 
   /** Tells it the number of the last decision about CRDTs before the records that follow. */
@@ -139,13 +179,16 @@ export class DestructiveCommands {
       // Workers clear the steps of each run that they remove.
       if (!deletion || (opIn(change) === MapOp.clearAtOnce && deletion.name.startsWith(storeName(''))))
         continue;
-      deletions.push({ ...deletion, kind: reader[0], namespace: command.namespace, change });
+      const isStep = command.conditions !== null;
+      const ofStep = isStep && reader[2] === true ? asStep(deletion, command, change) : deletion;
+      deletions.push({ ...ofStep, kind: reader[0], namespace: command.namespace, change, isStep });
     }
     return deletions;
   }
 
   #readerOf({ conditions }: LoggedCommand, op: number): Reader | undefined {
-    if (conditions === null || op === MapOp.clearAtOnce) return this.#readers.get(op);
+    const reader = this.#readers.get(op);
+    if (conditions === null || op === MapOp.clearAtOnce || reader?.[2] === true) return reader;
     // A worker that holds a job removes a run because that has expired.
     if (op !== MapOp.put || conditions.some((each) => opIn(each) === Queues.expectJob.op)) return undefined;
     return ['map', runDeletionOf];
@@ -161,8 +204,19 @@ export class DestructiveCommands {
       const dropped = this.#deciders.map((droppedBy) => droppedBy(what)).find((name) => name !== null);
       if (dropped === undefined) continue;
       const command = `drop of the CRDT ${dropped}`;
-      this.found.push({ index, timeMs, namespace: DEFAULT_NAMESPACE, command, remedy: crdtRemedy(index) });
+      this.#found.push({ index, timeMs, namespace: DEFAULT_NAMESPACE, command, remedy: crdtRemedy(index) });
     }
+  }
+
+  #addRoutine(key: string, command: DestructiveCommand): void {
+    const routines = this.#routines;
+    const alike = [...(routines.get(key) ?? []), command];
+    this.omitted += alike.splice(0, alike.length - MOST_ALIKE).length;
+    routines.delete(key);
+    if (routines.set(key, alike).size <= MOST_ROUTINES) return;
+    const [oldest, { length }] = routines.entries().next().value!;
+    this.omitted += length;
+    routines.delete(oldest);
   }
 
   #readBatch(records: Uint8Array, at: number, index: Index, timeMs: number): void {
@@ -173,7 +227,7 @@ export class DestructiveCommands {
       if (discard.onlyPauses === true) continue;
       const { namespace = DEFAULT_NAMESPACE, part } = discard;
       const command = `discard of lost keys of "${part}"`;
-      this.found.push({ index, timeMs, namespace, command, remedy: LOST_REMEDY });
+      this.#found.push({ index, timeMs, namespace, command, remedy: LOST_REMEDY });
     }
     const deletions = this.deletionsAt(records, at);
     for (const [i, deletion] of deletions.entries()) {
@@ -188,12 +242,27 @@ export class DestructiveCommands {
       const key = `${namespace} ${command}`;
       const last = hasLikePieces === true ? this.#lastSeen.get(key) : undefined;
       const isRepeat = last !== undefined && timeMs - last.timeMs <= SAME_MS;
-      const first: DestructiveCommand = isRepeat ? last.first : { index, timeMs, namespace, command, undo };
+      const way = deletion.whyFinal === undefined ? { undo } : remedyOf(deletion, index);
+      const first: DestructiveCommand = isRepeat ? last.first : { index, timeMs, namespace, command, ...way };
       if (isRepeat) first.repeats = [...(first.repeats ?? []), undo].slice(0, MOST_REPEATS);
-      else this.found.push(first);
+      else if (deletion.isRoutine === true) this.#addRoutine(key, first);
+      else this.#found.push(first);
       this.#resent.add(deletion, timeMs, { undo, listed: first });
       if (deletion.kind === undefined) this.#resent.forgetKeysOf(deletion.name);
       if (hasLikePieces === true) this.#lastSeen.set(key, { timeMs, first });
     }
   }
+}
+
+/** A replay can stop only before a whole transaction, so it cannot see what an earlier step has left for this one to delete. */
+function asStep(deletion: Deletion, { changes }: LoggedCommand, change: Uint8Array): Deletion {
+  const { isChangedBy, whyFinal } = deletion;
+  const isChanged =
+    isChangedBy !== undefined &&
+    changes.slice(0, changes.indexOf(change)).some((step) => readChange(step, isChangedBy));
+  return {
+    ...deletion,
+    isRoutine: true,
+    whyFinal: isChanged ? 'its transaction changed the same data first' : whyFinal,
+  };
 }

@@ -12,6 +12,9 @@ interface SentChange {
   readonly change: Uint8Array;
 }
 
+/** A client sends a command again long before this many other deletions. */
+const MOST_REMEMBERED = 100_000;
+
 interface Keyed<T> {
   readonly original: T;
   readonly timeMs: number;
@@ -23,7 +26,9 @@ interface Keyed<T> {
  * Equal content proves nothing, because a second drop may have removed newer data.
  */
 export class ResentCommands<T> {
-  readonly #numbered = new Map<string, T>();
+  #numbered = new Map<string, T>();
+  /** The previous content of `#numbered`. */
+  #older = new Map<string, T>();
   /** By namespace, and then by `keyOf`. */
   readonly #keyed = new Map<string, Map<string, Keyed<T>>>();
   #keyCount = 0;
@@ -35,9 +40,12 @@ export class ResentCommands<T> {
 
   add(sent: SentChange, timeMs: number, original: T): void {
     const [number, key] = [numberOf(sent), keyOf(sent)];
+    if (this.#numbered.size === MOST_REMEMBERED)
+      [this.#older, this.#numbered] = [this.#numbered, new Map<string, T>()];
     if (number !== '') this.#numbered.set(number, original);
     if (key === '') return;
     const keys = this.#keyed.get(sent.namespace) ?? new Map<string, Keyed<T>>();
+    if (keys.size === defaultSessionLimits.maxKeys) keys.clear();
     this.#keyed.set(sent.namespace, keys.set(key, { original, timeMs, keyCount: this.#keyCount }));
   }
 
@@ -47,7 +55,10 @@ export class ResentCommands<T> {
     const keyed = this.#keyed.get(sent.namespace)?.get(keyOf(sent));
     const isRemembered =
       keyed !== undefined && timeMs - keyed.timeMs < keyTtlMs && this.#keyCount - keyed.keyCount < maxKeys;
-    return this.#numbered.get(numberOf(sent)) ?? (isRemembered ? keyed.original : undefined);
+    const number = numberOf(sent);
+    return (
+      this.#numbered.get(number) ?? this.#older.get(number) ?? (isRemembered ? keyed.original : undefined)
+    );
   }
 
   /** The drop of a namespace also deletes its idempotency keys. */

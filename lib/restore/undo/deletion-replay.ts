@@ -89,6 +89,29 @@ export class DeletionReplay implements ReplayWatcher {
   }
 }
 
+/** Finds out whether the cluster accepted the transaction that has this body and entry. */
+export class StepOutcome implements ReplayWatcher {
+  readonly index: number;
+  isDone = false;
+  isApplied = false;
+  readonly #body: Uint8Array;
+
+  constructor({ body }: LoggedDeletion, index: number) {
+    this.index = index;
+    this.#body = body;
+  }
+
+  onCommand(body: Uint8Array, _at: ApplyMeta, run: () => Answer): void {
+    if (Buffer.compare(body, this.#body) !== 0) return;
+    this.isApplied = run().status === Status.ok;
+    this.isDone = true;
+  }
+
+  onEntry(): undefined {
+    this.isDone = true;
+  }
+}
+
 function stashIn(source: CopySource): Stash {
   const name = 'stash';
   return {

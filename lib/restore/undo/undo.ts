@@ -38,9 +38,9 @@ import type { StateMachine } from '../../machine/state-machine.ts';
 import { copyAll, findExisting, interrupted, itemsOf, newItem, NEVER_COPIED } from '../copy/copy-items.ts';
 import { CopyProgress } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
-import { DeletionReplay } from './deletion-replay.ts';
+import { DeletionReplay, StepOutcome } from './deletion-replay.ts';
 import { findOriginal } from './find-original.ts';
-import { DestructiveCommands, type LoggedDeletion } from '../replay/destructive-commands.ts';
+import { DestructiveCommands, type LoggedDeletion, remedyOf } from '../replay/destructive-commands.ts';
 import { notesOn, Receipts } from '../copy/receipts.ts';
 import { furtherMachines, importMachine } from '../replay/past-machine.ts';
 import { contentOf, PastState } from '../replay/past-state.ts';
@@ -151,6 +151,14 @@ async function findMistake(repository: Repository, entry: string, options: UndoO
       'NOT_FOUND',
       `no deletion that can be undone begins at entry ${entry}: run cordwood inspect to list the deletions`,
     );
+  if (deletion.whyFinal !== undefined) {
+    const { remedy, restore } = remedyOf(deletion, index);
+    const flags = [...restore, ...sourceFlags(options), ...connectionFlags(options)];
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `entry ${entry} is "${deletion.text}", and ${remedy} ${shellCommand('cordwood', 'restore', repository.url, ...flags)}`,
+    );
+  }
   const namespace = deletion.kind === undefined ? deletion.name : deletion.namespace;
   // Equal commands in one entry share a note, because a replay finds the first of them.
   const first = deletions.findIndex(
@@ -355,6 +363,16 @@ class Undo {
       continues: true,
     });
     await past.load(contentOf(point), machine, replay);
+    if (deletion.isStep && capture === undefined && replay.revision !== null) {
+      // The first replay had to stop before the transaction, to keep the data.
+      const [trial, outcome] = [this.#host.newState(), new StepOutcome(deletion, index)];
+      try {
+        await trial.load(contentOf(point), await furtherMachines(this.#options.machine, machine)(), outcome);
+      } finally {
+        await trial.close();
+      }
+      if (!outcome.isApplied) return stash;
+    }
     const { kind, name } = deletion;
     if (
       replay.revision === null ||

@@ -4,6 +4,8 @@ import { cpSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
@@ -308,6 +310,56 @@ await t.test('an entry that two histories of a line have is undone only once', a
   }
   t.match(await undo(entry!), { outcome: 'undoneBefore' });
   t.equal(await counter.get(), 5);
+});
+
+await t.test('a restored run keeps its version only if a worker had taken it', async (t) => {
+  const define = (version: number) =>
+    clientOf('versions').workflow('order', { version }, (run) => run.lowestVersion);
+  const [old, next, ids] = [define(1), define(2), ['taken', 'untaken']];
+  for (const id of ids) await old.start(null, { id });
+  const job = (await old.queue.take())!;
+  const to = node.status().commitIndex;
+  await job.giveBack();
+  for (const id of ids) await old.delete(id);
+  await deletions('versions');
+  t.match(await restore(to, 'versions', '--workflow', 'order', '--merge'), { code: 0 });
+  const stop = new AbortController();
+  const working = next.work({ signal: stop.signal });
+  t.teardown(() => (stop.abort(), working));
+  t.strictSame(await Promise.all(ids.map((id) => next.result(id))), [1, 2]);
+});
+
+await t.test('the clear of a stack is undone, unless its transaction was refused', async (t) => {
+  const client = clientOf('cleared');
+  const stack = client.stack('s');
+  const never = [[MapOp.expect, 'm', 'absent', 1]];
+  for (const [clear, outcome] of [
+    [() => stack.clear(), /^undone$/],
+    [() => client.transaction((tx) => (tx.stack('other').push('s'), tx.stack('s').clear())), /^undone$/],
+    [() => client.command(encodeValue([TransactionOp.commit, never, [[StackOp.clear, 's']]])), /^nothing$/],
+  ] as const) {
+    await stack.pushMany([1, 2]);
+    await clear();
+    t.match(await undo((await deletions('cleared')).at(-1)!), { outcome });
+    t.strictSame(await stack.popMany(9), [2, 1]);
+  }
+  await client.transaction((tx) => (tx.stack('s').push(3), tx.stack('s').clear()));
+  t.equal((await deletions('cleared')).map(Boolean).join(), 'true,true,true,false');
+});
+
+await t.test('the latest trims are listed with the command that restores the stack', async (t) => {
+  const client = clientOf('trimmed');
+  const stack = client.stack('s');
+  await stack.pushMany([1, 2, 3]);
+  await stack.trim(1);
+  for (const _ of numbers(10)) await stack.trim(100);
+  t.equal((await deletions('trimmed')).length, 4);
+  const { stdout } = await cordwood('inspect', url);
+  t.match(stdout, /not listed: 7 /);
+  const [, command, to] = /trim s 1 .*\n.*\n +cordwood (restore .* --to (\d+) .*)/.exec(stdout)!;
+  t.match(await cordwood('undo', url, String(Number(to) + 1), '--yes'), { code: 1, stderr: command });
+  await cordwood(...command!.split(' '));
+  t.strictSame([await client.popMany('s-restored', 9), await stack.popMany(9)], [[3, 2, 1], [3]]);
 });
 
 // Each command runs the whole history of the backup, so the tests with thousands of entries come last.
