@@ -61,11 +61,16 @@ function* popAll(source: CopySource, name: string, count: number): Generator<Uin
   }
 }
 
-function deletionOf([op, given, keep]: Elements): Deletion {
+function deletionOf([op, given, count, , countsRemoved]: Elements): Deletion {
   const name = String(given);
   if (op === StackOp.trim) {
     const whyFinal = 'values cannot be put back below the top of a stack';
-    return { text: `trim ${name} ${String(keep)}`, name, isRoutine: true, whyFinal };
+    return {
+      text: `trim ${name} ${countsRemoved === true ? 'by ' : ''}${String(count)}`,
+      name,
+      isRoutine: true,
+      whyFinal,
+    };
   }
   return {
     text: `${op === StackOp.clear ? 'clear' : 'drop'} ${name}`,

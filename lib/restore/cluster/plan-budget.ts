@@ -9,9 +9,11 @@ import type { MemoryBudget } from '../replay/past-state.ts';
 const MIB = 1 << 20;
 /** An upper bound for the heap that a plan needs for each job. */
 const JOB_BYTES = 1024;
-/** What stays free for the work between two checks, and for the restore itself: this share of each limit, or else so many bytes. */
-const SPARE_SHARE = 0.25;
-const MAX_SPARE_BYTES = 128 * MIB;
+/** What stays free for the work between two checks, and for the restore itself. */
+const SPARE_BYTES = 96 * MIB;
+const SPARE_HEAP_SHARE = 0.25;
+/** V8 lets far more dead buffers accumulate, and the process does not shrink when they are freed. */
+const GARBAGE_BYTES = 24 * MIB;
 const CHECK_MS = 10;
 const LARGER_HEAP = 'needs a larger --max-old-space-size in NODE_OPTIONS';
 
@@ -26,6 +28,8 @@ export class PlanBudget implements MemoryBudget {
   readonly #limitBytes = Math.min(this.#hardLimitBytes, process.constrainedMemory() || Infinity);
   readonly #heapBytes = this.#memory.heapLimitBytes;
   #nextMs = 0;
+  /** The size of all buffers after the last collection. */
+  #bufferBytes = 0;
 
   constructor() {
     // The young generation would grow to 128 MiB.
@@ -35,8 +39,12 @@ export class PlanBudget implements MemoryBudget {
   check(): void {
     if (this.failure !== null) throw this.failure;
     if (performance.now() < this.#nextMs) return;
-    if (this.#shortage(1) !== null) {
+    const { external_memory: bufferBytes, used_heap_size: heapBytes } = getHeapStatistics();
+    // The cost of a collection grows with the heap.
+    const hasGarbage = bufferBytes - this.#bufferBytes > Math.max(GARBAGE_BYTES, heapBytes);
+    if (hasGarbage || this.#shortage(1) !== null) {
       this.#memory.collect();
+      this.#bufferBytes = getHeapStatistics().external_memory;
       // With less room than this, the plan would spend its time on further collections.
       const shortage = this.#shortage(1.2);
       if (shortage !== null) throw (this.failure = new Error(`the plan ${shortage}`));
@@ -57,7 +65,8 @@ export class PlanBudget implements MemoryBudget {
 
   /** Says what the plan lacks if less than `factor` times the spare memory is free. */
   #shortage(factor: number): string | null {
-    if (getHeapStatistics().used_heap_size > this.#heapBytes * (1 - factor * SPARE_SHARE)) return LARGER_HEAP;
+    if (getHeapStatistics().used_heap_size > this.#heapBytes * (1 - factor * SPARE_HEAP_SHARE))
+      return LARGER_HEAP;
     const freeBytes = Math.min(
       this.#limitBytes - process.memoryUsage.rss(),
       // This includes other processes, and page files in a TMPDIR that is kept in memory.
@@ -65,7 +74,7 @@ export class PlanBudget implements MemoryBudget {
       // Other systems do not count their file cache as free.
       process.platform === 'linux' ? freemem() : Infinity,
     );
-    return freeBytes < factor * Math.min(MAX_SPARE_BYTES, this.#limitBytes * SPARE_SHARE)
+    return freeBytes < factor * SPARE_BYTES
       ? `does not fit in the free part of ${Math.round(this.#limitBytes / MIB)} MiB of memory; run the command with --dry-run on a larger host to see it`
       : null;
   }
