@@ -25,6 +25,8 @@ export class Progress {
   sentCommit: Index = 0;
   /** In `probe` only: an append is out and unanswered. */
   paused = false;
+  /** In `probe` only: the newest read round when that append was sent. */
+  probeRound = 0;
   /** In `snapshot` only: index of the snapshot being sent. */
   snapshotIndex: Index = 0;
   /** When the follower last sent anything in this term. */

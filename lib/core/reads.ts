@@ -3,7 +3,8 @@
  * acknowledged by a quorum in this term proves that no newer leader existed when it was noted; the read is answered
  * once that index is applied.
  *
- * At most one round is in flight. Reads that come meanwhile share the next one, so their number costs nothing.
+ * A read belongs to the first round that starts after it has arrived, and all reads since the previous round share that one.
+ * Rounds are numbered and may overlap. An ack confirms its own round and all earlier ones, never a later one.
  * A follower's read needs no round if that follower and the leader are a quorum (`confirmsItself`).
  */
 import type { Progress } from './progress.ts';
@@ -14,10 +15,15 @@ import { servesClients } from './spare-followers.ts';
 import type { CoreState, PendingRead } from './state.ts';
 import type { NodeId, ReadRequest, ReadResponse } from './types.ts';
 
+/** On a fast network, a round ends within this time. One round at a time then costs least. */
+const MIN_ROUND_GAP_MS = 1;
+/** On a slow network, this many rounds are spread over a round trip. A read waits for that fraction of it, at most. */
+const ROUNDS_PER_TRIP = 32;
+
 /** Starts a read of this node. It always ends as a confirmed or a failed read in the effects. */
 export function readIndex(s: CoreState, token: number): void {
   if (s.role === 'leader') {
-    s.reads.push({ token, from: s.id, round: 0, index: 0 });
+    s.reads.push({ token, from: s.id, round: 0, index: 0, roundMs: 0 });
   } else if (s.leader !== 0 && s.hardStateDurable) {
     // Ask only if the term is durable. Otherwise the request would wait for the disk too, and while the disk is stalled
     // there would be one more in every turn.
@@ -42,7 +48,7 @@ export function handleReadRequest(s: CoreState, from: NodeId, m: ReadRequest): v
     if (asker.sentCommit < s.commitIndex) sendHeartbeat(s, asker);
     s.send(from, { kind: 'readResponse', term: s.term, token: m.token, index: s.commitIndex, ok: true });
   } else {
-    s.reads.push({ token: m.token, from, round: 0, index: 0 });
+    s.reads.push({ token: m.token, from, round: 0, index: 0, roundMs: 0 });
   }
 }
 
@@ -74,17 +80,32 @@ export function termCommitted(s: CoreState): void {
   startReadRound(s);
 }
 
-/** Starts a round for the waiting reads, unless one is already out. */
+/** Returns when the next round may start; `Infinity` if no read needs one, or if only a commit can allow it. */
+function nextRoundMs(s: CoreState): number {
+  const { reads, newestRoundMs } = s;
+  if (reads.length === 0 || reads.at(-1)!.round !== 0) return Infinity;
+  if (s.commitIndex < s.termStartIndex) return Infinity;
+  if (s.readRound === s.confirmedRound) return s.nowMs;
+  // The gap grows with the age of the oldest round, so a leader without a quorum starts ever fewer.
+  const { minRoundGapMs = MIN_ROUND_GAP_MS } = s.options;
+  return newestRoundMs + Math.max(minRoundGapMs, (newestRoundMs - reads[0]!.roundMs) / ROUNDS_PER_TRIP);
+}
+
+/** Returns when waiting reads need a timer. Where rounds are fast, the end of the current one comes before any timer. */
+export function readDeadlineMs(s: CoreState): number {
+  return s.roundTookMs > 2 * MIN_ROUND_GAP_MS ? nextRoundMs(s) : Infinity;
+}
+
+/** Starts a round for the waiting reads, unless the previous one has only just left. */
 export function startReadRound(s: CoreState): void {
-  if (s.role !== 'leader' || s.readRound > s.confirmedRound) return;
-  if (s.commitIndex < s.termStartIndex) return;
-  const waiting = s.reads.some((r) => r.round === 0);
-  if (!waiting) return;
+  if (s.role !== 'leader' || s.nowMs < nextRoundMs(s)) return;
   s.readRound++;
+  s.newestRoundMs = s.nowMs;
   for (const read of s.reads) {
     if (read.round !== 0) continue;
     read.round = s.readRound;
     read.index = s.commitIndex;
+    read.roundMs = s.nowMs;
   }
   maybeConfirmReads(s);
   if (s.readRound > s.confirmedRound) sendHeartbeats(s);
@@ -94,6 +115,7 @@ export function maybeConfirmReads(s: CoreState): void {
   const round = readValue(s.config, (id) => (id === s.id ? s.readRound : (s.progress.get(id)?.readSeq ?? 0)));
   if (round <= s.confirmedRound) return;
   s.confirmedRound = Math.min(round, s.readRound);
+  s.roundTookMs = s.nowMs - (s.reads[0]?.roundMs ?? s.nowMs);
   const waiting: PendingRead[] = [];
   for (const read of s.reads) {
     if (read.round === 0 || read.round > s.confirmedRound) waiting.push(read);

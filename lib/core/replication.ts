@@ -83,6 +83,7 @@ function sendAppends(s: CoreState, pr: Progress): void {
     }
     sendAppend(s, pr, last);
     pr.sent(last, bytes);
+    if (pr.paused) pr.probeRound = s.readRound;
   }
 }
 
@@ -172,7 +173,8 @@ export function handleHeartbeatAck(s: CoreState, from: NodeId, m: HeartbeatAck):
     maybeConfirmReads(s);
   }
   quiesceOnceAnswered(s);
-  pr.paused = false;
+  // Rounds that left before a probe say nothing about its loss, and each would repeat it. A follower in quarantine names no round.
+  if (m.readSeq >= pr.probeRound || m.readSeq === 0) pr.paused = false;
   // Nothing else reveals a lost append or ack, so make the follower report its position.
   if (pr.state !== 'replicate' || pr.match >= s.log.lastIndex || pr.lacksOnlyHeld) return;
   // The entry that the follower should have is compacted away, and its term with it, so there is nothing to ask by. The

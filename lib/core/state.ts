@@ -40,6 +40,8 @@ export interface CoreOptions {
   readonly spareHoldMs?: number;
   /** How many commits in a row must not have needed a follower before that. Default 8. */
   readonly spareAfterRaces?: number;
+  /** The least time between the starts of two overlapping read rounds. Default 1. */
+  readonly minRoundGapMs?: number;
   /** Size of the record of an entry without a body. */
   readonly emptyEntryBytes: number;
   /** Leader leases: voters keep their promises across restarts (lease.ts). Default false. */
@@ -78,6 +80,8 @@ export interface PendingRead {
   /** Round that confirms the read; 0 until one starts. */
   round: number;
   index: Index;
+  /** When that round started. */
+  roundMs: number;
 }
 
 /** A message that waits until the write `ticket` is durable. */
@@ -188,6 +192,9 @@ export class CoreState {
   reads: PendingRead[] = [];
   readRound = 0;
   confirmedRound = 0;
+  /** When round `readRound` started, and how long the last confirmed round took. They decide only when rounds start. */
+  newestRoundMs = 0;
+  roundTookMs = 0;
 
   // persistence
   hardStateDirty = false;

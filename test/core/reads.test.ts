@@ -78,6 +78,52 @@ t.test('a read that arrives during a round waits for the next round', async (t) 
   t.strictSame(answered(), [8]);
 });
 
+t.test('rounds overlap on a slow network, and an ack confirms only the rounds up to its own', async (t) => {
+  const trio = new Trio(false);
+  const leader = trio.lead();
+  const { term, state } = leader;
+  const startMs = state.nowMs;
+  const read = (token: number, afterMs: number): number => {
+    leader.clock(startMs + afterMs);
+    leader.readIndex(token);
+    leader.drain();
+    return state.readRound;
+  };
+  const ack = (readSeq: number): number[] => {
+    leader.receive(2, { kind: 'heartbeatAck', term, sentAtMs: startMs, readSeq });
+    return leader.drain().reads.map(({ token }) => token);
+  };
+  t.strictSame([read(1, 0), read(2, 0.5)], [1, 1]);
+  t.ok(leader.drain().nextDeadlineMs > startMs + 1, 'no timer while rounds may be fast');
+  t.strictSame([read(3, 1), read(4, 2), read(5, 3), read(6, 3.5)], [2, 3, 4, 4]);
+  t.strictSame(ack(1), [1]);
+  t.equal(leader.drain().nextDeadlineMs, startMs + 4, 'the waiting read gets a timer');
+  t.strictSame(ack(3), [2, 3, 4]);
+  t.strictSame([read(7, 67), read(8, 68), read(9, 69)], [5, 5, 6], 'the gap grows with the oldest round');
+  leader.clock(startMs + 80);
+  t.strictSame([ack(5), state.readRound], [[5, 6, 7], 6], 'no round starts without a new read');
+});
+
+t.test('the acks of earlier rounds do not repeat a probe', async (t) => {
+  const trio = new Trio(false);
+  const leader = trio.lead();
+  const { term, state } = leader;
+  for (const token of [1, 2, 3]) {
+    leader.clock(state.nowMs + 1);
+    leader.readIndex(token);
+    leader.drain();
+  }
+  const probes = (): number =>
+    leader.drain().messages.filter(({ message }) => message.kind === 'append').length;
+  leader.peerLost(2);
+  t.equal(probes(), 1);
+  const afterAck = (readSeq: number): number => {
+    leader.receive(2, { kind: 'heartbeatAck', term, sentAtMs: 0, readSeq });
+    return probes();
+  };
+  t.strictSame([1, 2, 3, 0].map(afterAck), [0, 0, 1, 1]);
+});
+
 /** Whether the leader answers node 2 without asking anybody. */
 function answersAtOnce(leader: RaftCore, term = leader.term): boolean {
   leader.receive(2, { kind: 'readRequest', term, token: 7 });

@@ -6,6 +6,7 @@
 import { awaitsVotes, checkQuorum, mayCampaign, renewQuorum, forgetLeader } from './election.ts';
 import { boundByPromise, dropLease } from './lease.ts';
 import { startPreVote } from './pre-vote.ts';
+import { readDeadlineMs } from '../reads.ts';
 import { sendHeartbeats } from '../replication.ts';
 import { spareDeadlineMs } from '../spare-followers.ts';
 import type { CoreState } from '../state.ts';
@@ -37,7 +38,7 @@ function campaignDueMs(s: CoreState): number {
 /** Returns when something is due next. */
 export function nextDeadlineMs(s: CoreState): number {
   if (s.role !== 'leader') return campaignDueMs(s);
-  return Math.min(s.heartbeatDeadlineMs, s.quorumDeadlineMs, spareDeadlineMs(s));
+  return Math.min(s.heartbeatDeadlineMs, s.quorumDeadlineMs, spareDeadlineMs(s), readDeadlineMs(s));
 }
 
 /**

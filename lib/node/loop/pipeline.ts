@@ -11,8 +11,17 @@ import type { RecordBuffer } from './record-buffer.ts';
 import type { Replies, Sink } from './replies.ts';
 import { ReturningClients } from './returning-clients.ts';
 
-/** Most batches in flight. A second one starts only when the first is late, see `nextSeal`. */
-const MAX_PIPELINE = 8;
+/** The bounds of what is proposed and not committed. A follower's window has the same, so more could not be sent anyway. */
+export const MAX_IN_FLIGHT_BATCHES = 64;
+export const MAX_IN_FLIGHT_BYTES: number = 16 << 20;
+/** So many batches may be in flight before further ones are spaced. Waiting cannot make a full batch larger. */
+const UNSPACED_BATCHES = 6;
+const UNSPACED_FULL_BATCHES = 8;
+/** Spaced batches leave once a millisecond, but at least and at most so many times in the time of one commit. */
+const SPACING_MS = 1;
+const MIN_BATCHES_PER_TRIP = 8;
+const MAX_BATCHES_PER_TRIP = 32;
+/** A second batch starts only when the first is this late. */
 const LATE_MS = 1;
 /** On a full thread, batches are late because of all other work, and another batch makes them later. */
 const LATE_ON_FULL_MS = 4;
@@ -37,7 +46,8 @@ export type SealDelay =
   | 'early calls'
   | 'returning clients'
   | 'batch in flight'
-  | 'busy thread';
+  | 'busy thread'
+  | 'spacing';
 
 /** When the next batch may be sealed, and why not earlier. */
 export interface NextSeal {
@@ -96,11 +106,12 @@ export class Pipeline {
     if (batcher.queuedBytes === 0) return this.#sealAt(Infinity, 'commands');
     // The core refuses proposals during a transfer, so waking up for one would keep the loop spinning.
     if (this.#deps.core.transferring) return this.#sealAt(Infinity, 'leadership transfer');
-    if (proposals.inFlight >= MAX_PIPELINE) return this.#sealAt(Infinity, 'full pipeline');
+    if (proposals.inFlight >= MAX_IN_FLIGHT_BATCHES) return this.#sealAt(Infinity, 'full pipeline');
     if (this.#deps.holds.stopsProposals) return this.#sealAt(Infinity, 'node hold');
-
-    // The remaining rules only make batches larger.
     if (this.isExiting) return this.#sealAt(now, null);
+    if (proposals.inFlightBytes >= MAX_IN_FLIGHT_BYTES) return this.#sealAt(Infinity, 'full pipeline');
+
+    // The remaining rules only make batches larger, or spread them.
     if (!batcher.hasFull) {
       if (this.#deferred === batcher.queuedCommands && now < this.#deferredUntilMs)
         return this.#sealAt(this.#deferredUntilMs, 'deferred commands');
@@ -115,6 +126,12 @@ export class Pipeline {
       if (now < oldestMs + LATE_MS) return this.#sealAt(oldestMs + LATE_MS, 'batch in flight');
       if (now < oldestMs + LATE_ON_FULL_MS && this.#load.isFull(now))
         return this.#sealAt(oldestMs + LATE_ON_FULL_MS, 'busy thread');
+    }
+    if (proposals.inFlight >= (batcher.hasFull ? UNSPACED_FULL_BATCHES : UNSPACED_BATCHES)) {
+      // Otherwise small batches would fill the pipeline at the start of a round trip, and later writes would wait for its end.
+      const { oldestMs, newestMs } = proposals;
+      const atMs = newestMs + spacingMs(Math.max(this.lastCommitMs, newestMs - oldestMs, LATE_MS));
+      if (now < atMs) return this.#sealAt(atMs, 'spacing');
     }
     return this.#sealAt(now, null);
   }
@@ -215,6 +232,11 @@ export class Pipeline {
   }
 }
 
+/** Returns the time between two batches if a commit takes `tripMs`. */
+function spacingMs(tripMs: number): number {
+  return Math.min(Math.max(SPACING_MS, tripMs / MAX_BATCHES_PER_TRIP), tripMs / MIN_BATCHES_PER_TRIP);
+}
+
 /** Passes on each run of the record at `offset` whose client is still connected. */
 function eachRun(bytes: Uint8Array, offset: number, runs: readonly Run[], submit: Submit): void {
   let start = offset + RECORD_HEADER_BYTES;
@@ -297,6 +319,11 @@ export class Proposals {
   /** When the oldest uncommitted batch was proposed. */
   get oldestMs(): number {
     return this.#inFlight[0]?.sinceMs ?? Infinity;
+  }
+
+  /** When the newest uncommitted batch was proposed. */
+  get newestMs(): number {
+    return this.#inFlight.at(-1)?.sinceMs ?? -Infinity;
   }
 
   add(index: Index, { runs, bodyBytes: bytes, commands }: Batch, nowMs: number): void {

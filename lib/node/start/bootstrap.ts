@@ -37,6 +37,7 @@ import { logGuesses } from '../repair/log/log-repair.ts';
 import { replayChecked } from './checked-replay.ts';
 import type { RecentChanges } from '../snapshots/recent-changes.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
+import { MAX_IN_FLIGHT_BATCHES, MAX_IN_FLIGHT_BYTES } from '../loop/pipeline.ts';
 import type { EarlyEvents } from './early-events.ts';
 import { startFailure } from './start-failure.ts';
 
@@ -374,8 +375,8 @@ function openCore(options: ResolvedOptions, log: LogStore, bootstrap: Config, ap
       electionTimeoutMs: options.electionTimeoutMs,
       lostLeaderDelayMs: LOST_LEADER_DELAY_MS,
       maxMessageBytes: options.maxBatchBytes,
-      maxInflightMessages: 64,
-      maxInflightBytes: 16 << 20,
+      maxInflightMessages: MAX_IN_FLIGHT_BATCHES,
+      maxInflightBytes: MAX_IN_FLIGHT_BYTES,
       spareHoldMs: Math.min(SPARE_HOLD_MS, options.heartbeatMs / 2),
       // Nodes on one host share its disk and cores, so there a follower that loses a race has only delayed the winner.
       ...(isLoopback(parseAddress(options.peerAddress).host) && { spareAfterRaces: 1 }),

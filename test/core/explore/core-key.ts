@@ -8,7 +8,7 @@ import type { Scope } from './scope.ts';
 const UNUSED = [
   'options random nowMs electionDeadlineMs heartbeatDeadlineMs quorumDeadlineMs stallGraceUsed quickAttempts missedLeader',
   'campaignByTransfer startedMs leaseFloorMs leaseVoid ackedSentMs sentAtMs quiescenceMs quietIndex quietSinceMs',
-  'roundSentMs excusedMs commitPace heldUntilMs lostRaces nextTicket',
+  'roundSentMs excusedMs commitPace heldUntilMs lostRaces nextTicket roundTookMs',
 ].flatMap((names) => names.split(' '));
 /** These affect only pre-votes and stickiness, which the input `campaign` bypasses. */
 const FOR_PRE_VOTES = 'lastLeaderContactMs leaderLost votedAtMs campaignedAtMs supporters votesDueMs'.split(

@@ -180,6 +180,7 @@ export class ModelNode {
       maxMessageBytes: this.#scope.splitsAppends ? 1 : Infinity,
       maxInflightMessages: this.#scope.hasNarrowWindow ? 1 : Infinity,
       maxInflightBytes: Infinity,
+      minRoundGapMs: this.#scope.overlapsRounds ? 0 : Infinity,
       emptyEntryBytes: ENTRY_BYTES,
       seed: 1,
     };

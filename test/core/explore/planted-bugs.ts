@@ -192,6 +192,26 @@ const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>
     ],
   ],
   'two reads': [[known('a request also confirms the reads of others'), 'no stale read']],
+  'overlapping read rounds': [
+    [
+      bug(
+        'an ack confirms later rounds too',
+        'lib/core/reads.ts',
+        'Math.min(round, s.readRound)',
+        's.readRound',
+      ),
+      'no stale read',
+    ],
+    [
+      bug(
+        'a confirmed round answers the reads of all rounds',
+        'lib/core/reads.ts',
+        ' || read.round > s.confirmedRound',
+        '',
+      ),
+      'no stale read',
+    ],
+  ],
   'pre-votes': [
     [
       bug('a pre-vote counts as a vote', 'lib/core/elections/election.ts', 'if (m.pre) return;', ''),

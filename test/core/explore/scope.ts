@@ -42,6 +42,8 @@ export interface Scope {
   readonly splitsAppends?: true;
   /** The leader waits for the ack of one append before it sends the next. Otherwise the window is unlimited. */
   readonly hasNarrowWindow?: true;
+  /** A read round starts without waiting for the previous one. */
+  readonly overlapsRounds?: true;
   /** The search ends where a node would clear its quarantine mark. */
   readonly keepsMark?: true;
   /** What has happened before the search begins. */

@@ -128,6 +128,11 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
     events: [upTo(2, [1], WRITE), once([1], DISCONNECT), once([2], CRASH)],
   },
   'two reads': { events: [once([3], CAMPAIGN), upTo(2, [1, 2], READ)] },
+  'overlapping read rounds': {
+    overlapsRounds: true,
+    reorders: true,
+    events: [once([3], CAMPAIGN), upTo(2, [1], READ)],
+  },
   'pre-votes': { given: thirdLags, events: [upTo(2, ALL, { kind: 'timeout' })] },
   snapshots: {
     hasNarrowWindow: true,

@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import type { RaftCore } from '../../../lib/core/raft-core.ts';
 import { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
 import { BatchSize } from '../../../lib/node/loop/batcher.ts';
-import { Pipeline } from '../../../lib/node/loop/pipeline.ts';
+import { MAX_IN_FLIGHT_BATCHES, Pipeline } from '../../../lib/node/loop/pipeline.ts';
 import { RecordBuffer } from '../../../lib/node/loop/record-buffer.ts';
 import { Replies } from '../../../lib/node/loop/replies.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -96,10 +96,36 @@ t.test('only an event ends a wait for commands, a transfer, a hold or a full pip
   t.equal(inFlightAfter(100), 0);
   holds.stopsProposals = false;
   t.strictSame(wait(), READY);
-  for (let i = 0; i < 9; i++) inFlightAfter(0);
+  for (let i = 0; i <= MAX_IN_FLIGHT_BATCHES; i++) inFlightAfter(0);
   t.strictSame(wait(), ['full pipeline', Infinity, Infinity]);
   pipeline.committed(1, runtime.now());
   t.strictSame(wait(), READY);
+});
+
+t.test('batches are spread over the time of a commit', async (t) => {
+  for (const [commitMs, gapMs] of [
+    [4, 0.5],
+    [16, 1],
+    [64, 2],
+  ] as const) {
+    const { inFlightAfter, pipeline, wait } = pipelineAt(0);
+    pipeline.lastCommitMs = commitMs;
+    t.strictSame(
+      [100, 1, 0, 0, 0, 0, 0].map((afterMs) => inFlightAfter(afterMs)),
+      [1, 2, 3, 4, 5, 6, 6],
+    );
+    t.strictSame(wait(), ['spacing', gapMs, gapMs]);
+    t.equal(inFlightAfter(gapMs), 7);
+  }
+});
+
+t.test('a burst of full batches is spread too, and the bytes in flight are bounded', async (t) => {
+  const { inFlightAfter, wait } = pipelineAt(0);
+  for (let i = 0; i < 20; i++) inFlightAfter(0, 1 << 20);
+  t.equal(inFlightAfter(0), 8);
+  for (let i = 0; i < 20; i++) inFlightAfter(2);
+  t.equal(inFlightAfter(2), 16);
+  t.strictSame(wait(), ['full pipeline', Infinity, Infinity]);
 });
 
 t.test('deferred commands and early calls delay a batch until their deadlines', async (t) => {

@@ -105,10 +105,6 @@ export const coreSurvivors: Survivors = {
     'quiescence quiesceOnceAnswered: s.heartbeatDeadlineMs >= untilMs',
   ],
   'Only a leader has reads that wait for a round.': ["reads startReadRound: s.role !== 'leader'"],
-  'At most one round is in flight, and its end settles all of its reads.': [
-    'reads startReadRound: read.round !== 0',
-    'reads maybeConfirmReads: read.round > s.confirmedRound',
-  ],
   'Without it, a later read may be requested twice, and the second answer is ignored.': [
     'reads answersLost: s.askedReads.size > 0',
   ],

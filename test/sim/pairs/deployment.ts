@@ -25,6 +25,8 @@ const FIRST_PROGRAM_PLACE = 2000;
 
 export interface DeploymentOptions {
   readonly seed: number;
+  /** Default 3. */
+  readonly nodes?: number;
   readonly trace?: ((line: string) => void) | undefined;
   /** The features of the release that is installed at first. Default: those of this version. */
   readonly features?: readonly string[] | undefined;
@@ -78,7 +80,7 @@ export class Deployment {
     this.simulation = new Simulation({
       seed,
       trace,
-      nodes: 3,
+      nodes: options.nodes ?? 3,
       machine: (id) => (this.codes.get(id) ?? machine ?? builtInMachine)(),
       onDiverged: machine && (() => undefined),
       features: (id) => (this.upgraded.has(id) ? undefined : features),
