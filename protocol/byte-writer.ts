@@ -17,9 +17,15 @@ export class ByteWriter {
   #buffer: Buffer;
   #view: DataView;
   readonly #allocate: (bytes: number) => Buffer;
+  readonly #onOutgrown: ((buffer: Buffer) => void) | undefined;
 
-  /** `memory` allocates buffers of at least the given size. */
-  constructor(initialBytes = 4096, memory: (bytes: number) => Buffer = allocate) {
+  /** `memory` allocates buffers of at least the given size. `onOutgrown` receives each buffer that has become too small. */
+  constructor(
+    initialBytes = 4096,
+    memory: (bytes: number) => Buffer = allocate,
+    onOutgrown?: (buffer: Buffer) => void,
+  ) {
+    this.#onOutgrown = onOutgrown;
     this.#allocate = memory;
     this.#buffer = memory(initialBytes);
     this.#view = viewOf(this.#buffer);
@@ -108,6 +114,7 @@ export class ByteWriter {
     const full = this.#buffer;
     this.#renew(size);
     full.copy(this.#buffer, 0, 0, this.position);
+    this.#onOutgrown?.(full);
   }
 
   #renew(bytes: number): void {

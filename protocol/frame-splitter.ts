@@ -1,6 +1,7 @@
 import { copyBytes, readU32 } from './byte-writer.ts';
 import { FRAME_HEADER_BYTES } from './constants.ts';
 import { CordwoodError } from './errors.ts';
+import { releaseBuffer, takeBuffer } from './spare-buffers.ts';
 
 /**
  * Returns the end of the frame that begins at `at`, or -1 if it is not complete in `bytes[at, end)`. The length is
@@ -129,8 +130,10 @@ export class FrameSplitter {
     // `consume` may push again only after this call. Resetting the state first keeps the splitter valid if `consume`
     // throws.
     this.#pendingBytes = 0;
-    if (buffer.length > this.#keptBytes) this.#pending = null;
+    const isKept = buffer.length <= this.#keptBytes;
+    if (!isKept) this.#pending = null;
     consume(buffer, 0, frameBytes);
+    if (!isKept) releaseBuffer(buffer);
     return next;
   }
 
@@ -138,13 +141,16 @@ export class FrameSplitter {
     const needed = this.#pendingBytes + end - start;
     let buffer = this.#pending;
     if (buffer === null || buffer.length < needed) {
-      let size = Math.max(FIRST_BUFFER_BYTES, needed, 2 * this.#pendingBytes);
+      let size = Math.max(FIRST_BUFFER_BYTES, roundUp(needed));
       // The length was already checked when the frame was found to be incomplete.
       if (this.#trusted && this.#pendingBytes === 0 && needed >= 4) {
         size = Math.max(size, roundUp(readU32(chunk, start) + 4));
       }
-      const grown = Buffer.allocUnsafeSlow(size);
-      if (buffer !== null) copyBytes(buffer, 0, this.#pendingBytes, grown, 0);
+      const grown = takeBuffer(size);
+      if (buffer !== null) {
+        copyBytes(buffer, 0, this.#pendingBytes, grown, 0);
+        releaseBuffer(buffer);
+      }
       this.#pending = buffer = grown;
     }
     copyBytes(chunk, start, end, buffer, this.#pendingBytes);

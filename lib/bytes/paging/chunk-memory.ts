@@ -1,7 +1,10 @@
 import { allocate } from './chunk.ts';
 
 const MIB = 1 << 20;
-const SPARE_BYTES = 2 * MIB;
+/** Released chunks are kept up to this share of the cache, within these limits. A few large values need several MiB. */
+const SPARE_SHARE = 1 / 32;
+const MIN_SPARE_BYTES = 2 * MIB;
+const MAX_SPARE_BYTES = 8 * MIB;
 /** glibc maps an allocation above 32 MiB by itself, and unmaps it when it is freed. Smaller ones may stay with the process. */
 const ARENA_BYTES = 33 * MIB;
 /** An arena is handed out in runs, each of which has chunks of one size. */
@@ -115,8 +118,9 @@ export class ChunkMemory {
   #keep(memory: Uint8Array): void {
     // A pool may have brought it along.
     this.#looseBytes = Math.max(0, this.#looseBytes - memory.length);
+    const limit = Math.min(Math.max(SPARE_SHARE * this.#budgetBytes, MIN_SPARE_BYTES), MAX_SPARE_BYTES);
     // Start afresh, or sizes that are no longer asked for would keep the others out.
-    if (this.#spareBytes + memory.length > SPARE_BYTES) {
+    if (this.#spareBytes + memory.length > limit) {
       this.#spares.clear();
       this.idleBytes -= this.#spareBytes;
       this.#spareBytes = 0;

@@ -1,4 +1,5 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { releaseBuffer, takeBuffer } from '../../../protocol/spare-buffers.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { retryDelayMs } from './answer-policy.ts';
 
@@ -155,9 +156,20 @@ export class Chunk {
   readonly writer: ByteWriter;
   /** Number of calls whose frame lies here and may still be sent. */
   frames = 0;
+  /** Kept after the chunk has grown, because a socket may still be sending from it. Null once the chunk is released. */
+  #firstBuffer: Buffer | null;
 
   constructor(bytes: number = CHUNK_BYTES) {
-    this.writer = new ByteWriter(bytes);
+    this.writer = new ByteWriter(bytes, takeBuffer);
+    this.#firstBuffer = this.writer.buffer;
+  }
+
+  /** Gives up the memory of a chunk that has grown, and is not used again. */
+  release(): void {
+    if (this.#firstBuffer === null) return;
+    releaseBuffer(this.#firstBuffer);
+    releaseBuffer(this.writer.buffer);
+    this.#firstBuffer = null;
   }
 }
 
@@ -192,6 +204,7 @@ export class FrameStore {
   recycle(chunk: Chunk): void {
     if (chunk.writer.buffer.length > CHUNK_BYTES) {
       if (chunk === this.#chunk) this.shed();
+      else chunk.release();
     } else if (chunk === this.#chunk) chunk.writer.clear();
     else if (chunk.writer.buffer.length === CHUNK_BYTES && this.#spare.length < SPARE_CHUNKS) {
       chunk.writer.clear();

@@ -1,4 +1,5 @@
 import { ByteWriter, copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
+import { releaseBuffer, takeBuffer } from '../../../protocol/spare-buffers.ts';
 import type { LongValues } from '../../bytes/long-values.ts';
 import type { Slab } from '../../bytes/slab-pool.ts';
 import type { SlabWiper } from '../../bytes/slab-wiper.ts';
@@ -152,7 +153,7 @@ export class Session implements Tracked {
     if (this.bodyBytes === 0) {
       if (this.#parked !== null) this.release();
       this.#end = 0;
-      if (this.#bytes.length > KEPT_BYTES) this.#bytes = NO_BYTES;
+      if (this.#bytes.length > KEPT_BYTES) this.#replaceBytes(NO_BYTES);
     }
     if (this.#refused !== null) this.#forgetRefused();
   }
@@ -227,6 +228,11 @@ export class Session implements Tracked {
     this.#end = 0;
   }
 
+  #replaceBytes(bytes: Uint8Array): void {
+    if (Buffer.isBuffer(this.#bytes)) releaseBuffer(this.#bytes);
+    this.#bytes = bytes;
+  }
+
   #forgetRefused(): void {
     const refused = this.#refused!;
     for (const seq of refused) if (seq < this.low) refused.delete(seq);
@@ -258,11 +264,11 @@ export class Session implements Tracked {
     const fits = needed * 2 <= this.#bytes.length;
     // A buffer that was enlarged for a large answer is not kept for small ones.
     const inPlace = fits && this.#bytes.length <= 2 * scratch.length;
-    let target = scratch;
+    let target: Uint8Array = scratch;
     if (!inPlace) {
       let size = MIN_BYTES;
       while (size < needed * 2) size *= 2;
-      target = new Uint8Array(size);
+      target = size > 2 * scratch.length ? takeBuffer(size) : new Uint8Array(size);
     }
     // Answers are usually stored in the order of their numbers, so whole runs of them can be moved at once.
     let end = 0;
@@ -283,7 +289,7 @@ export class Session implements Tracked {
     }
     copyBytes(this.#bytes, runStart, runEnd, target, end - (runEnd - runStart));
     if (inPlace) this.#bytes.set(scratch.subarray(0, end));
-    else this.#bytes = target;
+    else this.#replaceBytes(target);
     this.#end = end;
   }
 }

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { releaseBuffer, takeBuffer } from '../../../protocol/spare-buffers.ts';
 import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Recipient } from '../../node/loop/replies.ts';
@@ -32,7 +33,7 @@ const FIRST_OUT_BYTES = 1 << 10;
 export abstract class Connection implements FlowConnection, IntakeConnection, ListedConnection {
   abstract readonly protocol: ListedConnection['protocol'];
   /** Response frames, from the node and from the intake. */
-  readonly out: ByteWriter = new ByteWriter(FIRST_OUT_BYTES);
+  readonly out: ByteWriter = new ByteWriter(FIRST_OUT_BYTES, takeBuffer, releaseBuffer);
   awaitsFlush = false;
   recipient: Recipient | undefined = undefined;
   readonly socket: Socket;

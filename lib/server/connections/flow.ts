@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { readShared } from '../../transport/read-buffer.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
 import { UnfinishedInput, type UnsentOutput } from './budget.ts';
@@ -171,10 +172,11 @@ export class Flow {
     }
     const bytes = out.buffer.subarray(0, out.position);
     const isCopied = this.#connection.isEncrypted && bytes.length < COPIED_BYTES;
-    socket.write(isCopied ? Buffer.from(bytes) : bytes);
+    const isLarge = out.buffer.length > KEEP_BYTES;
+    socket.write(isCopied ? Buffer.from(bytes) : bytes, isLarge ? releaseOnceSent(out.buffer) : undefined);
     // Usually the kernel has taken all of it before write() returns, and then the buffer can be reused.
     const isSent = socket.writableLength === 0;
-    if ((isSent || isCopied) && out.buffer.length <= KEEP_BYTES) out.clear();
+    if ((isSent || isCopied) && !isLarge) out.clear();
     else out.leave(OUT_BYTES);
     if (!isSent || this.#holdsOutput) this.#weighOutput();
   }
@@ -295,4 +297,11 @@ export class Flow {
     this.hold(Hold.rate);
     this.#stopAwaitingRate = bucket.wait(() => this.release(Hold.rate));
   }
+}
+
+/** Returns the callback for a write. After an error, it is not known whether the system still reads the buffer. */
+function releaseOnceSent(buffer: Buffer): (error?: Error | null) => void {
+  return (error) => {
+    if (!error) releaseBuffer(buffer);
+  };
 }
