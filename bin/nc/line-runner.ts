@@ -156,6 +156,7 @@ export class LineRunner {
   /** Says how far a runner that is stopped and idle has come; null if it has sent its whole input. */
   get shortfall(): string | null {
     if (this.#hasStartedAll && this.#sent === this.#started) return null;
+    if (this.#sent === 0) return 'nc sent no lines';
     return `nc sent ${counted(this.#sent, 'line')}, and nothing after line ${this.#lastSentNumber} was executed`;
   }
 
@@ -199,7 +200,9 @@ export class LineRunner {
       },
       (error: unknown) => {
         const known = CordwoodError.is(error) ? error : undefined;
-        if (known?.code !== 'CLOSED' || known.outcome === 'unknown') this.#countSent(number);
+        // The first requests of a line that runs alone may have been applied, whatever became of its last.
+        if (known?.code !== 'CLOSED' || known.outcome === 'unknown' || line.way === 'alone')
+          this.#countSent(number);
         settle(this.#failure(error, number, known?.code === 'NOT_FOUND' ? hintOfInvisible(typed) : ''));
       },
     );

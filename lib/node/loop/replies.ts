@@ -5,7 +5,7 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { type ErrorCode, errorCodeOfStatus } from '../../../protocol/errors.ts';
-import { type ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, copyOf, readU32 } from '../../../protocol/byte-writer.ts';
 import type { NodeId } from '../../core/types.ts';
 import { refusedChannel } from '../../util/diagnostics.ts';
 
@@ -15,6 +15,7 @@ import { refusedChannel } from '../../util/diagnostics.ts';
  * any.
  */
 export interface Sink {
+  /** A view of its buffer is valid only until the next write, because a buffer that it has outgrown may be reused. */
   readonly out: ByteWriter;
   flush(): void;
   /** Whether too many answers wait to be sent. Answers that can be given later are then given later. */
@@ -112,7 +113,7 @@ export class Replies {
     encodeErrorResponse(out, frameRequestId(bytes, start), status, code, text);
     // A leader that loses its leadership refuses a hundred thousand requests at once, and the answers differ in only
     // one number.
-    const answer = out.buffer.subarray(first, out.position);
+    const answer = copyOf(out.buffer, first, out.position);
     let count = 1;
     for (let at = start + readU32(bytes, start) + 4; at < end; at += readU32(bytes, at) + 4) {
       count++;
