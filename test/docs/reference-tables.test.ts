@@ -4,6 +4,7 @@ import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { runInNewContext } from 'node:vm';
 import t from '../support/tap.ts';
+import { MAX_STEP_BYTES } from '../../lib/restore/export/import-sender.ts';
 import { MAX_FILE_BYTES, SLOTS } from '../../lib/bytes/paging/page-record.ts';
 import { FindingCodes } from '../../lib/util/finding.ts';
 import { root } from '../support/root.ts';
@@ -174,6 +175,24 @@ const limitsInCode = (): Record<string, number> => ({
   'CRDTs: value': constant('lib/data/crdts/operations.ts', 'MAX_MERGED_VALUE_BYTES'),
   'CRDTs: size of all CRDTs': constant('lib/data/crdts/state/crdt-data.ts', 'DEFAULT_MAX_BYTES'),
   'CRDTs: idempotency keys retained': constant('lib/data/crdts/service/remembered-keys.ts', 'MAX_KEYS'),
+  'stacks: values in one page of a range': constant('lib/data/stacks/operations.ts', 'MAX_RANGE_PAGE_VALUES'),
+  'stacks: size of one page of a range': constant('lib/data/stacks/operations.ts', 'MAX_RESULT_BYTES'),
+  'stacks: `LRANGE` reply, counting 32 more bytes for each value': constant(
+    'lib/data/stacks/resp.ts',
+    'MAX_REPLY_BYTES',
+  ),
+  'import: line of the file': constant('lib/restore/export/line-format.ts', 'MAX_LINE_BYTES'),
+  'import: value, with its name, key and options': MAX_STEP_BYTES,
+  'import: stacks, maps and queues in one import': constant(
+    'lib/restore/export/import-plan.ts',
+    'MAX_IMPORTED_NAMES',
+  ),
+  'backups: newer jobs or runs that `--replace` lists for each queue or workflow': constant(
+    'lib/restore/plan/plan-deletions.ts',
+    'MOST_LISTED',
+  ),
+  'backups: different stack trims, and stack clears in transactions, that `inspect` lists (the latest three of each)':
+    constant('lib/restore/replay/destructive-commands.ts', 'MOST_ROUTINES'),
   'collections: key': constant('lib/bytes/keyed/keyed-map.ts', 'MAX_KEY_BYTES'),
 });
 
