@@ -37,6 +37,8 @@ const DELETED = [
   // They cover all calls, metrics or pages, or a whole app.
   ...['test/sim/round-trips', 'test/surface/metrics.ts', 'test/surface/surface.slow.test.ts'],
   ...['test/server/ui/browser/mounted.slow.test.ts', 'test/cluster/usage/moving-from-redis.ts'],
+  // It starts Redis with a helper of BullMQ's tests.
+  'test/data/stacks/against-redis.slow.test.ts',
 ];
 const LISTS = [
   ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map(

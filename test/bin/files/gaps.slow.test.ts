@@ -29,14 +29,16 @@ await damaged.done<unknown>([
   ...upTo(5).map((n) => old.map('values').put(`key ${n}`, valueOf(n))),
   ...upTo(150).map((n) => old.map('keys').put(keyOf(n), n)),
   ...upTo(5).map((n) => old.queue('jobs').push(valueOf(n))),
-  ...upTo(60).map((n) => old.push('undo', valueOf(n))),
+  // This value of two bytes is dropped again, so the stack begins inside its lowest slab.
+  old.push('undo', 0),
+  ...upTo(60).map((n) => old.push('undo', valueOf(n), { maxSize: 60, dropOldest: true })),
   ...['a', 'b', 'c'].map((id) => flow(old).start(valueOf(1), { id })),
 ]);
 await damaged.save(damaged.leader);
 let [leaves, jobs] = [0, 0];
 rot(damaged.leader, (place, { owner }) => {
   if (owner === '"queue"') return place.span !== null && ++jobs === 3;
-  if (owner !== '"map"') return textOf(place) === 'undo' && place.span?.offset === 0;
+  if (owner !== '"map"') return textOf(place) === 'undo' && place.span?.offset === 2;
   if (place.span === null) return place.height === 0 && textOf(place).startsWith('keys\0') && ++leaves === 2;
   return isValueOf(place, 'key 2') || isValueOf(place, 'b\x1finput');
 });

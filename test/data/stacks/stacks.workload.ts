@@ -122,6 +122,9 @@ const history: Workload = {
         };
         const trim = async (): Promise<void> =>
           assert.equal(await once((key) => done.stack.trim(6, key)), done.values.splice(6).length);
+        // A leader of an earlier release does not know the operations.
+        while ((await program.attempt(() => done.stack.clear(), 'BAD_COMMAND')).outcome !== 'applied')
+          await program.pause();
         for (const { stack } of [done, undone]) await once((key) => stack.create(key));
         await program.repeat(async () => {
           await pick(program.rng, [edit, edit, trim, () => move(done, undone), () => move(undone, done)])();

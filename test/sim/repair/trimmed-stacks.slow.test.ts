@@ -61,8 +61,8 @@ t.test(
     const stack = client.stack('s');
     const trim = () => client.transaction((tx) => tx.stack('s').trim(140));
     await cluster.one(stack.pushMany(VALUES));
-    t.equal(await cluster.one(codeOf(stack.clear())), 'UNSUPPORTED');
-    t.equal(await cluster.one(codeOf(trim())), 'UNSUPPORTED');
+    t.equal(await cluster.one(codeOf(stack.clear())), 'BAD_COMMAND');
+    t.equal(await cluster.one(codeOf(trim())), 'BAD_COMMAND');
     await cluster.saveAll();
     features = undefined;
     for (const node of nodes) node.crash(false);

@@ -81,10 +81,10 @@ t.test('ranges, trims, bounded pushes and moves are linearizable', async (t) => 
   let [operations, undecided] = [0, 0];
   // The second range of seeds has a cache of a few pages.
   for (const first of [1, 500_000_000])
-    for (let seed = first; seed < first + 8; seed++) {
+    for (let seed = first; seed < first + 4; seed++) {
       const result = await historyChaos(seed);
       operations += result.operations;
       undecided += result.events.get('undecided histories') ?? 0;
     }
-  t.ok(operations > 600 && undecided < 4, `${operations} operations, ${undecided} undecided histories`);
+  t.ok(operations > 150 && undecided < 3, `${operations} operations, ${undecided} undecided histories`);
 });

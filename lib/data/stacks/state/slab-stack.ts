@@ -134,10 +134,7 @@ export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
     if (this.#used + need > this.#room || this.bytes < this.#sharedTo || this.#top === NO_MEMORY) {
       this.#makeWritable(need);
       if (this.#used + need > this.#room) {
-        const itemAt = this.bytes;
-        this.#append(from, start, end, itemAt);
-        this.#append(trailerView, 0, writeTrailer(trailer, length), itemAt);
-        this.size++;
+        this.#pushStraddling(from, start, end);
         return;
       }
     }
@@ -370,6 +367,13 @@ export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
     if (keptBytes === 0 || keptBytes > MAX_SLAB_BYTES) return null;
     if (floor + removedBytes - origin < 2 * keptBytes + MIN_REPACK_BYTES) return null;
     return this.stream().read(floor + removedBytes, keptBytes);
+  }
+
+  #pushStraddling(source: DataView, start: number, end: number): void {
+    const itemAt = this.bytes;
+    this.#append(source, start, end, itemAt);
+    this.#append(trailerView, 0, writeTrailer(trailer, end - start), itemAt);
+    this.size++;
   }
 
   #locate(): void {

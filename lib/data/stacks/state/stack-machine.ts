@@ -111,6 +111,8 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** Number of commands applied since the start, by op. */
   readonly #applied = new Float64Array(MAX_OP + 1);
   #topics: Topics | null = null;
+  /** Spares all but the first command of an entry the way to `StackTable.progress`. */
+  #appliedIndex = -1;
 
   /** @throws CordwoodError `BAD_OPTION` */
   constructor(limits: { readonly [Name in keyof StackLimits]?: StackLimits[Name] | undefined } = {}) {
@@ -177,8 +179,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     out: ByteWriter,
     meta?: { readonly index: number },
   ): number {
-    const { progress } = this.#table;
-    if (meta?.index !== progress.index) progress.advance(meta?.index ?? progress.index + 1);
+    if (meta === undefined || meta.index !== this.#appliedIndex) this.#advance(meta?.index);
     // The fast path: a push or pop, in the form that every client writes, for a stack that exists. The name is looked up
     // where it is, and needs no check if it is found.
     const header = bytes[start]!;
@@ -356,6 +357,13 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** Keeps the old stacks until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.#table = await readStacks(chunks, this.#table.pool.pager);
+    this.#appliedIndex = -1;
+  }
+
+  /** A caller that passes no index gets one for each command. */
+  #advance(index: number = this.#table.progress.index + 1): void {
+    this.#appliedIndex = index;
+    this.#table.progress.advance(index);
   }
 
   #find({ bytes, start, end }: Slot): SlabStack | undefined {
