@@ -68,18 +68,24 @@ export class Vocabulary {
   readonly shortLines: readonly Syntax[];
   readonly #commands: ReadonlyMap<string, Syntax>;
   readonly #shortLines: ReadonlyMap<string, Syntax>;
+  /** The first words of the commands that have two. A program's data type may use one that is also a stack command. */
+  readonly #groups: ReadonlySet<string>;
 
   constructor(operations: readonly Operation[]) {
     this.commands = operations.flatMap((operation) => syntaxOf(operation, 'command'));
     this.shortLines = operations.flatMap((operation) => syntaxOf(operation, 'line'));
     this.#commands = byWords(this.commands);
     this.#shortLines = byWords(this.shortLines);
+    this.#groups = new Set(this.commands.flatMap(({ words }) => (words.length > 1 ? words[0]! : [])));
   }
 
   /** Returns the command that `words` begin with, in upper or lower case. */
   find(words: readonly Word[]): Syntax | undefined {
     const first = lowerCase(words[0]);
-    return this.#commands.get(first) ?? this.#commands.get(`${first} ${lowerCase(words[1])}`);
+    const inGroup = this.#groups.has(first)
+      ? this.#commands.get(`${first} ${lowerCase(words[1])}`)
+      : undefined;
+    return inGroup ?? this.#commands.get(first);
   }
 
   /**
