@@ -2,6 +2,7 @@
 import t from '../support/tap.ts';
 import { jsonOf } from '../../lib/operations/encoded-value.ts';
 import { Stacks } from '../../lib/data/stacks/operations.ts';
+import { Vocabulary } from '../../lib/operations/words.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 
 t.test('--json-value takes true or false, like any other flag', async (t) => {
