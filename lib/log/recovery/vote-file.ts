@@ -26,6 +26,9 @@ export interface ReachNote extends EntryId {
   readonly lastBlock: number;
 }
 
+// The next three texts are an on-disk format, and must never be reworded. The vote file stores one as the reason for a
+// quarantine, and later starts, also of other versions, compare that reason with them to choose the rule of recovery.
+
 export const MISSING = 'the file is missing';
 export const NO_COPY = 'neither of its copies verifies';
 
