@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { BlockList, isIP, isIPv4, isIPv6, type Socket } from 'node:net';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { connectionBelow } from '../transport/tls/tls-acceptor.ts';
 
 /** The client's end of a connection. */
 export interface Remote {
@@ -11,11 +12,6 @@ export interface Remote {
 /** The clients of connections that came through a proxy, as the proxy has named them. */
 const named = new WeakMap<Socket, Remote>();
 
-/** The property under which Node keeps the connection below a TLS socket. */
-interface Internals {
-  readonly _parent?: Socket | null;
-}
-
 /** Sets the client for which a proxy has opened this connection. */
 export function nameRemote(socket: Socket, remote: Remote): void {
   named.set(socket, remote);
@@ -23,7 +19,7 @@ export function nameRemote(socket: Socket, remote: Remote): void {
 
 /** Returns the address of the client. Behind a proxy, that is the one in its PROXY header, if there was one. */
 export function remoteOf(socket: Socket): Remote {
-  const { _parent: raw } = socket as Internals;
+  const raw = connectionBelow(socket);
   return named.get(raw ?? socket) ?? { address: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 };
 }
 

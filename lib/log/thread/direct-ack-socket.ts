@@ -63,20 +63,30 @@ export class DirectAckSocket implements AckChannel, DirectAckTarget {
     const { _handle, encrypted } = socket as unknown as Internals;
     if (encrypted === true) return null;
     const fd = _handle?.fd;
-    return typeof fd === 'number' && fd >= 0 ? new DirectAckSocket(socket, fd) : null;
+    if (typeof fd !== 'number' || fd < 0 || typeof socket._destroy !== 'function') return null;
+    const lent = new DirectAckSocket(fd);
+    // Node may close the socket itself, and the owner learns of that later. Without this, after a process had been stopped
+    // for a while, acks were written to whichever file had the socket's descriptor number by then. Every way of closing
+    // passes through `_destroy` and then through the handle, so either hook is enough if Node bypasses the other.
+    if (!lent.#revokeBefore(_handle!, 'close')) return null;
+    lent.#revokeBefore(_handle!, 'reset');
+    lent.#revokeBefore(socket, '_destroy');
+    return lent;
   }
 
-  private constructor(socket: Socket, fd: number) {
+  private constructor(fd: number) {
     this.fd = fd;
-    const destroy = socket._destroy.bind(socket);
-    // Covers every way of closing the socket, including by Node itself. The owner may learn of the closing later, and
-    // must not lend the socket again. Without this, after a process had been stopped for a while, acks were written to
-    // whichever file had the socket's descriptor number by then.
-    socket._destroy = (error, callback) => {
+  }
+
+  /** Makes a method end the lending permanently before it runs. Returns false if the method cannot be replaced. */
+  #revokeBefore(target: object, name: string): boolean {
+    const method: unknown = Reflect.get(target, name);
+    if (typeof method !== 'function') return false;
+    return Reflect.set(target, name, (...args: unknown[]): unknown => {
       this.reclaim();
       Atomics.store(this.memory, 0, LOST);
-      destroy(error, callback);
-    };
+      return Reflect.apply(method, target, args) as unknown;
+    });
   }
 
   /** Lends the socket. Everything that its owner wrote must have been sent. */

@@ -18,15 +18,18 @@ export class TlsAcceptor {
   /** The server never listens. Connections are passed to it once their first bytes show that they are encrypted. */
   readonly #server: Server;
   readonly #listeners = new WeakMap<Socket, HandshakeListener>();
+  /** The open connections by their endpoints, in case Node does not reveal which one a TLS socket uses. */
+  readonly #byEndpoints = new Map<string, Socket>();
 
   /** @param requestCert whether to ask the other side for a certificate; it may still present none */
   constructor(options: SecureContextOptions, requestCert: boolean) {
     this.#server = createServer({ ...options, handshakeTimeout: 0, requestCert, rejectUnauthorized: false });
     this.#server.on('secureConnection', (socket) => this.#listenerOf(socket)?.secured(socket));
     this.#server.on('tlsClientError', (error, socket) => {
+      const listener = this.#listenerOf(socket);
       // After this event, Node leaves the connection open.
       socket.destroy();
-      this.#listenerOf(socket)?.failed(error);
+      listener?.failed(error);
     });
   }
 
@@ -38,13 +41,30 @@ export class TlsAcceptor {
   /** Begins the handshake. Bytes that were already read from the connection must have been put back. */
   accept(raw: Socket, listener: HandshakeListener): void {
     this.#listeners.set(raw, listener);
+    if (!raw.destroyed && raw.remotePort !== undefined) {
+      const endpoints = endpointsOf(raw);
+      this.#byEndpoints.set(endpoints, raw);
+      raw.once('close', () => {
+        if (this.#byEndpoints.get(endpoints) === raw) this.#byEndpoints.delete(endpoints);
+      });
+    }
     this.#server.emit('connection', raw);
   }
 
   #listenerOf(socket: TLSSocket): HandshakeListener | undefined {
-    const raw = connectionBelow(socket);
-    return raw ? this.#listeners.get(raw) : undefined;
+    const raw = connectionBelow(socket) ?? this.#byEndpoints.get(endpointsOf(socket));
+    if (raw === undefined) return undefined;
+    acceptedOn.set(socket, raw);
+    return this.#listeners.get(raw);
   }
+}
+
+/** The connections below the TLS sockets that an acceptor has made. */
+const acceptedOn = new WeakMap<Socket, Socket>();
+
+/** No two open TCP connections have the same endpoints. */
+function endpointsOf({ localAddress, localPort, remoteAddress, remotePort }: Socket): string {
+  return [localAddress, localPort, remoteAddress, remotePort].join(' ');
 }
 
 export function isEncrypted(socket: Socket): socket is TLSSocket {
@@ -52,6 +72,6 @@ export function isEncrypted(socket: Socket): socket is TLSSocket {
 }
 
 /** Returns the plain connection that a TLS socket uses. Node keeps it in a property that is not documented. */
-export function connectionBelow(socket: TLSSocket): Socket | null {
-  return (socket as { readonly _parent?: Socket | null })._parent ?? null;
+export function connectionBelow(socket: Socket): Socket | null {
+  return (socket as { readonly _parent?: Socket | null })._parent ?? acceptedOn.get(socket) ?? null;
 }

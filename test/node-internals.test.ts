@@ -1,0 +1,174 @@
+// Each test fails if a new version of Node changes something undocumented that docs/internals/node-internals.md lists.
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
+import type { Socket } from 'node:net';
+import { addAbortSignal } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { connect, Server, type TLSSocket } from 'node:tls';
+import { DirectAckSocket } from '../lib/log/thread/direct-ack-socket.ts';
+import { processMemory } from '../lib/node/shortage/process-memory.ts';
+import { nameRemote, remoteOf } from '../lib/server/proxies.ts';
+import { createAuthority, issueCertificate } from '../lib/transport/certificates/issue-certificate.ts';
+import { readShared } from '../lib/transport/read-buffer.ts';
+import { connectionBelow, TlsAcceptor } from '../lib/transport/tls/tls-acceptor.ts';
+import { PIECE_BYTES, skipChainConversion, writeInPieces } from '../lib/transport/tls/tls-socket.ts';
+import { root } from './support/root.ts';
+import { socketPair } from './support/socket-pair.ts';
+import { tlsPair } from './support/tls-pair.ts';
+import t from './support/tap.ts';
+import { until } from './support/until.ts';
+
+const UNIX = { skip: process.platform === 'win32' && 'sockets have no descriptors on Windows' };
+const ACK = Buffer.from('ack');
+const ignore = (): void => undefined;
+
+interface Handle {
+  readonly writeQueueSize: number;
+  close?: () => void;
+}
+
+const handleOf = (socket: Socket): Handle => Reflect.get(socket, '_handle') as Handle;
+
+const WAYS_TO_CLOSE: Record<string, (own: Socket, other: Socket) => unknown> = {
+  destroy: (own) => own.destroy(),
+  reset: (own) => own.resetAndDestroy(),
+  abort: (own) => addAbortSignal(AbortSignal.abort(), own),
+  'an end by the peer': (_, other) => other.end(),
+  'a reset by the peer': (_, other) => other.resetAndDestroy(),
+};
+
+t.test('each of the two hooks revokes a lent descriptor, however the socket is closed', UNIX, async (t) => {
+  for (const bypassed of ['_destroy', 'the handle'])
+    for (const [way, close] of Object.entries(WAYS_TO_CLOSE)) {
+      const { dialled, accepted } = await socketPair(t);
+      for (const socket of [dialled, accepted]) socket.on('error', ignore).resume();
+      const lent = DirectAckSocket.of(dialled)!;
+      lent.lend();
+      lent.send(ACK);
+      t.strictSame(await once(accepted, 'data'), [ACK]);
+      if (bypassed === '_destroy') Reflect.deleteProperty(dialled, '_destroy');
+      else for (const name of ['close', 'reset']) Reflect.deleteProperty(handleOf(dialled), name);
+      close(dialled, accepted);
+      await until('the end of the socket', () => dialled.destroyed);
+      t.equal(lent.reclaim(), null, `${way}, without the hook on ${bypassed}`);
+    }
+});
+
+t.test('a socket whose internals look different is not lent', async (t) => {
+  for (const socket of [{}, { _handle: { fd: 9 }, _destroy: ignore }, { _handle: { fd: 9, close: ignore } }])
+    t.equal(DirectAckSocket.of(socket as unknown as Socket), null);
+});
+
+t.test('a TLS socket reveals the connection below it', async (t) => {
+  const { accepted, raw } = await tlsPair(t);
+  t.ok(connectionBelow(accepted) === raw.accepted);
+});
+
+t.test('if it does not, incoming handshakes still reach their own listeners', async (t) => {
+  const emit = Reflect.get(Server.prototype, 'emit') as (...args: unknown[]) => boolean;
+  Reflect.set(Server.prototype, 'emit', function (this: Server, ...args: unknown[]) {
+    if (args[0] === 'secureConnection') Reflect.set(args[1] as object, '_parent', null);
+    return emit.apply(this, args);
+  });
+  t.teardown(() => void Reflect.deleteProperty(Server.prototype, 'emit'));
+  const authority = createAuthority('test', 2);
+  const own = issueCertificate(authority, {
+    commonName: 'node 1',
+    hosts: ['127.0.0.1'],
+    usages: ['server'],
+    days: 1,
+  });
+  const acceptor = new TlsAcceptor({ cert: own.certificate, key: own.key }, false);
+  const pairs = [await socketPair(t), await socketPair(t)];
+  const secured: TLSSocket[] = [];
+  const chains: object[] = [];
+  for (const [port, { dialled, accepted }] of pairs.entries()) {
+    nameRemote(accepted, { address: 'behind a proxy', port });
+    acceptor.accept(accepted, {
+      secured: (socket) => (secured[port] = socket.on('error', ignore)),
+      failed: ignore,
+    });
+    const client = connect({
+      socket: dialled,
+      ca: authority.certificate,
+      checkServerIdentity: (_, chain) => void chains.push(chain),
+    });
+    skipChainConversion(client.on('error', ignore));
+  }
+  await until('both handshakes', () => secured[0] && secured[1]);
+  t.strictSame(
+    secured.map((socket) => remoteOf(socket).port),
+    [0, 1],
+  );
+  t.strictSame(chains, [{}, {}], 'and the dialling side has not converted the certificate chain');
+});
+
+t.test('a TLS socket passes its output through the replaced _write and _writev', async (t) => {
+  const { dialled, accepted } = await tlsPair(t);
+  const pieces: number[] = [];
+  const write = accepted._write.bind(accepted);
+  accepted._write = (chunk: Buffer, ...rest) => (pieces.push(chunk.length), write(chunk, ...rest));
+  writeInPieces(accepted);
+  const parts = ['a', 'b', 'c'.repeat(PIECE_BYTES + 5)];
+  accepted.cork();
+  for (const part of parts) accepted.write(Buffer.from(part));
+  accepted.end();
+  t.ok((await text(dialled)) === parts.join(''));
+  t.strictSame(pieces, [PIECE_BYTES, 5]);
+});
+
+t.test('an accepted socket can be read into the shared buffer', async (t) => {
+  const { dialled, accepted } = await socketPair(t);
+  let received = '';
+  t.ok(readShared(accepted, (bytes) => (received += String(bytes))));
+  dialled.write('x');
+  t.equal(await until('the byte', () => received || null), 'x');
+});
+
+t.test('a handle tells how much of a write is unsent', UNIX, async (t) => {
+  const { accepted } = await socketPair(t);
+  while (accepted.writableLength === 0) accepted.write(Buffer.alloc(1 << 20));
+  t.ok(handleOf(accepted).writeQueueSize > 0);
+});
+
+t.test(
+  'an HTTP server that never listens answers half-closed connections, and times requests out',
+  async (t) => {
+    const [ended, silent] = [await socketPair(t), await socketPair(t)];
+    const patient = Object.assign(createHttpServer(), { httpAllowHalfOpen: true });
+    patient.on('request', (_, response) =>
+      ended.accepted.on('end', () => setImmediate(() => response.end('late'))),
+    );
+    patient.emit('connection', ended.accepted);
+    t.match(await text(ended.dialled.end('GET / HTTP/1.1\r\nHost: a\r\n\r\n')), /late$/);
+
+    const strict = createHttpServer({
+      headersTimeout: 10,
+      requestTimeout: 10,
+      connectionsCheckingInterval: 10,
+    });
+    t.teardown(() => void strict.close());
+    strict.emit('listening');
+    strict.emit('connection', silent.accepted);
+    silent.dialled.write('GET /');
+    t.match(await text(silent.dialled), /^HTTP\/1.1 408/);
+  },
+);
+
+t.test('the garbage collector can be called without a flag', async (t) => {
+  const garbage = new WeakRef({});
+  await nextTurn();
+  processMemory().collect();
+  t.equal(garbage.deref(), undefined);
+});
+
+t.test('V8 knows the flags that a node sets', async (t) => {
+  const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });
+  const unused =
+    Number.parseInt(process.versions.node) < 22 ? '--invocation-count-for-turbofan' : '--interrupt-budget';
+  const flags = readFileSync(`${root}/bin/node/tune-v8.ts`, 'utf8').match(/--[a-z-]+(?==)/g)!;
+  for (const flag of flags) if (flag !== unused) t.ok(known.includes(`${flag} (`), flag);
+});
