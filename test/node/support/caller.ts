@@ -1,5 +1,5 @@
 import { readerInto } from '../../../lib/client/link/local-channel.ts';
-import type { RaftNode } from '../../../lib/built-in/node.ts';
+import type { RaftNode } from '../../../lib/node/node.ts';
 import type { Sink } from '../../../lib/node/loop/replies.ts';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import {
