@@ -90,6 +90,12 @@ export const driverBugs: readonly PlantedBug[] = [
       'return reads.serve(state, this.#driver.core.commitIndex);',
     ],
   }),
+  ...bugsIn('read', 'node/requests/pending-reads', {
+    'a query joins a group whose index has been requested': [
+      'this.#append(this.#open,',
+      'this.#append([...this.#asked.values()][0] ?? this.#open,',
+    ],
+  }),
   ...bugsIn('read', 'node/requests/forwarder', {
     'each process uses the same tokens': ['Math.max(1, runtime.random())', '1'],
   }),
