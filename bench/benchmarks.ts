@@ -59,7 +59,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   },
   zones: {
     program: 'zones/main',
-    measures: 'jobs and puts of an app in three zones, beside RabbitMQ and etcd',
+    measures: 'jobs, puts and gets of an app in three zones or regions, beside RabbitMQ and etcd',
     short: '--beside=none --secs=0.2 --heat=0 --rounds=1',
   },
   everyday: {

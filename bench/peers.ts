@@ -8,6 +8,7 @@ import { measureBare } from './bare-pipeline.ts';
 import { startAntietcd } from './peers/stores/antietcd.ts';
 import { type Absent, type Contestant, present } from './peers/contestant.ts';
 import { startEtcd } from './peers/stores/etcd.ts';
+import { startIoredis } from './peers/stores/ioredis.ts';
 import { startRedis } from './peers/stores/redis.ts';
 import { startZookeeper } from './peers/stores/zookeeper.ts';
 import { Arguments } from './support/arguments.ts';
@@ -26,11 +27,13 @@ const USAGE = `
 npm run bench -- peers [options]
 
   --peers=etcd,redis,redis+wait,zookeeper,bare   who takes part beside Cordwood; only when named:
+                       ioredis (Redis or Valkey through ioredis with auto-pipelining; push, mixed and top),
                        antietcd, antietcd+interval (npm ci --prefix bench/peers)
   --loads=1x1,256x1,256x16,256x256,1000x1,10000x1   calls under way x connections
   --ops=push           push; many (Cordwood's pushes are handed over together);
                        top (etcd: linearizable get; Redis: LINDEX);
-                       beside etcd alone: put, get
+                       beside etcd alone: put, get;
+                       beside ioredis alone: mixed (pushes and pops in turn)
   --values=64          bytes of a value
 ${METHOD_USAGE}
   --warm=1             seconds of load before each window
@@ -118,6 +121,8 @@ function invite(name: string): Promise<Contestant | Absent> {
       return startRedis(directory, disk, false);
     case 'redis+wait':
       return startRedis(directory, disk, true);
+    case 'ioredis':
+      return startIoredis(path.join(directory, name));
     case 'zookeeper':
       return startZookeeper(path.join(directory, 'zookeeper'), disk);
     case 'antietcd':

@@ -5,8 +5,11 @@ import { Arguments } from './support/arguments.ts';
 
 /** The arguments of `npm run bench` for each comparison. None of them changes the method's defaults. */
 const COMPARISONS: Readonly<Record<string, string>> = {
-  jobs: 'jobs --log-ahead=256',
+  stacks: 'peers --peers=ioredis --ops=push,mixed --loads=16x1,1000x1 --log-ahead=256',
+  'large-values': 'peers --peers=ioredis --ops=mixed --loads=16x1 --values=262144 --log-ahead=256',
   pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=256',
+  distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500,5000 --beside=etcd',
+  jobs: 'jobs --log-ahead=256',
   puts: 'peers --peers=etcd --ops=put --loads=1x1,1000x1 --log-ahead=256',
   embedded: 'embedded --machine=count --ops=many --conc=1000,10000 --beside=libraft --log-ahead=256',
   snapshots: 'latency --rate=4000 --systems=cordwood,redis',

@@ -2,11 +2,19 @@
 import { Client, RaftNode } from '../../lib/index.ts';
 import { atRandom } from '../apps/paced.ts';
 import { connectRabbitMq } from '../peers/queues/rabbitmq.ts';
+import { connectGrpcJs, connectHttp2 } from './grpc-clients.ts';
 
 const SLOTS = 10;
 const VALUE_BYTES = 200;
 const KEYS = 5000;
+const READ_KEY = 'read';
+const READ_VALUE = Buffer.alloc(VALUE_BYTES, 'r');
 
+export type ZoneOperation = 'job' | 'put' | 'get';
+
+let node: RaftNode;
+/** A linearizable read. Resolves to bytes that contain the value. */
+let get: (key: string) => Promise<Uint8Array | undefined>;
 let put: (key: string, value: Buffer) => Promise<unknown>;
 let push: (value: Buffer) => void;
 const latenciesMs: number[] = [];
@@ -20,6 +28,11 @@ function record(value: Uint8Array): void {
   latenciesMs.push(nowMs() - new DataView(value.buffer, value.byteOffset).getFloat64(0));
 }
 
+function checkRead(response: Uint8Array | undefined): void {
+  if (!Buffer.from(response ?? []).includes(READ_VALUE))
+    throw new Error('a get did not return the stored value');
+}
+
 const calls = {
   async embed(options: {
     id: number;
@@ -27,11 +40,12 @@ const calls = {
     peerListen: string;
     dataDir: string;
   }): Promise<void> {
-    const node = await RaftNode.start(options);
+    node = await RaftNode.start(options);
     await node.ready();
     const client = Client.local(node, { timeoutMs: 30_000 });
-    const [map, queue] = [client.map('bench'), client.queue<Uint8Array>('bench')];
+    const [map, queue] = [client.map<Uint8Array>('bench'), client.queue<Uint8Array>('bench')];
     put = (key, value) => map.put(key, value);
+    get = (key) => map.get(key);
     push = (value) => void queue.push(value);
     void queue.work(({ value }) => record(value), { concurrency: SLOTS });
   },
@@ -45,33 +59,34 @@ const calls = {
     await broker.work(SLOTS, record);
   },
 
-  async useEtcd(address: string): Promise<void> {
-    const grpc = await import('@grpc/grpc-js');
-    const client = new grpc.Client(address, grpc.credentials.createInsecure(), {
-      'grpc.enable_http_proxy': 0,
-    });
-    const same = (bytes: Buffer): Buffer => bytes;
+  async useEtcd(address: string, client: 'grpc-js' | 'http2'): Promise<void> {
+    const call = client === 'http2' ? connectHttp2(address) : await connectGrpcJs(address);
     // A field of Protocol Buffers with a length of two bytes.
     const field = (number: number, bytes: Buffer): Buffer[] => [
       Buffer.of((number << 3) | 2, 0x80 | (bytes.length & 0x7f), bytes.length >> 7),
       bytes,
     ];
-    put = (key, value) =>
-      new Promise((resolve, reject) => {
-        const request = Buffer.concat([...field(1, Buffer.from(key)), ...field(2, value)]);
-        client.makeUnaryRequest('/etcdserverpb.KV/Put', same, same, request, (error, answer) =>
-          error === null ? resolve(answer) : reject(error),
-        );
-      });
+    const request = (method: string, fields: Buffer[]): Promise<Buffer> =>
+      call(`/etcdserverpb.KV/${method}`, Buffer.concat(fields));
+    put = (key, value) => request('Put', [...field(1, Buffer.from(key)), ...field(2, value)]);
+    get = (key) => request('Range', field(1, Buffer.from(key)));
+  },
+
+  isLeader: (): boolean => node.status().role === 'leader',
+
+  async storeReadValue(): Promise<void> {
+    await put(READ_KEY, READ_VALUE);
   },
 
   /** Resolves to the number of calls that it has made. One that fails ends the process. */
-  load(op: 'job' | 'put', ratePerS: number, seconds: number): Promise<number> {
+  load(op: ZoneOperation, ratePerS: number, seconds: number): Promise<number> {
     return atRandom(ratePerS, seconds, (sentMs, number) => {
       const value = Buffer.alloc(VALUE_BYTES, 'x');
       value.writeDoubleBE(nowMs());
+      const done = (): number => latenciesMs.push(performance.now() - sentMs);
       if (op === 'job') push(value);
-      else void put(`key-${number % KEYS}`, value).then(() => latenciesMs.push(performance.now() - sentMs));
+      else if (op === 'put') void put(`key-${number % KEYS}`, value).then(done);
+      else void get(READ_KEY).then(checkRead).then(done);
     });
   },
 

@@ -48,7 +48,9 @@ export function makeZones(directory: string, tripMs: number, syncMs: number): Pl
   writeFileSync(`/proc/sys/net/ipv4/conf/${DEVICE}/route_localnet`, '1');
   ip(`route add ${FAR_HOST} dev ${DEVICE} src 127.0.0.1`);
   new PeerProcess(program, ['link', DEVICE, String(Math.round(tripMs * 500))], directory);
-  return { peerHost: FAR_HOST, launcher: [program, 'syncs', String(Math.round(syncMs * 1000))] };
+  // Intercepting a sync takes time even without a delay.
+  const launcher = syncMs === 0 ? [] : [program, 'syncs', String(Math.round(syncMs * 1000))];
+  return { peerHost: FAR_HOST, launcher };
 }
 
 /** Resolves to the median round trip between two zones, which includes the time that processes take to wake. */

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
 import { BENCHMARKS } from '../../bench/benchmarks.ts';
+import { installed } from '../../bench/peers/peer-process.ts';
 import type { Point } from '../../bench/support/load/measure.ts';
 import { lackForZones } from '../../bench/zones/network.ts';
 import { root } from '../support/root.ts';
@@ -78,6 +79,31 @@ t.test('throughput with and without TLS, and its chart', async (t) => {
   }
   t.match(readFileSync(chart, 'utf8'), /^<svg /);
 });
+
+t.test('zones reports calls at the leader in round trips', { skip: LACKS['zones']! }, async (t) => {
+  const load = ['--callers=leader', '--ops=put,get', '--trip-ms=10', '--sync-ms=0'];
+  const { code, stdout, stderr } = await bench('zones', '--short', ...load, `--data=${testDir(t)}`);
+  t.equal(code, 0, stderr);
+  t.match(stdout, /p50 round trips.*\nput +Cordwood +200( +[\d,.]+){4}\nget +Cordwood +200( +[\d,.]+){4}\n/);
+});
+
+t.test(
+  'stack operations beside ioredis',
+  { skip: installed('redis-server') === null && 'it needs redis-server' },
+  async (t) => {
+    const load = ['--peers=ioredis', '--ops=push,mixed,top', '--json'];
+    const { code, stdout, stderr } = await bench('peers', '--short', ...load, `--data=${testDir(t)}`);
+    t.equal(code, 0, stderr);
+    const points = stdout
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line) as Point);
+    t.strictSame(
+      points.map(({ op, peer, verified, faults }) => [op, peer, verified > 0, faults]),
+      ['push', 'mixed', 'top'].flatMap((op) => ['ioredis', 'cordwood'].map((peer) => [op, peer, true, []])),
+    );
+  },
+);
 
 t.test('the list, and a name that is not in it', async (t) => {
   t.match((await bench('--help')).stdout, /^ {2}pauses requests +how long/m);

@@ -34,6 +34,28 @@ export async function runLoad(
   const watching = new AbortController();
   const watched = job.operation === 'watch' ? load.watch(watching.signal) : null;
   const { generator } = load;
+  const timing = await timeLoad(generator, job, events, () => load.error !== '');
+  watching.abort();
+  await watched;
+  return {
+    operations: generator.operations,
+    ...timing,
+    latencies: generator.latencies.counts,
+    maxMs: generator.latencies.maxMs,
+    peakRssBytes: process.resourceUsage().maxRSS * 1024,
+    missed: generator.missed,
+    ledger: load.ledger(),
+    error: load.error,
+  };
+}
+
+/** Runs a generator through its warm-up and its measured time, and waits for the calls that are still in flight. */
+export async function timeLoad(
+  generator: LoadGenerator,
+  job: Pick<LoadJob, 'warmMs' | 'measureMs'>,
+  events: LoadEvents,
+  hasFailed: () => boolean = () => false,
+): Promise<Pick<LoadResult, 'elapsedMs' | 'drift' | 'cpuMs'>> {
   const finished = generator.run();
   await delay(job.warmMs);
   events.begin();
@@ -42,7 +64,7 @@ export async function runLoad(
   generator.isMeasuring = true;
   const drift = await driftDuring(job.measureMs, () => generator.operations);
   // On a slow host, no call may end within a short measurement, which would then have neither a rate nor a latency.
-  while (generator.operations === 0 && load.error === '' && performance.now() - startedMs < FIRST_RESULT_MS)
+  while (generator.operations === 0 && !hasFailed() && performance.now() - startedMs < FIRST_RESULT_MS)
     await delay(POLL_MS);
   generator.isMeasuring = false;
   const elapsedMs = performance.now() - startedMs;
@@ -50,20 +72,7 @@ export async function runLoad(
   events.end();
   generator.stop();
   await finished;
-  watching.abort();
-  await watched;
-  return {
-    operations: generator.operations,
-    elapsedMs,
-    drift,
-    latencies: generator.latencies.counts,
-    maxMs: generator.latencies.maxMs,
-    cpuMs: (user + system) / 1000,
-    peakRssBytes: process.resourceUsage().maxRSS * 1024,
-    missed: generator.missed,
-    ledger: load.ledger(),
-    error: load.error,
-  };
+  return { elapsedMs, drift, cpuMs: (user + system) / 1000 };
 }
 
 class Load implements LoadTarget {

@@ -1,0 +1,46 @@
+/** The load process of ioredis: it answers each job with a point. A call that fails ends the process. */
+import { Redis } from 'ioredis';
+import { LoadGenerator } from '../../../bin/bench/load-generator.ts';
+import { timeLoad } from '../../support/load/load.ts';
+import type { Point, PointSpec } from '../../support/load/measure.ts';
+import { DiskCounters } from '../../support/probes/disk-counters.ts';
+import { Meter } from '../contestant.ts';
+import { ListLoad } from './list-load.ts';
+
+/** One point to measure, and the server to measure it on. */
+export interface IoredisJob {
+  readonly name: string;
+  readonly port: number;
+  readonly pid: number;
+  readonly directory: string;
+  readonly spec: PointSpec;
+}
+
+async function measure({ name, port, pid, directory, spec }: IoredisJob): Promise<Point> {
+  const clients = Array.from(
+    { length: spec.connections },
+    () => new Redis(port, '127.0.0.1', { enableAutoPipelining: true, retryStrategy: () => null }),
+  );
+  await Promise.all(clients.map((client) => client.ping()));
+  const load = new ListLoad(clients, spec);
+  await load.prefill();
+  const generator = new LoadGenerator(load, spec.outstanding, spec.ratePerS);
+  const meter = new Meter(new DiskCounters(directory), [pid]);
+  const times = { warmMs: spec.warmS * 1000, measureMs: spec.measureS * 1000 };
+  const timing = await timeLoad(generator, times, meter);
+  const verdict = await load.verify();
+  for (const client of clients) client.disconnect();
+  const { operations, latencies } = generator;
+  const point = meter.point(name, spec, {
+    ...timing,
+    operations,
+    p50Ms: latencies.percentile(0.5),
+    p99Ms: latencies.percentile(0.99),
+    p999Ms: latencies.percentile(0.999),
+    maxMs: latencies.maxMs,
+  });
+  return { ...point, ...verdict };
+}
+
+process.on('message', (job: IoredisJob) => void measure(job).then((point) => process.send!(point)));
+process.on('disconnect', () => process.exit());
