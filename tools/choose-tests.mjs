@@ -7,6 +7,7 @@ import path from 'node:path';
 const FIRST = [
   'docs',
   'cluster',
+  'duties',
   'server/ui/browser',
   'package-types',
   'data/bullmq',
