@@ -1,6 +1,7 @@
 // @shares-process
 // A job is never acknowledged merely because a handler that may not have run it has returned.
 import { once } from 'node:events';
+import { runInNewContext } from 'node:vm';
 import t, { type Test } from '../../../support/tap.ts';
 import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
@@ -52,11 +53,24 @@ check('settles only the cancelled job', [1, 3], (jobs) => jobs[1]!.giveBack());
 check('acknowledges one job', [3], (jobs) => jobs[0]!.ack());
 check('does not await its acknowledgement', [3], (jobs) => void jobs[0]!.ack());
 check('returns one result', [3], (jobs) => new Map([[jobs[0], 'receipt']]));
-check('maps a job to undefined', [3], (jobs) => new Map(jobs.map((job, i) => [job, [null][i]])));
+check('maps a job to undefined', [3], (jobs) => new Map(jobs.map((job, i) => [job, [0][i]])));
 check('returns an array that is too short', [1, 3], () => ['receipt']);
 check('returns an array with gaps', [3], () => [0, undefined, undefined]);
 check('catches its errors', [1, 3], () => [null, null, new Error('aborted')]);
 check('returns allSettled', [3], () => Promise.allSettled([Promise.resolve(1), aborted(), aborted()]));
+for (const [name, value] of Object.entries<unknown>({
+  null: null,
+  false: false,
+  'an error': new Error('aborted'),
+  'an error of another realm': runInNewContext('new Error()'),
+  'a rejected entry': { status: 'rejected', reason: 'aborted' },
+  'a fulfilled entry without a result': { status: 'fulfilled', value: false },
+  'a promise': Promise.resolve(true),
+})) {
+  const values = ['', value, value];
+  check(`returns ${name} in an array`, [3], () => values);
+  check(`returns ${name} in a Map`, [3], (jobs) => new Map(jobs.map((job, i) => [job, values[i]])));
+}
 check('acknowledges the others', [], (jobs) => Promise.all([jobs[0]!.ack(), jobs[2]!.ack()]));
 check('returns a Map of the others', [], (jobs) => new Map([0, 2].map((i) => [jobs[i], 'receipt'])));
 check('returns an array of results', [], () => ['receipt', undefined, 'receipt']);
@@ -98,6 +112,45 @@ for (const method of ['work', 'workInBatches'] as const)
     void queue[method](async () => (async function* () {})(), QUIET);
     await until('all jobs have failed', async () => (await queue.stats())!.failed === 3);
     for await (const { reason } of queue.failed()) t.match(reason, /returned a generator/);
+  });
+
+for (const [name, handler] of Object.entries<(jobs: Job[]) => unknown>({
+  'an array': (jobs) => jobs.map(function* () {}),
+  'a Map': (jobs) => new Map(jobs.map((job) => [job, (async function* () {})()])),
+}))
+  t.test(`${name} of generators fails its jobs`, async (t) => {
+    const { queue } = await filled(t);
+    void queue.workInBatches(handler, QUIET);
+    await until('the jobs have ended', async () => {
+      const { failed, totals } = (await queue.stats())!;
+      return failed + totals.done === 3;
+    });
+    t.equal((await queue.stats())!.failed, 3);
+  });
+
+t.test('a wrapper that runs a generator is accepted, even with its prototype', async (t) => {
+  const { queue } = await filled(t);
+  const seen: unknown[] = [];
+  function* body(job: Job): Generator<number> {
+    yield seen.push(job.value);
+  }
+  const wrapper = (job: Job): Promise<number[]> => Promise.resolve([...body(job)]);
+  Reflect.setPrototypeOf(wrapper, Reflect.getPrototypeOf(body));
+  await Promise.race([queue.work(wrapper), until('all jobs have run', () => seen.length === 3)]);
+  t.strictSame(seen, [1, 2, 3]);
+});
+
+for (const keepResultMs of [undefined, 60_000])
+  t.test(`an ack that is not awaited is no error, with keepResultMs: ${keepResultMs}`, async (t) => {
+    const [queue, stopping] = [client.queue(t.name), new AbortController()];
+    const errors: unknown[] = [];
+    await queue.pushMany([1, 2, 3], { keepResultMs });
+    const handler = (jobs: Job[]): void => {
+      for (const job of jobs) void job.ack();
+      stopping.abort();
+    };
+    await queue.workInBatches(handler, { signal: stopping.signal, onError: (error) => errors.push(error) });
+    t.strictSame([errors, (await queue.stats())!.totals.done], [[], 3]);
   });
 
 t.test('a step that is a generator function does not succeed', async (t) => {

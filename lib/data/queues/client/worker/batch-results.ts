@@ -10,6 +10,7 @@ export interface BatchResults {
 }
 
 const NONE: BatchResults = { values: [] };
+const ERROR_TAGS: ReadonlySet<string> = new Set(['[object Error]', '[object DOMException]']);
 const REORDERING = ['sort', 'reverse', 'pop'] as const;
 
 /** Calls the handler of a batch. Returns one result for each of `jobs`, or a promise of that. */
@@ -29,23 +30,20 @@ export function withResults<Value>(
         return Reflect.apply(Array.prototype[name], this, inputs);
       },
     });
-  const matched = (values: readonly unknown[], isResult: (value: unknown) => boolean): BatchResults => ({
+  const matched = (values: readonly unknown[]): BatchResults => ({
     values,
     finished: jobs.some((job) => job.wasToldToStop) ? values.map(isResult) : undefined,
   });
   const resultsOf = (returned: unknown): BatchResults => {
-    if (types.isMap(returned))
-      return matched(
-        jobs.map((job) => returned.get(job)),
-        (value) => value !== undefined,
-      );
-    const error = generatorError(returned);
-    if (error !== undefined) throw error;
+    refuseGenerators(
+      types.isMap(returned) ? returned.values() : Array.isArray(returned) ? returned : [returned],
+    );
+    if (types.isMap(returned)) return matched(jobs.map((job) => returned.get(job)));
     if (!Array.isArray(returned) || returned.length === 0) return NONE;
     const shifted = jobs.length - given.length;
     if (isReordered || given.some((job, i) => job !== jobs[shifted + i]))
       return unassigned(jobs, 'the handler has changed the order of its jobs');
-    if (returned.length === jobs.length) return matched(returned, isResultInArray);
+    if (returned.length === jobs.length) return matched(returned);
     return unassigned(jobs, `the handler has returned ${returned.length} results for ${jobs.length} jobs`);
   };
   const returned = handler(given);
@@ -60,12 +58,22 @@ function unassigned(jobs: readonly Job[], why: string): BatchResults {
   return { values: jobs.map(() => lost) };
 }
 
-/** An array also needs an element for each unfinished job, such as those that `catch` and `Promise.allSettled` leave. */
-function isResultInArray(element: unknown): boolean {
+function refuseGenerators(values: Iterable<unknown>): void {
+  for (const value of values) {
+    const error = generatorError(value);
+    if (error !== undefined) throw error;
+  }
+}
+
+/** Excludes the values that `catch`, `Promise.allSettled` and a missing `await` leave for an unfinished job. */
+function isResult(element: unknown): boolean {
   const { status, value } = Object(element) as { status?: unknown; value?: unknown };
   if (status === 'rejected' && 'reason' in (element as object)) return false;
   const result = status === 'fulfilled' && 'value' in (element as object) ? value : element;
-  return result !== undefined && result !== null && !(result instanceof Error);
+  if (result === undefined || result === null || result === false) return false;
+  // An error from another realm, as under Jest, is not an instance of this realm's `Error`.
+  const isError = result instanceof Error || ERROR_TAGS.has(Object.prototype.toString.call(result));
+  return !isError && !isThenable(result) && !types.isGeneratorObject(result);
 }
 
 /** Returns a result that cannot be encoded. Its job is done, and whoever waits for it is told why there is none. */

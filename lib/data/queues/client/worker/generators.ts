@@ -4,9 +4,12 @@ import { UnrecoverableError } from '../failure.ts';
 
 /* A call of a generator function returns before its body has run, so that return must never count as success. */
 
-/** Throws if `callback` is a generator function. Unlike `util.types`, the tag also identifies a bound one. */
+/** Throws if `callback` is a generator function. */
 export function refuseGeneratorFunction(name: string, callback: unknown): void {
-  if (Object.prototype.toString.call(callback).endsWith('GeneratorFunction]'))
+  if (typeof callback !== 'function') return;
+  if (!Object.prototype.toString.call(callback).endsWith('GeneratorFunction]')) return;
+  // A wrapper that runs the generator may have copied its prototype, and thus the tag. `util.types` misses a bound function.
+  if (types.isGeneratorFunction(callback as unknown) || callback.name.startsWith('bound '))
     throw badArgument(
       new TypeError(`${name} is a generator function, so its body would never run: use an async function`),
     );

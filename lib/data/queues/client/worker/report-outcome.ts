@@ -63,8 +63,9 @@ export class Reporter<Value> {
     const refusal = await insist(job, this.#stopped, send, mayBeSettled);
     if (refusal !== null) {
       job.lose();
-      // After an attempt with an unknown outcome, this shows that it was carried out.
-      if (!refusal.mayBeSettled || !hasCode(refusal.error, 'NOT_FOUND')) this.#onError(refusal.error, job);
+      // The job is gone because of an earlier ack: one with an unknown outcome, or one that the handler has not awaited.
+      const wasAcked = (refusal.mayBeSettled || job.end === 'settled') && hasCode(refusal.error, 'NOT_FOUND');
+      if (!wasAcked) this.#onError(refusal.error, job);
     } else if (fault !== undefined) {
       const message = `job ${job.id} is done, but its result could not be kept: ${describeFailure(fault)}`;
       const code = CordwoodError.is(fault) ? fault.code : 'BAD_OPTION';

@@ -258,7 +258,7 @@ export class Worker<Value> {
       'CORDWOOD_BATCH_INTERRUPTED',
       `a batch of the queue ${JSON.stringify(queueName)} was interrupted (${stopReason!.message}), so the jobs that its ` +
         'handler neither settled nor returned a result for are given back. To prevent finished jobs from running again, ' +
-        'call job.ack() for each, or return a Map from each finished job to a result other than undefined',
+        'call job.ack() for each, or return a Map from each finished job to a result, such as true',
     );
   }
 
