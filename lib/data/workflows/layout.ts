@@ -389,12 +389,15 @@ export interface RunJob {
   readonly run: string;
   /** Unlike a wake-up, such a job never outlives its run. */
   readonly isParked?: true;
-  /**
-   * Whether no worker had taken the run when this job was pushed. A number is the ID of the untaken job that this one was to
-   * replace. It holds only if this job has that ID, because the successor of a job that was taken meanwhile gets a new one.
-   */
-  readonly untaken?: boolean | number;
+  readonly untaken?: Untaken;
 }
+
+/**
+ * Whether no worker had taken a run when its job was pushed. `noVersion`: none had, and the program that started the run knew no
+ * version. A number is the ID of the untaken job of such a run that this job was to replace. It holds only if this job has that ID,
+ * because the successor of a job that a worker has gets a new one.
+ */
+export type Untaken = boolean | 'noVersion' | number;
 
 /** The progress of a run's job: its attempts that have been running for a while. */
 export interface RunProgress {

@@ -71,7 +71,7 @@ t.test('a run whose worker has died keeps its version when the deployment wakes 
 
 t.test('a run that is taken between the read and the commit of an event keeps its version', async (t) => {
   const { old, finishes } = shop(t);
-  await old.start(null, { id: 'r' });
+  await client.workflow(t.name).start(null, { id: 'r' });
   const [read, taken] = [gate(), gate()];
   const sent = client.transaction(async (tx) => {
     await tx.workflow(old).send('r', 'note');
@@ -83,8 +83,32 @@ t.test('a run that is taken between the read and the commit of an event keeps it
   taken.open();
   await sent;
   await job.giveBack();
-  await finishes(2, 1);
+  await finishes(2, 0);
 });
+
+for (const [version, hasCode] of [
+  [0, true],
+  [1, true],
+  [1, false],
+] as const)
+  t.test(
+    `an interruption within a send keeps version ${version}; started with code: ${hasCode}`,
+    async (t) => {
+      const { define, interrupt, finishes } = shop(t);
+      await (hasCode ? define(version) : client.workflow(t.name)).start(null, { id: 'r' });
+      const [read, givenBack] = [gate(), gate()];
+      const sent = client.transaction(async (tx) => {
+        await tx.workflow(t.name).send('r', 'note');
+        read.open();
+        await givenBack.opened;
+      });
+      await read.opened;
+      await interrupt(version);
+      givenBack.open();
+      await sent;
+      await finishes(2, version);
+    },
+  );
 
 for (const error of [new TypeError('a bug'), new UnrecoverableError('no answer')])
   t.test(`a run keeps its version after its first step threw ${error.name}`, async (t) => {
@@ -100,10 +124,16 @@ for (const error of [new TypeError('a bug'), new UnrecoverableError('no answer')
     await finishes(2, 1);
   });
 
+t.test('a run that no worker has taken starts on the new code', async (t) => {
+  const { old, finishes } = shop(t);
+  await old.start(null, { id: 'r' });
+  await finishes(2, 2);
+});
+
 for (const events of [0, 1, 3])
-  t.test(`a run that no worker has taken starts on the new code after ${events} events`, async (t) => {
+  t.test(`so does one that was started without the code, after ${events} events`, async (t) => {
     const { old, finishes } = shop(t);
-    await old.start(null, { id: 'r' });
+    await client.workflow(t.name).start(null, { id: 'r' });
     for (let i = 0; i < events; i++) await old.send('r', 'note');
     await finishes(2, 2);
   });

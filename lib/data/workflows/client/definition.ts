@@ -98,6 +98,11 @@ export class Definition {
     );
   }
 
+  /** The version of the runs that this handle starts. Without the code or the option, it does not know one. */
+  get startVersion(): number | undefined {
+    return this.code === undefined && this.version === 0 ? undefined : this.version;
+  }
+
   /** Tells this code from that of other deployments. */
   get hash(): string {
     return (this.#hash ??= createHash('sha256')

@@ -39,6 +39,7 @@ import {
   type StepRecord,
   storeName,
   UNDOING_FORMAT,
+  type Untaken,
   type UpkeepJob,
   upkeepKey,
   upkeepName,
@@ -47,7 +48,7 @@ import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE
 import { randomNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
 import { hasRoomFor, type InboxReads, isAwaited } from './inbox-room.ts';
-import { jobsOfRun, untakenId } from './untaken-job.ts';
+import { jobsOfRun, untakenAfterWake } from './untaken-job.ts';
 
 const MAX_REASON_LENGTH = 200;
 /** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
@@ -192,8 +193,9 @@ export class RunEdit {
     this.map.put(this.keys.head, head, { keepTtl: true });
     this.map.put(listKey(this.#id, head), listedOf(head));
     this.map.put(this.keys.taken, startedMs);
-    this.#createdRuns.add(this.#id);
-    this.wake(head, true);
+    const untaken = version === undefined ? 'noVersion' : true;
+    this.#createdRuns.set(this.#id, untaken);
+    this.wake(head, untaken);
   }
 
   /** Resolves to false if the id is taken. */
@@ -230,8 +232,8 @@ export class RunEdit {
     this.map.put(listKey(this.#id, head), listedOf(head));
   }
 
-  /** Makes the run's job due now. If a worker has it, another job follows that one. `untaken`: see `RunJob`. */
-  wake({ group, priority, traceparent }: Routing, untaken: boolean | number = false): void {
+  /** Makes the run's job due now. If a worker has it, another job follows that one. */
+  wake({ group, priority, traceparent }: Routing, untaken: Untaken = false): void {
     this.runs.push(
       { run: this.#id, untaken },
       { key: this.#id, debounce: true, group, priority, traceparent },
@@ -314,7 +316,7 @@ export class RunEdit {
       this.#sentKeys.set(key, message.event);
     }
     const name = `${(sent++).toString(36).padStart(10, '0')}-${randomUUID()}`;
-    const untaken = this.#createdRuns.has(this.#id) || untakenId(jobs, count > 0);
+    const untaken = this.#createdRuns.get(this.#id) ?? untakenAfterWake(jobs);
     this.#deliver(head, name, key === undefined ? message : { ...message, receipt: key }, untaken);
     return true;
   }
@@ -446,14 +448,14 @@ export class RunEdit {
   }
 
   /** A failed run keeps its messages for a retry. */
-  #deliver(head: Head, key: string, message: Message, untaken?: boolean | number): void {
+  #deliver(head: Head, key: string, message: Message, untaken?: Untaken): void {
     this.putPart(head, this.keys.inbox + key, message);
     if (head.state === 'running') this.wake(head, untaken);
   }
 
-  /** The IDs of the workflow's runs that this transaction adds. */
-  get #createdRuns(): Set<string> {
-    return this.#attempt.handle('createdRuns', this.#workflow, () => new Set<string>());
+  /** The workflow's runs that this transaction adds, by ID. */
+  get #createdRuns(): Map<string, Untaken> {
+    return this.#attempt.handle('createdRuns', this.#workflow, () => new Map<string, Untaken>());
   }
 
   get #sentKeys(): Map<string, unknown> {

@@ -31,7 +31,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
   async start(input: Input, options: RunStartOptions = {}): Promise<string> {
     checkOptions(options, START_RULES);
     checkStart(options);
-    const { schema, label, name, version } = this.#definition;
+    const { schema, label, name, startVersion: version } = this.#definition;
     const checked = captureValue(checkNow(schema, input, label));
     const { id = randomUUID() } = options;
     const edit = new RunEdit(this.#attempt, name, id);

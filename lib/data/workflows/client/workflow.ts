@@ -138,7 +138,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
           reuseId: options.reuseId,
           group: options.group,
           priority: options.priority,
-          version: this.definition.version,
+          version: this.definition.startVersion,
           isChecked: this.definition.schema && true,
         },
         { signal, timeoutMs, idempotencyKey, fingerprint },

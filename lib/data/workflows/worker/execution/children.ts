@@ -70,7 +70,7 @@ export function awaitChild(
 async function startChild(
   journal: Journal,
   { place, after, since, stamp, renamed, record: earlier }: Step,
-  { name: workflow, schema, label, version }: Definition,
+  { name: workflow, schema, label, startVersion: version }: Definition,
   given: unknown,
   options: ChildOptions,
 ): Promise<StepRecord | RunFailure> {

@@ -2,7 +2,7 @@ import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { QueryOptions } from '../../../../client/options.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
 import type { Entry, Page, RunStore } from '../../client/run-store.ts';
-import { jobsOfRun, untakenId } from '../../client/untaken-job.ts';
+import { jobsOfRun, untakenJob } from '../../client/untaken-job.ts';
 import {
   type Frontier,
   type Head,
@@ -92,7 +92,7 @@ export class StoredRun {
         throw error;
       },
     );
-    return untakenId(jobs, this.messages.length > 0) !== false;
+    return untakenJob(jobs, this.messages.length > 0) !== undefined;
   }
 
   protected fill(range: Page): void {
