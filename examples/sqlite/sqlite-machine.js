@@ -74,7 +74,7 @@ function transact(db, groups, name, sql, parameters) {
   const result = { rows: [], checksum: 0 };
   const note = (...row) => (result.checksum = (result.checksum + crc32(encodeValue(row))) >>> 0);
   db.function('note', { varargs: true, useBigIntArguments: true }, note);
-  if (Array.isArray(sql) || /^\s*(CREATE|ALTER|DROP)/i.test(sql)) {
+  if (applied.length > 0 || Array.isArray(sql) || /^\s*(CREATE|ALTER|DROP)/i.test(sql)) {
     if (parameters.length > 0) refuse(RUNS_ONCE); // A second call would succeed without storing them.
     if (applied.length > 0) return result;
     // With foreign keys on, rebuilding a table would delete the rows that refer to it. They are checked afterwards.

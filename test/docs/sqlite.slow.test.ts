@@ -141,12 +141,12 @@ t.test('a migration is identified by its name, and refused if its text has chang
     const seed = ["INSERT INTO notes (text) VALUES ('a')"];
     sql.upgrades = { second: { seed, 'seed with more': seed } };
     await open(); await send('seed with more'); await send('seed'); await node.takeSnapshot(); await close();
-    for (const text of [[seed[0] + ' '], seed[0] + ' ', seed]) {
+    for (const text of [[seed[0] + ' '], seed[0] + ' ', seed, seed[0]]) {
       sql.upgrades.second.seed = text;
       await open(); await send('seed'); await ask('count'); await node.takeSnapshot(); await close();
     }`);
   const two = '[{"notes":2}]';
-  t.strictSame(output, ['[]', '[]', 'BAD_COMMAND', two, 'BAD_COMMAND', two, '[]', two]);
+  t.strictSame(output, ['[]', '[]', 'BAD_COMMAND', two, 'BAD_COMMAND', two, '[]', two, '[]', two]);
 });
 
 t.test(
