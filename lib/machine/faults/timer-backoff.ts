@@ -39,6 +39,11 @@ export class TimerBackoff {
   }
 
   #report(cost: 'overdue' | 'slowed'): void {
-    noteFault(this.#machine, this.#callback, cost, `is still overdue after ${this.#calls} calls`);
+    noteFault(
+      this.#machine,
+      this.#callback,
+      cost,
+      `is still overdue after ${this.#calls} calls of ${this.#callback}`,
+    );
   }
 }

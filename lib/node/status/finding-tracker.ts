@@ -22,6 +22,9 @@ const NEED_NOBODY: ReadonlySet<Finding['code']> = new Set([
   'SATURATED',
 ]);
 
+/** Ordinary deployments cause this finding. It is announced but not counted, because alerts fire for every code in the metric. */
+const UNCOUNTED: Finding['code'] = 'DIRECTORY_UNUSED';
+
 /** The time during which a finding is present without interruption. */
 export interface Episode {
   finding: Finding;
@@ -54,7 +57,7 @@ export class FindingTracker {
         episode.isAnnounced = false;
       episode.finding = finding;
       this.#episodes.set(subject, episode);
-      this.#seenCodes.add(finding.code);
+      if (finding.code !== UNCOUNTED) this.#seenCodes.add(finding.code);
       if (episode.isAnnounced || nowMs - episode.sinceMs < graceMsOf(finding)) continue;
       episode.isAnnounced = this.#limiter.admits(subject, nowMs);
       if (episode.isAnnounced) due.push(episode);
@@ -69,7 +72,8 @@ export class FindingTracker {
   /** Returns the number of current episodes by code. */
   counts(): Record<string, number> {
     const counts = Object.fromEntries(Array.from(this.#seenCodes, (code) => [code, 0]));
-    for (const { finding } of this.#episodes.values()) counts[finding.code]!++;
+    for (const { finding } of this.#episodes.values())
+      if (finding.code !== UNCOUNTED) counts[finding.code]!++;
     return counts;
   }
 }

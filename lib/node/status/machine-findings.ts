@@ -11,8 +11,11 @@ const CONSEQUENCES: Readonly<Record<FaultCost, string>> = {
   timers:
     'The timers of this machine are suspended until the callback succeeds; commands and queries still work',
   overdue:
-    'The calls continue without a pause, and each adds a log entry. That is expected only while the machine works through a backlog',
-  slowed: 'The leader now makes these calls less often, so the timers of this machine run late',
+    'The calls succeed, so they continue without a pause, and each adds a log entry. Unless the machine is working through ' +
+    'a backlog, correct it so that it removes or postpones each deadline that it has handled',
+  slowed:
+    'The calls fail or write nothing, so the leader makes them less often, and the timers of this machine run late. Correct ' +
+    'the error that CALLBACK_FAILED reports, if any, and make the machine remove or postpone each deadline that it has handled',
 };
 
 /** Reports the callbacks of a program's machine that have failed without stopping the node. */
@@ -29,7 +32,8 @@ export class MachineFindings {
     for (const { machine, fault } of faultsIn(this.#deps.machine)) {
       const { callback, cost, mistake } = fault;
       const name = machine.name ?? '';
-      const message = `${callback} of the machine "${name}" ${mistake}. ${CONSEQUENCES[cost]}`;
+      const subject = cost === 'overdue' || cost === 'slowed' ? 'a timer' : callback;
+      const message = `${subject} of the machine "${name}" ${mistake}. ${CONSEQUENCES[cost]}`;
       const details = { data: { machine: name, callback } };
       if (!this.#firstSeenMs.has(fault)) this.#firstSeenMs.set(fault, now);
       if (cost === 'overdue') yield warning('node', 'TIMER_OVERDUE', message, details);

@@ -126,6 +126,10 @@ for (const [what, tick] of Object.entries(STUCK))
     t.ok((await cluster.entriesIn(3000)) > 0.8 * entries);
     t.strictSame(cluster.faults(), ['TIMER_OVERDUE dueMs and tick']);
     t.ok(cluster.leader.explain().healthy);
+    t.match(
+      cluster.leader.explain().summary,
+      /a timer of the machine .* is still overdue .* removes or postpones/,
+    );
     t.ok(await cluster.settle(cluster.leader.isCaughtUp()));
     await cluster.send('dropFirst');
     t.strictSame(cluster.faults(), []);

@@ -394,6 +394,8 @@ t.test('the directory of a removed node is reported until an operator deletes it
   await voter.reconfigure({ voters: [1] });
   const directory = path.join(replicas.dataDir, '2');
   await until('the slot to be reported', () => report().includes(`: ${directory}. `));
+  t.ok(voter.explain().healthy);
+  await voter.ready();
   await replicas.start();
   await until('its new name to be reported', () => report().includes(`: ${directory}.removed. `));
   t.ok(existsSync(path.join(`${directory}.removed`, 'identity')));
