@@ -9,7 +9,7 @@ export function refuseGeneratorFunction(name: string, callback: unknown): void {
   if (typeof callback !== 'function') return;
   if (!Object.prototype.toString.call(callback).endsWith('GeneratorFunction]')) return;
   // A wrapper that runs the generator may have copied its prototype, and thus the tag. `util.types` misses a bound function.
-  if (types.isGeneratorFunction(callback as unknown) || callback.name.startsWith('bound '))
+  if (callback.name.startsWith('bound ') || types.isGeneratorFunction(callback))
     throw badArgument(
       new TypeError(`${name} is a generator function, so its body would never run: use an async function`),
     );
