@@ -5,6 +5,7 @@ import { openPage } from '../page.js';
 import { button, faultView } from '../widgets.js';
 import { guideView, summaryView, timelineView } from './explanations.js';
 import { legendView, logGridView, logsIn, SHOWN_ENTRIES } from './log-grid.js';
+import { LogPoller } from './log-poller.js';
 
 /** @import { LogReport } from '../../../../../protocol/client/log-report.ts' */
 /** @import { Session } from '../login.js' */
@@ -12,8 +13,6 @@ import { legendView, logGridView, logsIn, SHOWN_ENTRIES } from './log-grid.js';
 export const RAFT_LINK = '#raft';
 const POLL_MS = 500;
 const TIMEOUT_MS = 4_000;
-/** Stands for the node that serves this page. */
-const OWN_NODE = 0;
 
 /** @type {ReturnType<typeof setInterval> | undefined} */
 let timer;
@@ -24,7 +23,7 @@ export function mayReadLog({ rights, isMounted, raftLog }) {
 }
 
 /**
- * Opens the Raft page. It polls each node separately, so that a paused node delays no other, and only while it is visible.
+ * Opens the Raft page. It polls the nodes only while it is visible.
  *
  * @param {Session} session
  */
@@ -41,20 +40,23 @@ export function openRaftPage(session) {
     );
     return;
   }
-  /** @type {Map<number, LogReport>} */
-  const reports = new Map();
-  /** @type {Set<number>} */
-  const pending = new Set();
+  const poller = new LogPoller((id) =>
+    loadLog(id).catch((error) => ({
+      id,
+      state: /** @type {const} */ ('unreachable'),
+      problem: messageOf(error),
+    })),
+  );
+  /** @type {LogReport[]} */
+  let shown = [];
   /** @type {number[]} */
   let members = [];
   /** @type {string | null} */
   let fault = null;
   let isFrozen = false;
+  let isPolling = false;
 
   const run = openPage(place, () => {
-    const shown = members.map(
-      (id) => reports.get(id) ?? { id, state: /** @type {const} */ ('silent'), problem: 'loading …' },
-    );
     return h(
       'div',
       { id: 'raft' },
@@ -80,41 +82,41 @@ export function openRaftPage(session) {
     redraw();
   }
 
-  /** @param {number} id */
-  async function load(id) {
-    if (pending.has(id)) return;
-    pending.add(id);
+  async function poll() {
+    if (isPolling) return;
+    isPolling = true;
     try {
-      const path = `v1/admin/log?limit=${SHOWN_ENTRIES}${id === OWN_NODE ? '' : `&node=${id}`}`;
-      /** @type {LogReport} */
-      const report = await ask(path, { timeoutMs: TIMEOUT_MS });
+      const own = await loadLog();
+      if (own.state === 'up') members = [own, ...own.peers].map(({ id }) => id).sort((a, b) => a - b);
+      const reports = await poller.poll(own, members);
       if (isFrozen) return;
-      reports.set(report.id, report);
-      if (id === OWN_NODE && report.state === 'up') {
-        fault = null;
-        members = [report, ...report.peers].map((member) => member.id).sort((a, b) => a - b);
-        for (const peer of report.peers) void load(peer.id);
-      }
+      shown = reports;
+      fault = null;
     } catch (error) {
       if (isFrozen) return;
-      const problem = messageOf(error);
-      if (error instanceof Refused && [401, 403].includes(error.status)) {
-        members = [];
-        fault = problem;
-      } else if (id === OWN_NODE)
-        fault = `${problem} This view is out of date: open the dashboard of another node.`;
-      else reports.set(id, { id, state: 'unreachable', problem });
+      fault = messageOf(error);
+      if (error instanceof Refused && [401, 403].includes(error.status)) shown = [];
+      else fault += ' This view is out of date: open the dashboard of another node.';
     } finally {
-      pending.delete(id);
+      isPolling = false;
       redraw();
     }
   }
 
   timer = setInterval(() => {
     if (document.getElementById('raft') === null) clearInterval(timer);
-    else if (!document.hidden && !isFrozen) void load(OWN_NODE);
+    else if (!document.hidden && !isFrozen) void poll();
   }, POLL_MS);
-  void load(OWN_NODE);
+  void poll();
+}
+
+/**
+ * @param {number} [id] By default, the node that serves this page.
+ * @returns {Promise<LogReport>}
+ */
+function loadLog(id) {
+  const node = id === undefined ? '' : `&node=${id}`;
+  return ask(`v1/admin/log?limit=${SHOWN_ENTRIES}${node}`, { timeoutMs: TIMEOUT_MS });
 }
 
 /**
