@@ -15,9 +15,17 @@ spec:
   template:
     metadata: { labels: { app: app } }
     spec:
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532 # Some shared volumes, such as NFS, ignore this: make them writable for this user.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: app
           image: app
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           env:
             - { name: PEER_LISTEN, value: '0.0.0.0:7301' }
             - { name: DATA_DIR, value: /data }

@@ -20,9 +20,17 @@ spec:
   template:
     metadata: { labels: { app: app } }
     spec:
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: app
           image: app
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           env:
             - { name: CLUSTER, value: 'app-0.app:7301,app-1.app:7301,app-2.app:7301' }
             - { name: PEER_LISTEN, value: '0.0.0.0:7301' }

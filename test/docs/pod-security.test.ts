@@ -1,0 +1,23 @@
+// @shares-process
+import t from '../support/tap.ts';
+import { parseAllDocuments } from 'yaml';
+import { fences, readDocument } from './support/fences.ts';
+
+interface Workload {
+  readonly spec: { readonly template: { readonly spec: { readonly containers: readonly object[] } } };
+}
+
+t.test('example pods have the settings that the restricted Pod Security Standard requires', async (t) => {
+  for (const manifest of [
+    readDocument('examples/replicas/deployment.yaml'),
+    readDocument('examples/replicas/statefulset.yaml'),
+    fences('docs/dapr.md').find(({ code }) => code.includes('kind: Deployment'))!.code,
+  ]) {
+    const pod = (parseAllDocuments(manifest).at(-1)!.toJS() as Workload).spec.template.spec;
+    t.hasStrict(pod, { securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } } });
+    for (const container of pod.containers)
+      t.hasStrict(container, {
+        securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+      });
+  }
+});
