@@ -1,7 +1,7 @@
 import { ByteWriter } from './byte-writer.ts';
 import { writeValue } from './msgpack/msgpack.ts';
 
-/* How requests name a namespace (PROTOCOL.md, "Namespaces"). */
+/* How requests name a namespace (protocol/admin.md, "Namespaces"). */
 
 /** The data of those who name no namespace. It lies in the machine itself, and its requests are not wrapped. */
 export const DEFAULT_NAMESPACE = 'default';

@@ -35,7 +35,7 @@ export interface LogStore {
 
   /**
    * Reads entries from `from` up to at most `to` and about `maxBytes` (always at least one), in wire format
-   * (PROTOCOL.md, "Record"), with verified checksums. Rejects with `LOG_DAMAGED` if they cannot be read whole.
+   * (protocol/peers.md, 17.5), with verified checksums. Rejects with `LOG_DAMAGED` if they cannot be read whole.
    *
    * `into`: memory that the caller no longer needs and that threads share. The entries are read into it if they fit,
    * because touching fresh memory can cost several times as much as the read itself.

@@ -119,7 +119,7 @@ export function encodePing(out: ByteWriter, requestId: number): void {
   endFrame(out, beginFrame(out, Kind.ping, 0, requestId));
 }
 
-/** Writes a request about the cluster itself: a map with `op`, see PROTOCOL.md. */
+/** Writes a request about the cluster itself: a map with `op`, see protocol/admin.md. */
 export function encodeAdminRequest(out: ByteWriter, requestId: number, request: object): void {
   encodeValueFrame(out, Kind.admin, 0, requestId, request);
 }

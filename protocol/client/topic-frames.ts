@@ -2,7 +2,7 @@ import { asBuffer } from '../byte-writer.ts';
 import { Kind } from '../constants.ts';
 import { encodeValue } from '../msgpack/msgpack.ts';
 
-/* The client frames for direct messages, which bypass the log (PROTOCOL.md, "Direct messages"). */
+/* The client frames for direct messages, which bypass the log (protocol/data-types.md, "Direct messages"). */
 
 /** The map `topic:NAME` carries the durable messages of a topic, and determines its permissions. */
 export const TOPIC_PREFIX = 'topic:';

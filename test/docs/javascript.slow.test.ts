@@ -106,7 +106,7 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    "README.md: import { Client } from 'cordwood/client';",
+    "docs/concepts.md: import { Client } from 'cordwood/client';",
     {
       before: '',
       after: "console.log(await client.push('fragment', 1)); await client.close();",
@@ -114,7 +114,7 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    'README.md: await client.transaction(async (tx) => {',
+    'docs/concepts.md: await client.transaction(async (tx) => {',
     {
       before: `
         import { Client } from 'cordwood/client';
@@ -127,7 +127,7 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    "README.md: await client.lock('nightly-report').run(async ({ signal }) => {",
+    "docs/concepts.md: await client.lock('nightly-report').run(async ({ signal }) => {",
     {
       before: `
         import { Client } from 'cordwood/client';

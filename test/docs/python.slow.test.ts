@@ -1,4 +1,4 @@
-// The client in Python that PROTOCOL.md shows for copying. `msgpack` is a module of that name beside the tests.
+// The client in Python in examples/. `msgpack` is a module of that name beside the tests.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
@@ -7,11 +7,12 @@ import { FakeCluster } from '../client/support/fake-cluster.ts';
 import { run, start } from '../support/run-program.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { openServer } from '../server/support/open-server.ts';
-import { fences } from './support/fences.ts';
+import { fences, readDocument } from './support/fences.ts';
 import { root } from '../support/root.ts';
 import { testDir } from '../support/test-dir.ts';
 
-const [client, others] = fences('protocol/PROTOCOL.md').filter(({ language }) => language === 'python');
+const client = readDocument('examples/stack_client.py');
+const others = fences('protocol/data-types.md').find(({ language }) => language === 'python');
 /** What comments say that a line prints: `# pop: (0, 1)`. */
 const saidIn = (code: string): string[] =>
   [...code.matchAll(/^ *print\(.+# [\w, ]+: +(.+)$/gm)].map(([, comment]) => comment!);
@@ -20,7 +21,7 @@ const skip = status === 0 ? false : 'no python3';
 
 /** Runs the client with one node's address in place of those it has, and then `more`. */
 async function python(port: number, more = ''): Promise<string[]> {
-  const code = client!.code.replace(/\["127.+"\]/, `["127.0.0.1:${port}"]`);
+  const code = client.replace(/\["127.+"\]/, `["127.0.0.1:${port}"]`);
   const env = { ...process.env, PYTHONPATH: path.join(root, 'test/cluster/usage') };
   const { child, finished } = start('python3', ['-B', '-c', `${code}\n${more}`], { env });
   child.stdin!.end();
@@ -30,7 +31,7 @@ async function python(port: number, more = ''): Promise<string[]> {
 
 t.test('the client in Python prints what its comments say', { skip }, async (t) => {
   const { port } = await openServer(t);
-  const said = saidIn(client!.code);
+  const said = saidIn(client);
   t.equal(said.length, 3);
   t.strictSame(await python(port), said);
 });
@@ -110,4 +111,69 @@ for ca, token_file in ((${ca}, ${good}), (${ca}, ${wrong}), (${other}, ${good}))
 `,
   );
   t.strictSame(lines.slice(3), ['(0, 1)', 'RuntimeError', 'SSLCertVerificationError']);
+});
+
+t.test(
+  'the client in Python pipelines, and applies each command once if responses are lost',
+  { skip },
+  async (t) => {
+    const { server } = await serveOneNode(t);
+    const lines = await python(
+      server.port,
+      `
+receive, calls = db.receive, itertools.count()
+observer = Cordwood(["127.0.0.1:${server.port}"])
+def lossy(kind):
+    call = next(calls)
+    if call == 0:  # No response has been read yet.
+        print(any((observer.query(TOP, "many")[1] or 0) >= 999 or time.sleep(0.01) for _ in range(3000)))
+    if call in (300, 1500):
+        raise ConnectionError()
+    return receive(kind)
+db.receive = lossy
+print(db.pipeline([(PUSH, "many", n) for n in range(2500)], 60) == [(OK, n + 1) for n in range(2500)])
+print(db.query(RANGE, "many", 0, 1))
+print(db.command(POP_MANY, "jobs", 5))
+
+large = [bytes([n]) * 1_000_000 for n in range(20)]  # More than a session stores.
+db.pipeline([(PUSH, "large", value) for value in large], 60)
+print(db.pipeline([(POP, "large")] * 20, 60) == [(OK, value) for value in reversed(large)])
+
+db.session = 1  # Expired: a first attempt is safe to repeat, but a retry is not.
+print(db.command(PUSH, "jobs", 1))
+db.session, calls = 1, itertools.count(300)
+print(db.command(PUSH, "jobs", 1))
+`,
+    );
+    t.strictSame(lines.slice(3), [
+      'True',
+      'True',
+      '(0, [2500, [2499, 2498], None])',
+      '(0, [])',
+      'True',
+      '(0, 1)',
+      '(130, None)',
+    ]);
+  },
+);
+
+t.test('the client in Python leaves a node that is shutting down', { skip }, async (t) => {
+  const { port } = await openServer(t);
+  const lines = await python(
+    port,
+    `
+import threading
+db.disconnect()
+db.sock, stopping = socket.socketpair()
+def refuse():  # Keeps the connection open, as a node does while it drains.
+    requests = stopping.makefile("rb")
+    while header := requests.read(12):
+        length, _, request_id = struct.unpack("<III", header)
+        requests.read(length - 8)
+        stopping.sendall(struct.pack("<IBBHI", 8, RESPONSE, SHUTTING_DOWN, 0, request_id))
+threading.Thread(target=refuse, daemon=True).start()
+print(db.pipeline([(PUSH, "jobs", "a"), (PUSH, "jobs", "b")]))
+`,
+  );
+  t.strictSame(lines.slice(3), ['[(0, 1), (0, 2)]']);
 });

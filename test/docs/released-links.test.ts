@@ -21,7 +21,7 @@ const RELEASED: Readonly<Record<string, readonly string[]>> = {
   'docs/schemas.md': ['Types that msgpack lacks'],
   'docs/security.md': ['In ten minutes'],
   'docs/sizing.md': ['Disk', 'Memory'],
-  'protocol/PROTOCOL.md': [],
+  'protocol/PROTOCOL.md': ['Admin requests', 'Direct messages', 'Namespaces', '17.5 Records'],
 };
 
 const hasSection = (page: string, title: string): boolean =>

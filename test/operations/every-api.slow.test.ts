@@ -16,7 +16,7 @@ import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { addressesOf } from '../../lib/server/http/operation-routes.ts';
 import { jsonName } from '../../lib/server/http/request-fields.ts';
 import { CommandHost } from '../bin/support/run-command.ts';
-import { readDocument } from '../docs/support/fences.ts';
+import { documents, readDocument } from '../docs/support/fences.ts';
 import { encode, RespClient } from '../server/resp/support/resp-client.ts';
 import { ask, errorOf, type HttpAnswer } from '../server/support/http.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
@@ -276,8 +276,8 @@ t.test('small things that single APIs got wrong', async (t) => {
   t.equal(await runOperation(client, requestOf(Stacks.pop, { name: 'dashes', waitMs: 1 }), CALL), null);
 });
 
-t.test('PROTOCOL.md has a row for each operation', async (t) => {
-  const protocol = readDocument('protocol/PROTOCOL.md');
+t.test('the protocol has a row for each operation', async (t) => {
+  const protocol = documents('protocol').map(readDocument).join('');
   for (const { op, audit } of OPERATIONS)
     if (op !== undefined) t.ok(protocol.includes(`\n| ${op} | \``), `${audit} has the row "| ${op} | …"`);
 });

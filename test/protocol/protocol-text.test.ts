@@ -5,13 +5,16 @@ import t from '../support/tap.ts';
 
 import * as constants from '../../protocol/index.ts';
 import { ErrorCodes, errorCodeOfStatus } from '../../protocol/errors.ts';
+import { documents, readDocument } from '../docs/support/fences.ts';
 
 const text = readFileSync(resolve('protocol/PROTOCOL.md'), 'utf8');
 
-t.test('PROTOCOL.md lists every name with its number', async (t) => {
+t.test('the protocol lists every name with its number', async (t) => {
   const { CounterOp, Kind, Lane, LockOp, MapOp, PeerKind, ReadLevel, SnapshotStatus, StackOp, Status } =
     constants;
-  const rows = text.split('\n').filter((line) => line.startsWith('|'));
+  const rows = documents('protocol')
+    .flatMap((page) => readDocument(page).split('\n'))
+    .filter((line) => line.startsWith('|'));
   const has = (number: string, name: string): void => {
     t.ok(
       rows.some((row) => row.startsWith(`| ${number} | \`${name}\``)),
@@ -24,7 +27,9 @@ t.test('PROTOCOL.md lists every name with its number', async (t) => {
   for (const table of [Status, StackOp, MapOp, LockOp, CounterOp, ReadLevel, Lane, SnapshotStatus]) {
     for (const [name, number] of Object.entries(table)) has(String(number), name);
   }
-  for (const [name, limit] of Object.entries(constants.Limits)) {
+  for (const [key, limit] of Object.entries(constants.Limits)) {
+    // The pages use the name that the limit has in the `welcome` frame.
+    const name = key === 'maxSessionWindow' ? 'maxWindow' : key;
     const row = rows.find(
       (line) => line.includes(`\`${name}\``) && line.includes(limit.toLocaleString('en')),
     );

@@ -178,7 +178,7 @@ const STRANGER = 0;
 const FROM = Buffer.from('\xa4from', 'latin1');
 const LANE = Buffer.from('\xa4lane', 'latin1');
 
-/** What stands under a key of a hello (PROTOCOL.md, 17.3), a small number; undefined: it has not come yet. */
+/** What stands under a key of a hello (protocol/peers.md, 17.3), a small number; undefined: it has not come yet. */
 function numberIn(head: Buffer, key: Buffer): number | undefined {
   const at = head.indexOf(key);
   return at === -1 ? undefined : head[at + key.length];

@@ -16,7 +16,7 @@ export type Ending = { readonly result: unknown } | { readonly thrown: unknown }
 /** An attempt ends the transaction, or has read something that has changed since. */
 export type Verdict = Ending | { readonly stale: Step; readonly isReserved: boolean };
 
-/** What goes into a commit besides the attempt. PROTOCOL.md explains the fields. */
+/** What goes into a commit besides the attempt. protocol/data-types.md explains the fields. */
 export interface CommitTerms {
   readonly idempotencyKey: string | undefined;
   readonly signal: AbortSignal | undefined;
