@@ -95,10 +95,18 @@ t.test('the tarball has all that its pages link to, and neither sources nor maps
   t.ok(links.length > 1000);
   const isPacked = (target: string): boolean =>
     packed.some((file) => `${file}/`.startsWith(path.posix.join(target, '/')));
+  const sourceFolders = [
+    'protocol/client',
+    'lib/node/loop',
+    'lib/core',
+    'lib/log/thread',
+    'lib/log/segments',
+    'lib/node/snapshots',
+  ];
   t.strictSame(
     links.filter(({ target }) => !isPacked(target)),
-    [],
-    'no link leads to a file that is left out',
+    sourceFolders.map((target) => ({ page: 'README.md', target })),
+    'only the source links of "How it works" lead to files that are left out',
   );
 });
 
