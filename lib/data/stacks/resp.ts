@@ -22,7 +22,7 @@ import {
   VALUE_OVERHEAD_BYTES,
 } from '../../server/resp/data-commands.ts';
 import { NO_LIST, OK } from '../../server/resp/reply.ts';
-import { MAX_RANGE_PAGE_VALUES, StackOp, Stacks } from './operations.ts';
+import { MAX_RANGE_PAGE_VALUES, StackLevel, StackOp, Stacks } from './operations.ts';
 import { PushRun } from './push-run.ts';
 
 export const fastPath: NonNullable<RespExtension['fastPath']> = {
@@ -76,6 +76,12 @@ export const advice: NonNullable<RespExtension['advice']> = [
     'a list is a stack here, and cannot expire: use LTRIM or DEL. For a key of a map, use map put MAP KEY VALUE --ttl TIME',
   ],
 ];
+
+/** Redis's `MOVE key 1` names a database. As our `move`, it would take a value off the list. */
+export const objectionTo: NonNullable<RespExtension['objectionTo']> = ({ operation, fields }) =>
+  operation === Stacks.move && /^-?\d+$/.test(fields['to'] as string)
+    ? 'there are no numbered databases. To move one value to a stack whose name is a number, use LMOVE FROM TO LEFT LEFT'
+    : undefined;
 
 /** Parses one of our commands. `--` keeps a name or value that begins with dashes from being an option. */
 function requestFor({ vocabulary }: RespContext, word: string, args: readonly Buffer[]): OperationRequest {
@@ -228,6 +234,36 @@ async function readRange(
   return values;
 }
 
+/** Refuses a command that would finalize an upgrade, because a Redis program may have been sending it all along. */
+function onceActive(context: RespContext, name: string, command: Command): Command {
+  // The stacks are either a part of the machine or its base.
+  const levels = context.levels();
+  if ((levels?.['stack'] ?? levels?.['machine'] ?? 0) >= StackLevel.trim) return command;
+  const run: Command['run'] = async (client, call) => {
+    const fault = client.whyNot('stacks');
+    if (fault !== null) throw fault;
+    const { level, whenLevelsKnown } = client.partCalls;
+    const isActive = (): boolean => (level('stack') || level('machine')) >= StackLevel.trim;
+    await whenLevelsKnown(call.timeoutMs);
+    if (level('machine') === 0)
+      throw new CordwoodError(
+        'NO_LEADER',
+        'this node has not caught up with a leader yet, so the command did not run: retry shortly',
+      );
+    // A read lets a follower catch up with an activation that has just happened.
+    if (!isActive())
+      await operationCommand(requestOf(Stacks.size, { name }))
+        .run(client, call)
+        .catch(() => null);
+    if (isActive()) return command.run(client, call);
+    throw new CordwoodError(
+      'UNSUPPORTED',
+      'LTRIM and LMOVE do not run until the upgrade is finalized. When all nodes are upgraded and you no longer need to roll back, run: cordwood activate',
+    );
+  };
+  return { ...command, way: 'alone', run };
+}
+
 function ltrim(args: readonly Buffer[], context: RespContext): Command {
   if (args.length !== 3) throw malformed('usage: LTRIM NAME 0 STOP');
   const [name, start, stop] = [nameIn(context, args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
@@ -236,7 +272,7 @@ function ltrim(args: readonly Buffer[], context: RespContext): Command {
       'a list is a stack here, so LTRIM must start at 0: use LPOP NAME COUNT to remove the newest values, or DEL to remove all',
     );
   const fields = { name, keep: Math.abs(stop + 1), dropsEmpty: true, countsRemoved: stop < 0 || undefined };
-  const trim = operationCommand(requestOf(Stacks.trim, fields));
+  const trim = onceActive(context, name, operationCommand(requestOf(Stacks.trim, fields)));
   return { ...trim, run: (client, call) => trim.run(client, call).then(() => OK) };
 }
 
@@ -244,7 +280,7 @@ function lmove(args: readonly Buffer[], context: RespContext): Command {
   if (args.length !== 4 || !isWord(args[2], 'left') || !isWord(args[3], 'left'))
     throw malformed(`${ONE_END}: use LMOVE FROM TO LEFT LEFT`);
   const [name, to] = [nameIn(context, args[0]!), nameIn(context, args[1]!)];
-  return operationCommand(requestOf(Stacks.move, { name, to, dropsEmpty: true }));
+  return onceActive(context, name, operationCommand(requestOf(Stacks.move, { name, to, dropsEmpty: true })));
 }
 
 /** So many drops of one `DEL` are in progress at a time. */

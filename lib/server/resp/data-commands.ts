@@ -1,4 +1,5 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import type { Levels } from '../../../protocol/client/client-codec.ts';
 import { type Right, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Datum, hasCursor, type Result } from '../../../protocol/operations/operation.ts';
@@ -42,14 +43,18 @@ export interface RespExtension {
   readonly commands?: Readonly<Record<string, (args: readonly Buffer[], context: RespContext) => Command>>;
   /** What to tell the users of Redis commands that are refused. It takes precedence over `DataType.insteadOfRedis`. */
   readonly advice?: readonly (readonly [names: RegExp, text: string])[];
+  /** Returns advice if a request must be refused, because its words are a Redis command with another meaning. */
+  readonly objectionTo?: (request: OperationRequest) => string | undefined;
   readonly fastPath?: { readonly names: RegExp; create(parser: RespParser): FastPath };
 }
 
 /** What the Redis commands of a data type are built from. */
 export interface RespContext {
   readonly vocabulary: Vocabulary;
-  /** Whether the cluster runs this command without activating anything. A Redis client must not finalize an upgrade. */
+  /** Whether the cluster runs this command without activating anything. A Redis command must not finalize an upgrade. */
   isActive(command: Uint8Array): boolean;
+  /** See `Requests.levels`. */
+  levels(): Levels | null | undefined;
 }
 
 /** Turns simple writes that arrive one after the other into one call of the client. */
@@ -71,6 +76,7 @@ export class DataCommands {
   readonly #vocabulary: Vocabulary;
   readonly #context: RespContext;
   readonly #advice: NonNullable<RespExtension['advice']>;
+  readonly #objections: readonly NonNullable<RespExtension['objectionTo']>[];
   readonly #others: ReadonlyMap<string, NonNullable<RespExtension['commands']>[string]>;
 
   constructor(node: Requests, extensions: ReadonlyMap<DataType, RespExtension>) {
@@ -78,9 +84,11 @@ export class DataCommands {
     this.#types = [...extensions.keys()];
     this.#calls = calls;
     this.#advice = [...extensions.values()].flatMap(({ advice = [] }) => advice);
+    this.#objections = [...extensions.values()].flatMap(({ objectionTo }) => objectionTo ?? []);
     this.#vocabulary = new Vocabulary(operationsOf(this.#types));
     this.#context = {
       vocabulary: this.#vocabulary,
+      levels: () => node.levels,
       isActive(command) {
         const feature = node.replica?.machine.featureOf?.(command, 0, command.length);
         return typeof feature === 'string' && covers(node.replica!.features, feature);
@@ -110,8 +118,14 @@ export class DataCommands {
     const own = this.#ownCall(words);
     if (own !== undefined) return ownCommand(own, words.slice(own.part === undefined ? 1 : 2));
     const syntax = this.#vocabulary.find(words);
-    if (syntax !== undefined) return operationCommand(parseWords(syntax, words));
-    return this.#others.get(name)?.(words.slice(1), this.#context) ?? this.#unknown(name, words[1]);
+    if (syntax === undefined)
+      return this.#others.get(name)?.(words.slice(1), this.#context) ?? this.#unknown(name, words[1]);
+    const request = parseWords(syntax, words);
+    for (const objectionTo of this.#objections) {
+      const advice = objectionTo(request);
+      if (advice !== undefined) return notRedis(name, `${advice}; `);
+    }
+    return operationCommand(request);
   }
 
   /** Returns the request if `words` renew a lease, and have no mistake. */
@@ -156,10 +170,14 @@ export class DataCommands {
     const [, advice] = this.#advice.find(([names]) => names.test(name)) ?? [];
     if (advice !== undefined) hint = `${advice}; `;
     else if (instead !== undefined) hint = `use ${usageOf(this.#vocabulary.find(instead.split(' '))!)}; `;
-    return new Line(
-      `-ERR unknown command '${name}': this is Cordwood, not Redis; ${hint}"commands" lists the supported commands`,
-    );
+    return notRedis(name, hint);
   }
+}
+
+function notRedis(name: string, hint: string): Line {
+  return new Line(
+    `-ERR unknown command '${name}': this is Cordwood, not Redis; ${hint}"commands" lists the supported commands`,
+  );
 }
 
 export function isWord(word: Buffer | undefined, text: string): boolean {

@@ -402,6 +402,9 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   #applyAny(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
     const op = this.#reader.command(bytes, start, end);
+    // Replicas of earlier releases do not know that `range` is a query, and all must give the same answer.
+    if (op < 0 && this.level.inForce < StackLevel.trim && opOf(bytes, start, end) === StackOp.range)
+      return this.#reader.refuse(out, 'Unknown operation.');
     if (op < 0) return this.#reader.refuse(out);
     this.#applied[op]!++;
     this.#topics?.touch(this.#name.bytes, this.#name.start, this.#name.end, StackOp.pop);

@@ -225,6 +225,7 @@ t.test('before its level, a new command is refused as earlier releases refuse it
     [StackOp.trim, 's', 1],
     [StackOp.clear, 's'],
     [StackOp.move, 's', 't'],
+    [StackOp.range, 's'],
   ])
     t.equal(replica.run(...command), 'Unknown operation.');
   t.equal(replica.run(StackOp.push, 's', 3, 2, true), 'The command has too many fields.');
