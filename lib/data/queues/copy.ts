@@ -32,7 +32,7 @@ import { withLaterFailure } from './later-failures.ts';
 import type { PastJob } from './state/queries/past-job.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
-const STATES = ['failed', 'taken', 'waiting', 'delayed'];
+export const STATES: readonly string[] = ['failed', 'taken', 'waiting', 'delayed'];
 const LAST_ID = JOB_IDS_END - 1;
 const ASKED_AT_ONCE = 256;
 

@@ -13,6 +13,7 @@ import { connectOptions } from '../../command-line/connect-options.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
 import { printError, printOn } from '../../command-line/print.ts';
+import { removeOnSignal } from '../../command-line/stop-signals.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { QueueLevel } from '../../data/queues/levels.ts';
@@ -21,6 +22,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import { counted } from '../../util/text.ts';
 import { ifAuthorized } from '../source/await-shipped.ts';
 import { StepProgress } from '../source/progress-disk.ts';
+import { type ExpectedSize, sizeOn } from './expected-sizes.ts';
 import { ImportPlan, type NameCheck, type Target } from './import-plan.ts';
 import { ImportSender } from './import-sender.ts';
 import { type Choice, describeName, type Kind, KINDS } from './line-format.ts';
@@ -37,13 +39,15 @@ const COMPLETE = 2 ** 48;
 const CHECKED_AT_ONCE = 512;
 const MAX_LISTED_COUNTERS = 10_000;
 const SHOWN_NAMES = 10;
+const COUNTER_PREFIX = `${PROGRESS_PREFIX}import:`;
+const HOW_TO_COMPLETE = 'Some data may have been imported: run the same command again to complete the import';
 
 /** `cordwood import FILE`. The file is read only once, so it can be a pipe, and cannot change after its check. */
 export async function importFile(file: string, options: ImportOptions): Promise<void> {
   const plan = new ImportPlan();
   try {
     const namesDefault = await readPlan(file, options, plan);
-    const counter = `${PROGRESS_PREFIX}import:${plan.finish()}`;
+    const counter = COUNTER_PREFIX + plan.finish();
     const senders = new Map<string, ImportSender>();
     const connect = ([namespace, ...others]: readonly string[]): Promise<void> => {
       if (namespace === undefined) return execute(plan, senders, counter, options);
@@ -72,6 +76,10 @@ async function readPlan(file: string, options: ImportOptions, plan: ImportPlan):
     chosen.size === 0 && options.namespace !== undefined ? [options.as] : [undefined, options.as];
   if (newNamespace !== undefined && !isNamespace(newNamespace))
     throw new UsageError(`--as: the name of a namespace ${NAMESPACE_FORM}`);
+  if (file !== '-' && statSync(file).isDirectory())
+    throw new UsageError(
+      `${file} is not a file. For a continuous backup, use cordwood restore, or convert it with cordwood export --from`,
+    );
   const progress = new StepProgress('checking the file', file === '-' ? null : statSync(file).size || null);
   async function* chunks(): AsyncGenerator<Buffer> {
     for await (const chunk of (file === '-'
@@ -132,32 +140,22 @@ async function execute(
     commandIn({ namespace, connection: connectionFlags(options) }, ...words);
   const all = [...senders.values()];
   const [first] = all;
-  if (all.some(({ doneBefore }) => doneBefore > 0)) printError('continuing an import that was interrupted');
+  const isContinued = all.some(({ doneBefore }) => doneBefore > 0);
+  if (isContinued) printError('continuing an import that was interrupted');
   const isComplete = first === undefined || first.doneBefore >= COMPLETE;
   if (!isComplete) checkLevel(plan, first.client);
-  await checkNames(plan, senders, isComplete, (namespace) =>
-    commandFor(isComplete ? [...senders.keys()][0]! : namespace, 'counter', 'delete', counter),
-  );
-  const progress = new StepProgress('importing', plan.bytes);
-  try {
-    if (!isComplete) {
-      for (const step of plan.steps()) {
-        await senders.get(step[0])!.add(step);
-        progress.add(step[2].length);
-      }
-      for (const sender of all) await sender.end();
-      await tryOn(first.client, Counters.add, { name: counter, by: COMPLETE });
-    }
-    for (const { client } of all.slice(1)) await tryOn(client, Counters.delete, { name: counter });
-  } catch (cause) {
-    const message = `${messageOf(cause).replace(/\.$/, '')}. Some data may have been imported: run the same command again to complete the import`;
-    throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
-      outcome: 'unknown',
-      cause,
-    });
-  } finally {
-    progress.end();
+  const howToForget = (namespace: string): string =>
+    commandFor(isComplete ? [...senders.keys()][0]! : namespace, 'counter', 'delete', counter);
+  await checkNames(plan, senders, isComplete, howToForget);
+  if (!isComplete) {
+    if (isContinued) await checkSizes(plan, senders, false, howToForget);
+    await resumable(() => sendSteps(plan, senders));
   }
+  await checkSizes(plan, senders, true, howToForget);
+  await resumable(async () => {
+    if (!isComplete) await tryOn(first.client, Counters.add, { name: counter, by: COMPLETE });
+    for (const { client } of all.slice(1)) await tryOn(client, Counters.delete, { name: counter });
+  });
   const { lines, names } = plan;
   const expired = all.reduce((sum, sender) => sum + sender.expired, 0);
   const paused = Array.from(plan.queues.values(), ({ name, namespace, wasPaused }) => ({
@@ -187,6 +185,74 @@ async function execute(
   });
 }
 
+async function sendSteps(plan: ImportPlan, senders: Senders): Promise<void> {
+  const progress = new StepProgress('importing', plan.bytes);
+  try {
+    for (const step of plan.steps()) {
+      await senders.get(step[0])!.add(step);
+      progress.add(step[2].length);
+    }
+    for (const sender of senders.values()) await sender.end();
+  } finally {
+    progress.end();
+  }
+}
+
+/** Says how to complete the import if `work` fails, or if a signal ends the process. */
+async function resumable<T>(work: () => Promise<T>): Promise<T> {
+  const forget = removeOnSignal(() => {
+    // The progress line has no line feed.
+    if (process.stderr.isTTY) process.stderr.write('\n');
+    printError(`interrupted. ${HOW_TO_COMPLETE}`);
+  });
+  try {
+    return await work();
+  } catch (cause) {
+    const message = `${messageOf(cause).replace(/\.$/, '')}. ${HOW_TO_COMPLETE}`;
+    throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
+      outcome: 'unknown',
+      cause,
+    });
+  } finally {
+    forget();
+  }
+}
+
+/** An import continues, and reports success, only if each stack, map and queue has as many values as it has written there. */
+async function checkSizes(
+  plan: ImportPlan,
+  senders: Senders,
+  isWritten: boolean,
+  howToForget: (namespace: string) => string,
+): Promise<void> {
+  const changed: (ExpectedSize & { size: number })[] = [];
+  const check = async (expected: ExpectedSize): Promise<void> => {
+    const size = await sizeOn(senders.get(expected.namespace)!.client, expected.kind, expected.name);
+    if (size < expected.min || size > expected.max) changed.push({ ...expected, size });
+  };
+  await resumable(async () => {
+    const waiting: ExpectedSize[] = [];
+    for (const each of plan.sizes.after((namespace) =>
+      isWritten ? Infinity : senders.get(namespace)!.doneBefore,
+    )) {
+      if (waiting.push(each) === CHECKED_AT_ONCE) await Promise.all(waiting.splice(0).map(check));
+      if (changed.length > 0) break;
+    }
+    await Promise.all(waiting.map(check));
+    if (changed.length > 0) await senders.get(changed[0]!.namespace)!.checkAlone();
+  });
+  if (changed.length === 0) return;
+  const { kind, max, min, name, namespace, size } = changed[0]!;
+  throw new CordwoodError(
+    'CONFLICT',
+    `${describeName(kind, name, namespace)} has ${counted(size, kind === 'queue' ? 'job' : 'value')} instead of ` +
+      `${size < min ? min : max}, so another client has changed it since this import began. ` +
+      `${isWritten ? 'All lines were written, and any queues were paused' : 'Nothing more was imported'}. To restart the import of that ` +
+      `namespace, stop that client, save its data, delete the imported names, and run: ${howToForget(namespace)}`,
+    { outcome: isWritten ? 'unknown' : 'not_applied' },
+  );
+}
+
 /** The commands of an import would finalize such an upgrade, and so prevent its rollback. */
 function checkLevel(plan: ImportPlan, client: Client): void {
   const level = client.partCalls.level('queue');
@@ -211,6 +277,7 @@ async function checkNames(
     for (const [namespace, { client }] of senders)
       counters.set(namespace, await ifAuthorized(fewCountersOn(client)));
   const taken: string[] = [];
+  const takenIn = new Set<string>();
   const check = async ([namespace, kind, name, step, isFirst, lasts]: NameCheck): Promise<void> => {
     const { client, doneBefore } = senders.get(namespace)!;
     const isDone = isComplete || step <= doneBefore;
@@ -226,6 +293,7 @@ async function checkNames(
           `of that namespace, delete the other names that it has created, and run: ${howToForget(namespace)}`,
       );
     taken.push(what);
+    takenIn.add(namespace);
   };
   const waiting: NameCheck[] = [];
   for (const each of plan.checks.items()) {
@@ -233,12 +301,30 @@ async function checkNames(
     if (taken.length > SHOWN_NAMES) break;
   }
   await Promise.all(waiting.map(check));
+  for (const namespace of takenIn) await senders.get(namespace)!.checkAlone();
   if (taken.length > 0)
     throw new CordwoodError(
       'CONFLICT',
       `${taken.slice(0, SHOWN_NAMES).join(', ')}${taken.length > SHOWN_NAMES ? ' and more' : ''} already ` +
-        `${taken.length === 1 ? 'exists' : 'exist'}. Nothing was imported: use --as to choose another name`,
+        `${taken.length === 1 ? 'exists' : 'exist'}. Nothing was imported: use --as to choose another name` +
+        (await unfinishedAdvice(senders, takenIn)),
     );
+}
+
+/** A progress counter does not record its names, so this can only say that another import may have created them. */
+async function unfinishedAdvice(senders: Senders, namespaces: Iterable<string>): Promise<string> {
+  for (const namespace of namespaces) {
+    const { client, doneBefore } = senders.get(namespace)!;
+    if (doneBefore > 0) continue;
+    const found = await ifAuthorized(itemsOn(client, Counters.counters, { prefix: COUNTER_PREFIX }).next());
+    if (found?.done === false)
+      return (
+        `. The existing data may be incomplete, because the namespace ${namespace} has an unfinished import with other data ` +
+        'or options. To complete that import, repeat it with its original file and options. To abandon it, delete ' +
+        `its names and the counter ${found.value['name'] as string}`
+      );
+  }
+  return '';
 }
 
 /** Resolves to the names of all counters, which saves a query for each imported one; to null if there are too many. */

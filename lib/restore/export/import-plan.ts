@@ -15,6 +15,7 @@ import { MAX_SCHEDULES } from '../../data/queues/state/schedules/schedules.ts';
 import { Stacks } from '../../data/stacks/operations.ts';
 import { AS_BYTES, writeRequest } from '../../machine/shared/operation-codec.ts';
 import { malformed } from '../../operations/operation-request.ts';
+import { ExpectedSizes } from './expected-sizes.ts';
 import { type ImportStep, MAX_STEP_BYTES } from './import-sender.ts';
 import type { Kind, Line } from './line-format.ts';
 import { badLine } from './read-lines.ts';
@@ -53,6 +54,7 @@ export class ImportPlan {
   /** For each namespace, the number of its steps in `#steps`. */
   readonly namespaces: Map<string, number> = new Map();
   readonly checks: Spool<NameCheck> = new Spool();
+  readonly sizes: ExpectedSizes = new ExpectedSizes();
   readonly queues: Map<string, PlannedQueue> = new Map();
   readonly names: Record<Kind, number> = { stack: 0, map: 0, counter: 0, queue: 0 };
   lines = 0;
@@ -61,8 +63,10 @@ export class ImportPlan {
   /** Settings follow the jobs, because a queue may hold more than `maxJobs`. So do schedules, which use up job IDs. */
   readonly #lastSteps = new Spool<ImportStep>();
   readonly #keys = new UniqueKeys();
-  /** For each stack, map and queue: whether it has data that does not expire. */
-  readonly #lasts = new Map<string, boolean>();
+  /** For each stack, map and queue: its index in `sizes`. */
+  readonly #indexes = new Map<string, number>();
+  /** By that index: whether the name has data that does not expire. */
+  readonly #lasts: boolean[] = [];
   readonly #hash = createHash('sha256');
   readonly #out = new ByteWriter();
   /** Of the line that is being added. */
@@ -81,7 +85,6 @@ export class ImportPlan {
     this.#number = number;
     this.#namespace = namespace;
     this.lines++;
-    if (kind !== 'counter' && !this.#lasts.has(id)) this.#claim(id, target);
     // The sender replaces this placeholder.
     const ttlMs = expires ? 1 : undefined;
     if (kind === 'counter') {
@@ -95,6 +98,7 @@ export class ImportPlan {
       this.#check(target, true, !expires);
       return;
     }
+    const index = this.#indexes.get(id) ?? this.#claim(id, target);
     if (kind === 'map') {
       this.#keys.add(id + (key as string), number);
       this.#change(
@@ -107,8 +111,11 @@ export class ImportPlan {
       throw malformed('a stack needs either "value" or "empty":true');
     else if (value === undefined) this.#setup([Stacks.create, { name }]);
     else this.#change(null, [Stacks.push, { name, value }]);
-    if (expires || this.#lasts.get(id)!) return;
-    this.#lasts.set(id, true);
+    if (line.type === 'schedule') this.sizes.addSchedule(index);
+    else if (value !== undefined)
+      this.sizes.addValue(index, namespace, this.namespaces.get(namespace)!, expiresAt ?? null);
+    if (expires || this.#lasts[index]!) return;
+    this.#lasts[index] = true;
     this.#check(target, false, true);
   }
 
@@ -130,14 +137,17 @@ export class ImportPlan {
   }
 
   close(): void {
-    for (const each of [this.checks, this.#steps, this.#lastSteps, this.#keys]) each.close();
+    for (const each of [this.checks, this.sizes, this.#steps, this.#lastSteps, this.#keys]) each.close();
   }
 
-  /** Adds the step from which a name belongs to this import. It fails if another client has stored data there since the check. */
-  #claim(id: string, target: Target): void {
-    const { kind, name } = target;
+  /**
+   * Adds the step from which a name belongs to this import, and returns the index of the name. The step fails if another client
+   * has stored data there since the check.
+   */
+  #claim(id: string, target: Target): number {
+    const { kind, name, namespace } = target;
     if (kind === 'map' && name.includes('\0')) throw malformed('the name of a map cannot contain U+0000');
-    if (this.#lasts.set(id, false).size > MAX_IMPORTED_NAMES)
+    if (this.#lasts.push(false) > MAX_IMPORTED_NAMES)
       throw new CordwoodError(
         'TOO_LARGE',
         `an import creates at most ${MAX_IMPORTED_NAMES} stacks, maps and queues: split the file`,
@@ -146,9 +156,12 @@ export class ImportPlan {
     const isEmpty = kind === 'map' ? Maps.expectRange : kind === 'stack' ? Stacks.expect : Queues.expect;
     this.#change([isEmpty, { name, size: 0, count: 0, revision: 0 }], null);
     this.#check(target, true, false);
-    if (kind !== 'queue') return;
+    const index = this.sizes.addName(namespace, kind, name, this.namespaces.get(namespace)!);
+    this.#indexes.set(id, index);
+    if (kind !== 'queue') return index;
     this.queues.set(id, { ...target, wasPaused: false, schedules: 0 });
     this.#setup([Queues.pause, { name }]);
+    return index;
   }
 
   #addToQueue(line: Line, id: string, queue: PlannedQueue): void {

@@ -8,7 +8,7 @@ import type { Client } from '../../client/client.ts';
 import { Counters } from '../../data/counters/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
-import { encoded } from '../../operations/data-copy.ts';
+import { encoded, tryOn } from '../../operations/data-copy.ts';
 
 /**
  * `bytes` has a condition and then a command, either of which may be empty. With `expiresAt`, the last byte of the command stands
@@ -29,6 +29,7 @@ export const MAX_STEP_BYTES: number = Limits.maxFrameBytes - 256;
 const TRANSACTION_STEPS = 500;
 const TRANSACTION_BYTES = 256 << 10;
 const COMMANDS_IN_FLIGHT = 8;
+const ANOTHER_IMPORT = 'another process is importing the same data: wait for it to finish';
 
 /**
  * Sends the steps of one namespace exactly once. As in `CopyProgress`, each transaction checks and advances a counter of the steps
@@ -85,6 +86,12 @@ export class ImportSender {
     return this.#flush(0);
   }
 
+  /** Throws if another process has advanced the counter, which would explain unexpected data. */
+  async checkAlone(): Promise<void> {
+    const { value } = (await tryOn(this.client, Counters.get, { name: this.#counter }))!;
+    if (value !== this.#done) throw new CordwoodError('CONFLICT', ANOTHER_IMPORT);
+  }
+
   async #flush(inFlight: number): Promise<void> {
     if (this.#batch.length > 0) this.#sendBatch();
     while (this.#sent.length > inFlight) await this.#sent.shift();
@@ -118,7 +125,7 @@ export class ImportSender {
       throw new CordwoodError(
         'CONFLICT',
         at === 0
-          ? 'another process is importing the same data: wait for it to finish'
+          ? ANOTHER_IMPORT
           : `line ${line}: another client has created this name or key during the import: stop that client, and move its data away`,
       );
     });

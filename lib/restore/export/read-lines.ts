@@ -6,6 +6,8 @@ import { counted } from '../../util/text.ts';
 import { type Line, MAX_LINE_BYTES, parseLine } from './line-format.ts';
 
 const LINE_FEED = 0x0a;
+/** A backup file begins like a snapshot. */
+const BACKUP_MAGIC = 'CWSS';
 const isSpace = (byte: number): boolean => byte === 0x20 || byte === 0x0d || byte === 0x09;
 
 /** Returns the error for a line that has failed the check. */
@@ -30,6 +32,10 @@ export async function readLines(
     );
   const take = (bytes: Buffer): void => {
     if (bytes.every(isSpace)) return;
+    if (number === 1 && bytes.toString('latin1', 0, BACKUP_MAGIC.length) === BACKUP_MAGIC)
+      throw malformed(
+        'this file is a backup: use cordwood restore, or convert it with cordwood export --from',
+      );
     const line = parseLine(bytes);
     lastNumber = number;
     if (line.type === 'header') {

@@ -3,6 +3,7 @@ import path from 'node:path';
 import t from '../../support/tap.ts';
 import { newToken } from '../../../lib/server/access/identities.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
+import { PROGRAM, start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, type CommandResult, run } from '../support/run-command.ts';
 
@@ -10,6 +11,8 @@ const USERS = {
   confined: { namespace: 'confined' },
   // An import by this user stops at its first map key.
   limited: { only: [{ role: 'read-only' }, { kind: 'stacks' }, { kind: 'counters' }] },
+  // An import by this user stops at its first stack value.
+  stackless: { only: [{ role: 'read-only' }, { kind: 'maps' }, { kind: 'queues' }, { kind: 'counters' }] },
 };
 const cluster = await TestCluster.start(t, {
   nodes: 1,
@@ -91,6 +94,8 @@ t.test('names that exist are refused, even without data, and --as chooses others
 t.test('a backup gives the same export', async (t) => {
   await cli('backup', inDir('backup'));
   t.strictSame(await dump('b', '--from', inDir('backup')), SIMPLE);
+  for (const backup of ['backup', 'continuous'])
+    t.match(await cli('import', inDir(backup)), { code: 2, stderr: /cordwood restore.*export --from/ });
   const shipped = await until('the backup to have the data', async () => {
     const lines = await dump('b', '--from', inDir('continuous')).catch(() => []);
     return lines.length === SIMPLE.length && lines;
@@ -216,6 +221,13 @@ t.test('a repeat notices what other clients have done since the interruption', a
   await cli('rename', 's', 'away');
   t.match(await load(lines), { code: 1, stderr: /"s" has been deleted.*counter delete/ });
   await cli('rename', 'away', 's');
+  t.match(await load(lines.slice(0, 1)), { code: 1, stderr: /already exists.*unfinished import/ });
+  await cli('pop', 's');
+  t.match(await load(lines), { code: 1, stderr: /"s" has 0 values instead of 1.*counter delete/ });
+  await cli('push', 's', 'null', '--json-value');
+  await cli('push', 's', 'newer');
+  t.match(await load(lines), { code: 1, stderr: /"s" has 2 values instead of 1/ });
+  await cli('pop', 's');
   await cli('map', 'put', 'm', 'k', 'newer');
   t.match(await load(lines), { code: 4, stderr: /line 4: another client/ });
   t.equal((await cli('map', 'get', 'm', 'k')).stdout, 'newer\n');
@@ -223,6 +235,58 @@ t.test('a repeat notices what other clients have done since the interruption', a
   t.match(await load(lines), { code: 0 });
   t.strictSame(await dump('default'), SIMPLE.slice(0, 3));
   t.equal((await cli('counter', 'list')).stdout, '');
+});
+
+t.test('a repeat counts the entries of maps and the jobs of queues', async (t) => {
+  const inHours = (hours: number): string => new Date(Date.now() + hours * 36e5).toISOString();
+  const job = { type: 'job', name: 'jobs', value: 1 };
+  const lines = [
+    ...[-1, 1, 2].map((n) => ({ type: 'map', name: 'ttl', key: `k${n}`, value: n, expiresAt: inHours(n) })),
+    job,
+    job,
+    // This line ends a transaction.
+    { type: 'group', name: 'jobs', group: 'g', paused: true },
+    { type: 'stack', name: 'last', value: 1 },
+    // Jobs in all states are counted, and a schedule may add more.
+    ...[{ group: 'g' }, { key: 'k', failed: true }, { key: 'k', waitsForKey: true }].flatMap((options) =>
+      Array.from({ length: 3 }, () => ({ ...job, ...options })),
+    ),
+    { type: 'schedule', name: 'timed', schedule: 's', everyMs: 864e5, nextAt: inHours(-1), value: 1 },
+  ];
+  t.match(await load(lines, '--token-file', inDir('stackless')), { code: 4 });
+  await cli('map', 'delete', 'ttl', 'k1');
+  t.match(await load(lines), { code: 1, stderr: /"ttl" has 1 value instead of 2/ });
+  await cli('map', 'put', 'ttl', 'k1', '1');
+  await cli('queue', 'drop', 'jobs');
+  await cli('queue', 'push', 'jobs', '1');
+  t.match(await load(lines), { code: 1, stderr: /"jobs" has 1 job instead of 2/ });
+  await cli('queue', 'push', 'jobs', '1');
+  t.match(await load(lines), { code: 0, stderr: /interrupted\n$/ });
+});
+
+t.test('an import counts its data again before it reports success', async (t) => {
+  const lines = [
+    { type: 'job', name: 'keyed', value: 1 },
+    { type: 'group', name: 'keyed', group: 'g', paused: true },
+    { type: 'stack', name: 'stop', value: 1 },
+    { type: 'job', name: 'keyed', value: 2, key: 'k' },
+  ];
+  t.match(await load(lines, '--token-file', inDir('stackless')), { code: 4 });
+  // The queue has the expected size, but will drop the last job.
+  await cli('queue', 'drop', 'keyed');
+  await cli('queue', 'push', 'keyed', '3', '--key', 'k');
+  t.match(await load(lines), { code: 4, stderr: /1 job instead of 2.*All lines were written/ });
+});
+
+t.test('Ctrl-C says how to complete the import', { skip: process.platform === 'win32' }, async (t) => {
+  // Each empty stack costs the importer two round trips, which leaves time for the signal.
+  const lines = Array.from({ length: 10_000 }, (_, i) => JSON.stringify({ ...SIMPLE[0], name: `e${i}` }));
+  writeFileSync(inDir('live'), lines.join('\n'));
+  const args = ['import', inDir('live'), '--namespace', 'live', '--addr', env.CORDWOOD_ADDR];
+  const importer = start(process.execPath, [PROGRAM, ...args]);
+  await until('the first stack', async () => (await cli('size', 'e0', '--namespace', 'live')).code === 0);
+  importer.child.kill('SIGINT');
+  t.match(await importer.finished, { stderr: /interrupted.*run the same command again/ });
 });
 
 t.test('a confined token imports only into its namespace, and cannot export', async (t) => {
