@@ -22,6 +22,7 @@ import { openRepository, type SourceOptions } from '../../lib/restore/source/bac
 import {
   type DestructiveCommand,
   DestructiveCommands,
+  MOST_ROUTINES,
 } from '../../lib/restore/replay/destructive-commands.ts';
 import { StepProgress } from '../../lib/restore/source/progress-disk.ts';
 import { DAY_MS } from '../../lib/backup/backup-settings.ts';
@@ -175,6 +176,7 @@ async function reportOf(
     if ((about?.machine ?? SERVER_MACHINE) !== SERVER_MACHINE) return { ...listed(), ...whose };
     const commands = await DestructiveCommands.load();
     commands.beginAfter(about?.meta.config.decisions?.at(-1)?.number ?? 0);
+    if (sinceMs !== null) commands.listRoutines((timeMs) => wall(timeMs) >= sinceMs);
     const reader = new PieceReader(repository, history);
     const searched = first === undefined ? [] : Pieces.list(repository, history, first.index);
     const read = async (piece: Piece): Promise<Uint8Array | null> =>
@@ -291,7 +293,8 @@ function print(
   }
   if (report.omitted !== undefined)
     printLine(
-      `            not listed: ${report.omitted} of the earlier stack trims, and stack clears in transactions`,
+      `            not listed: ${report.omitted} of the earlier stack trims, and stack clears in transactions; ` +
+        `use --since TIME to list the first ${MOST_ROUTINES} from that time on`,
     );
   if (searchedSinceMs !== undefined)
     printLine(

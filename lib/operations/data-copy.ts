@@ -277,6 +277,8 @@ export interface Deletion {
   readonly hasLikePieces?: boolean;
   /** Set if `undo` cannot reverse it: the reason, in words for people. */
   readonly whyFinal?: string | undefined;
+  /** Whether the name still exists afterwards, so that nothing is lost if it was empty. */
+  readonly keepsName?: boolean;
   /** Whether an app may send it with every write. */
   readonly isRoutine?: boolean;
   /** For `DataCopy.destructiveSteps`: whether another step of the transaction changes the same data. */

@@ -75,6 +75,7 @@ function deletionOf([op, given, count, , countsRemoved]: Elements): Deletion {
   return {
     text: `${op === StackOp.clear ? 'clear' : 'drop'} ${name}`,
     name,
+    keepsName: op === StackOp.clear,
     isChangedBy: ([other, from, to]) =>
       Object.values<unknown>(StackOp).includes(other) &&
       (from === name || (other === StackOp.move && to === name)),

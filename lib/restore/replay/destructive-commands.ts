@@ -63,7 +63,7 @@ const SAME_MS = 5000;
 const MOST_REPEATS = 5;
 /** Of routine deletions, only the latest are listed: so many of the same command, and so many different commands. */
 const MOST_ALIKE = 3;
-const MOST_ROUTINES = 1000;
+export const MOST_ROUTINES = 1000;
 
 const LOST_REMEDY =
   'undo cannot reverse it, because the cluster could not read those keys. To restore ' +
@@ -119,6 +119,8 @@ export class DestructiveCommands {
   readonly #lastSeen = new Map<string, { readonly timeMs: number; readonly first: DestructiveCommand }>();
   #lastIndex: Index = 0;
   #lastDecision = 0;
+  #isWanted: ((timeMs: number) => boolean) | undefined;
+  #wantedCount = 0;
 
   static async load(): Promise<DestructiveCommands> {
     const readers = new Map<number, Reader>();
@@ -147,6 +149,11 @@ export class DestructiveCommands {
   /** Tells it the number of the last decision about CRDTs before the records that follow. */
   beginAfter(decision: number): void {
     this.#lastDecision = decision;
+  }
+
+  /** Lists the first `MOST_ROUTINES` routine deletions with a wanted time in addition to the latest, and ignores unwanted ones. */
+  listRoutines(isWanted: (timeMs: number) => boolean): void {
+    this.#isWanted = isWanted;
   }
 
   /** Records that were seen before are skipped. */
@@ -209,6 +216,11 @@ export class DestructiveCommands {
   }
 
   #addRoutine(key: string, command: DestructiveCommand): void {
+    if (this.#isWanted?.(command.timeMs) === false) return;
+    if (this.#isWanted !== undefined && this.#wantedCount++ < MOST_ROUTINES) {
+      this.#found.push(command);
+      return;
+    }
     const routines = this.#routines;
     const alike = [...(routines.get(key) ?? []), command];
     this.omitted += alike.splice(0, alike.length - MOST_ALIKE).length;

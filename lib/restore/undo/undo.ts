@@ -295,7 +295,10 @@ class Undo {
   /** Resolves to the exit status if the plan is not to be executed. */
   async #decline({ capture }: DeletionReplay): Promise<number | null> {
     if (this.#items.length === 0)
-      return this.#end('nothing', 'the deletion removed nothing that can be restored');
+      return this.#end(
+        'nothing',
+        'the deletion removed nothing that can be restored. To find an earlier deletion, run cordwood inspect with --since',
+      );
     if (this.#isConfirmed) return null;
     this.#caution = capture?.caution;
     if (this.#caution !== undefined) this.#say('beware', this.#caution);
@@ -399,6 +402,8 @@ class Undo {
     const onGap = (what: string): void => this.#leave(`data that the backup lacks: ${what}`);
     const only = kind === undefined ? {} : { [kind]: name };
     this.#items = (await itemsOf(source, kind, only, onGap).catch(unlessNotFound)) ?? [];
+    if (deletion.keepsName === true)
+      this.#items = this.#items.filter(({ copy }) => copy.count(source, name) > 0);
     await followDrop(before.laterEntries(), { namespace, source, items: this.#items }, this.#leave);
     return source;
   }

@@ -345,6 +345,10 @@ await t.test('the clear of a stack is undone, unless its transaction was refused
   }
   await client.transaction((tx) => (tx.stack('s').push(3), tx.stack('s').clear()));
   t.equal((await deletions('cleared')).map(Boolean).join(), 'true,true,true,false');
+  await stack.clear();
+  t.match(await cordwood('undo', url, (await deletions('cleared')).at(-1)!, '--yes'), {
+    stdout: /no change .*removed nothing.*--since/,
+  });
 });
 
 await t.test('the latest trims are listed with the command that restores the stack', async (t) => {
@@ -355,7 +359,9 @@ await t.test('the latest trims are listed with the command that restores the sta
   for (const _ of numbers(10)) await stack.trim(100);
   t.equal((await deletions('trimmed')).length, 4);
   const { stdout } = await cordwood('inspect', url);
-  t.match(stdout, /not listed: 7 /);
+  t.match(stdout, /not listed: 7 .*--since/);
+  const all = await cordwood('inspect', url, '--since', '2020-01-01T00:00:00Z');
+  t.equal(all.stdout.match(/trim s 100 /g)?.length, 10);
   const [, command, to] = /trim s 1 .*\n.*\n +cordwood (restore .* --to (\d+) .*)/.exec(stdout)!;
   t.match(await cordwood('undo', url, String(Number(to) + 1), '--yes'), { code: 1, stderr: command });
   await cordwood(...command!.split(' '));
