@@ -274,7 +274,7 @@ t.test('an import counts its data again before it reports success', async (t) =>
   t.match(await load(lines, '--token-file', inDir('stackless')), { code: 4 });
   // The queue has the expected size, but will drop the last job.
   await cli('queue', 'drop', 'keyed');
-  await cli('queue', 'push', 'keyed', '3', '--key', 'k');
+  await cli('queue', 'push', 'keyed', '3', '--unique', 'k');
   t.match(await load(lines), { code: 4, stderr: /1 job instead of 2.*All lines were written/ });
 });
 
