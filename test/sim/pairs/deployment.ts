@@ -3,6 +3,7 @@ import { Client } from '../../../lib/built-in/client.ts';
 import { Random } from '../../../lib/core/random.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
 import { type Server, startServer } from '../../../lib/server/index.ts';
+import { loadRest } from '../../../lib/server/http/gateway/http-gateway.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { SimRuntime } from '../../../lib/testing/cluster/sim-runtime.ts';
@@ -119,7 +120,9 @@ export class Deployment {
    * Lets virtual time pass until `script` has ended. Rejects if it or anything else in the simulation fails. `between`
    * is awaited after every 100 ms.
    */
-  run(script: () => Promise<void>, between?: () => Promise<void>): Promise<void> {
+  async run(script: () => Promise<void>, between?: () => Promise<void>): Promise<void> {
+    // Loading takes real turns of the event loop, so a server could otherwise start listening after a short run has ended.
+    await loadRest();
     const { simulation } = this;
     const fail = (error: unknown): void => simulation.fail(error as Error);
     const emitWarning = (warning: unknown, options?: { code?: string }): void => {

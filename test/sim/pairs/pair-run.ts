@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import timers from 'node:timers';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import { loadRest } from '../../../lib/server/http/gateway/http-gateway.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { touchEveryApi } from './apis.ts';
 import { isNodeFailure } from './node-failure.ts';
@@ -203,7 +202,6 @@ export async function runPair(
 
 /** A server loads most of its modules when it needs them. That takes real time, which no run may depend on. */
 export async function loadServer(): Promise<void> {
-  await loadRest();
   const { setTimeout: realTimeout } = timers;
   const deployment = new Deployment({ seed: 1 });
   const script = async (): Promise<void> => {
