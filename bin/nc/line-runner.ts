@@ -11,7 +11,7 @@ import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
 import { mayJoin, type PipelineWay, wayOf } from '../../lib/operations/pipeline-way.ts';
-import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
+import { emptyText, itemsOf, type RunOptions, runWhole } from '../../lib/operations/run-operation.ts';
 import { firstWordOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
@@ -81,6 +81,8 @@ export class LineRunner {
   #way: PipelineWay = 'read';
   /** Whether the output is not being read. */
   #isBlocked = false;
+  /** Whether all lines that have arrived have been started. */
+  #awaitsInput = true;
   #isStopped = false;
   #hasTaken = false;
   #hasWarned = false;
@@ -115,13 +117,16 @@ export class LineRunner {
   /** Starts each line as soon as there is capacity for it. Resolves after the last one, `quit` or `stop`. */
   async run(input: AsyncIterable<readonly Buffer[]>): Promise<void> {
     let number = 0;
-    for await (const lines of input)
+    for await (const lines of input) {
+      this.#awaitsInput = false;
       for (const bytes of lines) {
         const line = this.#understand(bytes, ++number);
         while (line !== null && !this.#isStopped && !this.#hasCapacityFor(line)) await this.#change();
         if (this.#isStopped) return;
         if (line !== null) this.#start(line, bytes, number);
       }
+      this.#awaitsInput = true;
+    }
     this.#hasStartedAll = true;
   }
 
@@ -279,7 +284,7 @@ export class LineRunner {
       return {
         way: wayOf(request),
         isCancellable: request.operation.right === 'read' || Number(request.fields['waitMs']) > 0,
-        run: async (signal) => replyOf(request, await runWhole(client, request, { timeoutMs, signal }), json),
+        run: async (signal) => replyOf(request, await this.#execute(request, { timeoutMs, signal }), json),
       };
     }
     const isForPerson = this.#cancel !== null && !json;
@@ -297,6 +302,32 @@ export class LineRunner {
     this.#hasStartedAll = true;
     this.#isStopped = true;
     return null;
+  }
+
+  #execute(request: OperationRequest, call: RunOptions): Promise<Result | null> {
+    const { operation, fields, idempotencyKey } = request;
+    // With a key, an empty result would be the final one.
+    const mayWait =
+      operation.removes !== undefined && Number(fields['waitMs']) > 0 && idempotencyKey === undefined;
+    return mayWait ? this.#takeOrWait(request, call) : runWhole(this.#client, request, call);
+  }
+
+  /**
+   * A pop or take that begins to wait with no line behind it does not delay the writes that arrive afterwards. A program or
+   * person that converses with `nc` may supply the awaited value that way.
+   */
+  async #takeOrWait(request: OperationRequest, call: RunOptions): Promise<Result | null> {
+    const { waitMs: _, ...fields } = request.fields;
+    try {
+      // Without the signal, because the answer may be the only copy of the value.
+      const result = await runWhole(this.#client, { ...request, fields }, { timeoutMs: call.timeoutMs });
+      if (result !== null) return result;
+    } catch (error) {
+      // The wait repeats a refusal or outlasts it, as it does if the stack or a leader is missing.
+      if (!CordwoodError.is(error) || error.outcome === 'unknown') throw error;
+    }
+    if (this.#awaitsInput) this.#way = 'write';
+    return runWhole(this.#client, request, call);
   }
 
   /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
