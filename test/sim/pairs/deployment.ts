@@ -16,6 +16,9 @@ import { type Endpoint, VirtualSockets } from './host/virtual-sockets.ts';
 import { drainCallbacks, useVirtualTime } from './host/virtual-time.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 
+// Loading takes real turns of the event loop, so a server could otherwise start listening after a short run has ended.
+await loadRest();
+
 /** Below this much free space, a node refuses writes. */
 export const MIN_FREE_BYTES: number = 256 << 10;
 /** So little that 16 MiB fill a node, unless it can move them to disk. */
@@ -120,9 +123,7 @@ export class Deployment {
    * Lets virtual time pass until `script` has ended. Rejects if it or anything else in the simulation fails. `between`
    * is awaited after every 100 ms.
    */
-  async run(script: () => Promise<void>, between?: () => Promise<void>): Promise<void> {
-    // Loading takes real turns of the event loop, so a server could otherwise start listening after a short run has ended.
-    await loadRest();
+  run(script: () => Promise<void>, between?: () => Promise<void>): Promise<void> {
     const { simulation } = this;
     const fail = (error: unknown): void => simulation.fail(error as Error);
     const emitWarning = (warning: unknown, options?: { code?: string }): void => {

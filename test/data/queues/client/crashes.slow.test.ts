@@ -5,9 +5,6 @@ import t from '../../../support/tap.ts';
 import { Client, type Job } from '../../../../lib/client/index.ts';
 import { workOf } from '../../../../lib/machine/questions.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
-import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
-
-await loadRest();
 
 type Handle = (job: Job) => Promise<void>;
 

@@ -3,10 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
-import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
-
-await loadRest();
 
 const HANDLERS: Record<string, (client: Client) => Promise<unknown>> = {
   'holds a lock': (client) =>

@@ -7,10 +7,7 @@ import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
 import { JobStore } from '../../../../lib/data/queues/state/job-store.ts';
-import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
-
-await loadRest();
 
 const backend = createCordwoodBackend as never;
 const ignore = (): void => undefined;
