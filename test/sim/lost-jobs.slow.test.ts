@@ -167,7 +167,11 @@ for (const [nodes, restarts] of [
   [3, true],
 ] as const)
   t.test(`takes that are in the log of ${nodes} are refused together, restarts: ${restarts}`, async (t) => {
-    const cluster = new DamagedCluster(nodes, { options: { snapshotLogBytes: 1 << 30, maxBatchBytes: 200 } });
+    // With this seed, all nodes know that several entries are committed before the leader meets the damage.
+    const cluster = new DamagedCluster(nodes, {
+      seed: 500_000_002,
+      options: { snapshotLogBytes: 1 << 30, maxBatchBytes: 200 },
+    });
     const { client, simulation } = cluster;
     const workers = upTo(12).map(() => simulation.client({ timeoutMs: 60_000 }));
     const ids = await cluster.done(upTo(4).map((n) => client.queue('q').push(valueOf(n))));
