@@ -317,6 +317,9 @@ export class LineRunner {
    * person that converses with `nc` may supply the awaited value that way.
    */
   async #takeOrWait(request: OperationRequest, call: RunOptions): Promise<Result | null> {
+    // After this, `run` has either found another line or asked for more input.
+    await Promise.resolve();
+    if (!this.#isAtEndOfInput()) return runWhole(this.#client, request, call);
     const { waitMs: _, ...fields } = request.fields;
     try {
       // Without the signal, because the answer may be the only copy of the value.
@@ -326,8 +329,13 @@ export class LineRunner {
       // The wait repeats a refusal or outlasts it, as it does if the stack or a leader is missing.
       if (!CordwoodError.is(error) || error.outcome === 'unknown') throw error;
     }
-    if (this.#awaitsInput) this.#way = 'write';
+    if (this.#isAtEndOfInput()) this.#way = 'write';
     return runWhole(this.#client, request, call);
+  }
+
+  /** Whether all lines so far have been started, and more may follow. */
+  #isAtEndOfInput(): boolean {
+    return this.#awaitsInput && !this.#hasStartedAll;
   }
 
   /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
