@@ -35,10 +35,13 @@ function wordFor(field: Field, { words }: Syntax, random: Random): string {
 }
 
 function commandOf(syntax: Syntax, random: Random): string[] {
+  // The clock decides how many commands a wait for a lock sends, and each one raises the revision.
   const isGiven = ({ name }: Field): boolean =>
     ALWAYS_GIVEN.test([...syntax.words, name].join(' ')) ||
     /^(leaseMs|ttlMs)$/.test(name) ||
-    (!NEVER_GIVEN.test(name) && random.below(2 + 2 * syntax.options.size) === 0);
+    (!NEVER_GIVEN.test(name) &&
+      !(syntax.words[0] === 'locks' && name === 'waitMs') &&
+      random.below(2 + 2 * syntax.options.size) === 0);
   const words = [...syntax.words];
   for (const { field, isRequired } of syntax.args) {
     if (!isRequired && !isGiven(field)) break;

@@ -131,7 +131,8 @@ t.test('a closed output loses nothing that was taken', async (t) => {
     const said = await stderr;
     t.match(said, /^cordwood: the output could not be written: write EPIPE \(unknown\)\ncordwood: /);
     t.match(said, lost[i]![2]);
-    t.match(said, new RegExp(`[\\n\\t]shut-${i}\\n$`));
+    const count = lost[i]![0][0] === 'nc' ? 'cordwood: [^\\n]* nc sent 2 lines[^\\n]*\\n' : '';
+    t.match(said, new RegExp(`[\\n\\t]shut-${i}\\n${count}$`));
     t.strictSame(await ended, [4, null], said);
   }
 });

@@ -37,6 +37,8 @@ const DELETED = [
   // They cover all calls, metrics or pages, or a whole app.
   ...['test/sim/round-trips', 'test/surface/metrics.ts', 'test/surface/surface.slow.test.ts'],
   ...['test/server/ui/browser/mounted.slow.test.ts', 'test/cluster/usage/moving-from-redis.ts'],
+  // They check the writes of every data type, and the plans of both kinds of queue.
+  ...['test/client/ignored-arguments.test.ts', 'test/bin/files/plan-coverage.slow.test.ts'],
   // It starts Redis with a helper of BullMQ's tests.
   'test/data/stacks/against-redis.slow.test.ts',
 ];

@@ -97,9 +97,11 @@ for (const hasLogger of [false, true])
             ...told().map((text) => text.split(' ')[0]),
           ];
         });
+        // An ordinary deployment leaves an unused directory, so the metric that triggers alerts omits it.
+        const count = code === 'DIRECTORY_UNUSED' ? 0 : 1;
         const announced = UNANNOUNCED.includes(code)
           ? [0]
-          : [1, hasLogger ? `warn ${code}` : `CORDWOOD_${code}`];
+          : [count, hasLogger ? `warn ${code}` : `CORDWOOD_${code}`];
         t.strictSame(seen, [announced, [0], announced], code);
       }
     },
