@@ -115,8 +115,8 @@ const overResp =
       replies.push(
         redis
           .call(name!, ...args)
-          .then(JSON.stringify, (error: Error) =>
-            JSON.stringify({ error: { code: error.message.split(' ')[0] } }),
+          .then(JSON.stringify, (error: unknown) =>
+            JSON.stringify({ error: { code: (error as Error).message.split(' ')[0] } }),
           ),
       );
       if (!isPipelined) await replies.at(-1);
