@@ -11,17 +11,13 @@ import { setFlagsFromString } from 'node:v8';
 const GROWTH_PERCENT = 800;
 
 /**
- * Returns the flag that says when V8's best compiler, TurboFan, takes a function. Most of a node's code runs once in a turn,
- * so with one call at a time it would stay unoptimized for half a minute. But from Node 24 on, the much cheaper Maglev
- * compiles that code early, and compiling it again would take a fifth of a busy node's CPU time at first.
+ * Makes V8 optimize a function after a fraction of the work that it usually waits for. Most of a node's code runs
+ * once in a turn, so with one call at a time it would stay unoptimized for half a minute.
  */
-function optimizationFlag(): string {
-  const major = Number.parseInt(process.versions.node);
-  if (major < 22) return '--interrupt-budget=10000';
-  const hasMaglev = major >= 24 && Boolean(Reflect.get(process.config.variables, 'v8_enable_maglev'));
-  return `--invocation-count-for-turbofan=${hasMaglev ? 20_000 : 500}`;
-}
-
+const OPTIMIZE_SOON =
+  Number.parseInt(process.versions.node) < 22
+    ? '--interrupt-budget=10000'
+    : '--invocation-count-for-turbofan=500';
 /**
  * By this time, a node has applied its log and loaded the modules that its start left out. V8 would otherwise optimize
  * code that never runs again, such as Node's loader of modules.
@@ -36,7 +32,7 @@ const STARTED_MS = 4_000;
  */
 export function tuneV8(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  setTimeout(() => setFlagsFromString(optimizationFlag()), STARTED_MS).unref();
+  setTimeout(() => setFlagsFromString(OPTIMIZE_SOON), STARTED_MS).unref();
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
