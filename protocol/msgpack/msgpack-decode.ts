@@ -66,8 +66,9 @@ function shortArray(bytes: Uint8Array, start: number, count: number, end: number
   const values: unknown[] = [];
   for (let at = start; values.length < count;) {
     const type = bytes[at]!;
-    if (type < 0x80 || type === 0xc0) {
-      values.push(type === 0xc0 ? null : type);
+    const whole = type < 0x80 ? type : oneByteValue(type);
+    if (whole !== undefined) {
+      values.push(whole);
       at++;
       continue;
     }
@@ -78,6 +79,13 @@ function shortArray(bytes: Uint8Array, start: number, count: number, end: number
     at = next;
   }
   return values;
+}
+
+/** Decodes nil, a boolean or an empty array. Returns undefined for any other first byte. */
+function oneByteValue(type: number): null | boolean | [] | undefined {
+  if (type === 0xc0) return null;
+  if (type === 0xc2 || type === 0xc3) return type === 0xc3;
+  return type === 0x90 ? [] : undefined;
 }
 
 /** Decodes bytes in which a scan has found one whole value. */
