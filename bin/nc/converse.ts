@@ -1,3 +1,4 @@
+import { ReadStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { Limits } from '../../protocol/constants.ts';
@@ -52,7 +53,7 @@ export async function converse(
       )
     : splitLines(inUtf8(input), MAX_LINE_BYTES);
   // If the input fails, the lines before are still answered.
-  const served = runner.run(lines).then(
+  const served = runner.run(lines, input instanceof ReadStream).then(
     () => null,
     (error: unknown) => error as Error,
   );

@@ -114,8 +114,12 @@ export class LineRunner {
       });
   }
 
-  /** Starts each line as soon as there is capacity for it. Resolves after the last one, `quit` or `stop`. */
-  async run(input: AsyncIterable<readonly Buffer[]>): Promise<void> {
+  /**
+   * Starts each line as soon as there is capacity for it. Resolves after the last one, `quit` or `stop`.
+   *
+   * @param isFile all lines exist already, however long it takes to read them
+   */
+  async run(input: AsyncIterable<readonly Buffer[]>, isFile = false): Promise<void> {
     let number = 0;
     for await (const lines of input) {
       this.#awaitsInput = false;
@@ -125,7 +129,7 @@ export class LineRunner {
         if (this.#isStopped) return;
         if (line !== null) this.#start(line, bytes, number);
       }
-      this.#awaitsInput = true;
+      this.#awaitsInput = !isFile;
     }
     this.#hasStartedAll = true;
   }

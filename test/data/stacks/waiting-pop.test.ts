@@ -1,5 +1,6 @@
 // @shares-process
 import { connect } from 'node:net';
+import { createReadStream } from 'node:fs';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from '../../support/tap.ts';
@@ -94,6 +95,22 @@ t.test('a pop waits in the shell', async (t) => {
     code: 2,
     stderr: /--count/,
   });
+});
+
+t.test('a wait at the end of a slowly read chunk of a file delays the next line', async (t) => {
+  const chunks = ['pop filed --wait 500ms\n', 'push filed 1\n', ''];
+  const output = new PassThrough();
+  const read = (_fd: number, buffer: Buffer, ...rest: unknown[]): void => {
+    const done = rest.at(-1) as (error: null, bytes: number, buffer: Buffer) => void;
+    const isDue = (): boolean =>
+      chunks.length !== 2 || leader.metrics().takers > 0 || output.readableLength > 0;
+    void until('the pop waits', isDue).then(() => done(null, buffer.write(chunks.shift()!), buffer));
+  };
+  const close = (_fd: number, done: () => void): void => done();
+  const input = createReadStream('', { fd: 0, fs: { read, close } });
+  await converse(client, input, output, { timeout: 5000, window: 16 }, false);
+  t.match(await text(output.end()), /^ERR EMPTY .*\n1\n$/);
+  await client.drop('filed');
 });
 
 t.test('a pop waits in a pipe', async (t) => {
