@@ -4,7 +4,8 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
 import type { Socket } from 'node:net';
-import { addAbortSignal } from 'node:stream';
+import { createInterface } from 'node:readline';
+import { addAbortSignal, PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect, Server, type TLSSocket } from 'node:tls';
@@ -60,6 +61,19 @@ t.test('each of the two hooks revokes a lent descriptor, however the socket is c
 t.test('a socket whose internals look different is not lent', async (t) => {
   for (const socket of [{}, { _handle: { fd: 9 }, _destroy: ignore }, { _handle: { fd: 9, close: ignore } }])
     t.equal(DirectAckSocket.of(socket as unknown as Socket), null);
+});
+
+t.test('readline receives its keys only through a keypress listener', async (t) => {
+  const input = new PassThrough();
+  const editor = createInterface({ input, output: new PassThrough(), terminal: true });
+  t.teardown(() => editor.close());
+  const [listener] = input.listeners('keypress') as ((...args: unknown[]) => void)[];
+  const pressed = once(input, 'keypress');
+  input.off('keypress', listener!).write('a');
+  const key: unknown[] = await pressed;
+  t.equal(editor.line, '');
+  listener!(...key);
+  t.equal(editor.line, 'a');
 });
 
 t.test('a TLS socket reveals the connection below it', async (t) => {

@@ -9,5 +9,7 @@ import { lacksStrace } from './support/strace.ts';
 t.test('the log thread keeps the contract of LogStore on a real disk', { skip: lacksStrace() }, async (t) => {
   const checked = await auditThreadStore(realpathSync(testDir(t)));
   t.equal(checked.length, logContract.length + realDiskCases.length);
-  for (const [name, claims] of checked) t.ok(claims > 0, `${name} (${claims} claims)`);
+  // Opening the store makes two claims. The case of the failed sync uses only the disk, and has its own assertions.
+  for (const [name, claims] of checked)
+    t.ok(name.includes('a failed sync') ? claims === 2 : claims > 2, `${name} (${claims} claims)`);
 });

@@ -7,7 +7,7 @@ import { certificateNames, type CertificateNames } from '../certificates/certifi
 import type { CertificateStore } from '../certificates/certificate-store.ts';
 import { timeText } from '../certificates/read-certificates.ts';
 import { skipChainConversion } from './tls-socket.ts';
-import { type HandshakeListener, TlsAcceptor } from './tls-acceptor.ts';
+import { connectionsBelow, type HandshakeListener, TlsAcceptor } from './tls-acceptor.ts';
 
 export interface PeerTlsOptions {
   readonly certificates: Pick<CertificateStore, 'current' | 'secureOptions'>;
@@ -80,6 +80,7 @@ export class PeerTls {
       rejectUnauthorized: false,
       checkServerIdentity: () => undefined,
     });
+    connectionsBelow.set(socket, raw);
     skipChainConversion(socket);
     // Added before all other listeners, so that they can call `judge`.
     socket.once('secureConnect', () => this.#shown.set(socket, socket.getPeerX509Certificate()));

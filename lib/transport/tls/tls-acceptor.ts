@@ -54,13 +54,13 @@ export class TlsAcceptor {
   #listenerOf(socket: TLSSocket): HandshakeListener | undefined {
     const raw = connectionBelow(socket) ?? this.#byEndpoints.get(endpointsOf(socket));
     if (raw === undefined) return undefined;
-    acceptedOn.set(socket, raw);
+    connectionsBelow.set(socket, raw);
     return this.#listeners.get(raw);
   }
 }
 
-/** The connections below the TLS sockets that an acceptor has made. */
-const acceptedOn = new WeakMap<Socket, Socket>();
+/** The connections below the TLS sockets that were accepted, or dialled to a peer. */
+export const connectionsBelow: WeakMap<Socket, Socket> = new WeakMap();
 
 /** No two open TCP connections have the same endpoints. */
 function endpointsOf({ localAddress, localPort, remoteAddress, remotePort }: Socket): string {
@@ -73,5 +73,5 @@ export function isEncrypted(socket: Socket): socket is TLSSocket {
 
 /** Returns the plain connection that a TLS socket uses. Node keeps it in a property that is not documented. */
 export function connectionBelow(socket: Socket): Socket | null {
-  return (socket as { readonly _parent?: Socket | null })._parent ?? acceptedOn.get(socket) ?? null;
+  return (socket as { readonly _parent?: Socket | null })._parent ?? connectionsBelow.get(socket) ?? null;
 }

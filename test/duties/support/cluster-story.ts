@@ -28,7 +28,7 @@ const nodes = [1, 2, 3].map((id) => {
   });
 });
 
-/** Waits until all running nodes have the leader's whole log, and returns the leader. */
+/** Waits until all running nodes have stored and applied the leader's log, so that no kill interrupts a write. Returns the leader. */
 function settled(): Promise<TestNode> {
   const running = nodes.filter(({ alive }) => alive);
   return until(
@@ -38,7 +38,11 @@ function settled(): Promise<TestNode> {
       const all = await Promise.all(running.map((node) => node.status()));
       const leader = all.find((status) => status?.role === 'leader');
       return (
-        leader && all.every((status) => status?.appliedIndex === leader.lastIndex) && nodes[leader.id - 1]
+        leader &&
+        all.every(
+          (status) => status?.appliedIndex === leader.lastIndex && status.durableIndex === leader.lastIndex,
+        ) &&
+        nodes[leader.id - 1]
       );
     },
   );
