@@ -97,6 +97,7 @@ const limitsInCode = (): Record<string, number> => ({
   'HTTP: time to send the headers': constant('lib/server/limits.ts', 'headersTimeoutMs'),
   'HTTP: time to send the request': constant('lib/server/limits.ts', 'requestTimeoutMs'),
   'HTTP: items in a page of a list': constant('lib/operations/run-operation.ts', 'MAX_PAGE_LENGTH'),
+  'HTTP: values returned by one pop': constant('lib/data/stacks/routes.ts', 'MAX_POPPED'),
   'Redis clients: words in a command': constant('lib/server/resp/resp-parser.ts', 'MAX_WORDS'),
   'Redis clients: inline command': constant('lib/server/resp/resp-parser.ts', 'MAX_LINE_BYTES'),
   'stacks: name': constant('lib/data/stacks/operations.ts', 'MAX_STACK_NAME_BYTES'),
@@ -193,6 +194,18 @@ const limitsInCode = (): Record<string, number> => ({
   ),
   'backups: different stack trims, and stack clears in transactions, that `inspect` lists (the latest three of each)':
     constant('lib/restore/replay/destructive-commands.ts', 'MOST_ROUTINES'),
+  'CRDTs: retention of an idempotency key': constant(
+    'lib/data/crdts/service/remembered-keys.ts',
+    'MAX_AGE_MS',
+  ),
+  'CRDTs: size of the idempotency keys and their responses': constant(
+    'lib/data/crdts/service/remembered-keys.ts',
+    'MAX_BYTES',
+  ),
+  'CRDTs: overwritten values kept to undo retries': constant(
+    'lib/data/crdts/state/repeats.ts',
+    'MAX_DISPLACED_BYTES',
+  ),
   'collections: key': constant('lib/bytes/keyed/keyed-map.ts', 'MAX_KEY_BYTES'),
 });
 
