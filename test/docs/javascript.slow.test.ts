@@ -114,19 +114,6 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    'docs/concepts.md: await client.transaction(async (tx) => {',
-    {
-      before: `
-        import { Client } from 'cordwood/client';
-        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
-        await client.map('shelf').put('apple', 3);`,
-      after: `
-        console.log(await client.map('shelf').get('apple'), (await client.queue('parcels').status()).waiting);
-        await client.close();`,
-      prints: ['2 1'],
-    },
-  ],
-  [
     "docs/concepts.md: await client.lock('nightly-report').run(async ({ signal }) => {",
     {
       before: `
