@@ -90,6 +90,7 @@ try {
       async measure(contestant, measureS) {
         // The loads for the other systems always send everything together that is ready.
         const operation = spec.operation === 'many' && contestant.name !== OURS ? 'push' : spec.operation;
+        await disk.settled();
         const found = await contestant.measure({ ...spec, operation, measureS });
         for (const fault of found?.faults ?? []) {
           process.stderr.write(`${contestant.name}: ${fault}\n`);

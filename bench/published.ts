@@ -8,7 +8,9 @@ const COMPARISONS: Readonly<Record<string, string>> = {
   stacks: 'peers --peers=ioredis --ops=push,mixed --loads=16x1,1000x1 --log-ahead=256',
   'large-values': 'peers --peers=ioredis --ops=mixed --loads=16x1 --values=262144 --log-ahead=256',
   pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=256',
-  distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500,5000 --beside=etcd',
+  distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd',
+  // At this rate, etcd and its caller need more than two cores, so their latency would not measure pipelining.
+  'distance-busy': 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=5000 --beside=none',
   jobs: 'jobs --log-ahead=256',
   puts: 'peers --peers=etcd --ops=put --loads=1x1,1000x1 --log-ahead=256',
   embedded: 'embedded --machine=count --ops=many --conc=1000,10000 --beside=libraft --log-ahead=256',
@@ -19,6 +21,7 @@ const COMPARISONS: Readonly<Record<string, string>> = {
   bullmq: 'bullmq --stores=redis,postgres,three',
   transactions: 'transactions',
   workflows: 'workflows',
+  failover: 'failover --faults=kill',
   footprint: 'footprint --idle=0',
 };
 
@@ -26,22 +29,28 @@ const USAGE = `
 npm run bench -- published [options]
 
   --only=NAME,...      any of: ${Object.keys(COMPARISONS).join(', ')}
+  --chart=FILE         also draws the comparison of jobs as an SVG file, such as docs/performance.svg
   --data=DIR           where all data goes
 
 All comparisons together take over an hour, and need an otherwise idle machine. A system that is not installed is left
 out, with a line that says so.
 `;
 
-const args = new Arguments(USAGE, { only: Object.keys(COMPARISONS).join(), data: '' });
+const args = new Arguments(USAGE, { only: Object.keys(COMPARISONS).join(), chart: '', data: '' });
 const unknown = args.list('only').find((name) => !Object.hasOwn(COMPARISONS, name));
 if (unknown !== undefined) {
   process.stderr.write(`--only: no comparison "${unknown}"\n`);
+  process.exit(2);
+}
+if (args.text('chart') !== '' && !args.list('only').includes('jobs')) {
+  process.stderr.write('--chart draws the comparison "jobs", which --only excludes\n');
   process.exit(2);
 }
 const main = fileURLToPath(new URL('main.js', import.meta.url));
 for (const name of args.list('only')) {
   process.stdout.write(`\n== ${name}: npm run bench -- ${COMPARISONS[name]}\n\n`);
   const words = [main, ...COMPARISONS[name]!.split(' '), `--data=${args.text('data')}`];
+  if (name === 'jobs') words.push(`--chart=${args.text('chart')}`);
   const { status, signal } = spawnSync(process.execPath, words, { stdio: 'inherit' });
   if (status !== 0) process.exitCode = 1;
   if (signal !== null) break;
