@@ -122,7 +122,9 @@ async function postgres(): Promise<Shop | Absent> {
   const server = await startPostgres(path.join(directory, 'postgres'));
   if (server === null) return { name, why: 'no initdb on the PATH (Debian: postgresql)' };
   const { Pool } = createRequire(file)('pg') as { Pool: new (options: object) => PgPool };
-  const pool = new Pool({ connectionString: server.url, max: 20 });
+  // Once autovacuum has analyzed the small table of stock, the planner would scan it sequentially. A serializable scan locks
+  // the whole table, so all orders would conflict, unlike in a shop with a real catalogue.
+  const pool = new Pool({ connectionString: server.url, max: 20, options: '-c enable_seqscan=off' });
   await pool.query(`
     create table stock (item int primary key, count int);
     insert into stock select n, ${STOCK} from generate_series(0, ${ITEMS - 1}) n;
