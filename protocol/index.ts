@@ -1,5 +1,5 @@
 /**
- * The wire protocol, for programs that speak it themselves. PROTOCOL.md beside this file describes it in full.
+ * The wire protocol, for programs that speak it themselves. PROTOCOL.md and the pages beside it describe it.
  *
  * These exports are stable and intended for users:
  * - values: `encodeValue`, `decodeValue`, `writeValue`, `skipValue`, `ByteWriter`;
