@@ -33,7 +33,7 @@ system in its own zone without delay. A job is timed from its push to its handle
 
 To measure pipelining between distant regions, where a call needs at least one round trip:
 
-  npm run bench -- zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500,5000 --beside=etcd
+  npm run bench -- zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd
 
 One process then makes all calls, so it reaches etcd through node:http2, which needs less CPU time than grpc-js.
 If "sent a second" is clearly below the rate, the caller was short of CPU time, and the row does not measure the network.
