@@ -344,8 +344,9 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * attempt. The handler may return the results as a `Map` from job to result, or as an array in the order in
    * which it received the jobs.
    *
-   * If a signal that the handler has obtained aborts, only the jobs that it has settled or returned a result for are
-   * finished. The others are given back, and run again.
+   * If a signal that the handler has obtained aborts, a job is finished if the handler has settled it or returned
+   * `true` for it. Any other result counts only if the handler has obtained that job's own signal, and that signal has
+   * not aborted. The other jobs are given back, and run again.
    */
   workInBatches(
     handler: (jobs: Job<Value>[]) => unknown,

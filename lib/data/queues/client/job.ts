@@ -320,6 +320,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return this.#stopReason !== null && (this.#controller !== null || this.#wasSeenOver);
   }
 
+  /** @internal Whether the program has obtained `signal`, and the signal has not aborted. */
+  get hasUnabortedSignal(): boolean {
+    return this.#controller !== null && this.#stopReason === null;
+  }
+
   /** @internal Whether the program has read `signal` or `isOver`. */
   get isWatched(): boolean {
     return this.#hearsOfCancel;

@@ -52,7 +52,7 @@ export async function workInBatches<Value>(
     batchSize,
     handle: (jobs) => withResults(jobs, handler),
     resultOf: (results, index) => (results as BatchResults).values[index],
-    hasResult: (results, index) => (results as BatchResults).finished?.[index] === true,
+    isFinished: (results, index) => (results as BatchResults).finished?.[index] === true,
   });
 }
 

@@ -9,7 +9,7 @@ import { until } from '../../../support/until.ts';
 
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
 const QUIET = { onError: (): void => undefined };
-const WARNING = [/job\.ack\(\).*Map/, { code: 'CORDWOOD_BATCH_INTERRUPTED' }];
+const WARNING = [/job\.ack\(\).*job\.finish\(result\).*Map/, { code: 'CORDWOOD_BATCH_INTERRUPTED' }];
 
 async function filled(t: Test): Promise<{ own: Client; queue: JobQueue }> {
   const own = Client.local(node);
@@ -74,18 +74,26 @@ for (const [name, value] of Object.entries<unknown>({
 check('acknowledges the others', [], (jobs) => Promise.all([jobs[0]!.ack(), jobs[2]!.ack()]));
 check('returns a Map of the others', [], (jobs) => new Map([0, 2].map((i) => [jobs[i], 'receipt'])));
 check('returns an array of results', [], () => ['receipt', undefined, 'receipt']);
+const onlySecond = (job: Job): boolean => job.value === 2 && job.signal.aborted;
+check('returns results for jobs whose signals it lacks', [3], () => [true, 0, 0], onlySecond);
+check(
+  'returns allSettled without those signals',
+  [3],
+  () => Promise.allSettled([true, 0, 1].map(async (n) => n)),
+  onlySecond,
+);
 check('obtains no signal', [], nothing, () => false);
 check('obtains only the signal of another job', [], nothing, (job) => job.value === 1 && job.signal.aborted);
 
 for (const batchSize of [1, 3])
-  t.test(`a close finishes the job that has a result, in a batch of ${batchSize}`, async (t) => {
+  t.test(`a close finishes the job whose result is true, in a batch of ${batchSize}`, async (t) => {
     t.capture(process, 'emitWarning');
     const { own, queue } = await filled(t);
     let hasStarted = false;
     const handler = async ([first]: Job[]): Promise<unknown> => {
       hasStarted = true;
       await once(first!.signal, 'abort');
-      return new Map([[first, 'receipt']]);
+      return new Map([[first, true]]);
     };
     void queue.workInBatches(handler, { batchSize, closeGraceMs: 500 });
     await until('the batch has started', () => hasStarted);

@@ -5,7 +5,7 @@ import { generatorError } from './generators.ts';
 /** What the handler of a batch has returned, in the order of its jobs. */
 export interface BatchResults {
   readonly values: readonly unknown[];
-  /** Set if the handler was told to stop: which of the values are results, and so show that their jobs are finished. */
+  /** Set if the handler was told to stop: which of the values show that their jobs are finished. */
   readonly finished?: readonly boolean[] | undefined;
 }
 
@@ -32,7 +32,9 @@ export function withResults<Value>(
     });
   const matched = (values: readonly unknown[]): BatchResults => ({
     values,
-    finished: jobs.some((job) => job.wasToldToStop) ? values.map(isResult) : undefined,
+    finished: jobs.some((job) => job.wasToldToStop)
+      ? jobs.map((job, i) => showsFinished(values[i], job))
+      : undefined,
   });
   const resultsOf = (returned: unknown): BatchResults => {
     refuseGenerators(
@@ -65,11 +67,19 @@ function refuseGenerators(values: Iterable<unknown>): void {
   }
 }
 
-/** Excludes the values that `catch`, `Promise.allSettled` and a missing `await` leave for an unfinished job. */
-function isResult(element: unknown): boolean {
+/**
+ * Whether the value that an interrupted handler has returned for a job shows that the job is finished.
+ *
+ * A value such as `{ ok: false }` or 0 may report that the job was skipped. So any value but `true` counts only if the
+ * handler had that job's own signal, and the signal gave it no reason to skip the job. The values that `catch`,
+ * `Promise.allSettled` and a missing `await` leave for an unfinished job never count.
+ */
+function showsFinished(element: unknown, job: Job): boolean {
   const { status, value } = Object(element) as { status?: unknown; value?: unknown };
   if (status === 'rejected' && 'reason' in (element as object)) return false;
   const result = status === 'fulfilled' && 'value' in (element as object) ? value : element;
+  if (result === true) return true;
+  if (!job.hasUnabortedSignal) return false;
   if (result === undefined || result === null || result === false) return false;
   // An error from another realm, as under Jest, is not an instance of this realm's `Error`.
   const isError = result instanceof Error || ERROR_TAGS.has(Object.prototype.toString.call(result));

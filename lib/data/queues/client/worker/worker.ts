@@ -29,8 +29,8 @@ export interface Routine<Value> {
   readonly handle: (jobs: Batch<Value>) => unknown;
   /** Returns the result of one job, given what the handler has returned. */
   readonly resultOf: (returned: unknown, index: number) => unknown;
-  /** Only for batches: whether a handler that was told to stop has returned a result for one job. */
-  readonly hasResult?: (returned: unknown, index: number) => boolean;
+  /** Only for batches: whether the return value of a handler that was told to stop shows that one job is finished. */
+  readonly isFinished?: (returned: unknown, index: number) => boolean;
   readonly onError: OnError<Value>;
 }
 
@@ -235,17 +235,17 @@ export class Worker<Value> {
 
   /**
    * Returns null unless the handler of a batch was told to stop. Nothing shows whether it has then skipped one job or
-   * abandoned them all, so only the jobs that it has settled or returned a result for are finished.
+   * abandoned them all, so only the jobs that it has settled, or whose results prove it (`showsFinished`), are finished.
    */
   #standingsIfInterrupted(jobs: Batch<Value>, ending: Ending, value: unknown): Standing[] | null {
-    const { hasResult } = this.#routine;
-    if (hasResult === undefined) return null;
+    const { isFinished } = this.#routine;
+    if (isFinished === undefined) return null;
     const told = jobs.find((job) => job.wasToldToStop);
     if (told === undefined) return null;
     const unfinished = told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
     return jobs.map(({ standing, end }, i) => {
       if (end !== null && end !== 'lost') return standing;
-      if (ending === 'returned' && hasResult(value, i)) return 'held';
+      if (ending === 'returned' && isFinished(value, i)) return 'held';
       this.#warnOfBatch(told);
       return standing === 'held' ? unfinished : standing;
     });
@@ -257,8 +257,8 @@ export class Worker<Value> {
     warnProcess(
       'CORDWOOD_BATCH_INTERRUPTED',
       `a batch of the queue ${JSON.stringify(queueName)} was interrupted (${stopReason!.message}), so the jobs that its ` +
-        'handler neither settled nor returned a result for are given back. To prevent finished jobs from running again, ' +
-        'call job.ack() for each, or return a Map from each finished job to a result, such as true',
+        'handler may have skipped are given back. To prevent finished jobs from running again, ' +
+        'call job.ack() or job.finish(result) for each, or return a Map from each finished job to true',
     );
   }
 
