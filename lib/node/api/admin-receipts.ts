@@ -150,7 +150,10 @@ export class AdminReceipts {
     const { activation, core } = this.#deps;
     return this.#until(() => {
       mustLead(core);
-      return activation.activate([engineFeature(RECEIPT_LEVEL)])?.status !== Status.busy;
+      return (
+        activation.activate([engineFeature(RECEIPT_LEVEL)], () => 'an admin request with an idempotency key')
+          ?.status !== Status.busy
+      );
     });
   }
 

@@ -60,6 +60,16 @@ export class EntryDescriber {
     return content('commands', lines, count - lines.length);
   }
 
+  /** Names a command for the node's log, which must not contain the command's values. */
+  nameCommand(command: Uint8Array): string {
+    const inner = this.#wrapper.read(command, 0, command.length);
+    const op = opOf(command, Math.max(inner, 0), command.length);
+    const operation = this.#operations.get(op);
+    const custom = op < 0 ? 'a command of the state machine' : `the command with operation number ${op}`;
+    const name = operation === undefined ? custom : `the command "${nameOf(operation)}"`;
+    return inner < 0 ? name : `${name} in the namespace ${previewText(this.#wrapper.name(command, inner))}`;
+  }
+
   #describeFrame(frame: Uint8Array): string {
     switch (frameKind(frame, 0)) {
       case Kind.command:
@@ -97,8 +107,8 @@ export class EntryDescriber {
     const op = opOf(command, 0, command.length);
     const operation = this.#operations.get(op);
     if (operation === undefined) return this.#describeCall(command, op) ?? `command ${previewValue(command)}`;
-    const { audit, sends, command: usage = '' } = operation;
-    const words = [usage.split(/ [<[]/, 1)[0] || audit.replace('.', ' ')];
+    const { sends, command: usage = '' } = operation;
+    const words = [nameOf(operation)];
     let isSecret = false;
     for (const [i, value] of itemsOf(command, sends.length + 1)
       .slice(1)
@@ -135,6 +145,10 @@ export class EntryDescriber {
       words.push(isSecretName(call.name) ? REDACTED : previewValue(input));
     return words.join(' ');
   }
+}
+
+function nameOf({ audit, command: usage = '' }: Operation): string {
+  return usage.split(/ [<[]/, 1)[0] || audit.replace('.', ' ');
 }
 
 function content(kind: EntryContent['kind'], lines: readonly string[], more = 0): EntryContent {

@@ -21,6 +21,7 @@ import { type Finding, info } from '../../util/finding.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { EntryDescriber } from '../inspection/entry-describer.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 import { noteMistake } from '../../machine/faults/callback-faults.ts';
@@ -49,7 +50,7 @@ export interface ActivationRefusal {
 
 type ActivationDeps = Pick<
   CommonDeps,
-  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options' | 'holds'
+  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options' | 'holds' | 'logger'
 >;
 
 /**
@@ -226,8 +227,10 @@ export class Activation {
   /**
    * Activates `features` unless they are active. Returns null if they are active from the next entry on, or otherwise
    * the reason.
+   *
+   * @param request names the request that needs the features. Its sender may not know that it prevents a rollback
    */
-  activate(features: readonly string[]): ActivationRefusal | null {
+  activate(features: readonly string[], request?: () => string): ActivationRefusal | null {
     this.#beginCluster();
     const wanted = this.#inactive(features);
     if (wanted.length === 0) return null;
@@ -243,6 +246,12 @@ export class Activation {
           : 'this node has only just become the leader: retry shortly';
       return { status: Status.busy, message };
     }
+    if (request !== undefined)
+      this.#deps.logger.warn(
+        { code: 'UPGRADE_FINALIZED', features: wanted, needsOperator: true },
+        `${request()} needs ${wanted.join(', ')}, and has therefore finalized the upgrade: a rollback to the ` +
+          'previous version is no longer possible, except by restoring a backup from before the upgrade',
+      );
     return null;
   }
 
@@ -298,19 +307,24 @@ export class Activation {
       noteMistake(this.#deps.machine, 'featureOf', error);
       return null;
     }
-    return typeof feature === 'string' ? this.#serve(feature) : null;
+    return typeof feature === 'string' ? this.#serve(feature, bytes, start, end) : null;
   }
 
-  #serve(name: string): ActivationRefusal | null {
+  #serve(name: string, bytes: Uint8Array, start: number, end: number): ActivationRefusal | null {
     this.#follow();
     if (this.#served.has(name)) return null;
     const { machine } = this.#deps;
     const { features } = this.#deps.options;
     const implied = [REVISIONS, ...(machine.tick === undefined ? [] : [TIMERS])];
     const needed = [...implied, ...neededFor(name).filter((each) => covers(features, each))];
-    if (this.#inactive(needed).length > 0) return this.activate(needed);
+    if (this.#inactive(needed).length > 0)
+      return this.#activateForCommand(needed, bytes.subarray(start, end));
     if (neededFor(name).every((each) => covers(features, each))) this.#served.add(name);
     return null;
+  }
+
+  #activateForCommand(features: readonly string[], command: Uint8Array): ActivationRefusal | null {
+    return this.activate(features, () => new EntryDescriber(this.#deps.machine).nameCommand(command));
   }
 
   /** Returns which members prevent `wanted` from being activated, and why; null if none does, or if they are active. */

@@ -203,7 +203,7 @@ export class MembershipChange {
     const { activation, core } = this.#deps;
     if (core.config.features?.includes(QUORUMS) === true) return;
     this.#checkStart(await this.#baseIndex());
-    const refusal = activation.activate([QUORUMS]);
+    const refusal = activation.activate([QUORUMS], () => 'a change of the quorum settings');
     if (refusal !== null) throw new CordwoodError('UNSUPPORTED', refusal.message);
     const { configIndex: index, term } = core;
     const isCommitted = (): boolean => core.term !== term || core.commitIndex >= index;

@@ -29,7 +29,8 @@ async function redisClientOf(t: Ending, node: RaftNode): Promise<RespClient> {
 const PIPELINE = ['LPUSH s a b c', 'LTRIM s 0 1', 'LMOVE s t LEFT LEFT', 'LPUSH s d', 'LRANGE s 0 -1'];
 const REPLIES = ':3 +OK $1 c :2 *2 $1 d $1 b';
 
-t.test('no Redis command finalizes an upgrade', async (t) => {
+/** Three upgraded nodes whose stacks are still at level 3. */
+async function upgradedCluster(t: Ending): Promise<MemoryCluster> {
   const machineOf = () => Object.assign(new StackMachine(), { features: ['release-2', 'level:3'] });
   const cluster = await MemoryCluster.start(t, 3, { machineOf });
   await (await cluster.leader()).ready();
@@ -37,6 +38,26 @@ t.test('no Redis command finalizes an upgrade', async (t) => {
   for (const id of [1, 2, 3]) await cluster.stop(id);
   const nodes = await Promise.all([1, 2, 3].map((id) => cluster.boot(id)));
   await Promise.all(nodes.map((node) => node.ready()));
+  return cluster;
+}
+
+const finalizations = ({ warnings }: MemoryCluster) =>
+  warnings.filter(({ code }) => code === 'UPGRADE_FINALIZED');
+
+t.test('the command that finalizes an upgrade is named once, without its values', async (t) => {
+  const cluster = await upgradedCluster(t);
+  await using client = Client.local(await cluster.leader());
+  await client.push('s', 1);
+  t.strictSame(finalizations(cluster), []);
+  t.strictSame([await client.stack('secret').trim(1), await client.stack('s').clear()], [0, 1]);
+  t.match(finalizations(cluster), [
+    { needsOperator: true, message: /^the command "trim" needs level:4, .*rollback .* no longer possible/ },
+  ]);
+});
+
+t.test('no Redis command finalizes an upgrade', async (t) => {
+  const cluster = await upgradedCluster(t);
+  const nodes = [...cluster.nodes.values()];
   const leader = await cluster.leader();
   const redis = await redisClientOf(
     t,
@@ -53,6 +74,7 @@ t.test('no Redis command finalizes an upgrade', async (t) => {
   t.teardown(() => client.close());
   await client.admin.activateFeatures();
   t.equal(await redis.say('LTRIM s 0 0', ...PIPELINE), `+OK ${REPLIES}`);
+  t.strictSame(finalizations(cluster), [], 'an operator who activates needs no warning');
 });
 
 t.test('the Redis commands wait for the first leader of a new cluster', async (t) => {

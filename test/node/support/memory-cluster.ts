@@ -60,6 +60,7 @@ export class MemoryCluster {
   /** Whoever calls these pretends to be the transport of that node. */
   readonly inboxes: Map<number, TransportEvents> = new Map();
   readonly errors: string[] = [];
+  readonly warnings: { code?: string; message: string }[] = [];
   /** Called when node `to` has taken a frame of node `from`. */
   onFrame: (to: number, bytes: Uint8Array, start: number, end: number, from: number) => void = () =>
     undefined;
@@ -98,7 +99,7 @@ export class MemoryCluster {
     const logger: Logger = {
       debug: () => undefined,
       info: () => undefined,
-      warn: () => undefined,
+      warn: (fields, message) => void this.warnings.push({ ...fields, message }),
       error: (fields, message) => {
         this.errors.push(`${id}: ${message} ${JSON.stringify(fields)}`);
       },

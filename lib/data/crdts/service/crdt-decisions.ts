@@ -125,7 +125,7 @@ export class CrdtDecisions {
   #propose(found: readonly Uint8Array[]): CordwoodError | null {
     const { activation, core, loop } = this.#deps;
     if (core.role !== 'leader') return new CordwoodError('NOT_LEADER', 'this node is not the leader');
-    const objection = activation.activate([MERGED]);
+    const objection = activation.activate([MERGED], () => 'a CRDT operation that requires a quorum');
     if (objection !== null) {
       const code = objection.status === Status.busy ? 'BUSY' : 'UNSUPPORTED';
       return new CordwoodError(code, objection.message);
