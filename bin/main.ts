@@ -137,6 +137,10 @@ function errorLine(text: string): string {
     .replace(/^error: /, 'cordwood: ')
     .replace(/\n\(Did you mean (.*)\?\)$/s, ' (did you mean $1?)')
     .replaceAll('\n', ' ')
+    .replace(
+      /(unknown command 'stacks?').*/,
+      '$1 (stack commands have no prefix: use cordwood push, cordwood pop or cordwood list)',
+    )
     .replace(/unknown option '-[^-][^']*'$/, '$& (put -- before an argument that begins with a dash)');
 }
 

@@ -2,7 +2,7 @@ import { PATH_FAULTS } from '../log/disk/disk-error.ts';
 import { removedDirectory } from '../log/working-directory.ts';
 import { oneLine } from '../util/text.ts';
 import { CordwoodError, type ErrorCode, messageOf, type Outcome } from '../../protocol/errors.ts';
-import { withOwnCommand } from './own-command.ts';
+import { ownCommand, withOwnCommand } from './own-command.ts';
 
 /** The meaning of the command's exit status. Scripts rely on these numbers, so they do not change. */
 export const ExitCode = {
@@ -57,6 +57,9 @@ export class NegativeAnswer extends Error {
   }
 }
 
+/** Matches the error of a command whose addresses have all refused the connection. */
+const NOTHING_LISTENS = /^no node [a-z ]+:(?: \S+ \(ECONNREFUSED\),?)+$/;
+
 /** Converts the error that ended a command to one line for stderr and an exit status. */
 export function describeFailure(error: unknown): { line: string; exitCode: ExitCode } {
   if (error instanceof UsageError) return { line: `cordwood: ${error.message}`, exitCode: ExitCode.usage };
@@ -69,7 +72,11 @@ export function describeFailure(error: unknown): { line: string; exitCode: ExitC
     return { line: `cordwood: ${oneLine(message)}`, exitCode: ExitCode.failed };
   }
   const { code, message, outcome } = known;
-  const line = `cordwood: ${code} ${oneLine(withOwnOptions(withOwnCommand(message), code))} (${outcome})`;
+  const advice =
+    code === 'CONNECTION_LOST' && NOTHING_LISTENS.test(message)
+      ? `; start a cluster with "${ownCommand()} local up", or name a running node with --addr`
+      : '';
+  const line = `cordwood: ${code} ${oneLine(withOwnOptions(withOwnCommand(message), code))}${advice} (${outcome})`;
   if (outcome === 'unknown') return { line, exitCode: ExitCode.unknown };
   return { line, exitCode: EXIT_CODES.get(code) ?? ExitCode.notApplied };
 }

@@ -135,6 +135,7 @@ t.test('a list is complete even if it needs several answers', async (t) => {
 
 t.test('an invalid command line is refused', async (t) => {
   const cases: [string[], RegExp][] = [
+    [['stack', 'push', 'a', '1'], /unknown command 'stack' .*use cordwood push/],
     [['constructor'], /unknown command 'constructor'/],
     [['psuh', 'a', '1'], /unknown command 'psuh' \(did you mean push\?\)/],
     [['push', 'a'], /missing required argument 'value'/],
@@ -271,8 +272,9 @@ t.test('without a node, commands end with an error', async (t) => {
   const result = await host.run(['pop', 'a', '--addr', '127.0.0.1:1', '--timeout', '300']);
   t.equal(result.code, 3);
   t.equal(
-    result.stderr,
-    'cordwood: CONNECTION_LOST no node could be reached: 127.0.0.1:1 (ECONNREFUSED) (not_applied)\n',
+    result.stderr.replace(/"\S.* local up"/, '"cordwood local up"'),
+    'cordwood: CONNECTION_LOST no node could be reached: 127.0.0.1:1 (ECONNREFUSED); start a cluster with ' +
+      '"cordwood local up", or name a running node with --addr (not_applied)\n',
   );
   t.match(await host.run(['members', '--addr', '127.0.0.1:1', '--timeout', '300']), {
     code: 3,

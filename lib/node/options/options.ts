@@ -19,6 +19,7 @@ import {
   positive,
   positiveUpTo,
   required,
+  shown,
   type Rule,
   type Rules,
   signal,
@@ -93,7 +94,13 @@ export interface ResolvedOptions {
 const MAX_BATCH_BYTES: number = MAX_PEER_BODY_BYTES / 2;
 
 const RULES: Rules<NodeOptions> = {
-  id: required(wholeNumber(1)),
+  id: {
+    ...required(wholeNumber(1)),
+    describe: (id) =>
+      id === undefined
+        ? 'undefined: pass id and cluster, or autopilot: true to have them chosen automatically'
+        : shown(id),
+  },
   cluster: required(texts(`a list of 1 to ${MAX_MEMBERS} peer addresses`, 1, MAX_MEMBERS)),
   // An empty path would be the current directory of the process.
   dataDir: required(filledText),

@@ -75,7 +75,8 @@ export class Waiters {
         return;
       }
       const message =
-        'this command does not support blocking waits, or the state machine lacks the part that handles it';
+        'this command cannot wait, so it was not run: omit waitMs, or wait with pop({ waitMs }) on a stack or take({ waitMs }) ' +
+        'on a queue. A custom state machine must contain that data type';
       throw new CordwoodError('UNSUPPORTED', message);
     }
     // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be

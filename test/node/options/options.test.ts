@@ -18,7 +18,11 @@ const serve = (over: Loose): Promise<Server> =>
 
 /** Who takes the options, one that is wrong, and what the message says. */
 const WRONG: [(over: Loose) => Promise<unknown>, Loose, RegExp][] = [
-  [startNode, { id: undefined }, /^id must be a whole number from 1 up, not undefined$/],
+  [
+    startNode,
+    { id: undefined },
+    /^id must be a whole number from 1 up, not undefined: pass id and cluster, or autopilot: true /,
+  ],
   [startNode, { id: 1.5 }, /^id /],
   [startNode, { id: 2 }, /^id must be a position in the cluster list/],
   [startNode, { cluster: undefined }, /^cluster must be a list .* not undefined$/],
