@@ -39,6 +39,7 @@ import { CheckedMap } from '../data/maps/client/checked-map.ts';
 import { CheckedQueue } from '../data/queues/client/checked-queue.ts';
 import type { IfMethodsAreLost, ReadBack } from '../util/read-back.ts';
 import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
+import { warnOfHandleOptions } from '../util/handle-options.ts';
 
 /**
  * A client of a cluster. It finds the leader, follows it when leadership changes, and retries where that is safe: with
@@ -139,7 +140,7 @@ export class Client extends StackClient {
     options?: WithSchema<Input, Value> & MapOptions,
   ): ReplicatedMap<Value, Input>;
   map(name: string, options?: unknown): ReplicatedMap {
-    const schema = schemaIn(options, 'grace');
+    const schema = schemaIn('client.map', options, 'grace');
     const own = { grace: (options as MapOptions | undefined)?.grace };
     if (own.grace !== undefined) checkOptions(own, { grace: flag });
     return schema === undefined
@@ -178,12 +179,16 @@ export class Client extends StackClient {
    * @example
    * await client.lock('nightly-report').run(({ signal }) => makeReport(signal));
    */
-  lock(name: string): Lock {
+  lock(name: string): Lock;
+  lock(name: string, options?: unknown): Lock {
+    warnOfHandleOptions('client.lock', options);
     return new Lock(this.#calls, name, 1);
   }
 
   /** Returns a handle for a lock that up to `permits` clients hold at a time, without sending a request. */
-  semaphore(name: string, permits: number): Lock {
+  semaphore(name: string, permits: number): Lock;
+  semaphore(name: string, permits: number, options?: unknown): Lock {
+    warnOfHandleOptions('client.semaphore', options);
     return new Lock(this.#calls, name, permits);
   }
 
@@ -191,7 +196,9 @@ export class Client extends StackClient {
    * Returns a handle for one election, without sending a request. `Value` is the type of what leaders publish about
    * themselves.
    */
-  election<Value = unknown>(name: string): Election<Value> {
+  election<Value = unknown>(name: string): Election<Value>;
+  election<Value = unknown>(name: string, options?: unknown): Election<Value> {
+    warnOfHandleOptions('client.election', options);
     return new Election<Value>(this.#calls, name);
   }
 
@@ -201,7 +208,9 @@ export class Client extends StackClient {
   }
 
   /** Returns a handle for one counter, without sending a request. */
-  counter(name: string): Counter {
+  counter(name: string): Counter;
+  counter(name: string, options?: unknown): Counter {
+    warnOfHandleOptions('client.counter', options);
     return new Counter(this.#calls, name);
   }
 
@@ -234,7 +243,7 @@ export class Client extends StackClient {
     options?: WithSchema<Input, Value>,
   ): JobQueue<Value, Result, Input>;
   queue(name: string, options?: unknown): JobQueue {
-    const schema = schemaIn(options);
+    const schema = schemaIn('client.queue', options);
     return schema === undefined
       ? new JobQueue(this.#calls, name)
       : new CheckedQueue(this.#calls, name, schema);

@@ -13,6 +13,7 @@ import type { Workflow } from '../data/workflows/client/workflow.ts';
 import { WorkflowInTransaction } from '../data/workflows/client/workflow-in-transaction.ts';
 import type { AnyEvents } from '../data/workflows/types.ts';
 import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
+import { warnOfHandleOptions } from '../util/handle-options.ts';
 
 /**
  * The argument that `client.transaction` passes to its function. Reads return promises. Changes return nothing:
@@ -33,7 +34,7 @@ export class Transaction {
   map<Input, Value>(name: string, options: WithSchema<Input, Value>): MapInTransaction<Value, Input>;
   map(name: string, options?: unknown): MapInTransaction {
     const map = this.attempt.handle('map', name, () => new MapInTransaction(this.attempt, name));
-    map.schema = schemaIn(options) ?? map.schema;
+    map.schema = schemaIn('tx.map', options) ?? map.schema;
     return map;
   }
 
@@ -57,14 +58,19 @@ export class Transaction {
   queue<Input>(name: string, options: WithSchema<Input, unknown>): QueueInTransaction<Input>;
   queue(name: string, options?: unknown): QueueInTransaction {
     const queue = this.attempt.handle('queue', name, () => new QueueInTransaction(this.attempt, name));
-    queue.schema = schemaIn(options) ?? queue.schema;
+    queue.schema = schemaIn('tx.queue', options) ?? queue.schema;
     return queue;
   }
 
   /** Returns a handle that starts runs of a workflow, and sends events to them, as part of the transaction. */
   workflow<Input = unknown, Events = AnyEvents>(
     workflow: Workflow<Input, unknown, Events> | string,
+  ): WorkflowInTransaction<Input, Events>;
+  workflow<Input = unknown, Events = AnyEvents>(
+    workflow: Workflow<Input, unknown, Events> | string,
+    options?: unknown,
   ): WorkflowInTransaction<Input, Events> {
+    warnOfHandleOptions('tx.workflow', options);
     return new WorkflowInTransaction(this.attempt, workflow);
   }
 

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { isPending, validate, warnOfLostTypes } from './schema-types.ts';
-import { warnOnce } from './warn-once.ts';
 import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
 import { copyPlainData } from './capture-value.ts';
+import { warnOfHandleOptions } from './handle-options.ts';
 
 export type { SchemaIssue, SchemaResult, StandardSchema };
 
@@ -15,15 +15,11 @@ export interface WithSchema<Input, Output> {
 const ISSUES_SHOWN = 3;
 
 /** Returns the schema in the options of a handle. Earlier versions ignored all options, so others only cause a warning. */
-export function schemaIn(options: unknown, known?: string): StandardSchema | undefined {
+export function schemaIn(call: string, options: unknown, ...others: string[]): StandardSchema | undefined {
   if (Object(options) !== options) return undefined;
   if (isSchema(options)) throw new CordwoodError('BAD_OPTION', 'give the schema as an option: { schema }');
-  const { schema, ...others } = options as { schema?: unknown };
-  for (const name of Object.keys(others).filter((name) => name !== known))
-    warnOnce(
-      'CORDWOOD_HANDLE_OPTION',
-      `the option ${name} has no effect: this handle takes only a schema${known === undefined ? '' : ` and ${known}`}`,
-    );
+  warnOfHandleOptions(call, options, ['schema', ...others]);
+  const { schema } = options as { schema?: unknown };
   return schema === undefined ? undefined : asSchema(schema, 'schema');
 }
 

@@ -16,6 +16,7 @@ import { Client } from '../../../client/client.ts';
 import { call, type Calls, limitOfPages, listItems, withoutFields } from '../../../client/part-calls.ts';
 import { decodeTaken, Stack } from './stack.ts';
 import { BOUND_FIELDS, maxSizeIn, type StackBound, type StackPushOptions } from './stack-bound.ts';
+import { warnOfHandleOptions } from '../../../util/handle-options.ts';
 
 export interface ListOptions extends QueryOptions {
   /** List only names that begin with this text. */
@@ -49,7 +50,9 @@ export class StackClient extends Client {
   }
 
   /** Returns a handle for one stack, without sending a request. */
-  stack<T = unknown>(name: string): Stack<T> {
+  stack<T = unknown>(name: string): Stack<T>;
+  stack<T = unknown>(name: string, options?: unknown): Stack<T> {
+    warnOfHandleOptions('client.stack', options);
     return new Stack<T>(this, name);
   }
 

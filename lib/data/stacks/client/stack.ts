@@ -44,37 +44,56 @@ export class Stack<T = unknown> {
     this.name = name;
   }
 
-  /** @see Client.create */
+  /** Creates the stack without values. Resolves to false if it exists already; its values then stay. */
   create(options?: CommandOptions): Promise<boolean> {
     if (arguments.length > 0) options = checkArguments('stack.create', arguments, 0, options);
     return this.#client.create(this.name, options);
   }
 
-  /** @see Client.push */
+  /**
+   * Pushes a value onto the top, and creates the stack if necessary. Resolves to the new size.
+   *
+   * @example
+   * await history.push(edit, { maxSize: 100, dropOldest: true });
+   */
   push(value: T, options?: StackPushOptions): Promise<number> {
     if (arguments.length > 1) options = checkArguments('stack.push', arguments, 1, options);
     return this.#client.push(this.name, value, options);
   }
 
-  /** @see Client.pushMany */
+  /** Pushes all values in one atomic step; the last ends up on top. Resolves to the new size. */
   pushMany(values: readonly T[] | ReadonlySet<T>, options?: StackPushOptions): Promise<number> {
     if (arguments.length > 1) options = checkArguments('stack.pushMany', arguments, 1, options);
     return this.#client.pushMany(this.name, listOfValues('stack.pushMany', values), options);
   }
 
-  /** @see Client.pop */
+  /**
+   * Removes the top value and resolves to it, or to undefined if the stack is empty. With `waitMs`, it waits that long
+   * for a value, even if the stack does not exist yet.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist, and `waitMs` is not set
+   */
   pop(options?: TakeOptions): Promise<T | undefined> {
     if (arguments.length > 0) options = checkArguments('stack.pop', arguments, 0, options);
     return this.#client.pop(this.name, options) as Promise<T | undefined>;
   }
 
-  /** @see Client.popMany */
+  /**
+   * Removes up to `count` values in one atomic step and resolves to them, top first. It removes fewer if the stack
+   * has no more, or once they add up to about 1 MiB. It does not wait.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist
+   */
   popMany(count: number, options?: CommandOptions): Promise<T[]> {
     if (arguments.length > 1) options = checkArguments('stack.popMany', arguments, 1, options);
     return this.#client.popMany(this.name, count, options) as Promise<T[]>;
   }
 
-  /** @see Client.top */
+  /**
+   * Resolves to the top value without removing it, or to undefined if the stack is empty.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist
+   */
   top(options?: QueryOptions): Promise<T | undefined> {
     return this.#client.top(this.name, options) as Promise<T | undefined>;
   }
@@ -142,17 +161,21 @@ export class Stack<T = unknown> {
     ) as Promise<T | undefined>;
   }
 
-  /** @see Client.size */
+  /**
+   * Resolves to the number of values.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist
+   */
   size(options?: QueryOptions): Promise<number> {
     return this.#client.size(this.name, options);
   }
 
-  /** @see Client.exists */
+  /** Resolves to whether the stack exists. An empty stack exists until it is dropped. */
   exists(options?: QueryOptions): Promise<boolean> {
     return this.#client.exists(this.name, options);
   }
 
-  /** @see Client.drop */
+  /** Deletes the stack and all its values. Resolves to false if the stack did not exist. */
   drop(options?: CommandOptions): Promise<boolean> {
     if (arguments.length > 0) options = checkArguments('stack.drop', arguments, 0, options);
     return this.#client.drop(this.name, options);
