@@ -65,10 +65,12 @@ export class SimChannel implements Channel {
     const chunks = this.#out;
     if (chunks.length === 0 || this.#there === null) return;
     this.#out = [];
-    this.#there.deliver(() => {
+    const bytes = Buffer.concat(chunks);
+    this.#there.send(bytes.length, (start, end) => {
       this.#node!.run(() => {
         if (this.#server === null || this.#there?.ended !== false) return;
-        for (const chunk of chunks) this.#server.write(chunk);
+        const parts = end - start === bytes.length ? chunks : [bytes.subarray(start, end)];
+        for (const part of parts) this.#server.write(part);
         this.#server.flush();
       });
     });
@@ -90,9 +92,9 @@ export class SimChannel implements Channel {
       onOpen: () => undefined,
       onData: (chunk) => {
         const bytes = Uint8Array.from(chunk);
-        this.#back?.deliver(() => {
-          this.#events?.onData(bytes);
-          bytes.fill(OVERWRITTEN);
+        this.#back?.send(bytes.length, (start, end) => {
+          this.#events?.onData(bytes.subarray(start, end));
+          bytes.fill(OVERWRITTEN, start, end);
         });
       },
       onDrain: () => undefined,

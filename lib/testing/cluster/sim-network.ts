@@ -2,6 +2,7 @@ import type { Random } from '../../core/random.ts';
 import type { EventQueue } from '../event-queue.ts';
 import type { Conditions } from '../faults.ts';
 import type { Member, NodeId } from '../../core/types.ts';
+import { LinkFaults, type OnPart, PacketQueue } from './link-faults.ts';
 
 /** A place in the network: that of a node or a client. For a node, it is the node's id. */
 export type Place = number;
@@ -24,6 +25,8 @@ export class SimNetwork {
   readonly events: EventQueue;
   readonly random: Random;
   readonly conditions: Conditions;
+  /** @internal */
+  readonly faults: LinkFaults;
   readonly #cut = new Set<string>();
   readonly #pipes = new Set<SimPipe>();
 
@@ -32,6 +35,7 @@ export class SimNetwork {
     this.events = events;
     this.random = random;
     this.conditions = conditions;
+    this.faults = new LinkFaults(events, random);
   }
 
   /** The former name of `conditions`. */
@@ -46,6 +50,7 @@ export class SimNetwork {
 
   heal(): void {
     this.#cut.clear();
+    this.faults.clear();
   }
 
   reaches(from: Place, to: Place): boolean {
@@ -106,6 +111,8 @@ export class SimPipe {
   /** Deliveries to be resent, in order. */
   #held: (() => void)[] = [];
   #unacknowledged = 0;
+  #isSilent = false;
+  readonly #packets: PacketQueue;
 
   /** `onEnd` is called once, shortly after the connection has ended, unless `end(true)` ended it. */
   constructor(network: SimNetwork, near: Place, far: Place, onEnd: () => void) {
@@ -113,6 +120,7 @@ export class SimPipe {
     this.far = far;
     this.#network = network;
     this.#onEnd = onEnd;
+    this.#packets = new PacketQueue(network.faults, this, (arrive) => this.deliver(arrive));
     network.add(this);
   }
 
@@ -120,10 +128,29 @@ export class SimPipe {
     return this.#ended;
   }
 
+  /** The bytes that a faulty link has not taken yet. */
+  get queuedBytes(): number {
+    return this.#packets.bytes;
+  }
+
+  /** Sends a message of `bytes` bytes. It arrives in one part, unless a `LinkFault` affects the connection. */
+  send(bytes: number, onPart: OnPart): void {
+    if (this.#packets.isEmpty && !this.#network.faults.affect(this.near, this.far))
+      this.deliver(() => onPart(0, bytes));
+    else this.#packets.add(bytes, onPart);
+  }
+
+  /** Drops everything that is sent from now on, and tells neither end. Other connections, and new ones, work. */
+  silence(): void {
+    this.#isSilent = true;
+  }
+
+  /** Delivers one packet. */
   deliver(arrive: () => void): void {
-    if (this.#ended) return;
-    const { events } = this.#network;
-    this.#lastMs = Math.max(this.#lastMs, events.nowMs + this.#network.delayMs());
+    if (this.#ended || this.#isSilent) return;
+    const { events, faults } = this.#network;
+    const delayMs = this.#network.delayMs() + faults.delayMs(this.near, this.far);
+    this.#lastMs = Math.max(this.#lastMs, events.nowMs + delayMs);
     events.at(this.#lastMs, () => {
       if (this.#ended) return;
       if (this.#held.length === 0 && this.#getsThrough()) arrive();

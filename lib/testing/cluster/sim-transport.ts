@@ -38,6 +38,8 @@ interface LaneState {
   /** Whether the log may send on this lane. */
   lent: boolean;
   totalBytes: number;
+  /** Counts the opposite direction. */
+  receivedBytes: number;
   /** Set on the message lane once it has been dialled, which happens when its first frame is sent. */
   isUsed?: boolean;
   /** Set during the first attempt to connect that lane, in which frames are queued. */
@@ -111,7 +113,15 @@ export class SimTransport implements Transport {
       if (id === this.id || this.#peers.has(id)) continue;
       this.#peers.set(
         id,
-        LANES.map(() => ({ pipe: null, queue: [], backoffMs: 10, upSinceMs: 0, lent: false, totalBytes: 0 })),
+        LANES.map(() => ({
+          pipe: null,
+          queue: [],
+          backoffMs: 10,
+          upSinceMs: 0,
+          lent: false,
+          totalBytes: 0,
+          receivedBytes: 0,
+        })),
       );
       for (const lane of LANES) if (lane !== Lane.messages) this.#dial(id, lane, 0);
     }
@@ -137,7 +147,23 @@ export class SimTransport implements Transport {
   }
 
   #deliver(pipe: SimPipe, peer: NodeId, lane: Lane, frames: readonly Uint8Array[]): void {
-    pipe.deliver(() => this.#deps.listener(peer)?.arrived(this.id, lane, frames));
+    const bytes = frames.reduce((sum, frame) => sum + frame.length, 0);
+    let next = 0;
+    let offset = 0;
+    pipe.send(bytes, (start, end) => {
+      const first = next;
+      while (next < frames.length && offset + frames[next]!.length <= end) offset += frames[next++]!.length;
+      this.#deps.listener(peer)?.arrived(this.id, lane, frames.slice(first, next), end - start);
+    });
+  }
+
+  /** See `SimPipe.silence`. */
+  silence(peer: NodeId, lane: Lane): void {
+    this.#peers.get(peer)?.[lane]!.pipe?.silence();
+  }
+
+  receivedBytes(peer: NodeId, lane: Lane): number {
+    return this.#peers.get(peer)?.[lane]!.receivedBytes ?? 0;
   }
 
   renew(peer: NodeId, lane: Lane, minAgeMs = 0): void {
@@ -167,8 +193,8 @@ export class SimTransport implements Transport {
 
   // --- the listening side -------------------------------------------------------------------------------------------
 
-  /** Called with frames from a connection that `from` dialled. */
-  arrived(from: NodeId, lane: Lane, frames: readonly Uint8Array[]): void {
+  /** Called when `bytes` bytes, which complete `frames`, arrive on a connection that `from` dialled. */
+  arrived(from: NodeId, lane: Lane, frames: readonly Uint8Array[], bytes = 0): void {
     const { runtime, events } = this.#deps;
     runtime.run(() => {
       if (this.#closed) return;
@@ -176,6 +202,7 @@ export class SimTransport implements Transport {
         this.#deps.listener(from)?.hungUp(this.id);
         return;
       }
+      this.#peers.get(from)![lane]!.receivedBytes += bytes;
       for (const frame of frames) {
         events.onFrame(from, lane, frame, 0, frame.length);
         // As in a socket's read buffer, the next bytes overwrite those that have been processed.
@@ -216,7 +243,9 @@ export class SimTransport implements Transport {
     runtime.timer(inMs, () => {
       const state = this.#peers.get(peer)?.[lane];
       if (this.#closed || !state || state.pipe) return;
-      network.events.after(network.delayMs(), () => this.#connect(peer, lane, state));
+      network.events.after(network.delayMs() + network.faults.handshakeMs(this.id, peer), () =>
+        this.#connect(peer, lane, state),
+      );
     });
   }
 
@@ -249,7 +278,7 @@ export class SimTransport implements Transport {
       if (refusal === null && !isOnDemand(lane)) other.renew(this.id, lane, MIN_RENEWED_AGE_MS);
       if (refusal === null) other.#deps.events.onRedialled?.(this.id, lane);
       const welcome = other.#introduce(this.id);
-      network.events.after(network.delayMs(), () => {
+      network.events.after(network.delayMs() + network.faults.handshakeMs(peer, this.id), () => {
         // A connection ends with the process that accepted it, because a later process at that place has not checked
         // this node.
         if (!network.connects(this.id, peer) || listener(peer) !== other) again();
