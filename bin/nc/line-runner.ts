@@ -10,7 +10,7 @@ import type { Client } from '../../lib/client/index.ts';
 import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
-import { mayJoin, type PipelineWay, wayOf } from '../../lib/operations/pipeline-way.ts';
+import { wayOf } from '../../lib/operations/pipeline-way.ts';
 import { emptyText, itemsOf, type RunOptions, runWhole } from '../../lib/operations/run-operation.ts';
 import { firstWordOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
@@ -18,6 +18,7 @@ import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts'
 import { TO_UTF8 } from '../../lib/command-line/input.ts';
 import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
 import { ALL_LINES, helpOn } from './line-help.ts';
+import { LineOrder, type OrderedLine } from './line-order.ts';
 import { statusText } from './status-text.ts';
 
 export interface LineOptions {
@@ -46,9 +47,7 @@ const LOST_LINE = new RegExp(
 );
 
 /** A line that has been understood. */
-interface Line {
-  /** Undefined for a line that does not reach the cluster. */
-  readonly way?: PipelineWay;
+interface Line extends OrderedLine {
   /** True for a read or a wait. Any other write must get its answer, which may be the only copy of a popped value. */
   readonly isCancellable?: boolean;
   run(signal: AbortSignal | undefined): Promise<Reply>;
@@ -63,7 +62,7 @@ interface Reply {
 /**
  * Executes many lines at a time and writes their replies in the order of the lines.
  *
- * Lines also take effect in their order: a line is pipelined only behind lines that take the same `PipelineWay`.
+ * Lines also take effect in their order, which `LineOrder` ensures.
  */
 export class LineRunner {
   /** The highest exit status of any line. */
@@ -77,13 +76,13 @@ export class LineRunner {
   readonly #due: { readonly bytes: number; readonly signal: AbortSignal | undefined; reply: Reply | null }[] =
     [];
   #dueBytes = 0;
-  /** The way of those of them that reach the cluster. */
-  #way: PipelineWay = 'read';
+  readonly #order = new LineOrder();
   /** Whether the output is not being read. */
   #isBlocked = false;
   /** Whether all lines that have arrived have been started. */
   #awaitsInput = true;
   #isStopped = false;
+  #isScheduled = false;
   #hasTaken = false;
   #hasWarned = false;
   #hasWarnedOfOption = false;
@@ -182,11 +181,11 @@ export class LineRunner {
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
 
-  #hasCapacityFor({ way }: Line): boolean {
+  #hasCapacityFor(line: Line): boolean {
     const { length } = this.#due;
     if (this.#isBlocked || length >= this.#options.window || this.#dueBytes >= MAX_UNDER_WAY_BYTES)
       return false;
-    return length === 0 || way === undefined || mayJoin(way, this.#way);
+    return this.#order.mayStart(line);
   }
 
   #start(line: Line, typed: Buffer, number: number): void {
@@ -196,11 +195,15 @@ export class LineRunner {
     const due = { bytes, signal, reply: null as Reply | null };
     this.#due.push(due);
     this.#dueBytes += bytes;
-    this.#way = line.way ?? this.#way;
+    this.#order.start(line);
     const settle = (reply: Reply): void => {
       due.reply = reply;
+      this.#order.end(line);
+      if (this.#order.waitsAdmit === 'related' && this.#isConversing()) this.#order.waitsAdmit = 'writes';
+      if (this.#isScheduled) return;
+      this.#isScheduled = true;
       // After the microtasks in which the client settles the other calls of this turn, so that there is one write.
-      if (this.#due[0] === due) nextTick(() => this.#writeReplies());
+      nextTick(() => this.#writeReplies());
     };
     line.run(signal).then(
       (reply) => {
@@ -210,7 +213,12 @@ export class LineRunner {
       (error: unknown) => {
         const known = CordwoodError.is(error) ? error : undefined;
         // The first requests of a line that runs alone may have been applied, whatever became of its last.
-        if (known?.code !== 'CLOSED' || known.outcome === 'unknown' || line.way === 'alone')
+        if (
+          known?.code !== 'CLOSED' ||
+          known.outcome === 'unknown' ||
+          line.way === 'alone' ||
+          line.way === 'wait'
+        )
           this.#countSent(number);
         settle(this.#failure(error, number, known?.code === 'NOT_FOUND' ? hintOfInvisible(typed) : ''));
       },
@@ -224,6 +232,7 @@ export class LineRunner {
 
   /** Writes the replies that wait for no earlier one. */
   #writeReplies(): void {
+    this.#isScheduled = false;
     const missing = this.#due.findIndex(({ reply }) => reply === null);
     let text = '';
     let replies: Reply[] = [];
@@ -236,7 +245,7 @@ export class LineRunner {
       replies.push(reply!);
       this.#dueBytes -= bytes;
     }
-    this.#write(text, replies);
+    if (text !== '') this.#write(text, replies);
     if (this.#due.length === 0) this.onAnswered?.();
     this.#wake();
   }
@@ -261,7 +270,11 @@ export class LineRunner {
     try {
       return this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line, number);
     } catch (error) {
-      return { run: async () => this.#failure(error, number, hintOfInvisible(line)) };
+      return {
+        way: undefined,
+        request: undefined,
+        run: async () => this.#failure(error, number, hintOfInvisible(line)),
+      };
     }
   }
 
@@ -285,21 +298,38 @@ export class LineRunner {
           `warning: line ${number} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}`,
         );
       }
+      const waits = Number(request.fields['waitMs']) > 0;
       return {
-        way: wayOf(request),
-        isCancellable: request.operation.right === 'read' || Number(request.fields['waitMs']) > 0,
-        run: async (signal) => replyOf(request, await this.#execute(request, { timeoutMs, signal }), json),
+        way: waits ? 'wait' : wayOf(request),
+        request,
+        isCancellable: request.operation.right === 'read' || waits,
+        run: async (signal) => {
+          const call = { timeoutMs, signal };
+          return replyOf(
+            request,
+            await (waits ? this.#wait(request, call) : runWhole(client, request, call)),
+            json,
+          );
+        },
       };
     }
     const isForPerson = this.#cancel !== null && !json;
     if (word === 'status') {
       const format = isForPerson ? statusText : JSON.stringify;
-      return { way: 'read', run: async () => ({ text: format(await client.status({ timeoutMs })) }) };
+      return {
+        way: 'read',
+        request: undefined,
+        run: async () => ({ text: format(await client.status({ timeoutMs })) }),
+      };
     }
     if (word === 'help') {
       const topic = rest.toString('utf8', 0, 100).trim().toLowerCase().replace(/ +/g, ' ');
       const help = helpOn(topic, isForPerson);
-      return { run: async () => ({ text: json ? JSON.stringify({ help }) : help }) };
+      return {
+        way: undefined,
+        request: undefined,
+        run: async () => ({ text: json ? JSON.stringify({ help }) : help }),
+      };
     }
     if (word !== 'quit' && word !== 'exit')
       throw malformed(`unknown command ${JSON.stringify(shownWord(word, line))}; try help`);
@@ -308,22 +338,16 @@ export class LineRunner {
     return null;
   }
 
-  #execute(request: OperationRequest, call: RunOptions): Promise<Result | null> {
-    const { operation, fields, idempotencyKey } = request;
-    // With a key, an empty result would be the final one.
-    const mayWait =
-      operation.removes !== undefined && Number(fields['waitMs']) > 0 && idempotencyKey === undefined;
-    return mayWait ? this.#takeOrWait(request, call) : runWhole(this.#client, request, call);
-  }
-
   /**
    * A pop or take that begins to wait with no line behind it does not delay the writes that arrive afterwards. A program or
    * person that converses with `nc` may supply the awaited value that way.
    */
-  async #takeOrWait(request: OperationRequest, call: RunOptions): Promise<Result | null> {
+  async #wait(request: OperationRequest, call: RunOptions): Promise<Result | null> {
     // After this, `run` has either found another line or asked for more input.
     await Promise.resolve();
-    if (!this.#isAtEndOfInput()) return runWhole(this.#client, request, call);
+    if (!this.#isConversing()) return runWhole(this.#client, request, call);
+    // A later wait would get ahead of this one at the leader, and its job would be stuck behind this line's reply.
+    this.#order.waitsAdmit = 'nothing';
     const { waitMs: _, ...fields } = request.fields;
     try {
       // Without the signal, because the answer may be the only copy of the value.
@@ -333,13 +357,14 @@ export class LineRunner {
       // The wait repeats a refusal or outlasts it, as it does if the stack or a leader is missing.
       if (!CordwoodError.is(error) || error.outcome === 'unknown') throw error;
     }
-    if (this.#isAtEndOfInput()) this.#way = 'write';
+    this.#order.waitsAdmit = this.#isConversing() ? 'writes' : 'related';
+    this.#wake();
     return runWhole(this.#client, request, call);
   }
 
-  /** Whether all lines so far have been started, and more may follow. */
-  #isAtEndOfInput(): boolean {
-    return this.#awaitsInput && !this.#hasStartedAll;
+  /** Whether all lines so far have ended except for a last one that waits to take something, and more may follow. */
+  #isConversing(): boolean {
+    return this.#awaitsInput && !this.#hasStartedAll && this.#order.hasLoneTake;
   }
 
   /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
@@ -352,7 +377,12 @@ export class LineRunner {
       const result = body.length === 0 ? 'null' : jsonOf(body);
       return { text: this.#options.json === true ? `{"result":${result}}` : result };
     };
-    return { way: word === 'send' ? 'write' : 'read', isCancellable: word === 'ask', run };
+    return {
+      way: word === 'send' ? 'write' : 'read',
+      request: undefined,
+      isCancellable: word === 'ask',
+      run,
+    };
   }
 
   /** A person is warned each time, and a pipe once. */

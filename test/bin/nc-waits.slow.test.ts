@@ -1,0 +1,86 @@
+// @shares-process
+import { createInterface } from 'node:readline';
+import { PassThrough } from 'node:stream';
+import t from '../support/tap.ts';
+import { converse } from '../../bin/nc/converse.ts';
+import { Client } from '../../lib/index.ts';
+import { serveOneNode } from '../server/support/serve-one-node.ts';
+import { until } from '../support/until.ts';
+
+const { port } = await serveOneNode(t);
+const connect = (): Promise<Client> => Client.connect({ addresses: [`127.0.0.1:${port}`] });
+const other = await connect();
+t.teardown(() => other.close());
+
+interface Conversation {
+  readonly client: Client;
+  readonly replies: string[];
+  send(...lines: string[]): void;
+  end(): Promise<string[]>;
+}
+
+async function startNc(): Promise<Conversation> {
+  const [client, input, output] = [await connect(), new PassThrough(), new PassThrough()];
+  const replies: string[] = [];
+  createInterface({ input: output }).on('line', (line) => replies.push(line));
+  const ended = converse(client, input, output, { timeout: 60_000, window: 4_096 }, false);
+  return {
+    client,
+    replies,
+    send: (...lines) => void input.write(`${lines.join('\n')}\n`),
+    async end() {
+      input.end();
+      await ended;
+      await client.close();
+      return replies;
+    },
+  };
+}
+
+for (const isTogether of [true, false])
+  t.test(`reports pass the takes of other slots, sent ${isTogether ? 'together' : 'apart'}`, async (t) => {
+    const [nc, name] = [await startNc(), `mail-${isTogether}`];
+    const queue = other.queue(name);
+    const take = `take ${name} --wait 10m --lease 1h`;
+    const takes = [take, `queue ${take}`, `${take} --key ${name}`];
+    for (const line of isTogether ? [takes.join('\n')] : takes) {
+      nc.send(line);
+      await new Promise(setImmediate);
+    }
+    await until('three waits', () => nc.client.outstanding === 3);
+    await queue.push('first');
+    await until('the job', () => nc.replies.length === 1);
+    const job = [name, ...nc.replies[0]!.split('\t').slice(0, 2)].join(' ');
+    nc.send(`queue extend ${job}`, take, `queue progress ${job} half`, `queue log ${job} text`, `ack ${job}`);
+    await until('the ack', async () => (await queue.status())!.taken === 0);
+    for (const value of ['second', 'third', 'fourth']) await queue.push(value);
+    t.match(await nc.end(), [/first/, /second/, /third/, /^yours/, /fourth/, 'reported', 'logged', 'ok']);
+  });
+
+t.test('waits remain a barrier for other lines', async (t) => {
+  await other.queue('elsewhere').push('job');
+  await other.push('ready', 'value');
+  for (const [line, reply] of [
+    ['enqueue gate late', /^\d+$/],
+    ['pop ready --wait 10m', /^value$/],
+    ['take elsewhere --wait 10m', /job$/],
+    ['queue job gate 999 --wait 1ms', /^ERR NOT_FOUND/],
+    ['ack elsewhere 999 1', /^ERR/],
+  ] as const) {
+    await other.queue('gate').drop();
+    const nc = await startNc();
+    nc.send('take gate --wait 10m', 'take gate --wait 10m', line);
+    await new Promise(setImmediate);
+    t.equal(nc.client.outstanding, 2, `${line} has not started`);
+    for (const value of ['one', 'two']) await other.queue('gate').push(value);
+    t.match(await nc.end(), [/one$/, /two$/, reply]);
+  }
+});
+
+t.test('the last of several waits can still be sent its value', async (t) => {
+  const nc = await startNc();
+  nc.send('push talk a', 'pop talk --wait 10m', 'pop talk --wait 10m');
+  await until('the first value', () => nc.replies.length === 2);
+  nc.send('push talk b');
+  t.strictSame(await nc.end(), ['1', 'a', 'b', '1']);
+});
