@@ -88,6 +88,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
+  /** Whether commands were discarded unanswered, because the connection ends. */
+  #hasDropped = false;
   /** Ends the wait of the command that is under way. */
   #wait: AbortController | null = null;
   /** Why commands may not wait any more. */
@@ -137,6 +139,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       this.#wait?.abort(reason);
       // A backlog could take minutes. None of it has run, and its client sends it again on its next connection.
       if (this.#renewals !== null) {
+        this.#hasDropped = this.#next !== null || this.pendingBytes > 0;
         this.#parser.clear();
         this.#next = null;
         this.#hasInput = false;
@@ -233,8 +236,15 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     for (let i = 0; i < MAX_HANDSHAKE_COMMANDS && this.#findCommand(); i++) this.#answer(errorLine(refusal));
   }
 
+  /** A client takes any error for the reply to its oldest command. If it has none, ioredis throws an uncaught exception. */
   protected sendError(error: ErrorBody): void {
-    writeReply(this.#replies, errorLine(error), this.#own.version);
+    const hasStarted = this.#due.length > 0;
+    if (!hasStarted && this.#next === null && this.pendingBytes === 0 && !this.#hasDropped) return;
+    writeReply(
+      this.#replies,
+      errorLine(hasStarted ? { ...error, outcome: 'unknown' } : error),
+      this.#own.version,
+    );
     this.flow.send(this.#replies);
   }
 

@@ -176,10 +176,13 @@ t.test('a value that is taken while its client leaves goes back', async (t) => {
 t.test('a server that closes ends the waits', async (t) => {
   const server = await startServer({ node, listen: { port: 0 } });
   const client = await waiting(t, 'BLPOP closing 0', server.port);
-  t.equal(server.connections.resp, 2);
+  const idle = open(t, server.port);
+  await idle.say('ping');
+  t.equal(server.connections.resp, 3);
   await server.close();
-  await client.closed;
-  t.match(client.text, /^-SHUTTING_DOWN /);
+  await Promise.all([client.closed, idle.closed]);
+  t.match(client.text, /^-SHUTTING_DOWN [^\n]*\n$/, 'one reply for one command');
+  t.equal(idle.text, '', 'no error without a command');
 });
 
 t.test('a client that does not read its replies is not served', async (t) => {
@@ -229,7 +232,7 @@ t.test('tokens, rights and the audit log', async (t) => {
   file.write();
   await server.reload();
   await waiter.closed;
-  t.match(waiter.text, /^-NOAUTH /, 'and a connection with its token');
+  t.equal(waiter.text, '', 'and a connection with its token, without an unsolicited error');
 
   await server.close();
   const lines = readFileSync(audit, 'utf8');
