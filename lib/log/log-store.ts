@@ -266,6 +266,8 @@ export interface Recovery {
   readonly lacksOnlyVotes?: boolean;
   /** The same for the file `peers`. */
   readonly lacksOnlyPeers?: boolean;
+  /** @internal Set if the disk has failed to read a segment or snapshot, so the `damage` may be transient. */
+  readonly isUnread?: boolean;
   /**
    * Whether `hardState` is at least what the node last acted on. If the log is damaged and this is false, the node must
    * not start.

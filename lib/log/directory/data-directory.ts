@@ -94,9 +94,8 @@ export class DataDirectory {
         !disk.exists(`${directory}/${IDENTITY_FILE}`) ||
         (options.join === undefined && forgetUnused(disk, directory, options.clusterId));
       if (isNew) createDirectory(disk, directory, options, await options.join?.());
-      const files = new SmallFiles(disk, directory, (identity) =>
-        checkIdentity(identity, options, directory),
-      );
+      const accept = (identity: Identity): void => checkIdentity(identity, options, directory);
+      const files = new SmallFiles(disk, directory, accept, new NodeDisk());
       disk.faults = null;
       return new DataDirectory(directory, files, isNew, lock, await inodeAt(directory).catch(() => null));
     });

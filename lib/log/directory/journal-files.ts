@@ -17,6 +17,8 @@ export interface JournalFiles {
   /** See `hasJournalMark`. */
   readonly hadMark?: boolean;
   readonly gap?: JournalGap;
+  /** See `UnreadJournals`. */
+  readonly unread?: { add(): void; list(): InheritedJournal[] };
   /** Opens the journal, or creates an empty one if there is none. */
   open(events: LogEvents): Promise<LogStore>;
   /** See `inheritedJournal`. */
@@ -32,10 +34,14 @@ export interface JournalGap {
 export function journalGap(disk: Disk, directory: string): JournalGap {
   const path = `${directory}/${GAP_FILE}`;
   return {
-    read: () =>
-      attempt(() =>
-        disk.exists(path) ? Number(Buffer.from(readSmallFile(disk, path, 16)).toString()) : null,
-      ),
+    read: () => {
+      try {
+        return disk.exists(path) ? Number(Buffer.from(readSmallFile(disk, path, 16)).toString()) : null;
+      } catch {
+        // A file that cannot be read still shows that there was a gap. Any other number keeps the earlier replicas open.
+        return 0;
+      }
+    },
     write: (gap) => void attempt(() => replaceSmallFile(disk, directory, GAP_FILE, Buffer.from(`${gap}\n`))),
   };
 }
@@ -43,6 +49,8 @@ export function journalGap(disk: Disk, directory: string): JournalGap {
 /** The journal of a removed node, which may have changes that no member has. */
 export interface InheritedJournal {
   readonly path: string;
+  /** Set if it is instead an earlier journal of this node, see `UnreadJournals`. */
+  readonly isOwn?: boolean;
   read(): SalvagedJournal;
   /** Durably records that the successor needs this journal no more. */
   finish(): void;

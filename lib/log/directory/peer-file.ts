@@ -1,15 +1,19 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
+import { attempt, diskErrorCode, unlessDeleted } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import {
   decodeCheckedLine,
   encodeCheckedLine,
+  mustReadParity,
   readCheckedFile,
   writeCheckedFile,
 } from '../parity/checked-file.ts';
+import { PARITY_SUFFIX, removeParity } from '../parity/parity-file.ts';
 
 export const PEER_FILE = 'peers';
+/** The names under which files are kept that the disk could not read. If all are in use, the last one is reused. */
+const UNREAD_PEER_FILES: readonly string[] = [1, 2, 3, 4].map((n) => `${PEER_FILE}.unread-${n}`);
 const VERSION = 1;
 /** How many assigned numbers are stored. If there are more, all numbers below the stored ones count as assigned. */
 const MAX_GIVEN = 64;
@@ -30,6 +34,12 @@ interface Stored {
   readonly isPartial?: true;
 }
 
+interface Fault {
+  readonly reason: string;
+  /** The disk has failed to deliver the file or its parity, so their bytes may be intact. */
+  readonly isUnread: boolean;
+}
+
 const NOTHING: Remembered = { peers: new Map(), given: new Map() };
 
 /**
@@ -39,11 +49,17 @@ const NOTHING: Remembered = { peers: new Map(), given: new Map() };
  *
  * The file is written only once for each peer in a node's life, so the calling thread writes it itself. The peer is
  * durably remembered when `remember` returns, and only then may it be trusted.
+ *
+ * A file that the disk cannot read is never overwritten. It stays in place during a quarantine (`suspendWrites`). It is
+ * renamed when the node continues without it, and each start tries to read it again (`mergeUnread`).
  */
 export class PeerFile {
   readonly #disk: Disk;
   readonly #directory: string;
   #known: Remembered;
+  /** Set while a file that could not be read has the name `peers`. */
+  #isUnread: boolean;
+  #isSuspended = false;
 
   /**
    * What is wrong with the file; null: nothing. If it is damaged, no peers are known, and the next directory met under
@@ -55,9 +71,44 @@ export class PeerFile {
   constructor(disk: Disk, directory: string) {
     this.#disk = disk;
     this.#directory = directory;
-    const found = read(disk, directory);
-    this.damage = typeof found === 'string' ? found : null;
-    this.#known = typeof found === 'string' ? { ...NOTHING, isPartial: true } : found;
+    const file = `${directory}/${PEER_FILE}`;
+    let found = read(disk, file);
+    // A crash has come between the rename of an unreadable file and the write of its replacement.
+    if (found === NOTHING && this.#unreadPaths.some((path) => disk.exists(path)))
+      found = { reason: `${file} could not be read, and has not been replaced`, isUnread: true };
+    this.damage = 'reason' in found ? found.reason : null;
+    this.#isUnread = 'reason' in found && found.isUnread;
+    this.#known = 'reason' in found ? { ...NOTHING, isPartial: true } : found;
+  }
+
+  /**
+   * If the file could not be read, keeps new records only in memory and returns true. The next start then finds either
+   * the whole file or the same fault. The node must not vote until `resumeWrites` has returned.
+   */
+  suspendWrites(): boolean {
+    return (this.#isSuspended = this.#isUnread);
+  }
+
+  /** Makes the records since `suspendWrites` durable. If the disk fails, throws its error and can be called again. */
+  resumeWrites(): void {
+    if (this.#isSuspended) this.#write(this.#known);
+    this.#isSuspended = false;
+  }
+
+  /** Adds the records of renamed files that `reader` can read now, and removes those files. Never throws. */
+  mergeUnread(reader: Disk): void {
+    if (this.damage !== null) return;
+    for (const path of this.#unreadPaths.reverse())
+      attempt(() => {
+        const old = read(reader, path);
+        if (old === NOTHING || 'reason' in old) return;
+        // The older record wins: without it, this node has accepted whichever directory it met.
+        const peers = new Map([...this.#known.peers, ...old.peers]);
+        const given = new Map(sorted(new Map([...this.#known.given, ...old.given])).slice(-MAX_GIVEN));
+        this.#write({ ...this.#known, peers, given });
+        removeParity(this.#disk, path);
+        this.#disk.unlink(path);
+      });
   }
 
   /** What the file should hold; null if there is none, or it is damaged. */
@@ -106,7 +157,26 @@ export class PeerFile {
     return true;
   }
 
+  get #unreadPaths(): string[] {
+    return UNREAD_PEER_FILES.map((name) => `${this.#directory}/${name}`);
+  }
+
+  #renameUnread(): void {
+    const [disk, from] = [this.#disk, `${this.#directory}/${PEER_FILE}`];
+    const to = this.#unreadPaths.find((path) => !disk.exists(path)) ?? this.#unreadPaths.at(-1)!;
+    removeParity(disk, to);
+    for (const suffix of ['', PARITY_SUFFIX]) unlessDeleted(() => disk.rename(from + suffix, to + suffix));
+    disk.syncDirectory(this.#directory);
+    this.#isUnread = false;
+  }
+
   #replace(next: Remembered): void {
+    if (this.#isSuspended) this.#known = next;
+    else this.#write(next);
+  }
+
+  #write(next: Remembered): void {
+    if (this.#isUnread) this.#renameUnread();
     const given = next.given.size === 0 ? {} : { given: sorted(next.given) };
     const bytes = encodeCheckedLine({
       format: VERSION,
@@ -123,19 +193,20 @@ function sorted(numbers: ReadonlyMap<NodeId, string>): [id: NodeId, incarnation:
   return [...numbers].sort(([a], [b]) => a - b);
 }
 
-function read(disk: Disk, directory: string): Remembered | string {
-  const file = `${directory}/${PEER_FILE}`;
+function read(disk: Disk, file: string): Remembered | Fault {
   let bytes: Uint8Array;
+  let stored: Stored | undefined;
   try {
     if (!disk.exists(file)) return NOTHING;
     bytes = readCheckedFile(disk, file);
+    stored = decodeCheckedLine(bytes) as Stored | undefined;
+    if (stored === undefined) mustReadParity(disk, file);
   } catch (error) {
     const code = diskErrorCode(error);
     if (code !== 'EIO' && code !== 'EFBIG') throw error;
-    return `${file} cannot be read (${code})`;
+    return { reason: `${file} cannot be read (${code})`, isUnread: code === 'EIO' };
   }
-  const stored = decodeCheckedLine(bytes) as Stored | undefined;
-  if (stored === undefined) return `${file} does not verify`;
+  if (stored === undefined) return { reason: `${file} does not verify`, isUnread: false };
   const { format, peers, given = [] } = stored;
   if (format !== VERSION)
     throw new CordwoodError(

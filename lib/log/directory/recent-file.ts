@@ -2,7 +2,7 @@ import { constants } from 'node:fs';
 import { open, rename } from 'node:fs/promises';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
-import { attempt } from '../disk/disk-error.ts';
+import { diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 import type { Identity } from './identity.ts';
 
@@ -35,6 +35,8 @@ export type Sections = ReadonlyMap<string, Pieces>;
 
 /** The optional file that holds recent changes across a restart (docs/internals/storage.md, "recent"). */
 export class RecentFile {
+  /** Whether a `read` has failed because of the disk, so the file may be intact. */
+  isUnread = false;
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #path: string;
@@ -52,8 +54,13 @@ export class RecentFile {
    * snapshot. Returns null if there is no such record, or if it or an earlier one is damaged.
    */
   read(snapshot: SnapshotId): Sections | null {
-    const bytes = attempt(() => readSmallFile(this.#disk, this.#path, MAX_BYTES));
-    if (bytes === null) return null;
+    let bytes: Uint8Array;
+    try {
+      bytes = readSmallFile(this.#disk, this.#path, MAX_BYTES);
+    } catch (error) {
+      this.isUnread = diskErrorCode(error) === 'EIO';
+      return null;
+    }
     const label = this.#wholeLabel(snapshot);
     if (label.equals(bytes.subarray(0, label.length)))
       return hasChecksum(bytes) ? decodeSections(bytes.subarray(label.length, -4), new Map()) : null;

@@ -305,6 +305,8 @@ function* slicesOfCopies(
 
 /** The readable part of a stopped node's journal. */
 export interface SalvagedJournal {
+  /** Whether all of its files could be read and verified. */
+  readonly isWhole: boolean;
   /** Content of the newest whole snapshot; null: there is none. */
   readonly snapshot: (() => Iterable<Uint8Array>) | null;
   /** The records after the snapshot, up to the first that is missing. Each is valid until the next is requested. */
@@ -313,14 +315,18 @@ export interface SalvagedJournal {
 
 /** Reads what remains of the journal in `path`; null: there is none. Changes nothing. */
 export function salvageJournal(disk: Disk, path: string, owner: number): SalvagedJournal | null {
-  if (!hasJournal(disk, path)) return null;
-  const directory = `${path}/${JOURNAL_DIRECTORY}`;
+  return hasJournal(disk, path) ? salvageJournalIn(disk, `${path}/${JOURNAL_DIRECTORY}`, owner) : null;
+}
+
+/** The same for the folder of the journal itself. */
+export function salvageJournalIn(disk: Disk, directory: string, owner: number): SalvagedJournal {
   const snapshots = inspectSnapshots(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner);
   const { snapshot, recovered } = usableFiles(disk, directory, owner, snapshots);
   const { damage, image, obsolete } = recovered;
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
   const first = Math.max(snapshot?.meta.index ?? 0, image.prevIndex) + 1;
   return {
+    isWhole: damage === null && snapshots.every(({ problem }) => problem === null),
     snapshot: snapshot === null ? null : () => snapshot.content(),
     *records() {
       yield* slicesOf(disk, image, first, image.lastIndex);

@@ -13,14 +13,18 @@ export class SmallFiles {
   readonly #path: string;
   #identityBytes: Uint8Array;
 
-  /** `accept` throws if the directory is not this node's. Nothing has been changed by then. */
-  constructor(disk: Disk, path: string, accept: (identity: Identity) => void) {
+  /**
+   * `accept` throws if the directory is not this node's. Nothing has been changed by then. `impatient` reads the files
+   * that have failed at an earlier start, so that a bad sector does not delay every start.
+   */
+  constructor(disk: Disk, path: string, accept: (identity: Identity) => void, impatient: Disk = disk) {
     this.#path = path;
     this.#identityBytes = readCheckedFile(disk, `${path}/${IDENTITY_FILE}`);
     this.identity = decodeIdentity(this.#identityBytes, `${path}/${IDENTITY_FILE}`);
     accept(this.identity);
     reinstate(disk, `${path}/${PEER_FILE}`);
     this.peers = new PeerFile(disk, path);
+    this.peers.mergeUnread(impatient);
   }
 
   /** See `OpenOptions.peers`. */

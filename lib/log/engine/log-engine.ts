@@ -343,7 +343,7 @@ export class LogEngine {
   #add(write: LogWrite): void {
     if (this.#damage === null) this.#tail.add(write);
     // Terms can still change while the log is damaged. Until the log is reset, only the vote file contains them.
-    else if (write.hardState !== null && write.records.length === 0 && this.#state.votes !== null)
+    else if (write.hardState !== null && write.records.length === 0 && this.#state.canStore)
       this.#state.setHardState(write.hardState);
     else throw new CordwoodError('LOG_DAMAGED', `${this.#damage.file}: ${this.#damage.reason}`);
   }
@@ -362,7 +362,7 @@ export class LogEngine {
     unlessDeleted(() => (this.#obsolete = segmentsIn(this.#disk, this.#directory).map(({ path }) => path)));
     if (this.#damage !== null) {
       // Only a journal is reset without a vote file. If an unreadable one came back, it would describe the old log.
-      if (this.votes === null)
+      if (!this.#state.canStore)
         this.keepVotes(VoteFile.create(this.#disk, posix.dirname(this.#directory), this.#owner));
       // From here on the log looks whole, but the lost entries have not been restored yet.
       this.#state.doubt(this.#damage.reason);

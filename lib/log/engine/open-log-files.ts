@@ -11,7 +11,14 @@ import { checkAge, hasNoPeers, whyNotAlone } from '../recovery/mixed-files.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverLog, recoverTail } from '../recovery/log-recovery.ts';
-import { isLossOfVotes, LOSS_OF_PEERS, NO_COPY, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import {
+  isLossOfVotes,
+  LOSS_OF_PEERS,
+  MISSING,
+  NO_COPY,
+  VOTE_FILE,
+  VoteFile,
+} from '../recovery/vote-file.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { readSegmentHeader, segmentsIn } from '../segments/segment-reader.ts';
@@ -56,10 +63,13 @@ export function openLogFiles(
     return log?.damage === null && log.image.lastIndex >= index;
   });
   const { replaceablePages, shortPages } = snapshots;
-  const known = new Set(attempt(() => readDamaged(disk, path)));
-  // The request holds only once, and the node may stop again before it has noted these files itself.
+  const listed = attempt(() => readDamaged(disk, path));
+  const known = new Set(listed);
+  const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
+  // The request holds only once, and the node may stop again before it has noted these files itself. A list that cannot
+  // be read may have named any file.
   if (givesUpPages && shortPages !== undefined)
-    attempt(() => writeDamaged(disk, path, [...new Set([...known, ...shortPages.numbers])]));
+    attempt(() => writeDamaged(disk, path, [...new Set([...(listed ?? named), ...shortPages.numbers])]));
   const isKnown = ({ numbers }: ShortPages): boolean =>
     givesUpPages || numbers.every((number) => known.has(number));
   const votes = VoteFile.open(disk, path, options.owner);
@@ -68,7 +78,6 @@ export function openLogFiles(
   const keepsUnnamed = shortPages !== undefined && (shortPages.areAllMissing || !isKnown(shortPages));
   const mayBeMixed = keepsUnnamed || typeof votes === 'string' || checkAge(files) !== null;
   const lastMissingPage = Math.max(0, ...(replaceablePages?.numbers ?? []));
-  const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
   const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
   // They take the space that the restore may need. But a snapshot that is unreadable or missing now may name them.
   if (
@@ -145,8 +154,14 @@ export function openLogFiles(
   const doubt = isDoubtful ? doubtIn(votes, `${path}/${VOTE_FILE}`) : null;
   if (typeof votes !== 'string') {
     engine.keepVotes(votes);
-  } else if (doubt?.reason === NO_COPY && options.isJournal !== true) {
-    // The disk may read the file again later, and several nodes without one wait for an operator.
+  } else if (
+    votes !== MISSING &&
+    (damage ?? doubt) !== null &&
+    recovered.damage === null &&
+    !files.isJournal
+  ) {
+    // The disk may read the file again later, and several nodes without one wait for an operator. Other damage
+    // needs no mark yet: each start finds it again, until the reset of the log stores one.
     engine.keepVotesLater(NO_COPY);
   } else if (recovered.damage === null) {
     const { hardState, lastBlock } = engine;
@@ -161,12 +176,16 @@ export function openLogFiles(
     ]);
     engine.sync();
   }
+  const isUnread = [recovered.damage, ...snapshots.unreadable].some((fault) =>
+    /\bEIO\b/.test(fault?.reason ?? ''),
+  );
   const found: Recovery = {
     ...describe(engine, recovered, snapshots.latest),
     damage,
     doubt,
     ...(doubt !== null && isLossOfVotes(engine.quarantine) ? { lacksOnlyVotes: true } : {}),
     ...(doubt !== null && engine.quarantine === LOSS_OF_PEERS ? { lacksOnlyPeers: true } : {}),
+    ...(isUnread && { isUnread }),
     ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
     ...(corrected.length > 0 ? { mended: corrected } : {}),
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),

@@ -2,7 +2,7 @@ import { crc32 } from '../../../protocol/crc.ts';
 import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readAt, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
 import { MendedFile } from './mended-file.ts';
-import { removeParity, renewParity, writeParity } from './parity-file.ts';
+import { PARITY_SUFFIX, removeParity, renewParity, writeParity } from './parity-file.ts';
 
 const MAX_BYTES = 8 << 20;
 
@@ -49,6 +49,11 @@ export function repairCheckedFile(
 /** Whether the file can be read only with the help of its parity. */
 export function needsParity(disk: Disk, path: string): boolean {
   return disk.exists(path) && readIfWhole(disk, path) === null && mend(disk, path) !== null;
+}
+
+/** Throws the disk's error if the file has parity that cannot be read. Such parity may still repair the file later. */
+export function mustReadParity(disk: Disk, path: string): void {
+  if (disk.exists(path + PARITY_SUFFIX)) readSmallFile(disk, path + PARITY_SUFFIX, 2 * MAX_BYTES);
 }
 
 function readIfWhole(disk: Disk, path: string): Uint8Array | null {

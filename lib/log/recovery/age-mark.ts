@@ -1,7 +1,7 @@
 import { posix } from 'node:path';
 import type { Index, Term } from '../../core/types.ts';
 import { JOURNAL_DIRECTORY, PAGE_DIRECTORY } from '../directory-layout.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
+import { unreadable } from '../disk/disk-error.ts';
 import { type Disk, readAt, withFile, writeFully } from '../disk/disk.ts';
 import { decodeCheckedLine, encodeCheckedLine } from '../parity/checked-file.ts';
 
@@ -26,21 +26,27 @@ export function ageMarkPath(path: string, isJournal = false): string {
   return isJournal ? `${posix.dirname(path)}/journal-mark` : `${path}/${PAGE_DIRECTORY}/owner`;
 }
 
-/** Whether a data directory has had a journal, and no operator has given that up. */
+/** Whether a data directory has had a journal, and no operator has given that up. A mark that cannot be read counts. */
 export function hasJournalMark(disk: Disk, dataPath: string, owner: number): boolean {
-  return readAgeMark(disk, ageMarkPath(`${dataPath}/${JOURNAL_DIRECTORY}`, true))?.owner === owner;
+  const found = read(disk, ageMarkPath(`${dataPath}/${JOURNAL_DIRECTORY}`, true));
+  return typeof found === 'string' || found?.owner === owner;
 }
 
 /** Returns null if the file is missing, as earlier versions leave it, or damaged. Then it proves nothing. */
 export function readAgeMark(disk: Disk, path: string): AgeMark | null {
+  const found = read(disk, path);
+  return typeof found === 'string' ? null : found;
+}
+
+/** Returns a text if the disk cannot read the file. */
+function read(disk: Disk, path: string): AgeMark | string | null {
   if (!disk.exists(path)) return null;
   try {
     const bytes = withFile(disk, disk.open(path, 'read'), (fd) => readAt(disk, fd, 0, BYTES));
     const found = decodeCheckedLine(bytes) as (AgeMark & { readonly format: unknown }) | undefined;
     return found?.format === FORMAT ? found : null;
   } catch (error) {
-    if (diskErrorCode(error) !== 'EIO') throw error;
-    return null;
+    return unreadable(error);
   }
 }
 

@@ -397,6 +397,11 @@ export class NodeState {
     return this.#votes;
   }
 
+  /** Whether the next change will be stored in a vote file, which may have to be created for it. */
+  get canStore(): boolean {
+    return this.#votes !== null || this.#replaceFile !== null;
+  }
+
   /** From now on, term and vote are also written to `votes`; if the file is newer, its state is adopted. */
   keep(votes: VoteFile): void {
     this.#votes = votes;

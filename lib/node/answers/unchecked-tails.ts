@@ -26,10 +26,14 @@ export class UncheckedTails {
   #tails: readonly TermTail[];
   /** Those of the snapshot that is arriving. */
   #offered: readonly TermTail[] = [];
+  /** Set while the file of tails is kept because it could not be read. Its tails end at this entry or before. */
+  #unreadThrough: Index | null;
 
   constructor(deps: UncheckedTailsDeps) {
     this.#deps = deps;
-    this.#tails = deps.answerRecorder?.readTails() ?? [];
+    const stored = deps.answerRecorder?.readTails();
+    this.#tails = stored ?? [];
+    this.#unreadThrough = stored === null ? deps.state.appliedIndex : null;
     // Entries that the start has not checked will run again, perhaps with other code.
     this.#keep((tail) => lastOf(tail) <= deps.state.appliedIndex);
   }
@@ -49,6 +53,7 @@ export class UncheckedTails {
 
   /** Called when a peer has had the same sum as this node. */
   agreed(): void {
+    if (this.#unreadThrough !== null && this.#checkedIndex >= this.#unreadThrough) this.#replaceUnread();
     if (this.#tails.length === 0) return;
     const checkedIndex = this.#checkedIndex;
     this.#keep((tail) => lastOf(tail) > checkedIndex);
@@ -56,6 +61,7 @@ export class UncheckedTails {
 
   clear(): void {
     this.#keep(() => false);
+    this.#replaceUnread();
   }
 
   /** Called with the tails of another node's snapshot. Returns the first entry that this node has answered differently. */
@@ -76,6 +82,13 @@ export class UncheckedTails {
   installed(isOwn: boolean): void {
     const tails = cut(isOwn ? this.#tails : this.#offered, this.#deps.state.appliedIndex);
     if (tails.length + this.#tails.length > 0) this.#store(tails);
+    this.#replaceUnread();
+  }
+
+  #replaceUnread(): void {
+    if (this.#unreadThrough === null) return;
+    this.#unreadThrough = null;
+    this.#store([...this.#tails]);
   }
 
   /** All other members have agreed with this node up to this entry. */
@@ -106,7 +119,7 @@ export class UncheckedTails {
     // The oldest are from when the missing member left, and must outlast any number of elections.
     tails.splice(MAX_TAILS / 2, tails.length - MAX_TAILS);
     this.#tails = tails;
-    this.#deps.answerRecorder?.storeTails(tails);
+    if (this.#unreadThrough === null) this.#deps.answerRecorder?.storeTails(tails);
   }
 }
 

@@ -116,7 +116,7 @@ export interface QuarantineDeps extends Pick<
   'core' | 'holds' | 'log' | 'options' | 'registry' | 'wake' | 'failed'
 > {
   readonly entryQuestions: { readonly members: readonly NodeId[] };
-  readonly environment: { readonly memory: Pick<PeerMemory, 'damage'> };
+  readonly environment: { readonly memory: Pick<PeerMemory, 'damage' | 'resumeWrites'> };
 }
 
 /**
@@ -136,6 +136,8 @@ export class QuarantineGuard {
   #reason: string | null;
   #leaving = false;
   #sinceMs: number;
+  /** When to try again to store the list of peers. */
+  #retryMs = -Infinity;
   /** What the log has last told the operator about the lack of a leader. */
   #told: 'nothing' | 'no leader' | 'doubt' = 'nothing';
   /** What the repair of the log waits for, and what to do about it; null if there is no such repair. */
@@ -204,7 +206,24 @@ export class QuarantineGuard {
     if (this.#reason === null) return;
     if (core.leader !== 0) this.#sinceMs = nowMs;
     else this.#tellLonely(nowMs, step);
-    if (step?.kind === 'unmark') void this.#unmark();
+    if (step?.kind === 'unmark' && this.#storePeers(nowMs)) void this.#unmark();
+  }
+
+  /** Returns whether the peers that were met in quarantine are on the disk, as they must be before the node votes. */
+  #storePeers(nowMs: number): boolean {
+    const { environment, options } = this.#deps;
+    if (nowMs < this.#retryMs) return false;
+    try {
+      environment.memory.resumeWrites?.();
+      return true;
+    } catch (error) {
+      this.#retryMs = nowMs + LONELY_TIMEOUTS * options.electionTimeoutMs;
+      options.logger.error(
+        { err: error },
+        'the quarantine continues until the file "peers" can be written: check the disk',
+      );
+      return false;
+    }
   }
 
   /**

@@ -130,8 +130,9 @@ export class AnswerRecorder {
     });
   }
 
-  readTails(): TermTail[] {
-    let tails: TermTail[] = [];
+  /** Returns null if the disk fails. */
+  readTails(): TermTail[] | null {
+    let tails: TermTail[] | null = null;
     this.#try(() => (tails = this.#deps.files.readTails()));
     return tails;
   }

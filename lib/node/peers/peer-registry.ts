@@ -17,6 +17,9 @@ export interface PeerMemory {
   incarnationOf(id: NodeId): string | undefined;
   /** Stores the directory. Returns when this is durable; throws if the disk fails. */
   remember(id: NodeId, incarnation: string): void;
+  /** See `PeerFile.suspendWrites`. */
+  suspendWrites?(): boolean;
+  resumeWrites?(): void;
 }
 
 /** The facts that a peer states about itself and on which this node relies. */

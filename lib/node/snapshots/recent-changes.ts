@@ -43,7 +43,7 @@ export class RecentChanges {
     const { latest } = this.#snapshots;
     const sections = latest && this.#file.read(latest);
     if (sections === null) {
-      attempt(() => this.#file.remove());
+      if (!this.#file.isUnread) attempt(() => this.#file.remove());
       return;
     }
     for (const part of holdersOf(machine, RECENT)) {

@@ -323,7 +323,9 @@ async function forgotten(
     config.members.every((m) => m.id === id || m.incarnation !== undefined || !isVoter(config, m.id));
   const reason = memory.damage ?? null;
   if (reason === null || possible.every(namesVoters)) return null;
-  // The file is written again when the first peer is met, and a crash after that must not end the quarantine.
+  // A file that could not be read needs no mark: it stays in place, and the quarantine ends if a start can read it.
+  if (memory.suspendWrites?.() === true) return reason;
+  // A damaged file is written again when the first peer is met, and a crash after that must not end the quarantine.
   const { damage, doubt, lacksOnlyPeers = false } = log.recovery;
   await log.setQuarantine(lacksOnlyPeers || (damage ?? doubt) === null ? LOSS_OF_PEERS : reason);
   return reason;

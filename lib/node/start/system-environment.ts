@@ -5,6 +5,7 @@ import { LagFile } from '../../log/directory/lag-file.ts';
 import { RecentFile } from '../../log/directory/recent-file.ts';
 import { NodeDisk } from '../../log/disk/node-disk.ts';
 import { RecentChanges } from '../snapshots/recent-changes.ts';
+import { UnreadJournals } from '../../log/directory/unread-journals.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal, journalGap } from '../../log/directory/journal-files.ts';
@@ -160,6 +161,8 @@ export async function openSystemEnvironment(
         open: (events) => openJournalStore({ directory, events, sizes: { lowSpaceBytes } }),
         hadMark: hasJournalMark(disk, directory.path, directory.owner),
         gap: journalGap(disk, directory.path),
+        // These files have failed before, so a start does not wait for them.
+        unread: new UnreadJournals(new NodeDisk(), directory.path, directory.owner),
         inherited: () => inheritedJournal(disk, directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(disk, `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),

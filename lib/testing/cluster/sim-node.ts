@@ -29,6 +29,7 @@ import { journalGap } from '../../log/directory/journal-files.ts';
 import { hasJournalMark } from '../../log/recovery/age-mark.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
+import { UnreadJournals } from '../../log/directory/unread-journals.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { nobody } from '../../node/options/options.ts';
@@ -384,6 +385,7 @@ export class SimNode {
         // The disk is checked from outside, so that the check does not count as one of the calls that can fail.
         exists: () => hasJournal(storage.disk, DATA_PATH),
         hadMark: hasJournalMark(disk, DATA_PATH, owner),
+        unread: new UnreadJournals(disk, DATA_PATH, owner),
         gap: journalGap(storage.disk, DATA_PATH),
         open: (events) =>
           Promise.resolve(

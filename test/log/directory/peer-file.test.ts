@@ -1,7 +1,9 @@
 // @shares-process
 import t from '../../support/tap.ts';
+import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
+import { failFiles } from '../../sim/mishaps/mishap.ts';
 
 function emptyDisk(): MemoryDisk {
   const disk = new MemoryDisk();
@@ -90,4 +92,51 @@ t.test('only the latest assigned numbers are stored, and lower ones count as ass
   t.notOk(file.give(4, 'data-4'), 'forgotten, and not given twice');
   t.ok(file.give(103, 'data-103'));
   t.equal(file.highestGiven, 103);
+});
+
+t.test(
+  'an unreadable file outlasts a crash at any step of its replacement, and is merged later',
+  async (t) => {
+    for (let fatal = 0, isDone = false; !isDone; fatal++) {
+      const disk = emptyDisk();
+      const first = new PeerFile(disk, 'data');
+      first.remember(2, 'two');
+      first.give(4, 'a');
+      failFiles(disk, new Set(disk.files()), 'read', 'EIO');
+      const file = new PeerFile(disk, 'data');
+      t.ok(file.suspendWrites());
+      file.remember(2, 'empty');
+      file.remember(3, 'three');
+      t.strictSame(new PeerFile(disk.fork(), 'data').known, [[2, 'two']]);
+      let calls = 0;
+      disk.onCall = () => {
+        if (calls++ >= fatal) throw new Error('the power is gone');
+        return undefined;
+      };
+      isDone = attempt(() => file.resumeWrites()) !== null;
+      disk.onCall = null;
+      disk.crash((below) => below - 1);
+      const second = new PeerFile(disk, 'data');
+      if (second.suspendWrites()) second.resumeWrites();
+      new PeerFile(disk, 'data').mergeUnread(disk);
+      const last = new PeerFile(disk, 'data');
+      t.strictSame([last.incarnationOf(2), last.highestGiven], ['two', 4], `after call ${fatal}`);
+      if (isDone)
+        t.strictSame([last.incarnationOf(3), disk.files()], ['three', ['data/peers', 'data/peers.parity']]);
+    }
+  },
+);
+
+t.test('the unreadable parity of a damaged file is kept', async (t) => {
+  const disk = emptyDisk();
+  new PeerFile(disk, 'data').remember(2, 'two');
+  disk.corrupt('data/peers', 5, 1);
+  failFiles(disk, new Set(['data/peers.parity']), 'read', 'EIO');
+  new PeerFile(disk, 'data').remember(3, 'three');
+  const file = new PeerFile(disk, 'data');
+  file.mergeUnread(disk);
+  t.equal(file.incarnationOf(2), undefined);
+  disk.onCall = null;
+  file.mergeUnread(disk);
+  t.equal(file.incarnationOf(2), 'two');
 });

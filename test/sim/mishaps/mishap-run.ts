@@ -42,7 +42,10 @@ export const CASES: readonly Case[] = Object.keys(FILES)
 
 /** Consecutive seeds go through all cases, in steps of a prime, so that a few of them are a fair sample. */
 export function caseOf(seed: number): Case {
-  return CASES[(seed * 157) % CASES.length]!;
+  const found = CASES[(seed * 157) % CASES.length]!;
+  // In every third pass, an open fails with EIO. More entries in `CASES` would change the cases of all recorded seeds.
+  const failsOpen = found.mishap === 'unreadable' && Math.floor(seed / CASES.length) % 3 === 2;
+  return failsOpen ? { ...found, mishap: 'unopenable' } : found;
 }
 
 export function nameOf({ file, mishap, state, victims }: Case): string {

@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import type { Random } from '../../../lib/core/random.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';
-import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
+import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { below } from '../../../lib/testing/scenario.ts';
 
 export const FILES: Readonly<Record<string, RegExp>> = {
@@ -33,7 +33,7 @@ export const MISHAPS = [
   "another node's",
   'unreadable',
 ] as const;
-export type MishapKind = (typeof MISHAPS)[number];
+export type MishapKind = (typeof MISHAPS)[number] | 'unopenable';
 
 const OF_JOURNAL = /^data\/(merged\/|journal-mark)/;
 
@@ -41,6 +41,21 @@ export type Copy = ReadonlyMap<string, Uint8Array>;
 
 export function copyOf(disk: MemoryDisk): Copy {
   return new Map(disk.files().map((path) => [path, disk.content(path)]));
+}
+
+/** Lets a call fail for the files in `paths`. The fault moves with a file, and spares a file that replaces it. */
+export function failFiles(disk: MemoryDisk, paths: Set<string>, call: 'open' | 'read', code: string): void {
+  disk.onCall = ({ operation, path }) => {
+    if (operation === call && paths.has(path)) throw systemError(code, `${code}: ${path}`);
+    if (operation === 'unlink') paths.delete(path);
+    return undefined;
+  };
+  disk.rename = (from, to) => {
+    MemoryDisk.prototype.rename.call(disk, from, to);
+    paths.delete(to);
+    // A node writes a spare before it reads it, and a write repairs a bad sector.
+    if (paths.delete(from) && !`${from} ${to}`.includes('.spare')) paths.add(to);
+  };
 }
 
 export class Mishap {
@@ -64,19 +79,15 @@ export class Mishap {
     const isInPlace = random.next() < 0.5;
     for (const path of this.paths) {
       const own = before.get(path);
-      if (kind === 'unreadable') this.#unreadable.add(path);
+      if (kind === 'unreadable' || kind === 'unopenable') this.#unreadable.add(path);
       else if (kind === 'emptied') this.#put(path, new Uint8Array(0), isInPlace);
       else if (kind === 'cut') this.#put(path, own!.subarray(0, below(random, own!.length)), isInPlace);
       else this.#put(path, isCopied ? source.get(path) : undefined, isInPlace);
     }
     this.#after = copyOf(disk);
-    const [failing, code] = isInPlace ? ['open', 'EACCES'] : ['read', 'EIO'];
-    disk.onCall = ({ operation, path }) => {
-      if (operation === failing && this.#unreadable.has(path)) throw systemError(code, `${code}: ${path}`);
-      if (operation === 'unlink' || operation === 'rename')
-        this.#unreadable.delete(path.replace(/(\.\d+)?\.tmp$/, ''));
-      return undefined;
-    };
+    if (kind === 'unopenable') failFiles(disk, this.#unreadable, 'open', 'EIO');
+    else if (isInPlace) failFiles(disk, this.#unreadable, 'open', 'EACCES');
+    else failFiles(disk, this.#unreadable, 'read', 'EIO');
   }
 
   /** Puts the files back. If the node `hasGoneOn` without them, it keeps those that it has written since. */

@@ -2,6 +2,7 @@
 // What a node keeps in case it is the last copy must not keep the node from healing.
 import t from '../../support/tap.ts';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
+import { failFiles } from '../mishaps/mishap.ts';
 import { asIfLarge, DamagedCluster } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../support/log-rot.ts';
@@ -85,4 +86,20 @@ t.test('damage that is found on a full disk is known after a restart', async (t)
   leader.crash(true);
   disk.capacityBytes = capacityBytes;
   t.equal(new SavedStates(disk, 'data').readDamaged().length, 1);
+});
+
+t.test('a list of damaged files that cannot be read is not forgotten', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(60);
+  const { leader, simulation } = cluster;
+  t.ok(rotValue(leader, 7));
+  t.strictSame(await cluster.unread(60), [7]);
+  await simulation.run(500);
+  leader.crash(true);
+  const { disk } = leader.storage;
+  failFiles(disk, new Set(['data/damaged']), 'read', 'EIO');
+  const renames = t.capture(disk, 'rename', disk.rename.bind(disk));
+  leader.start();
+  await simulation.run(1000);
+  t.notOk(renames().some(({ args }) => args[0] === 'data/damaged'));
+  t.equal(new SavedStates(disk.fork(), 'data').readDamaged().length, 1);
 });

@@ -2,6 +2,7 @@ import { ByteWriter, readU32 } from '../../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../../bytes/chunk-reader.ts';
 import type { Index } from '../../../core/types.ts';
+import type { JournalFiles } from '../../../log/directory/journal-files.ts';
 import { JOURNAL_TERM, journalSnapshotMeta } from '../../../log/journal-format.ts';
 import { isNeeded, type LogStore } from '../../../log/log-store.ts';
 import { CrdtData, type CrdtView, replicaId } from '../state/index.ts';
@@ -95,6 +96,7 @@ export async function recoverCrdts(
   store: LogStore,
   state: CrdtState,
   { runtime, logger, core }: Pick<CommonDeps, 'runtime' | 'logger' | 'core'>,
+  unread?: JournalFiles['unread'],
 ): Promise<{ readonly damage: string | null; readonly lastIndex: Index }> {
   const { damage, doubt, lastIndex, prevIndex } = store.recovery;
   if (damage !== null && core.config.members.length <= 1) {
@@ -114,6 +116,7 @@ export async function recoverCrdts(
   const text = describeDamage(found);
   let next = lastIndex;
   if (damage !== null) {
+    if (store.recovery.isUnread === true) unread?.add();
     // A snapshot of the data that could be read replaces the damaged journal.
     next = Math.max(loaded, lastIndex) + 1;
     await writeSnapshot(store.snapshots, journalSnapshotMeta(next), saveCrdts(state), { runtime });

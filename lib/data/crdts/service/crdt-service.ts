@@ -103,7 +103,7 @@ class CrdtService implements NodeService {
   #lastOpen: OpenCrdts | null = null;
   /** Null as long as this node has never heard of CRDT data. */
   #opening: Promise<OpenCrdts> | null = null;
-  #inheritance: Inheritance | null = null;
+  readonly #inheritances: Inheritance[] = [];
   /** Lets the start of the node go on while the journal waits for room, or for a copy. */
   #onWaiting: () => void = () => undefined;
   /** Whether a member has shown that its own journal is open, and not empty. */
@@ -131,7 +131,9 @@ class CrdtService implements NodeService {
     const opening = (this.#opening = this.#begin(files));
     await Promise.race([opening, waiting]);
     opening.catch(this.#failed);
-    if (inherited !== null) this.#inheritance = await Inheritance.read(this.#deps, inherited);
+    if (inherited !== null) this.#inheritances.push(await Inheritance.read(this.#deps, inherited));
+    for (const source of files.unread?.list() ?? [])
+      this.#inheritances.push(...(await Inheritance.retry(this.#deps, source)));
   }
 
   /** Handles a frame of another node. Throws `PROTOCOL_ERROR`. */
@@ -139,7 +141,7 @@ class CrdtService implements NodeService {
     const { loop, transport } = this.#deps;
     const sync = this.#open?.sync;
     // A removal or an inheritance may be waiting for this frame.
-    if (loop.watched || this.#inheritance !== null) loop.wake();
+    if (loop.watched || this.#inheritances.length > 0) loop.wake();
     if (kind === PeerKind.mergedProbe) {
       const { lane, confirms } = decodeMergedProbe(bytes, start, end);
       if (confirms) sync?.confirmed(from, lane);
@@ -173,6 +175,7 @@ class CrdtService implements NodeService {
 
   async vacuum(): Promise<void> {
     await this.#open?.compaction.vacuum();
+    for (const journal of this.#files?.unread?.list() ?? []) journal.finish();
   }
 
   peerUp(peer: NodeId): void {
@@ -250,9 +253,8 @@ class CrdtService implements NodeService {
     const open = this.#open;
     if (open === null) return;
     open.decisions.turn();
-    if (this.#inheritance?.isDue(open.sync) !== true) return;
-    this.#inheritance.merge(open, open.sync).catch(this.#deps.failed);
-    this.#inheritance = null;
+    if (this.#inheritances[0]?.isDue(open.sync) !== true) return;
+    for (const each of this.#inheritances.splice(0)) each.merge(open, open.sync).catch(this.#deps.failed);
   }
 
   /** Drops a name on all nodes. See `CrdtDecisions.drop`. */
@@ -400,7 +402,7 @@ class CrdtService implements NodeService {
     const state = emptyCrdts(replicaId(id, new Uint8Array(words.buffer)), gap !== null);
     const recover = (): ReturnType<typeof recoverCrdts> => {
       if (isIncomplete) files.gap?.write(gap!);
-      return recoverCrdts(store, state, deps);
+      return recoverCrdts(store, state, deps, files.unread);
     };
     const found =
       files.hadMark === true && deps.core.config.members.length > 1 ? store.recovery.damage : null;

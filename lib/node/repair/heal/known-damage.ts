@@ -25,7 +25,8 @@ export class KnownDamage {
     const { bad, files } = deps.state.pager;
     const numbers = attempt(() => deps.environment.savedStates?.readDamaged() ?? []);
     this.#isNeeded = numbers?.length !== 0;
-    for (const number of numbers ?? []) {
+    // A list that cannot be read may name any file. `turn` replaces it only after all have been checked.
+    for (const number of numbers ?? files?.byNumber.keys() ?? []) {
       const file = files?.byNumber.get(number);
       if (file !== undefined) bad.check(file);
     }

@@ -5,7 +5,7 @@ import { systemError } from '../../../../lib/log/disk/disk-error.ts';
 import { withFile } from '../../../../lib/log/disk/disk.ts';
 import { MemoryDisk } from '../../../../lib/log/disk/memory-disk.ts';
 import { encodeCheckedLine } from '../../../../lib/log/parity/checked-file.ts';
-import { readAgeMark, writeAgeMark } from '../../../../lib/log/recovery/age-mark.ts';
+import { hasJournalMark, readAgeMark, writeAgeMark } from '../../../../lib/log/recovery/age-mark.ts';
 import {
   checkLength,
   checkSnapshots,
@@ -88,6 +88,19 @@ t.test('a newer age mark is damage, unless the node is already fetching its log'
   t.ok(isOutdated(10, 2, { votes, isJournal: true }));
   t.ok(isOutdated(10, 2, { votes: MISSING }));
   t.ok(isOutdated(10, 2, { votes: votesWith({ quarantine: MISSING }) }));
+});
+
+t.test('a journal mark counts if it belongs to this node, or cannot be read', async (t) => {
+  const disk = new MemoryDisk();
+  disk.mkdir('d');
+  t.notOk(hasJournalMark(disk, 'd', 7));
+  writeAgeMark(disk, 'd/journal-mark', { owner: 7, term: 1, index: 9 });
+  t.ok(hasJournalMark(disk, 'd', 7));
+  t.notOk(hasJournalMark(disk, 'd', 8));
+  disk.onCall = () => {
+    throw systemError('EIO', 'EIO');
+  };
+  t.ok(hasJournalMark(disk, 'd', 7));
 });
 
 t.test('an age mark that is missing, unreadable or of another format proves nothing', async (t) => {

@@ -213,9 +213,12 @@ t.test('an unreadable file is replaced by the first change, and not by a close',
   const isReplacedBy = (action: (state: NodeState) => void): boolean => {
     const state = new NodeState(STATE.hardState);
     state.keepLater(NO_COPY, () => state.keep(new Rig({ quarantine: state.quarantine }).file));
+    t.ok(state.canStore);
     action(state);
+    t.ok(state.canStore);
     return state.votes !== null;
   };
+  t.notOk(new NodeState(STATE.hardState).canStore);
   t.ok(isReplacedBy((state) => state.synced(4)));
   t.ok(isReplacedBy((state) => state.setQuarantine(null, 4)));
   t.notOk(isReplacedBy((state) => state.store(4, true)));
