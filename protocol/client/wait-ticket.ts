@@ -4,6 +4,8 @@
  */
 
 export const MAX_TICKET_LENGTH = 64;
+/** The most waits for which one `waitToTake` can stand. */
+export const MAX_WAIT_COUNT = 4096;
 /** What the largest session leaves of a ticket. */
 const RANDOM_LENGTH = 52;
 

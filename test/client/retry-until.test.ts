@@ -89,7 +89,7 @@ for (const code of ErrorCodes.filter((each) => each !== 'BAD_OPTION')) {
           runtime,
           timeoutMs: 60_000,
           ask: failingOnce(error, { ready: true }),
-          end: new Uint8Array(2),
+          endOf: () => new Uint8Array(2),
           send: (_command, _options, decode) => Promise.resolve(decode(0, Uint8Array.of(0xc0), 0, 1)),
         },
         Uint8Array.of(0xc0),
@@ -152,9 +152,9 @@ t.test(
         runtime,
         timeoutMs: 60_000,
         ask: () => Promise.resolve({ ready: true }),
-        end: command,
-        send: (_command, { idempotencyKey }, decode) => {
-          keys.push(idempotencyKey);
+        endOf: () => command,
+        send: (_command, options, decode) => {
+          keys.push(options?.idempotencyKey);
           return Promise.resolve(decode(keys.length === 1 ? Status.empty : Status.ok, command, 0, 1));
         },
       },

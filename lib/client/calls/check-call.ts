@@ -63,16 +63,20 @@ const TAKEN_OUT_BEFORE = [
   'dropOldest',
 ];
 
-/** Why a call with these options must not be made; null if it may be. `timeoutMs` is the call's or the client's. */
+/**
+ * Why a call with these options must not be made; null if it may be. `timeoutMs` is the call's or the client's. The caller
+ * itself handles the option `own`.
+ */
 export function faultOfCall(
   options: CallOptions | undefined,
   timeoutMs: number,
   route: Pick<CallRoute, 'isWrite'>,
+  own?: string,
 ): Error | null {
   if (!mayBeOptions(options)) return notOptions(options);
   for (const name in options) {
     // An option that is undefined counts as left out, even if this kind of call does not have it.
-    if (CALL_OPTIONS.has(name) || options[name as keyof CallOptions] === undefined) continue;
+    if (name === own || CALL_OPTIONS.has(name) || options[name as keyof CallOptions] === undefined) continue;
     if (!Object.hasOwn(OF_SOME_CHANGES, name)) {
       const known = [...CALL_OPTIONS, ...Object.keys(OF_SOME_CHANGES), ...TAKEN_OUT_BEFORE];
       return badArgument(new TypeError(unknownOption(name, known)));

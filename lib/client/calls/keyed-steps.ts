@@ -53,7 +53,7 @@ export function endOf(command: Uint8Array): Uint8Array {
  *
  * @throws CordwoodError `KEY_REUSED` if the key belongs to another request
  */
-export async function takeStep<T>(
+export function takeStep<T>(
   send: SendStep,
   key: string | undefined,
   {
@@ -64,17 +64,15 @@ export async function takeStep<T>(
   decode: Decode<T>,
 ): Promise<T | typeof ENDED> {
   // Nobody can repeat a request without a key.
-  if (key === undefined) return givesUp ? ENDED : send(key, command, decode);
+  if (key === undefined) return givesUp ? Promise.resolve(ENDED) : send(key, command, decode);
   const run = (): Promise<T> => send(key, command, decode);
   const finish = (): Promise<T | typeof ENDED> =>
     send(key, end, (status, ...body) => (GOT_NOTHING.includes(status) ? ENDED : decode(status, ...body)));
-  const [first, second] = givesUp ? [finish, run] : [run, finish];
-  try {
-    return await first();
-  } catch (error) {
+  const [first, second]: [typeof finish, typeof finish] = givesUp ? [finish, run] : [run, finish];
+  return first().catch((error: unknown) => {
     if (!isReused(error)) throw error;
     return second();
-  }
+  });
 }
 
 function isReused(error: unknown): boolean {
@@ -86,12 +84,14 @@ export interface TakeCalls {
   readonly runtime: Runtime;
   /** The default time limit of calls. */
   readonly timeoutMs: number;
-  /** The command that ends a request with a key, see `endOf`. */
-  readonly end: Uint8Array;
+  /** Returns the command that ends a request with a key, see `endOf`. */
+  endOf(command: Uint8Array): Uint8Array;
+  /** See `WaitBursts.join`. */
+  joinBurst?(command: Uint8Array, options: CallOptions, nowMs: number): Promise<boolean> | null;
   /** Sends a question to the leader, once. */
   ask(request: object, options: CallOptions): Promise<unknown>;
   /** Sends a command. */
-  send<T>(command: Uint8Array, options: CommandOptions, decode: Decode<T>): Promise<T>;
+  send<T>(command: Uint8Array, options: CommandOptions | undefined, decode: Decode<T>): Promise<T>;
 }
 
 const NIL = Uint8Array.of(0xc0);
@@ -109,22 +109,39 @@ export async function takeWhenReady<T>(
   calls: TakeCalls,
   command: Uint8Array,
   decode: Decode<T>,
-  { waitMs = 0, idempotencyKey, ...options }: TakeOptions,
+  { waitMs = 0, idempotencyKey, signal, timeoutMs, awaitsAnswer }: TakeOptions,
 ): Promise<T> {
-  const { runtime, end } = calls;
+  const { runtime } = calls;
   if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_ADMIN_WAIT_MS)
     throw badArgument(new RangeError(`waitMs must be a whole number from 0 to ${MAX_ADMIN_WAIT_MS}`));
-  const sinceMs = runtime.now();
-  const place: PlaceInLine = { command, sinceMs, untilMs: sinceMs + waitMs };
+  let sinceMs = runtime.now();
+  const untilMs = sinceMs + waitMs;
+  const end = idempotencyKey === undefined ? command : calls.endOf(command);
   const send: SendStep = (key, body, read) => {
     // With a signal that has fired meanwhile, the command is not sent.
-    const signal = options.signal?.aborted === true ? options.signal : undefined;
-    return calls.send(body, { ...options, signal, idempotencyKey: key }, read);
+    const fired = signal?.aborted === true ? signal : undefined;
+    // Only calls without options are batched.
+    const isPlain = (fired ?? key ?? timeoutMs ?? awaitsAnswer) === undefined;
+    return calls.send(
+      body,
+      isPlain ? undefined : { signal: fired, timeoutMs, awaitsAnswer, idempotencyKey: key },
+      read,
+    );
   };
+  const ofWait = { signal, timeoutMs };
+  const shared = calls.joinBurst?.(command, ofWait, sinceMs) ?? null;
+  const isCalled = shared !== null && (await shared);
+  if (shared !== null && !isCalled) {
+    // An estimate of the time waited so far could place this wait before earlier ones of the same client.
+    sinceMs = runtime.now();
+    ofWait.timeoutMs = Math.max(1, (timeoutMs ?? calls.timeoutMs) - Math.max(0, sinceMs - untilMs));
+  }
   for (let step = 0; ; step++) {
     const key = keyOfStep(idempotencyKey, step);
-    const mayWait = step === 0 || runtime.now() < place.untilMs;
-    const isReady = mayWait && (await waitForCall(calls, place, key ?? '', options));
+    const mayWait = step === 0 || runtime.now() < untilMs;
+    const isReady =
+      (step === 0 && isCalled) ||
+      (mayWait && (await waitForCall(calls, { command, sinceMs, untilMs }, key ?? '', ofWait)));
     const sentMs = runtime.now();
     const taken = await takeStep(
       send,
@@ -152,6 +169,11 @@ export interface PlaceInLine {
   readonly sessionId?: number | undefined;
 }
 
+/** Returns a random name for a wait. */
+export function newTicket(runtime: Runtime, sessionId?: number): string {
+  return ticketOf([runtime.random(), runtime.random(), runtime.random()].join('-'), sessionId);
+}
+
 /** Resolves to true when the leader calls this client, or to false when the time is over. */
 export async function waitForCall(
   calls: Pick<TakeCalls, 'runtime' | 'timeoutMs' | 'ask'>,
@@ -160,7 +182,7 @@ export async function waitForCall(
   { signal, timeoutMs = calls.timeoutMs }: CallOptions,
 ): Promise<boolean> {
   const { runtime } = calls;
-  const ticket = ticketOf([runtime.random(), runtime.random(), runtime.random()].join('-'), sessionId);
+  const ticket = newTicket(runtime, sessionId);
   for (;;) {
     const nowMs = runtime.now();
     const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));

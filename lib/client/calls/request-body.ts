@@ -1,4 +1,4 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { badArgument } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/encodable.ts';
@@ -14,15 +14,22 @@ export function notBytes(what: string, given: unknown): TypeError {
   );
 }
 
+const SCRATCH_BYTES = 256;
+/** Null while it is in use: writing a body may run a getter that makes another call. */
+let scratch: ByteWriter | null = null;
+
 /** Returns the bytes of a body that is needed before its frame is written. */
 export function encodeBody(writeBody: (out: ByteWriter) => void): Uint8Array {
-  const out = new ByteWriter(256);
+  const out = scratch ?? new ByteWriter(SCRATCH_BYTES);
+  scratch = null;
+  out.position = 0;
   try {
     writeBody(out);
   } catch (error) {
     throw unwritable(error);
   }
-  return out.take();
+  if (out.buffer.length === SCRATCH_BYTES) scratch = out;
+  return copyOf(out.buffer, 0, out.position);
 }
 
 /** Writes the idempotency key, which precedes the body of a command. */

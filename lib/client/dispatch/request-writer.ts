@@ -9,6 +9,7 @@ import { faultOfCall, warnIgnored } from '../calls/check-call.ts';
 import { endOf, type TakeCalls, takeWhenReady, waitForCall } from '../calls/keyed-steps.ts';
 import { encodeBody, writeKey } from '../calls/request-body.ts';
 import type { AdminRoute } from '../calls/routes.ts';
+import { WaitBursts } from '../calls/wait-bursts.ts';
 import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../options.ts';
 import type { Dispatcher } from './dispatcher.ts';
 
@@ -17,6 +18,7 @@ export type WriteBody = (out: ByteWriter) => void;
 /** Turns what a caller asks for into calls: chooses the route by the options, and writes what they add to the frame. */
 export class RequestWriter {
   readonly #dispatcher: Dispatcher;
+  #takeCalls: TakeCalls | undefined;
 
   constructor(dispatcher: Dispatcher) {
     this.#dispatcher = dispatcher;
@@ -64,22 +66,34 @@ export class RequestWriter {
     return maker.makeMany(routes.command, items, writeBody, decode, options);
   }
 
-  async #writeWhenAvailable<T>(options: TakeOptions, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
-    const { runtime, settings, routes, holdings } = this.#dispatcher;
+  #writeWhenAvailable<T>(options: TakeOptions, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
+    const { settings, routes } = this.#dispatcher;
     // The command would be refused only after the wait, or never be made.
-    const ofCommand = { ...options, waitMs: undefined };
-    const fault = faultOfCall(ofCommand, options.timeoutMs ?? settings.timeoutMs, routes.command);
-    if (fault !== null) throw fault;
-    const command = encodeBody(writeBody);
-    const take: TakeCalls = {
-      runtime,
-      timeoutMs: settings.timeoutMs,
+    const fault = faultOfCall(options, options.timeoutMs ?? settings.timeoutMs, routes.command, 'waitMs');
+    if (fault !== null) return Promise.reject(fault);
+    try {
+      return takeWhenReady(
+        (this.#takeCalls ??= this.#newTakeCalls()),
+        encodeBody(writeBody),
+        decode,
+        options,
+      );
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #newTakeCalls(): TakeCalls {
+    const { runtime, settings } = this.#dispatcher;
+    const asking = { runtime, timeoutMs: settings.timeoutMs, ask: this.#askLeader };
+    const bursts = new WaitBursts(asking);
+    return {
+      ...asking,
       // A custom machine need not refuse what the parts refuse. It gets the command itself, as a last attempt.
-      end: holdings.keeps?.length === 0 ? command : endOf(command),
-      ask: this.#askLeader,
+      endOf: (command) => (this.#dispatcher.holdings.keeps?.length === 0 ? command : endOf(command)),
+      joinBurst: (command, options, nowMs) => bursts.join(command, options, nowMs),
       send: (body, how, read) => this.write(how, body.length, read, (out) => out.bytes(body)),
     };
-    return takeWhenReady(take, command, decode, options);
   }
 
   /** See `PartCalls.waitToTake`. */

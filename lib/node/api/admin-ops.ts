@@ -70,7 +70,7 @@ const OPS: Readonly<Record<string, EngineOp>> = {
   },
   waitToTake: {
     right: 'write',
-    fields: ['command', 'waitMs', 'waitedMs', 'ticket', 'key'],
+    fields: ['command', 'waitMs', 'waitedMs', 'ticket', 'key', 'count'],
     isRoutine: true,
     cancellation: endOfWait,
     run: waitToTake,

@@ -103,9 +103,10 @@ export class Admin {
     const { replies } = this.#deps;
     const recipient = recipientOf(sink);
     const isGone = (): boolean => recipient.sink === null;
-    const settle = (isReady: boolean): void => {
+    const settle = (isReady: boolean, count = 1): void => {
       if (isGone()) return;
-      encodeResponse(sink.out, requestId, Status.ok, isReady ? READY : NOT_READY);
+      const body = count > 1 ? encodeValue({ ready: true, count }) : isReady ? READY : NOT_READY;
+      encodeResponse(sink.out, requestId, Status.ok, body);
       replies.touch(sink);
     };
     const fail = (error: unknown): void => {

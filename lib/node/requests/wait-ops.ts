@@ -1,5 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import { MAX_TICKET_LENGTH } from '../../../protocol/client/wait-ticket.ts';
+import { MAX_TICKET_LENGTH, MAX_WAIT_COUNT } from '../../../protocol/client/wait-ticket.ts';
 import { Limits, MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
@@ -27,7 +27,11 @@ export function waitToTake(
   { isGone }: { readonly isGone: () => boolean },
 ): Promise<object> {
   return new Promise((resolve, fail) => {
-    beginWait(request, deps, { isGone, settle: (ready) => resolve({ ready }), fail });
+    beginWait(request, deps, {
+      isGone,
+      settle: (ready, count = 1) => resolve(count > 1 ? { ready, count } : { ready }),
+      fail,
+    });
   });
 }
 
@@ -45,7 +49,10 @@ export function beginWait(
   const command = request.get('command');
   if (!(command instanceof Uint8Array) || command.length > MAX_COMMAND_BYTES)
     throw badValue(`command must be a byte string of at most ${MAX_COMMAND_BYTES} bytes`);
+  const count = request.has('count') ? request.integer('count', MAX_WAIT_COUNT) : 1;
+  if (count === 0) throw badValue('count must be at least 1');
   const wait = {
+    count,
     command: copyOf(command, 0, command.length),
     waitMs: request.integer('waitMs', MAX_ADMIN_WAIT_MS),
     waitedMs: request.has('waitedMs') ? request.integer('waitedMs', MAX_ADMIN_WAIT_MS) : 0,

@@ -99,7 +99,8 @@ export class WaiterLine {
     // What they were called for is gone. If they still counted, nobody would be called for the next thing.
     if (ready === 0) called.length = 0;
     while (early.length > 0 && early[0]! <= nowMs) early.shift();
-    for (; called.length > 0 && called[0]! <= nowMs; this.#missed++) called.shift();
+    const firstLive = called.findIndex((untilMs) => untilMs > nowMs);
+    this.#missed += called.splice(0, firstLive < 0 ? called.length : firstLive).length;
     for (const waiter of this.#keyed)
       if (!waiter.isGone() && state.knowsKey(waiter.key)) {
         this.#settle(waiter, true);
@@ -121,9 +122,9 @@ export class WaiterLine {
     while (called.length - before < count && passed < this.#waiters.length) {
       const waiter = this.#waiters[passed++]!;
       if (waiter.isOver) continue;
-      const isThere = !waiter.isGone();
-      if (isThere) called.push(untilMs);
-      this.#settle(waiter, isThere);
+      const share = waiter.isGone() ? 0 : Math.min(waiter.count, count - (called.length - before));
+      for (let i = 0; i < share; i++) called.push(untilMs);
+      this.#settle(waiter, share > 0, share);
     }
     if (passed > 0) this.#waiters.splice(0, passed);
     return called.length - before;
@@ -138,9 +139,9 @@ export class WaiterLine {
     this.#changes = 0;
   }
 
-  #settle(waiter: Waiter, isReady: boolean): void {
+  #settle(waiter: Waiter, isReady: boolean, count?: number): void {
     this.#end(waiter);
-    waiter.settle(isReady);
+    waiter.settle(isReady, count);
   }
 
   #end(waiter: Waiter): void {
@@ -167,15 +168,18 @@ export interface TakeRequest {
    * once.
    */
   readonly key: string;
+  /** How often the client wants to send the command. Default 1. */
+  readonly count?: number;
   /** Whether the client has disconnected. */
   readonly isGone: () => boolean;
-  /** Called with true when the client can take something, or with false when its time is over. */
-  readonly settle: (isReady: boolean) => void;
+  /** Called with true when the client can take `count` things (default 1), or with false when its time is over. */
+  readonly settle: (isReady: boolean, count?: number) => void;
   readonly fail: (error: CordwoodError) => void;
 }
 
 /** A client in a line. */
 export interface Waiter extends Omit<TakeRequest, 'waitMs' | 'waitedMs'> {
+  readonly count: number;
   readonly sinceMs: number;
   /** See `workerOf`. */
   readonly worker: string;

@@ -85,13 +85,25 @@ export class Waiters {
     const namespace = namespaceOfRequest(request.command, 0, request.command.length);
     if (!this.#bytes.hasRoomFor(namespace))
       throw new CordwoodError('BUSY', 'too many clients are waiting in blocking take requests: retry later');
-    const { command, waitMs, waitedMs, ticket, key, isGone, settle, fail } = request;
+    const { command, waitMs, waitedMs, ticket, key, count = 1, isGone, settle, fail } = request;
     const watch = this.#lineOf(command, namespace);
     const line = watch.item;
     const [sinceMs, dueMs] = [nowMs - waitedMs, nowMs + waitMs];
     const worker = workerOf(watch.topic, sessionIdIn(ticket) ?? 0);
     // A spread would be carried out by V8's runtime, and each job of a stream has a wait.
-    const waiter = { command, ticket, key, isGone, settle, fail, sinceMs, dueMs, worker, isOver: false };
+    const waiter = {
+      command,
+      ticket,
+      key,
+      count,
+      isGone,
+      settle,
+      fail,
+      sinceMs,
+      dueMs,
+      worker,
+      isOver: false,
+    };
     this.#countWait(worker, 1);
     line.add(waiter);
     this.#byTicket.set(ticket, { waiter, line });
