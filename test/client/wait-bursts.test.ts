@@ -1,5 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
+import { endOf, takeWhenReady } from '../../lib/client/calls/keyed-steps.ts';
 import { WaitBursts } from '../../lib/client/calls/wait-bursts.ts';
 import { Client } from '../../lib/client/index.ts';
 import { Waiters } from '../../lib/node/requests/waiters.ts';
@@ -71,6 +72,15 @@ t.test('aborted pops take nothing, and keyed pops repeat their results', async (
   );
   t.strictSame(await first, await popWithKeys());
   t.equal(await stack.size(), 30);
+});
+
+t.test('a pause of the process does not move a new wait forward in the line', async (t) => {
+  let nowMs = 0;
+  const ask = t.captureFn((_request: object) => Promise.resolve({ ready: false }));
+  const runtime = { ...systemRuntime, now: () => (nowMs += 5) };
+  const calls = { runtime, timeoutMs: 1000, ask, endOf, send: () => Promise.reject(new Error('sent')) };
+  await takeWhenReady(calls, Uint8Array.of(1), () => null, { waitMs: 1 });
+  t.hasStrict(ask.calls[0]!.args[0], { waitedMs: 0 });
 });
 
 t.test('after an older leader has refused the count, waits are sent singly for a while', async (t) => {

@@ -114,7 +114,7 @@ export async function takeWhenReady<T>(
   const { runtime } = calls;
   if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_ADMIN_WAIT_MS)
     throw badArgument(new RangeError(`waitMs must be a whole number from 0 to ${MAX_ADMIN_WAIT_MS}`));
-  let sinceMs = runtime.now();
+  const sinceMs = runtime.now();
   const untilMs = sinceMs + waitMs;
   const end = idempotencyKey === undefined ? command : calls.endOf(command);
   const send: SendStep = (key, body, read) => {
@@ -132,16 +132,15 @@ export async function takeWhenReady<T>(
   const shared = calls.joinBurst?.(command, ofWait, sinceMs) ?? null;
   const isCalled = shared !== null && (await shared);
   if (shared !== null && !isCalled) {
-    // An estimate of the time waited so far could place this wait before earlier ones of the same client.
-    sinceMs = runtime.now();
-    ofWait.timeoutMs = Math.max(1, (timeoutMs ?? calls.timeoutMs) - Math.max(0, sinceMs - untilMs));
+    // The time of the shared request counts towards the call's deadline.
+    ofWait.timeoutMs = Math.max(1, (timeoutMs ?? calls.timeoutMs) - Math.max(0, runtime.now() - untilMs));
   }
   for (let step = 0; ; step++) {
     const key = keyOfStep(idempotencyKey, step);
     const mayWait = step === 0 || runtime.now() < untilMs;
     const isReady =
       (step === 0 && isCalled) ||
-      (mayWait && (await waitForCall(calls, { command, sinceMs, untilMs }, key ?? '', ofWait)));
+      (mayWait && (await waitForCall(calls, { command, sinceMs, untilMs, isNew: step === 0 }, key ?? '', ofWait)));
     const sentMs = runtime.now();
     const taken = await takeStep(
       send,
@@ -165,6 +164,8 @@ export interface PlaceInLine {
   readonly command: Uint8Array;
   readonly sinceMs: number;
   readonly untilMs: number;
+  /** The wait goes to the end of the line. Otherwise a pause since `sinceMs` would place it before the client's earlier waits. */
+  readonly isNew?: boolean;
   /** The session of a worker, which may have jobs while it waits for more. */
   readonly sessionId?: number | undefined;
 }
@@ -177,17 +178,17 @@ export function newTicket(runtime: Runtime, sessionId?: number): string {
 /** Resolves to true when the leader calls this client, or to false when the time is over. */
 export async function waitForCall(
   calls: Pick<TakeCalls, 'runtime' | 'timeoutMs' | 'ask'>,
-  { command, sinceMs, untilMs, sessionId }: PlaceInLine,
+  { command, sinceMs, untilMs, sessionId, isNew = false }: PlaceInLine,
   key: string,
   { signal, timeoutMs = calls.timeoutMs }: CallOptions,
 ): Promise<boolean> {
   const { runtime } = calls;
   const ticket = newTicket(runtime, sessionId);
-  for (;;) {
+  for (let isFirst = isNew; ; isFirst = false) {
     const nowMs = runtime.now();
     const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));
     // After the longest wait, a last attempt at another leader is later than a node accepts.
-    const waitedMs = Math.min(Math.floor(nowMs - sinceMs), MAX_ADMIN_WAIT_MS);
+    const waitedMs = isFirst ? 0 : Math.min(Math.floor(nowMs - sinceMs), MAX_ADMIN_WAIT_MS);
     try {
       const request = { op: 'waitToTake', command, waitMs, waitedMs, ticket, key };
       const answer = await calls.ask(request, { signal, timeoutMs: waitMs + timeoutMs });
