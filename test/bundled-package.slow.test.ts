@@ -195,6 +195,21 @@ for (const [format, name] of [
     t.equal(await node(place, name), '1\n2');
   });
 
+t.test('an ES bundle works with the banner that other packages need', async (t) => {
+  const place = path.join(base, 'banner');
+  await build({
+    stdin: { contents: NODES, resolveDir: app },
+    outfile: path.join(place, 'app.mjs'),
+    banner: {
+      js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);",
+    },
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+  });
+  t.equal(await node(place, 'app.mjs'), '1\n2');
+});
+
 t.test('a thread that dies during its start makes the start fail', async (t) => {
   for (const [content, expected] of [
     ['throw new Error("no luck")', /^LOG_FAILED .*'log-worker'.*no luck/],

@@ -238,6 +238,14 @@ try {
   };
 }
 
+/** esbuild does not read an application's banner, which often declares `createRequire`, so a module may not declare it too. */
+const withOwnCreateRequire = (code) =>
+  code.includes('import { createRequire } from')
+    ? code
+        .replace(/(?<![\w$.])createRequire(?=[(,])/g, 'createCordwoodRequire')
+        .replace('import { createRequire } from', 'import { createRequire as createCordwoodRequire } from')
+    : code;
+
 /** Writes the ES modules for bundlers. They share only the largest text with the CommonJS chunks. */
 async function writeModules(at, log) {
   await link(
@@ -258,6 +266,7 @@ async function writeModules(at, log) {
         page(pageTexts()),
         withoutPiscina(),
         sharedExtDataModule(at),
+        rewrite(withOwnCreateRequire),
       ],
     },
     { dir: at('.'), format: 'es', entryFileNames: '[name].mjs', chunkFileNames: 'lib/parts/[name].mjs' },
