@@ -112,6 +112,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'bounded pushes, and reading a large stack',
     short: '--bounds=10 --sizes=100,1000 --secs=0.05 --rounds=1 --heat=0 --nodes=1',
   },
+  interfaces: {
+    program: 'interfaces',
+    measures: 'one stack through the library, `nc`, RESP and HTTP',
+    short: '--secs=0.05 --rounds=1 --heat=0 --nodes=1',
+  },
   resp: {
     program: 'resp',
     measures: '`redis-benchmark`, beside the binary protocol and Redis',

@@ -38,6 +38,7 @@ npm run bench -- peers [options]
 ${METHOD_USAGE}
   --warm=1             seconds of load before each window
   --log-ahead=512      MiB of room that Cordwood's nodes make ready ahead of their logs; 0: their default
+  --plain-client       runs the clients of Cordwood and ioredis with the default memory settings of Node
   --data=DIR           where all data goes
   --json               a line of JSON for each point in place of the tables
 `;
@@ -50,6 +51,7 @@ const args = new Arguments(USAGE, {
   ...METHOD_OPTIONS,
   warm: '1',
   'log-ahead': '512',
+  'plain-client': '',
   data: '',
   json: '',
 });
@@ -123,7 +125,7 @@ function invite(name: string): Promise<Contestant | Absent> {
     case 'redis+wait':
       return startRedis(directory, disk, true);
     case 'ioredis':
-      return startIoredis(path.join(directory, name));
+      return startIoredis(path.join(directory, name), args.flag('plain-client'));
     case 'zookeeper':
       return startZookeeper(path.join(directory, 'zookeeper'), disk);
     case 'antietcd':
@@ -153,7 +155,7 @@ async function ours(): Promise<Contestant> {
     directory: path.join(directory, OURS),
     logAheadMb: args.number('log-ahead'),
   });
-  const loaders = new Loaders(1);
+  const loaders = new Loaders(1, [], args.flag('plain-client'));
   let turn = 0;
   return {
     name: OURS,

@@ -5,10 +5,11 @@ import { Arguments } from './support/arguments.ts';
 
 /** The arguments of `npm run bench` for each comparison. None of them changes the method's defaults. */
 const COMPARISONS: Readonly<Record<string, string>> = {
-  stacks: 'peers --peers=ioredis --ops=push,mixed --loads=16x1,1000x1 --log-ahead=256',
-  // This load reuses log files within seconds, so preallocation would only move work out of the windows.
-  'large-values': 'peers --peers=ioredis --ops=mixed --loads=16x1 --values=262144 --log-ahead=0',
-  pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=256',
+  stacks: 'peers --peers=ioredis --ops=mixed --loads=16x1,1000x1 --log-ahead=0 --plain-client',
+  'large-values':
+    'peers --peers=ioredis --ops=mixed --loads=16x1 --values=262144 --log-ahead=0 --plain-client',
+  pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=0 --plain-client',
+  interfaces: 'interfaces',
   distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd',
   // At this rate, etcd and its caller need more than two cores, so their latency would not measure pipelining.
   'distance-busy': 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=5000 --beside=none',

@@ -1,4 +1,4 @@
-import { type ChildProcess, fork } from 'node:child_process';
+import { type ChildProcess, fork, type ForkOptions } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { withHugePages } from '../../../bin/node/huge-pages.ts';
 import { Histogram } from '../../../bin/bench/histogram.ts';
@@ -13,6 +13,12 @@ const MAX_OUTSTANDING = 60_000;
  * them are copied while they wait, which takes a third of all CPU time of the load.
  */
 export const LOAD_FLAGS: readonly string[] = ['--max-semi-space-size=64'];
+
+/** Returns how a load process is started. A plain one has the defaults of Node, as most users' programs do. */
+export function loadSettings(isPlain: boolean, execArgv: readonly string[] = []): ForkOptions {
+  if (isPlain) return { execArgv: [...execArgv] };
+  return { execArgv: [...LOAD_FLAGS, ...execArgv], env: withHugePages(process.env) };
+}
 
 /** The combined results of several load processes. */
 export interface CombinedResult {
@@ -39,8 +45,8 @@ export class Loaders implements AsyncDisposable {
   readonly #processes: LoadProcess[];
   #lastWorker = 0;
 
-  constructor(count: number, execArgv: readonly string[] = []) {
-    this.#processes = Array.from({ length: count }, () => new LoadProcess(execArgv));
+  constructor(count: number, execArgv: readonly string[] = [], isPlain = false) {
+    this.#processes = Array.from({ length: count }, () => new LoadProcess(loadSettings(isPlain, execArgv)));
   }
 
   /**
@@ -106,10 +112,9 @@ class LoadProcess {
   readonly #gone: Promise<void>;
   #answer: ((message: FromLoad) => void) | null = null;
 
-  constructor(execArgv: readonly string[]) {
+  constructor(settings: ForkOptions) {
     const child = fork(PROGRAM, {
-      execArgv: [...LOAD_FLAGS, ...execArgv],
-      env: withHugePages(process.env),
+      ...settings,
       serialization: 'advanced',
     });
     this.#child = child;
