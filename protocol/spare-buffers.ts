@@ -7,6 +7,9 @@ import { Buffer } from 'node:buffer';
 const MIN_SPARE_BYTES = 32 << 10;
 const MAX_TOTAL_BYTES = 32 << 20;
 
+/** Tests set this global, so that any use of a released buffer gives wrong bytes, and not only after a reuse. */
+const OVERWRITES_RELEASED = Symbol.for('cordwood.overwritesReleasedBuffers');
+
 interface Spares {
   readonly bySize: Map<number, Buffer[]>;
   bytes: number;
@@ -28,6 +31,7 @@ export function takeBuffer(bytes: number): Buffer {
 
 /** Offers a buffer for reuse. The caller must be its only owner: nothing may read it any more, not even a socket. */
 export function releaseBuffer(buffer: Buffer): void {
+  if (OVERWRITES_RELEASED in globalThis) buffer.fill(0xc1);
   const size = buffer.length;
   if (size < MIN_SPARE_BYTES || size > MAX_TOTAL_BYTES / 2 || (size & (size - 1)) !== 0) return;
   let spares = kept?.deref();

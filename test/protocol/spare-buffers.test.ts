@@ -14,6 +14,14 @@ t.test('a released buffer is handed out once', async (t) => {
   t.strictSame([takeBuffer(70_000) === buffer, takeBuffer(70_000) === buffer], [true, false]);
 });
 
+t.test('tests overwrite every released buffer', async (t) => {
+  for (const bytes of [100, 1 << 17]) {
+    const buffer = takeBuffer(bytes).fill(1);
+    releaseBuffer(buffer);
+    t.notOk(buffer.includes(1));
+  }
+});
+
 t.test('at most 32 MiB are kept', async (t) => {
   const buffers = Array.from({ length: 40 }, () => takeBuffer(1 << 20));
   buffers.forEach(releaseBuffer);
