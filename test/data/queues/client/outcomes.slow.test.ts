@@ -45,7 +45,7 @@ async function totalsOf(queue: Pick<JobQueue, 'stats'>): Promise<object> {
 }
 
 t.test('the manual has the table of the code', async (t) => {
-  const page = readFileSync('docs/queue.md', 'utf8');
+  const page = readFileSync('docs/job-outcomes.md', 'utf8');
   const rows = page.slice(page.indexOf('| normal operation |')).split('\n\n')[0]!.split('\n');
   t.strictSame(
     rows.map((row) =>

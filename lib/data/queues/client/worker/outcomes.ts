@@ -2,7 +2,7 @@ import { isOutage, isUnrecoverable } from '../failure.ts';
 
 /*
  * The rule for attempts: one counts only if this job's handler ran and failed, or took its worker down. The cluster
- * decides the second, when a lease ends. This file decides the rest; docs/queue.md has the same table.
+ * decides the second, when a lease ends. This file decides the rest; docs/job-outcomes.md has the same table.
  */
 
 /** How a handler has ended. */
