@@ -26,12 +26,13 @@ export async function runReadmeReplicas(t: Test, cwd: string): Promise<void> {
     () => `a mail: ${errors()}`,
     () => mails() > 0,
   );
+  await until('each replica to pop', () => replicas.every((one) => one.stdout().startsWith('birch\n')));
   // One that works, so that its next job must go to another.
-  const busy = replicas.findIndex((one) => one.stdout() !== '');
+  const busy = replicas.findIndex((one) => one.stdout().includes('mails ann.'));
   await killAll([replicas[busy]!]);
   const before = mails();
   await until('two more from the others', () => mails() >= before + 2);
-  const [line] = replicas[busy]!.stdout().split('\n');
+  const [, line] = replicas[busy]!.stdout().split('\n');
   replicas[busy] = run();
   await until('the same replica to work again', () => replicas[busy]!.stdout().includes(line!));
   // On a busy host, a start may take long enough to be reported, by that replica or by one that waits for it.
