@@ -3,7 +3,7 @@ import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { documentedOutput } from './support/documented-output.ts';
 import { DocumentedPorts } from './support/documented-ports.ts';
-import { documents, fences, savedAs } from './support/fences.ts';
+import { documents, fences, readDocument, savedAs } from './support/fences.ts';
 import { Workplace } from './support/workplace.ts';
 
 /** Parts of programs: what stands around them in a whole one, and what that prints. They need a running cluster. */
@@ -144,20 +144,6 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    'docs/transactions.md: const id = await client.transaction(async (tx) => {',
-    {
-      before: `
-        import { randomUUID } from 'node:crypto';
-        import { Client } from 'cordwood/client';
-        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
-        await client.map('stock').put('apple', 3);`,
-      after: `
-        console.log(await client.map('stock').get('apple'), (await client.map('orders').get(id)).item);
-        await client.close();`,
-      prints: ['2 apple'],
-    },
-  ],
-  [
     'docs/transactions.md: const saveUser = (id, user) =>',
     {
       before: `
@@ -221,6 +207,16 @@ const blocks = documents()
   .filter((block) => savedAs(block) === undefined);
 const programs = blocks.filter(({ name }) => !FRAGMENTS.has(name));
 const fragments = blocks.filter(({ name }) => FRAGMENTS.has(name));
+
+t.test('every guide begins with a whole program, or with commands', async (t) => {
+  const [, guides] = /^## Guides$([^]+?)^## /m.exec(readDocument('docs/README.md'))!;
+  const pages = Array.from(guides!.matchAll(/^\| \[.+?\]\((.+?)\)/gm), ([, page]) => `docs/${page}`);
+  t.equal(pages[0], 'docs/stacks.md');
+  for (const page of pages) {
+    const { language, code } = fences(page)[0]!;
+    t.ok(language === 'sh' || (language === 'js' && code.startsWith('import ')), page);
+  }
+});
 
 for (const block of programs) {
   t.test(`${block.file}, line ${block.line}`, async (t) => {
