@@ -96,12 +96,13 @@ export interface CordwoodErrorOptions extends ErrorOptions {
 }
 
 /**
- * The class of all run-time errors in this package. A wrong option or argument always has the code `BAD_OPTION`:
- * docs/errors.md says how to recognise it.
+ * The class of all run-time errors in this package. docs/errors.md says which of them to retry, and how invalid
+ * arguments are reported.
  *
  * @example
- * try { await client.push('jobs', 1) } catch (error) {
- *   if (CordwoodError.is(error) && error.outcome === 'not_applied') retryLater();
+ * try { await stack.push(1) } catch (error) {
+ *   if (CordwoodError.is(error) && error.code === 'NO_LEADER') retryLater();
+ *   else throw error;
  * }
  */
 export class CordwoodError extends Error {

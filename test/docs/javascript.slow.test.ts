@@ -176,20 +176,32 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    'docs/errors.md: try {',
+    "docs/errors.md: import { setTimeout as sleep } from 'node:timers/promises';",
     {
       before: `
-        import { Client, CordwoodError } from 'cordwood';
-        const real = await Client.connect({ addresses: ['127.0.0.1:12380'] });
-        await real.close();
-        const push = () => { throw new CordwoodError('TIMEOUT', 'late', { outcome: 'unknown' }) };
-        const timeout = { queue: () => ({ push }) };
-        const checkBeforeRetrying = () => console.log('check');
-        const retryLater = () => console.log('later');
-        const job = {};
-        for (const client of [real, timeout])`,
-      after: '',
-      prints: ['later', 'check'],
+        import { Client } from 'cordwood';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });`,
+      after: `
+        async function report(name, faults, options) {
+          let calls = 0;
+          const push = (value) =>
+            calls++ < faults.length ? Promise.reject(faults[calls - 1]) : client.stack(name).push(value, options);
+          console.log(await pushWithRetries({ push }, 'oak').catch(({ code }) => code), 'after', calls);
+        }
+        const fault = (code, outcome) => new CordwoodError(code, 'injected', { outcome });
+        await report('retried', [fault('BUSY'), fault('TIMEOUT', 'not_applied')]);
+        await report('retried', Array(9).fill(fault('NO_LEADER')));
+        await report('retried', [fault('TIMEOUT', 'unknown')]);
+        await report('retried', [], { maxSize: 1 });
+        await report('retried', [], { timeoutMs: -1 });
+        await report('', []);
+        await client.close();
+        await report('retried', []);`,
+      prints: [
+        '1 after 3',
+        'NO_LEADER after 4',
+        ...['TIMEOUT', 'LIMIT', 'BAD_OPTION', 'BAD_COMMAND', 'CLOSED'].map((code) => `${code} after 1`),
+      ],
     },
   ],
 ]);
