@@ -56,8 +56,14 @@ export async function* eachPage(
     return;
   }
   let { after, limit = Infinity } = fields as { after?: Datum | undefined; limit?: number };
+  // A cursor can become invalid between two pages.
+  const defaults = hasCursor(operation) ? { whole: true } : {};
   while (after !== null) {
-    const page = (await runOperation(client, { operation, fields: { ...fields, after, limit } }, call))!;
+    const page = (await runOperation(
+      client,
+      { operation, fields: { ...defaults, ...fields, after, limit } },
+      call,
+    ))!;
     yield page;
     limit -= itemsOf(operation, page).length;
     after = limit > 0 ? page['next'] : null;

@@ -178,6 +178,14 @@ const limitsInCode = (): Record<string, number> => ({
   'CRDTs: idempotency keys retained': constant('lib/data/crdts/service/remembered-keys.ts', 'MAX_KEYS'),
   'stacks: values in one page of a range': constant('lib/data/stacks/operations.ts', 'MAX_RANGE_PAGE_VALUES'),
   'stacks: size of one page of a range': constant('lib/data/stacks/operations.ts', 'MAX_RESULT_BYTES'),
+  'stacks: values of a range that is read whole': constant(
+    'lib/data/stacks/operations.ts',
+    'MAX_WHOLE_RANGE_VALUES',
+  ),
+  'stacks: size of a range that is read whole': constant(
+    'lib/data/stacks/operations.ts',
+    'MAX_WHOLE_RANGE_BYTES',
+  ),
   'stacks: `LRANGE` reply, counting 32 more bytes for each value': constant(
     'lib/data/stacks/resp.ts',
     'MAX_REPLY_BYTES',

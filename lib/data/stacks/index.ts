@@ -1,12 +1,14 @@
 import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
 import { Stacks } from './operations.ts';
+import { range } from './runs.ts';
 import { StackMachine } from './state/stack-machine.ts';
 
 export const stacks: DataType = defineDataType({
   name: 'stacks',
   table: tableOf(Stacks),
   base: () => new StackMachine(),
+  runs: { range },
   giveBack: Stacks.push,
   examples: (url) => [
     `curl ${url}/sCreate -d NAME        create a stack`,

@@ -55,8 +55,27 @@ export const MAX_STACK_NAME_BYTES = 1024;
 export const MAX_RESULT_BYTES: number = 1 << 20;
 /** Maximum number of values that a transaction pops, or looks at. */
 export const MAX_PEEKED_VALUES = 1000;
-/** Maximum number of values in one answer to `range`. */
+/** Maximum number of values in one page of a range. */
 export const MAX_RANGE_PAGE_VALUES = 100_000;
+/** Maximum size and length of a range that is read whole, in one answer. The node does nothing else while it copies them. */
+export const MAX_WHOLE_RANGE_BYTES: number = 16 << 20;
+export const MAX_WHOLE_RANGE_VALUES = 1_000_000;
+
+const WHOLE_RANGE_BASE = 2 ** 52 + 2 ** 32;
+const MAX_WHOLE_RANGE_LIMIT = 2 ** 32 - 1;
+
+/**
+ * Returns the `limit` that asks for up to `count` values of a range in one answer. Version 0.7.0 would refuse another field,
+ * but answers this limit with an ordinary page.
+ */
+export function wholeRangeLimit(count: number = Infinity): number {
+  return WHOLE_RANGE_BASE + Math.min(count, MAX_WHOLE_RANGE_LIMIT);
+}
+
+/** The inverse of `wholeRangeLimit`; null for the limit of an ordinary page. */
+export function wholeRangeCount(limit: number): number | null {
+  return limit >= WHOLE_RANGE_BASE && limit <= wholeRangeLimit() ? limit - WHOLE_RANGE_BASE : null;
+}
 
 /** Converts the indexes of a range into depths from the top, of which `to` is exclusive. */
 export function depthsOf(size: number, start: number, stop: number): [from: number, to: number] {
@@ -93,6 +112,28 @@ const target = text('to', {
   max: MAX_STACK_NAME_BYTES,
   names: 'own',
   help: 'name of the stack that gets the value',
+});
+const rangeFields = [
+  name,
+  optional(
+    integer('start', {
+      min: -MAX_INTEGER,
+      help: 'index of the first value: 0 is the top, and -1 the bottom',
+    }),
+    0,
+  ),
+  optional(integer('stop', { min: -MAX_INTEGER, help: 'index of the last value, which is included' }), -1),
+  optional(integer('limit', { help: 'list at most this many values' })),
+  optional(
+    text('after', {
+      min: 0,
+      max: 128,
+      help: 'continue a range: the "next" of its previous page over HTTP',
+    }),
+  ),
+];
+const whole = flag('whole', {
+  help: 'read up to 16 MiB in one request, which cannot conflict; the default except over HTTP',
 });
 const size = integer('size');
 const notFound = 'stack {name} does not exist';
@@ -187,39 +228,16 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       http: 'GET /v1/stacks/:name/top',
       command: 'top <name>',
     }),
-    range: read(
-      [
-        name,
-        optional(
-          integer('start', {
-            min: -MAX_INTEGER,
-            help: 'index of the first value: 0 is the top, and -1 the bottom',
-          }),
-          0,
-        ),
-        optional(
-          integer('stop', { min: -MAX_INTEGER, help: 'index of the last value, which is included' }),
-          -1,
-        ),
-        optional(integer('limit', { help: 'list at most this many values' })),
-        optional(
-          text('after', {
-            min: 0,
-            max: 128,
-            help: 'continue a range: the "next" of its previous page over HTTP',
-          }),
-        ),
-      ],
-      {
-        summary: 'print the values of a stack, top first',
-        help: 'Prints the values from START to STOP, top first, without removing them. The output shows the stack at one moment. Exit status 1 if the stack does not exist, or if another client removes values before they have been read.',
-        includes: ['peek', 'expect'],
-        answers: [size, list('values', value()), text('next', { isNullable: true })],
-        notFound,
-        http: 'GET /v1/stacks/:name/range',
-        command: 'range <name> [start] [stop]',
-      },
-    ),
+    range: read(rangeFields, {
+      summary: 'print the values of a stack, top first',
+      help: 'Prints the values from START to STOP, top first, without removing them. The output shows the stack at one moment. Exit status 1 if the stack does not exist, or if another client removes values of a range larger than 16 MiB before they have been read.',
+      takes: [...rangeFields, optional(whole)],
+      includes: ['peek', 'expect'],
+      answers: [size, list('values', value()), text('next', { isNullable: true })],
+      notFound,
+      http: 'GET /v1/stacks/:name/range',
+      command: 'range <name> [start] [stop]',
+    }),
     move: write([name, target, dropsEmpty], {
       summary: 'move the top value to another stack',
       help: 'Atomically pops the top value and pushes it onto the stack TO, which is created if necessary. Prints the value.',

@@ -4,7 +4,7 @@ import { h } from '../../server/ui/page/element.js';
 import { count, counted, indented } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
-import { button, buttons } from '../../server/ui/page/widgets.js';
+import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
@@ -35,14 +35,27 @@ function openStack({ name, size }, rights, onNews) {
   };
   /** @type {Page | null} */
   let page = null;
+  /**
+   * Why the last page could not be read. The top of the dialog, where other errors appear, may have scrolled out of view.
+   *
+   * @type {string | null}
+   */
+  let fault = null;
   const turnTo = (/** @type {number} */ start, after = '') =>
     attempt(async () => {
-      page = await pageOf(name, start, after);
+      try {
+        page = await pageOf(name, start, after);
+        fault = null;
+      } catch (error) {
+        if (page === null) throw error;
+        fault = messageOf(error);
+      }
     });
   const pageView = (/** @type {Page} */ { start, values, next }) => [
     values.map((text, i) => [h('p', null, `Index ${count(start + i)}`), valueView(text)]),
+    faultView(fault),
     buttons(
-      button('Reload from the top', () => turnTo(0)),
+      button(fault === null ? 'Reload from the top' : 'Start again from the top', () => turnTo(0)),
       next !== null && button('Next page', () => turnTo(start + values.length, next)),
     ),
   ];

@@ -22,7 +22,7 @@ import {
   VALUE_OVERHEAD_BYTES,
 } from '../../server/resp/data-commands.ts';
 import { NO_LIST, OK } from '../../server/resp/reply.ts';
-import { MAX_RANGE_PAGE_VALUES, StackLevel, StackOp, Stacks } from './operations.ts';
+import { StackLevel, StackOp, Stacks, wholeRangeLimit } from './operations.ts';
 import { PushRun } from './push-run.ts';
 
 export const fastPath: NonNullable<RespExtension['fastPath']> = {
@@ -201,7 +201,7 @@ function lrange(args: readonly Buffer[], context: RespContext): Command {
   return { ...operationCommand(requestOf(Stacks.range, { name })), run };
 }
 
-/** Asks for the largest pages, because a range of one page cannot fail. */
+/** Asks for the whole range, because a range of one page cannot fail. A node of version 0.7.0 sends several pages. */
 async function readRange(
   client: Client,
   call: RunOptions,
@@ -217,7 +217,7 @@ async function readRange(
     const answer = await sendBody(
       client,
       range,
-      encodeValue([range.op, name, start, stop, MAX_RANGE_PAGE_VALUES, after]),
+      encodeValue([range.op, name, start, stop, wholeRangeLimit(), after]),
       call,
     );
     if (answer.status === Status.notFound) break;

@@ -124,7 +124,7 @@ function handlerOf(operation: Operation, address: HttpAddress, refinement: Refin
     }
     reader.addQuery(query, fields, besides);
     if (method !== 'GET') await reader.addBody(request, fields);
-    if (isList)
+    if (isList && fields['whole'] !== true)
       fields['limit'] = Math.min(
         (fields['limit'] as number | undefined) ?? DEFAULT_PAGE_LENGTH,
         MAX_PAGE_LENGTH,

@@ -1,5 +1,5 @@
 import { Status } from '../../../../protocol/constants.ts';
-import { badArgument } from '../../../../protocol/errors.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import { cannotObey } from '../../../client/calls/check-call.ts';
 import type { QueryOptions } from '../../../client/options.ts';
@@ -7,22 +7,26 @@ import { type Calls, limitOfPages } from '../../../client/part-calls.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { shown } from '../../../util/check-options.ts';
-import { Stacks } from '../operations.ts';
+import { Stacks, wholeRangeLimit } from '../operations.ts';
 
 export interface StackRangeOptions extends QueryOptions {
-  /** Number of values to fetch per request. A request also stops at about 1 MiB. Default 10,000. */
+  /**
+   * Number of values to fetch per request. A request then also stops at about 1 MiB. By default, `values` fetches 10,000,
+   * and `range` up to 16 MiB.
+   */
   readonly pageSize?: number | undefined;
 }
 
 type Page = [size: number, values: unknown[], next: string | null];
 
-/** Yields the values of a range, page by page. */
+/** Yields the values of a range, page by page. With `prefersWhole` and no `pageSize`, one page has all values if possible. */
 export async function* readRange(
   calls: Calls,
   name: string,
   start: number,
   stop: number,
   options: StackRangeOptions | undefined,
+  prefersWhole = false,
 ): AsyncGenerator<unknown[], void, undefined> {
   assertIndexes(start, stop);
   if (typeof options === 'number')
@@ -33,11 +37,21 @@ export async function* readRange(
     if (Reflect.get(Object(options) as object, option) !== undefined)
       throw cannotObey(option, 'use range(start, stop)');
   const limit = limitOfPages({ pageSize: options?.pageSize ?? 10_000 });
+  let isWhole = prefersWhole && options?.pageSize === undefined;
   for (let after: string | null | undefined; after !== null;) {
-    const fields = { name, start, stop, limit, after };
-    const [, values, next]: Page = await calls.read(options, decodePage, (out) =>
-      writeRequest(out, Stacks.range, fields, AS_OBJECTS),
-    );
+    const fields = { name, start, stop, limit: isWhole ? wholeRangeLimit() : limit, after };
+    let page: Page;
+    try {
+      page = await calls.read(options, decodePage, (out) =>
+        writeRequest(out, Stacks.range, fields, AS_OBJECTS),
+      );
+    } catch (error) {
+      // The client's `maxResponseBytes` may admit only ordinary pages.
+      if (!isWhole || !CordwoodError.is(error) || error.code !== 'TOO_LARGE') throw error;
+      isWhole = false;
+      continue;
+    }
+    const [, values, next] = page;
     after = next;
     yield values;
   }

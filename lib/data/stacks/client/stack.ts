@@ -102,13 +102,15 @@ export class Stack<T = unknown> {
    * Resolves to the values from index `start` to index `stop`, both included, top first. Index 0 is the top, and −1 the
    * bottom. The result shows the stack at one moment.
    *
-   * @throws CordwoodError `NOT_FOUND` if the stack does not exist; `CONFLICT` as for `values`
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist; `CONFLICT` as for `values`, but only with
+   *   `pageSize`, or if the range exceeds 16 MiB or a million values
    * @example
    * const lastTen = await history.range(0, 9);
    */
   async range(start = 0, stop = -1, options?: StackRangeOptions): Promise<T[]> {
     const pages: unknown[][] = [];
-    for await (const page of readRange(this.#requests, this.name, start, stop, options)) pages.push(page);
+    for await (const page of readRange(this.#requests, this.name, start, stop, options, true))
+      pages.push(page);
     return pages.flat() as T[];
   }
 

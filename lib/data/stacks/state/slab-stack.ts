@@ -5,6 +5,8 @@ import { copyWords, LastView } from '../../../bytes/short-copy.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabHolder, type SlabPool } from '../../../bytes/slab-pool.ts';
 import { Limits } from '../../../../protocol/constants.ts';
 import { isOneByte, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
+import { invariant } from '../../../core/invariant.ts';
+import { PopMarks } from './pop-marks.ts';
 import type { LogProgress } from './stack-range.ts';
 import {
   type Bottom,
@@ -53,7 +55,7 @@ export interface StackCapture extends StackLayout {
  * memory before they are parsed. A slab's size follows from where it begins, so slabs begin at the same bytes on all nodes.
  *
  * A trim raises the floor of the stream, and releases the slabs below it. The private fields count bytes from that floor, so
- * the lowest slab may begin at a negative offset.
+ * the lowest slab may begin at a negative offset. `Bottom` has a diagram.
  */
 export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
   // The fields that a push needs come first, in the order in which they are laid out in memory: with many stacks, each
@@ -95,6 +97,10 @@ export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
   hash: number;
   /** Number of values that were popped or trimmed on this node. It is not part of the state. */
   taken = 0;
+  /** The log index of the last pop on this node. It is not part of the state. */
+  #poppedAt = 0;
+  /** Null until this node has issued a cursor for the stack. */
+  #popMarks: PopMarks | null = null;
 
   constructor(
     id: number,
@@ -189,8 +195,53 @@ export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
     this.size--;
     this.taken++;
     this.bytes -= item;
+    this.#poppedAt = this.#progress.index;
+    this.#popMarks?.poppedTo(this.bottom.floor + this.bytes);
     if (item < this.#used && this.size > 0) this.#used -= item;
     else this.#dropSlabs(item);
+  }
+
+  noteCursor(index: number): void {
+    (this.#popMarks ??= new PopMarks()).add(index);
+  }
+
+  unpoppedSince(index: number): number {
+    if (this.#progress.restoredAt > index) return 0;
+    return this.#poppedAt <= index ? Infinity : (this.#popMarks?.lowestSince(index) ?? 0);
+  }
+
+  /** Throws unless positions, slabs and item numbers agree. It reads the whole stack, so it is meant for tests. */
+  assertInvariants(): void {
+    const check = (holds: boolean, what: string): void =>
+      invariant(holds, 'INTERNAL', `stack %: ${what}`, this.id);
+    const { origin, start, floor, firstItem } = this.bottom;
+    const { seams } = this;
+    const stream = this.stream();
+    check(
+      origin <= start && start <= floor && floor < (seams[0]?.start ?? Infinity),
+      'its positions are out of order',
+    );
+    check(seams.length === this.#slabsBeneath(), 'it does not have one seam above each full slab');
+    let position = start;
+    for (const [place, seam] of seams.entries()) {
+      position += this.#pool.bytes(this.#slabAt(place));
+      check(seam.start === position && seam.itemAt <= position, 'a seam is not at the end of its slab');
+    }
+    check(
+      position + this.#used === stream.end && this.#used <= this.#room,
+      'it does not end in its top slab',
+    );
+    check(this.size === 0 ? this.#room === 0 : this.#used > 0, 'its top slab is empty');
+    position = stream.end;
+    for (let item = firstItem + this.size - 1, place = seams.length - 1; item >= firstItem; item--) {
+      position = stream.itemBelow(position);
+      for (; place >= 0 && seams[place]!.item >= item; place--)
+        check(
+          seams[place]!.item === item && seams[place]!.itemAt === position,
+          'a seam names the wrong item',
+        );
+    }
+    check(position === floor, 'its size differs from the number of its items');
   }
 
   /** The stack must not change while the result is in use. */

@@ -360,6 +360,11 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     this.#appliedIndex = -1;
   }
 
+  /** @internal See `SlabStack.assertInvariants`. */
+  assertInvariants(): void {
+    for (const stack of this.#table.inOrder(() => false)) stack.assertInvariants();
+  }
+
   /** A caller that passes no index gets one for each command. */
   #advance(index: number = this.#table.progress.index + 1): void {
     this.#appliedIndex = index;

@@ -11,7 +11,14 @@ import {
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
-import { depthsOf, MAX_RANGE_PAGE_VALUES, MAX_RESULT_BYTES } from '../operations.ts';
+import {
+  depthsOf,
+  MAX_RANGE_PAGE_VALUES,
+  MAX_RESULT_BYTES,
+  MAX_WHOLE_RANGE_BYTES,
+  MAX_WHOLE_RANGE_VALUES,
+  wholeRangeCount,
+} from '../operations.ts';
 import type { StackStream } from './stack-stream.ts';
 
 /** How much of the log a table of stacks has seen. It is not part of the state. */
@@ -28,12 +35,15 @@ export class LogProgress {
 }
 
 /**
- * Where a range continues. Any node can tell from a cursor whether the values below it are still the same, so nodes keep
- * nothing for a reader, and pops record nothing. The checksum covers the bytes down to the next seam, and the bytes below
- * that seam are unchanged if the seam already existed at `index`.
+ * Where a range continues. Any node can tell from a cursor whether the values below it are still the same. The checksum covers
+ * the bytes down to the next seam, and the bytes below that seam are unchanged if the seam already existed at `index`.
+ *
+ * A trim may remove some of those bytes, or move the seams. But only a pop lets a position get other bytes, so a cursor is
+ * also valid on a node that knows that no pop has reached below it.
  */
 type Cursor = [id: number, index: number, size: number, left: number, position: number, checksum: number];
 
+const MAX_HEADER_BYTES = 5;
 const CURSOR = /^[0-9a-z]{1,11}(-[0-9a-z]{1,11}){5}$/;
 
 /** Answers the `range` query that `reader` has read, with `[size, values, next]`. */
@@ -44,7 +54,7 @@ export function writeRange(
   out: ByteWriter,
 ): number {
   const after = reader.slot('after');
-  const limit = Math.min(limitOf(reader), MAX_RANGE_PAGE_VALUES);
+  const limit = limitOf(reader);
   if (after.end > after.start) {
     const text = after.text.toString('latin1');
     if (!CURSOR.test(text)) return refuseWith(out, Status.badCommand, 'notStackCursor');
@@ -70,6 +80,7 @@ function isUnchanged(
 ): boolean {
   if (id !== stream.layout.id || index > progress.index) return false;
   if (position <= stream.floor || position > stream.end) return false;
+  if (stream.floor > 0 && position <= (stream.layout.unpoppedSince?.(index) ?? 0)) return true;
   const seam = stream.seamBelow(position);
   if (seam !== undefined && (seam.addedAt || progress.restoredAt) > index) return false;
   return stream.checksumBelow(position) === checksum;
@@ -82,15 +93,22 @@ function writePage(
   { index }: LogProgress,
   out: ByteWriter,
 ): number {
+  const wholeCount = wholeRangeCount(limit);
+  const wanted = Math.min(left, wholeCount ?? limit);
+  const isWhole = wholeCount !== null && wanted <= MAX_WHOLE_RANGE_VALUES;
+  const maxCount = isWhole ? wanted : Math.min(wanted, MAX_RANGE_PAGE_VALUES);
+  // The limit of a whole range applies to the content of its values, so there is room for their headers and that of the array.
+  const maxBytes = isWhole ? MAX_WHOLE_RANGE_BYTES + MAX_HEADER_BYTES * (wanted + 1) : MAX_RESULT_BYTES;
+  if (isWhole) stream.preload(position, maxCount, MAX_WHOLE_RANGE_BYTES);
   const before = out.position;
   writeArrayHeader(out, 3);
   writeUint(out, size);
   const header = out.position;
   writeWideArrayHeader(out, 0);
   let count = 0;
-  for (; count < limit && count < left; count++) {
+  for (; count < maxCount; count++) {
     const start = stream.itemBelow(position);
-    if (start >= 0 && count > 0 && out.position - header + stream.valueBytes > MAX_RESULT_BYTES) break;
+    if (start >= 0 && count > 0 && out.position - header + stream.valueBytes > maxBytes) break;
     if (start < 0 || !copyValue(stream, start, out)) {
       out.position = before;
       return refuseChanged(out);
@@ -100,6 +118,7 @@ function writePage(
   patchWideArrayHeader(out, header, count);
   if (count === left) writeNil(out);
   else {
+    stream.layout.noteCursor?.(index);
     const next: Cursor = [
       stream.layout.id,
       index,

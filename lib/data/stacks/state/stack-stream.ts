@@ -7,6 +7,20 @@ import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
 /**
  * The lower end of a stack. A position counts the bytes of the stream including those that trims have removed, so an item
  * keeps its position for as long as it exists. Positions are equal on all replicas.
+ *
+ * ```
+ * position  0     origin     start      floor       seams[0].start      seams[1].start    end
+ *           |       |          |          |               |                   |            |
+ * slabs     . . . . . released [ lowest slab              ][ full slab        ][ top slab       ]
+ * items     . . . . . . . . . . . trimmed | firstItem | seams[0].item | … | seams[1].item  |
+ *                                         |           ^ seams[0].itemAt   ^ seams[1].itemAt
+ * SlabStack counts from here:             0                                              bytes
+ *
+ * origin <= start <= floor < seams[0].start < seams[1].start < end = floor + bytes
+ * ```
+ *
+ * A trim raises `floor` and `firstItem`, and `start` when it releases a slab. If a stack becomes empty or is repacked,
+ * `origin` and `start` move up to `floor`. `SlabStack.assertInvariants` checks this order.
  */
 export interface Bottom {
   /** The position from which the sizes of the slabs are computed. */
@@ -40,6 +54,10 @@ export interface StackLayout {
   readonly bytes: number;
   readonly bottom: Readonly<Bottom>;
   readonly seams: readonly Seam[];
+  /** Called when a cursor is issued at the log index `index`. A capture has neither this method nor the next. */
+  noteCursor?(index: number): void;
+  /** Returns a position below which nothing has been popped after the entry `index`; 0 if that is not known. */
+  unpoppedSince?(index: number): number;
 }
 
 const NO_BYTES = new Uint8Array(0);
@@ -83,6 +101,23 @@ export class StackStream {
         Object.assign(seams[place - 1]!, { item, itemAt });
     }
     return itemAt;
+  }
+
+  /**
+   * Reads the slabs that certainly hold some of the `count` items below `position`, up to `maxBytes`. A query restarts for
+   * each slab that it needs from the disk, and would otherwise copy its values again each time.
+   */
+  preload(position: number, count: number, maxBytes: number): void {
+    if (!this.#pool.hasSpilled) return;
+    const { seams, size, bottom } = this.layout;
+    const place = countWhile(seams, ({ itemAt }) => itemAt < position);
+    const lowestItem = Math.max(0, (seams[place]?.item ?? bottom.firstItem + size) - count);
+    for (
+      let i = place - 1;
+      i >= 0 && seams[i]!.item > lowestItem && position - seams[i]!.start < maxBytes;
+      i--
+    )
+      this.#seek(Math.min(position, seams[i]!.start) - 1);
   }
 
   /** Returns the position of the item that ends at `position`; −1 if the stack has no such item. */

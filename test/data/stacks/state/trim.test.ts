@@ -1,10 +1,11 @@
 // @shares-process
 import assert from 'node:assert/strict';
+import { inspect } from 'node:util';
 import t from '../../../support/tap.ts';
 import type { Place } from '../../../../lib/bytes/paging/pool-content.ts';
 import { poolsOf } from '../../../../lib/bytes/slab-pool.ts';
 import { Random } from '../../../../lib/core/random.ts';
-import { StackOp } from '../../../../lib/data/stacks/operations.ts';
+import { StackOp, wholeRangeLimit } from '../../../../lib/data/stacks/operations.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import { CLASSIFY, LOSS } from '../../../../lib/machine/abilities.ts';
 import { below, pick } from '../../../../lib/testing/scenario.ts';
@@ -62,7 +63,9 @@ t.test('random commands match arrays, across snapshots, and a cursor never mixes
     const rng = new Random(seed);
     const [live, restored] = [new Replica(), new Replica()];
     const model: Record<string, unknown[]> = { a: [], b: [] };
+    let lastCommand: unknown[] = [];
     const run = (...command: unknown[]): unknown => {
+      lastCommand = command;
       const answer = live.run(...command);
       assert.deepEqual(restored.run(...command), answer);
       return answer;
@@ -75,7 +78,7 @@ t.test('random commands match arrays, across snapshots, and a cursor never mixes
     for (const name in model) run(StackOp.create, name);
     let view = { open: live.machine.snapshot(), expected: live.snapshot() };
     let reader: { rest: unknown[]; next: string | null } = { rest: [], next: null };
-    for (let step = 0; step < 600; step++) {
+    const takeStep = async (step: number): Promise<void> => {
       const name = pick(rng, ['a', 'a', 'b']);
       const values = model[name]!;
       const keep = (count: number): number => values.splice(0, values.length - count).length;
@@ -118,6 +121,7 @@ t.test('random commands match arrays, across snapshots, and a cursor never mixes
           else assert.equal(run(StackOp.trim, name, count), keep(count));
         },
       ])();
+      for (const { machine } of [live, restored]) machine.assertInvariants();
       const replica = pick(rng, [live, restored]);
       const start = below(rng, values.length + 2);
       assert.deepEqual(replica.range(name, start, start + 2)[1], values.toReversed().slice(start, start + 3));
@@ -132,7 +136,7 @@ t.test('random commands match arrays, across snapshots, and a cursor never mixes
       }
       reader.next = next ?? null;
 
-      if (step % 37 !== 0) continue;
+      if (step % 37 !== 0) return;
       // A restore sorts the stacks, which a view lists in the order of their changes.
       const earlier = new Replica();
       await earlier.machine.restore(chunked(collect(view.open)));
@@ -145,7 +149,16 @@ t.test('random commands match arrays, across snapshots, and a cursor never mixes
         restored.places().map(([, place]) => place),
         live.places().map(([, place]) => place),
       );
-    }
+    };
+    for (let step = 0; step < 600; step++)
+      await takeStep(step).catch((cause: unknown) => {
+        const [op, ...fields] = lastCommand;
+        const [name] = Object.entries(StackOp).find(([, number]) => number === op)!;
+        const shown = inspect(fields, { maxArrayLength: 5, maxStringLength: 12, breakLength: Infinity });
+        throw new Error(`seed ${seed}, step ${step}, ${name} ${shown}: ${(cause as Error).message}`, {
+          cause,
+        });
+      });
     view.open.release();
     for (const name in model) run(StackOp.clear, name);
     t.strictSame([live.pool.slabBytes, restored.pool.slabBytes], [0, 0], `seed ${seed} leaks no slab`);
@@ -165,6 +178,58 @@ t.test('a cursor survives changes above it, and notices a single other value far
   replica.run(StackOp.pushMany, 's', values.with(0, 'other'.padEnd(100)));
   t.strictSame(replica.range('s', 0, -1, 1, next), ['stackChanged']);
   t.strictSame(replica.range('s', 0, -1, 1, '500'), ['notStackCursor']);
+});
+
+t.test('a trim fails a later page only if it has removed one of its values', async (t) => {
+  for (const bytes of [5, 100, 3000])
+    for (const pops of [false, true]) {
+      const replicas = [new Replica(), new Replica()] as const;
+      const run = (...command: unknown[]): void => replicas.forEach((replica) => replica.run(...command));
+      const values = texts(400, bytes);
+      run(StackOp.pushMany, 's', [...values, 0]);
+      run(StackOp.pop, 's');
+      const [, , next] = replicas[0].range('s', 0, 39, 20);
+      // This also repacks the stack.
+      run(StackOp.trim, 's', 100);
+      for (let pushes = 1; pushes <= 61; pushes++) {
+        if (pops) run(StackOp.pop, 's');
+        run(StackOp.pushMany, 's', pops ? [1, 2] : [1], 100, true);
+        replicas[0].range('s', 0, -1, 1);
+        const expected = pushes <= 60 ? [400, values.slice(360, 380).reverse(), null] : ['stackChanged'];
+        for (const replica of pops ? [replicas[0]] : replicas)
+          assert.deepEqual(replica.range('s', 0, 39, 20, next), expected, `${bytes} bytes, push ${pushes}`);
+      }
+      t.pass(`${bytes} bytes, ${pops ? 'with' : 'without'} pops`);
+    }
+});
+
+t.test('a replaced value of a trimmed stack is noticed, also after many cursors or a restart', async (t) => {
+  const replica = new Replica();
+  replica.run(StackOp.pushMany, 's', [1, 2, 3, 4, 5], 4, true);
+  const [, , next] = replica.range('s', 0, -1, 1);
+  replica.run(StackOp.popMany, 's', 2);
+  replica.run(StackOp.pushMany, 's', [9, 5]);
+  for (let i = 0; i < 200; i++) {
+    assert.deepEqual(replica.range('s', 0, -1, 1, next), ['stackChanged']);
+    replica.range('s', 0, -1, 1);
+    replica.run(StackOp.pop, 's');
+    replica.run(StackOp.push, 's', 5);
+  }
+  await replica.machine.restore(chunked(replica.snapshot()));
+  t.strictSame(replica.range('s', 0, -1, 1, next), ['stackChanged']);
+});
+
+t.test('a whole range has up to 16 MiB, and other pages keep their size', async (t) => {
+  const replica = new Replica();
+  replica.run(StackOp.pushMany, 'large', texts(65, 256 << 10));
+  replica.run(StackOp.pushMany, 'long', Array(1_000_001).fill(1));
+  const lengthOf = (name: string, limit: number): number => replica.range(name, 0, -1, limit)[1].length;
+  t.equal(lengthOf('large', wholeRangeLimit()), 64);
+  t.equal(lengthOf('large', wholeRangeLimit(7)), 7);
+  t.equal(lengthOf('large', Number.MAX_SAFE_INTEGER), 3);
+  t.equal(lengthOf('long', wholeRangeLimit(1e6)), 1e6);
+  t.equal(lengthOf('long', wholeRangeLimit()), 100_000);
+  t.equal(lengthOf('long', 1e6), 100_000);
 });
 
 t.test('memory follows the size of the stack, and a deep range or trim reads few slabs', async (t) => {

@@ -82,6 +82,21 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
       '"<script>alert(2)</script>"',
     ]);
     t.equal(await button('Next page').count(), 0);
+    await button('Reload from the top').click();
+    await page.getByText('Index 19').waitFor();
+    await client.stack(name).trim(5);
+    await button('Next page').click();
+    const dialog = page.getByRole('dialog');
+    const alert = dialog.getByRole('alert');
+    t.match(await alert.textContent(), /read the range again/);
+    const frame = (await dialog.boundingBox())!;
+    for (const element of [alert, button('Start again from the top')]) {
+      const { y, height } = (await element.boundingBox())!;
+      t.ok(y >= frame.y && y + height <= frame.y + frame.height, 'it is visible without scrolling');
+    }
+    await button('Start again from the top').click();
+    await alert.waitFor({ state: 'detached' });
+    t.equal(await page.getByLabel('Value').count(), 5);
     await button('Drop this stack …').click();
     t.ok(await button('Drop the stack').isDisabled());
     await page.getByLabel(/^Type/).fill(name);

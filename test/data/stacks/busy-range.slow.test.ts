@@ -1,0 +1,99 @@
+// @shares-process
+import t from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { Stacks } from '../../../lib/data/stacks/operations.ts';
+import { SlabStack } from '../../../lib/data/stacks/state/slab-stack.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { StackStream } from '../../../lib/data/stacks/state/stack-stream.ts';
+import { itemsOf, runWhole } from '../../../lib/operations/run-operation.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { run } from '../../bin/support/run-command.ts';
+import { RespClient } from '../../server/resp/support/resp-client.ts';
+import { ask } from '../../server/support/http.ts';
+import { serveOneNode } from '../../server/support/serve-one-node.ts';
+
+const SIZE = 1200;
+const { node, port } = await serveOneNode(t);
+const address = `127.0.0.1:${port}`;
+const log = Client.local(node).stack<string>('log');
+let pushed = 0;
+const event = (): string => `event-${pushed++}-`.padEnd(2500, 'x');
+await log.pushMany(Array.from({ length: SIZE }, event));
+
+t.test('every interface reads a capped log in one query while it is written', async (t) => {
+  const redis = new RespClient(port);
+  t.teardown(() => redis.socket.destroy());
+  const stop = new AbortController();
+  const writing = (async () => {
+    while (!stop.signal.aborted) await log.push(event(), { maxSize: SIZE, dropOldest: true });
+  })();
+  const cursors = t.capture(SlabStack.prototype, 'noteCursor');
+  const ways: Record<string, () => Promise<unknown>> = {
+    'range()': () => log.range(),
+    LRANGE: () => redis.say('LRANGE log 0 -1'),
+    RESP: () => redis.say('range log'),
+    HTTP: async () => (await ask(port, '/v1/stacks/log/range?whole=true')).text,
+    command: async () => (await run(['range', 'log', '--addr', address])).stdout,
+    nc: async () => (await run(['nc', address], { input: 'range log\n' })).stdout,
+  };
+  for (const [way, read] of Object.entries(ways)) {
+    const text = String(await read().catch(String));
+    const numbers = Array.from(text.matchAll(/event-(\d+)-/g), (match) => Number(match[1]));
+    const consecutive = numbers.filter((number, i) => number === numbers[0]! - i);
+    t.strictSame([consecutive.length, cursors().length], [SIZE, 0], way);
+  }
+  stop.abort();
+  await writing;
+});
+
+t.test('callers that need small pages still get them', async (t) => {
+  const lengthAt = async (query: string): Promise<number> =>
+    (JSON.parse((await ask(port, `/v1/stacks/log/range${query}`)).text) as { values: string[] }).values
+      .length;
+  t.equal(await lengthAt(''), 100);
+  t.equal(await lengthAt('?limit=1000'), 418);
+  t.equal(await lengthAt('?limit=1100&whole=true'), 1100);
+  const frugal = await Client.connect({ addresses: [address], maxResponseBytes: 2 << 20 });
+  t.teardown(() => frugal.close());
+  t.equal((await frugal.stack('log').range()).length, SIZE);
+});
+
+t.test('a range and its limit work with a node that has only ordinary pages', async (t) => {
+  const client = Client.local(node);
+  const query = client.query.bind(client);
+  client.query = (body, options) => {
+    const fields = decodeValue(body) as number[];
+    return query(encodeValue(fields.with(4, Math.min(fields[4]!, 100_000))), options);
+  };
+  for (const limit of [3, 500, SIZE]) {
+    const result = await runWhole(
+      client,
+      { operation: Stacks.range, fields: { name: 'log', limit } },
+      { timeoutMs: 60_000 },
+    );
+    t.equal(itemsOf(Stacks.range, result!).length, limit);
+  }
+});
+
+t.test('a whole range on disk is not copied again for each slab', async (t) => {
+  // From this seed on, nodes have a small cache.
+  const simulation = new Simulation({ seed: 500_000_002, nodes: 1, machine: () => new StackMachine() });
+  const stack = simulation.client().stack<string>('cold');
+  const values = Array.from({ length: SIZE }, event);
+  const copies = t.capture(StackStream.prototype, 'copy', Reflect.get(StackStream.prototype, 'copy'));
+  let isDone = false;
+  const reading = (async () => {
+    for (let i = 0; i < SIZE; i += 20) await stack.pushMany(values.slice(i, i + 20));
+    // Only a slow disk interrupts a query.
+    let waitedMs = 0;
+    const { device } = simulation.leader!.raft!.state.pager.files!;
+    Object.defineProperty(device, 'waitedMs', { get: () => (waitedMs += 10), set: () => undefined });
+    return stack.range();
+  })().finally(() => (isDone = true));
+  await simulation.until('the range', () => isDone, 120_000);
+  t.ok((await reading).join() === values.toReversed().join());
+  t.ok(simulation.leader!.raft!.state.pager.files!.liveBytes > 1 << 20);
+  const { length } = copies();
+  t.ok(length >= SIZE && length <= 3 * SIZE, `${length} copies`);
+});
