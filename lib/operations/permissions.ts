@@ -1,7 +1,14 @@
 import { Limits } from '../../protocol/constants.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
 import type { Operation, Table } from '../../protocol/operations/operation.ts';
-import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../bytes/msgpack-in-place.ts';
+import {
+  arrayLength,
+  headerBytes,
+  msgpackEnd,
+  opOf,
+  readInteger,
+  strLength,
+} from '../bytes/msgpack-in-place.ts';
 import { type Holdings, holds } from '../machine/holdings.ts';
 import type { NamedCall } from '../machine/state-machine.ts';
 import type { DataType } from './data-type.ts';
@@ -24,6 +31,8 @@ interface Plan {
   readonly needed: readonly number[];
   /** The names for which the operation is allowed. */
   readonly rules: NameRule[];
+  /** Those whose grant names the operation, and not only another one that includes it. */
+  readonly namedRules: NameRule[];
   /** Whether it only carries other requests, which decide by themselves. */
   readonly isCarrier: boolean;
 }
@@ -41,6 +50,7 @@ export function rolesOf({ sends }: Operation): readonly Content[] | null {
 
 /** The kind of the commands and queries of `defineMachine`. */
 const OWN_CALLS = 'commands';
+const NO_THRESHOLDS: NonNullable<Field['needsAbove']> = [];
 const NIL = 0xc0;
 const FALSE = 0xc2;
 /** As deep as values may lie in the steps of a transaction. */
@@ -147,7 +157,14 @@ export class Permissions {
         carried += arrayLength(bytes, at, end);
       } else if (isGiven && bytes[at] !== FALSE) {
         const { sends, table } = plan.operation;
-        const { needs } = sends[i]!;
+        const { needs, needsAbove = NO_THRESHOLDS, type } = sends[i]!;
+        for (const { above, anyOf } of needsAbove) {
+          const amount = type === 'values' ? arrayLength(bytes, at, end) : readInteger(bytes, at, end);
+          if (amount >= 0 && amount <= above) continue;
+          const others = anyOf.map((name) => this.#plans[table.numbers[name]!]!);
+          if (!others.some(({ namedRules }) => matches(namedRules, bytes, nameAt, end)))
+            return this.#lacks(others[0]!, 'name', textAt(bytes, nameAt, end));
+        }
         const other = needs === undefined ? undefined : this.#plans[table.numbers[needs]!]!;
         if (other !== undefined && !matches(other.rules, bytes, nameAt, end))
           return this.#lacks(other, 'name', textAt(bytes, nameAt, end));
@@ -230,6 +247,7 @@ export class Permissions {
       const all =
         named === undefined ? [] : [name, ...Object.keys(named.variants ?? {}), ...(named.includes ?? [])];
       const granted = all.flatMap((one) => plans[operations[one]!.op ?? -1] ?? []);
+      plans[named?.op ?? -1]?.namedRules.push(rule);
       const lists = granted.map(({ rules }) => rules);
       if (lists.length > 0) lists.push(listIn(this.#known, grant.kind!));
       for (const rules of lists) if (rules.at(-1) !== rule) rules.push(rule);
@@ -259,15 +277,17 @@ export class Permissions {
   }
 }
 
+function needsMore({ needs, needsAbove }: Field): boolean {
+  return (needs ?? needsAbove) !== undefined;
+}
+
 function planOf(operation: Operation, roles: readonly Content[]): Plan {
   // A name or prefix that is left out means all names, so it counts whether or not it is given.
   const always = roles.findLastIndex((role) => role === 'own' || role === 'prefix') + 1;
   const needed = Array.from({ length: roles.length + 1 }, (_, given) =>
     Math.max(
       always,
-      roles
-        .slice(0, given)
-        .findLastIndex((role, i) => role !== 'none' || operation.sends[i]!.needs !== undefined) + 1,
+      roles.slice(0, given).findLastIndex((role, i) => role !== 'none' || needsMore(operation.sends[i]!)) + 1,
     ),
   );
   return {
@@ -275,6 +295,7 @@ function planOf(operation: Operation, roles: readonly Content[]): Plan {
     roles,
     needed,
     rules: [],
+    namedRules: [],
     isCarrier: roles.every((role) => role === 'none' || role === 'requests'),
   };
 }

@@ -52,6 +52,11 @@ export interface FieldDetails {
   readonly isSecret?: boolean | undefined;
   /** @internal Unless it is nil or false, the caller also needs permission for this operation, on the request's `name`. */
   readonly needs?: string | undefined;
+  /**
+   * @internal If the number, or the number of values, is `above` a threshold, the caller also needs a permission that names one
+   * of these operations, on the request's `name`. One that merely `includes` it is not enough. A refusal suggests the first.
+   */
+  readonly needsAbove?: readonly { readonly above: number; readonly anyOf: readonly string[] }[] | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;
   /** The level that added the field to the end of an operation that was there before. */

@@ -189,3 +189,44 @@ check(
 );
 check([{ kind: 'stacks', operations: ['push', 'trim', 'clear', 'move', 'range'] }], beyondPushing, []);
 check([{ kind: 'stacks', operations: ['trim'] }], [], [[StackOp.push, 's', 1, 5, true]]);
+
+// A transaction reads or compares only the values that its permissions could obtain anyway.
+const ofDepth = (count: number): unknown[] => {
+  const [peek, expect] = [
+    [StackOp.peek, 's', count],
+    [StackOp.expect, 's', null, Array(count).fill(1)],
+  ];
+  return [
+    peek,
+    expect,
+    [TransactionOp.read, 1, [peek]],
+    [TransactionOp.validate, [expect]],
+    [TransactionOp.commit, [expect], []],
+  ];
+};
+const onStack = (...operations: string[]): Grant[] => [
+  { kind: 'stacks', name: 's', operations },
+  { kind: 'stacks', name: 'own' },
+];
+check(
+  onStack('top', 'push', 'trim'),
+  [...ofDepth(0), ...ofDepth(1)],
+  [...ofDepth(2), hex('93 0e a173 d1 0002')],
+);
+check(onStack('size'), [[StackOp.expect, 's', 3, []]], ofDepth(1));
+for (const operations of [['pop'], ['range'], ['top', 'move'], ['top', 'popMany'], ['peek', 'expect']])
+  check(onStack(...operations), ofDepth(2), []);
+check([{ role: 'read-only' }], ofDepth(2), []);
+check(
+  [{ kind: 'maps', operations: ['get'] }],
+  [[TransactionOp.read, 1, [[MapOp.get, 'm', 'k']]]],
+  [MapOp.list, MapOp.listBack, MapOp.listUpTo, MapOp.expectRange].map((op) => [
+    TransactionOp.read,
+    1,
+    [[op, 'm']],
+  ]),
+);
+const heldJob = [TransactionOp.validate, [[QueueOp.expect, 'q', 0, 7, 1]]];
+check([{ kind: 'queues', operations: ['info', 'push'] }], [[QueueOp.expect, 'q', 3]], [heldJob]);
+for (const operations of [['expectJob'], ['info', 'take'], ['info', 'ack'], ['info', 'job']])
+  check([{ kind: 'queues', operations }], [heldJob], []);

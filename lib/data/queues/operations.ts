@@ -106,6 +106,30 @@ const queuePage = [flag('more'), list('queues', [text('name'), ...counts, ...que
 /** APIs differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 
+/** A condition on a job reveals its state. `info` includes only the condition on the size of the queue. */
+const expectedId = {
+  ...id,
+  needsAbove: [
+    {
+      above: 0,
+      anyOf: [
+        'expect',
+        'job',
+        'jobs',
+        'take',
+        'takeMany',
+        'ack',
+        'ackMany',
+        'extend',
+        'progress',
+        'giveBack',
+        'fail',
+        'cancel',
+      ] satisfies (keyof typeof QueueOp)[],
+    },
+  ],
+};
+
 export const Queues: Operations<
   | keyof typeof QueueOp
   | OnCallOperation
@@ -468,12 +492,12 @@ export const Queues: Operations<
       http: 'GET /v1/queues',
       command: 'queue list [prefix]',
     }),
-    expect: read([name, integer('size'), optional({ ...id, since }), optional({ ...token, since })], {
+    expect: read([name, integer('size'), optional({ ...expectedId, since }), optional({ ...token, since })], {
       summary: 'check the total number of waiting, delayed and taken jobs',
       takes: [name, integer('size')],
       inTransactions: true,
     }),
-    expectJob: read([name, optional(integer('size'), 0), id, token], {
+    expectJob: read([name, optional(integer('size'), 0), expectedId, token], {
       op: QueueOp.expect,
       summary: "check that a worker still holds a job's lease, and return the cluster's time",
       since,

@@ -135,6 +135,16 @@ const rangeFields = [
 const whole = flag('whole', {
   help: 'read up to 16 MiB in one request, which cannot conflict; the default except over HTTP',
 });
+/** The operations that can obtain values below the top. A condition on values reveals them too, to a caller who guesses. */
+const DEEP_READS = ['range', 'pop', 'popMany', 'move', 'peek'];
+const peekedCount = { ...count, max: MAX_PEEKED_VALUES, needsAbove: [{ above: 1, anyOf: DEEP_READS }] };
+const expectedValues = values({
+  max: MAX_PEEKED_VALUES,
+  needsAbove: [
+    { above: 1, anyOf: [...DEEP_READS, 'expect'] },
+    { above: 0, anyOf: ['top', ...DEEP_READS, 'expect'] },
+  ],
+});
 const size = integer('size');
 const notFound = 'stack {name} does not exist';
 const empty = 'stack {name} is empty';
@@ -272,7 +282,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       http: 'POST /v1/stacks/:name/clear',
       command: 'clear <name>',
     }),
-    peek: read([name, { ...count, max: MAX_PEEKED_VALUES }], {
+    peek: read([name, peekedCount], {
       summary: 'return the size and the top values, top first; stops at about 1 MiB',
       answers: [size, values()],
     }),
@@ -280,7 +290,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       [
         name,
         optional(size),
-        optional(values({ max: MAX_PEEKED_VALUES })),
+        optional(expectedValues),
         optional(integer('start', { since: StackLevel.trim, needs: 'range' })),
       ],
       {
