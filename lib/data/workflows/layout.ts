@@ -227,7 +227,10 @@ export interface Head extends Routing {
   readonly endedMs?: number | undefined;
   /** The workflow's schema has accepted the input. */
   readonly isChecked?: true | undefined;
-  /** The highest version of the code that has worked on the run. */
+  /**
+   * The highest version of the code that has started the run or worked on it. It is absent until the first worker stores its own
+   * if the run was started without the code. Releases up to 0.7.0 also omit the version 0.
+   */
   readonly version?: number | undefined;
   /** The lowest that has worked on its present journal. Absent: the same. */
   readonly lowestVersion?: number | undefined;
@@ -395,7 +398,7 @@ export interface RunJob {
 /**
  * Whether no worker had taken a run when its job was pushed. `noVersion`: none had, and the program that started the run knew no
  * version. A number is the ID of the untaken job of such a run that this job was to replace. It holds only if this job has that ID,
- * because the successor of a job that a worker has gets a new one.
+ * because the successor of a job that a worker has gets a new one. Only workers of 0.7.0 rely on `noVersion` and the number.
  */
 export type Untaken = boolean | 'noVersion' | number;
 

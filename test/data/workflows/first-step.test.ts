@@ -1,6 +1,7 @@
 // @shares-process
 // Which code path a run takes if a deployment comes while its journal is empty.
 import t, { type Test } from '../../support/tap.ts';
+import { type Head, RunKeys, storeName } from '../../../lib/data/workflows/layout.ts';
 import { Client, UnrecoverableError } from '../../../lib/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
@@ -69,26 +70,70 @@ t.test('a run whose worker has died keeps its version when the deployment wakes 
   await finishes(2, 1);
 });
 
-t.test('a run that is taken between the read and the commit of an event keeps its version', async (t) => {
-  const { old, finishes } = shop(t);
-  await client.workflow(t.name).start(null, { id: 'r' });
-  const [read, taken] = [gate(), gate()];
-  const sent = client.transaction(async (tx) => {
-    await tx.workflow(old).send('r', 'note');
-    read.open();
-    await taken.opened;
+t.test(
+  'a run that is taken between the read and the commit of an event gets no version from that',
+  async (t) => {
+    const { old, finishes } = shop(t);
+    await client.workflow(t.name).start(null, { id: 'r' });
+    const [read, taken] = [gate(), gate()];
+    const sent = client.transaction(async (tx) => {
+      await tx.workflow(old).send('r', 'note');
+      read.open();
+      await taken.opened;
+    });
+    await read.opened;
+    const job = (await old.queue.take())!;
+    taken.open();
+    await sent;
+    await job.giveBack();
+    await finishes(2, 2);
+  },
+);
+
+type Shop = ReturnType<typeof shop>;
+const MISHAPS: Record<string, (flow: Shop['old']) => Promise<unknown>> = {
+  'a worker has given it back': async ({ queue }) => (await queue.take())!.giveBack(),
+  'a worker has died with it': ({ queue }) => queue.take({ leaseMs: 1000 }).then(() => clock.advance(60_000)),
+  'a client of 0.6.0 has sent an event': async (flow) => {
+    await flow.send('r', 'note');
+    await flow.queue.push({ run: 'r' }, { key: 'r', debounce: true });
+  },
+};
+for (const [what, mishap] of Object.entries(MISHAPS))
+  for (const first of [undefined, 0, 1])
+    t.test(`a run gets the first stored version (${first ?? 2}) although ${what}`, async (t) => {
+      const { old, interrupt, finishes } = shop(t);
+      await client.workflow(t.name).start(null, { id: 'r' });
+      if (first !== undefined) await interrupt(first);
+      await clock.advance(60_000);
+      await mishap(old);
+      t.equal((await old.get('r'))!.version, first || undefined);
+      await finishes(2, first ?? 2);
+    });
+
+for (const error of [undefined, new TypeError('a bug'), new UnrecoverableError('no answer')])
+  t.test(`the version 0, which 0.7.0 omits, is kept after ${error?.name ?? 'an interruption'}`, async (t) => {
+    const { define, interrupt, finishes, old } = shop(t);
+    await define(0).start(null, { id: 'r' });
+    if (error === undefined) await interrupt(0);
+    else {
+      const worker = working(
+        t,
+        define(0, () => Promise.reject(error)),
+      );
+      await until('the step has thrown', () => worker.errors.length > 0);
+      await worker.stop();
+    }
+    const [map, key] = [client.map<Head>(storeName(t.name)), new RunKeys('r').head];
+    await map.put(key, { ...(await map.get(key))!, version: undefined });
+    if (error instanceof UnrecoverableError) await old.retry('r');
+    await finishes(2, 0);
   });
-  await read.opened;
-  const job = (await old.queue.take())!;
-  taken.open();
-  await sent;
-  await job.giveBack();
-  await finishes(2, 0);
-});
 
 for (const [version, hasCode] of [
   [0, true],
   [1, true],
+  [0, false],
   [1, false],
 ] as const)
   t.test(

@@ -185,7 +185,7 @@ export class RunEdit {
       priority,
       traceparent,
       parent,
-      version: version || undefined,
+      version,
       hasInput: this.putInput(input),
     };
     // `keepTtl` changes nothing here, but is as new as what workers need. So a cluster that has not been upgraded refuses

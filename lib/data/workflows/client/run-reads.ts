@@ -109,7 +109,8 @@ export async function runningSteps(
 }
 
 export function infoOf(id: string, head: Head, input: unknown): RunInfo {
-  const { state, startedMs, endedMs, group, result, error, version } = head;
+  const { state, startedMs, endedMs, group, result, error } = head;
+  const version = head.version || undefined;
   const parent = head.parent && { workflow: head.parent.workflow, id: head.parent.id };
   const hold = state === 'running' ? head.held : undefined;
   const held = hold && {

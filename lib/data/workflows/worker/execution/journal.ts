@@ -24,7 +24,7 @@ import type { Page } from '../../client/run-store.ts';
 import { isUntaken } from '../../client/untaken-job.ts';
 import { hasMarks, type Parent, parsePlace, type RunJob, type StepRecord } from '../../layout.ts';
 import type { WorkerContext } from '../context.ts';
-import { StoredRun } from '../replay/stored-run.ts';
+import { type JobEvidence, StoredRun } from '../replay/stored-run.ts';
 
 const LOCAL = { level: 'local' } as const;
 const FIRST_PAGE = 400;
@@ -82,17 +82,14 @@ export class Journal extends StoredRun {
     this.fill(range);
   }
 
-  protected override async hasUntakenJob(): Promise<boolean> {
+  protected override async readJob(): Promise<JobEvidence> {
     const { queueName: name, id, token } = this.job;
     const details = await this.insist(() =>
       call<JobDetails<RunJob>>(this.store.calls, Queues.inspect, { name, id }, undefined),
     );
     // A message that came after the take cannot have replaced this job.
-    return isUntaken(
-      details,
-      this.messages.some(({ revision }) => revision <= token),
-      1,
-    );
+    const hasMessages = this.messages.some(({ revision }) => revision <= token);
+    return { value: this.job.value, isUntaken: isUntaken(details, hasMessages, 1) };
   }
 
   /** The time comes first, so that no event is missing which was sent before it. */

@@ -45,6 +45,8 @@ export async function prepare(
   const findHold = async (): Promise<Hold | undefined> =>
     (await journal.insist(() => verdictOn(context, id)))?.hold;
   if (head.retryFrom !== undefined || head.retrySteps !== undefined) {
+    // These records may be the only evidence that an earlier release has run the code with version 0.
+    if (head.version === undefined && journal.steps > 0) return change({ version: 0 });
     // The retry deletes the records of failed steps, and with them the evidence that a new step was added before them.
     const found = definition.requiresDeclarations && !journal.isResumed ? await findHold() : undefined;
     if (found?.missed !== undefined) return { ...found, retryFrom: head.retryFrom };
@@ -68,6 +70,8 @@ export async function prepare(
   const lowest = journal.lowestVersionWith(definition.version);
   const acceptedVersion = head.acceptedVersion === definition.version ? definition.version : undefined;
   const hasVersions =
+    // Even the version 0 is stored before the first step. Otherwise, a later worker would claim the run for its own version.
+    (head.version !== undefined || journal.steps > 0) &&
     highest === (head.version ?? 0) &&
     lowest === lowestVersionOf(head) &&
     acceptedVersion === head.acceptedVersion;
@@ -87,7 +91,7 @@ export async function prepare(
     traceparent,
     canUndo,
     held: undefined,
-    version: highest || undefined,
+    version: highest,
     lowestVersion,
     acceptedVersion,
   });

@@ -2,13 +2,14 @@ import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { QueryOptions } from '../../../../client/options.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
 import type { Entry, Page, RunStore } from '../../client/run-store.ts';
-import { jobsOfRun, untakenJob } from '../../client/untaken-job.ts';
+import { isUntaken, jobsOfRun, onlyJob } from '../../client/untaken-job.ts';
 import {
   type Frontier,
   type Head,
   isKnownFormat,
   lowestVersionOf,
   type Message,
+  type RunJob,
   RunKeys,
   type StepRecord,
 } from '../../layout.ts';
@@ -16,6 +17,12 @@ import { missingPart } from './missing-part.ts';
 
 /** About what a mark takes in a list, besides its key. */
 const MARK_BYTES = 22;
+
+/** What a run's job shows: its value, and whether it `isUntaken`. */
+export interface JobEvidence {
+  readonly value: RunJob | null;
+  readonly isUntaken: boolean;
+}
 
 /** What was read of one run. It serves one replay, which takes its records out, and whose code may change their values. */
 export class StoredRun {
@@ -79,12 +86,17 @@ export class StoredRun {
   async checkUnstarted(version: number, query?: QueryOptions): Promise<void> {
     const { head } = this;
     if (head?.state !== 'running' || lowestVersionOf(head) >= version) return;
-    if ((head.held ?? head.isResumed ?? head.retryFrom) !== undefined) return;
     for (const place of this.records.keys()) if (place.startsWith(`${head.round ?? 0}/`)) return;
-    this.#isUnstarted = await this.hasUntakenJob(query);
+    const job = await this.readJob(query);
+    // Every worker stores its version before the first step. Releases up to 0.7.0 omit the version 0, which then shows only in a
+    // later round, in a step that has held the run, or in the first job of a run that was started with the code.
+    const hasVersion =
+      (head.version ?? head.round ?? head.tried?.step) !== undefined || job?.value?.untaken === true;
+    const wasStopped = (head.held ?? head.isResumed ?? head.retryFrom) !== undefined;
+    this.#isUnstarted = !hasVersion || (!wasStopped && job?.isUntaken === true);
   }
 
-  protected async hasUntakenJob(query?: QueryOptions): Promise<boolean> {
+  protected async readJob(query?: QueryOptions): Promise<JobEvidence | undefined> {
     const jobs = await jobsOfRun(this.store.calls, this.store.name, this.id, query).catch(
       (error: unknown) => {
         // `check` needs no more than the permission to read the journal.
@@ -92,7 +104,8 @@ export class StoredRun {
         throw error;
       },
     );
-    return untakenJob(jobs, this.messages.length > 0) !== undefined;
+    const job = onlyJob(jobs);
+    return job && { value: job.value, isUntaken: isUntaken(job, this.messages.length > 0) };
   }
 
   protected fill(range: Page): void {
