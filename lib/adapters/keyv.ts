@@ -39,7 +39,8 @@ export interface KeyvCordwoodOptions {
   readonly maxBytes?: number | undefined;
   /**
    * Set this to false if the store holds data that cannot be recomputed. Its writes are then accepted for as long as other
-   * writes are, and a refused write never deletes the old value. Existing entries stay. Default true: when space is short,
+   * writes are, a refused write never deletes the old value, and no budget evicts what it has written.
+   * Existing entries stay. Default true: when space is short,
    * writes are refused before those of other data.
    */
   readonly cache?: boolean | undefined;

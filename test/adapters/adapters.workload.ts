@@ -5,7 +5,8 @@ import session, { type SessionData } from 'express-session';
 import type { Adapter } from 'socket.io-adapter';
 import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { SessionStore } from '../../lib/adapters/express-session.ts';
-import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
+import { KeyvCordwood, type KeyvCordwoodOptions } from '../../lib/adapters/keyv.ts';
+import { MapLevel } from '../../lib/data/maps/operations.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
 import { createAdapter } from '../../lib/adapters/socket-io.ts';
 import type { Client } from '../../lib/index.ts';
@@ -83,6 +84,39 @@ const cache = store('cache', (client) => new KeyvCordwood(client).on('error', ()
 const keyvStore = store('Keyv store', (client) =>
   new KeyvCordwood(client, { cache: false }).on('error', () => undefined),
 );
+
+/** A cache and a durable store of two clients share one map. */
+const sharedBudget: Workload = {
+  name: 'adapters: a Keyv store beside a cache',
+  create() {
+    const stored = new Map<string, string>();
+    const open = async (program: Program, options: KeyvCordwoodOptions): Promise<KeyvCordwood> =>
+      new KeyvCordwood(await program.connect(), options).on('error', () => undefined);
+    return {
+      async main(program) {
+        const { partCalls } = await program.connect();
+        const [tokens, pages] = [
+          await open(program, { cache: false }),
+          await open(program, { maxBytes: 30_000 }),
+        ];
+        await program.repeat(async () => {
+          const key = program.unique();
+          const value = key.padEnd(stored.size % 16 === 0 ? 20_000 : 100);
+          await program.insist(() => tokens.set(key, value));
+          stored.set(key, value);
+          if (partCalls.level('map') >= MapLevel.durableMark)
+            await program.attempt(() => pages.set(`page ${key}`, key.padEnd(8000)));
+          program.progress();
+        });
+      },
+      async verify(program) {
+        const tokens = await open(program, { cache: false });
+        for (const [key, value] of stored) assert((await tokens.get(key)) === value, `${key} was evicted`);
+        await tokens.clear();
+      },
+    };
+  },
+};
 
 const rateLimits: Workload = {
   name: 'adapters: rate limits',
@@ -290,6 +324,7 @@ export const workloads: readonly Workload[] = [
   sessions,
   cache,
   keyvStore,
+  sharedBudget,
   rateLimits,
   localRateLimits,
   staleSessions,

@@ -53,8 +53,8 @@ export const TOPIC_PREFIX = 'topic:';
  */
 export const CACHE_PREFIXES: readonly string[] = ['cache:', 'keyv:'];
 /**
- * A Keyv store that is not a cache stores `[value, key, NOT_CACHED]`, which exempts the write from the early refusal. The
- * mark is part of the value, so that it needs no level, and clients of every version can read the entry.
+ * A Keyv store that is not a cache stores `[value, key, NOT_CACHED]`, which exempts the write from the early refusal, and
+ * the entry from eviction. The mark is part of the value, so that clients of every version can read the entry.
  */
 export const NOT_CACHED = 'not cached';
 /** Maximum number of keys that one `trim` indexes, and that it evicts. */
@@ -82,6 +82,8 @@ export const MapLevel = {
   /** In large maps, a step of `clear` also ends after a number of bytes. */
   briefClear: 4,
   trim: 5,
+  /** `trim` evicts no entry that has the mark `NOT_CACHED`. */
+  durableMark: 6,
 } as const;
 
 const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });

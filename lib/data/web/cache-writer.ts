@@ -21,7 +21,7 @@ export interface CachePolicy {
   readonly maxBytes: number | undefined;
   /** The entries that the program has declared disposable. Only those are deleted when their replacement is refused. */
   readonly disposable: 'all' | 'expiring' | 'none';
-  /** Whether the program also keeps durable entries in the map. A budget covers a whole map, so it cannot be enforced then. */
+  /** Whether the program also keeps durable entries in the map. Its older entries may lack the durable mark, so nothing is evicted then. */
   readonly hasDurableEntries?: () => boolean;
   /** Whether an error is a refusal after which the old value is outdated. */
   readonly isRefusal: (error: unknown) => boolean;

@@ -3,9 +3,15 @@ import { type KeyedCursor, type KeyRange, prefixRange } from '../../../bytes/key
 import type { KeyedEntry } from '../../../bytes/keyed/keyed-entry.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from '../../../bytes/keyed/keyed-map.ts';
 import type { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
+import type { Level } from '../../../machine/level.ts';
+import { MapLevel } from '../operations.ts';
+import { canBeDurable, hasDurableMark } from './durable-mark.ts';
 import { type EntryKey, TIME_BYTES } from './entry-key.ts';
 
 const NOTHING = new Uint8Array(0);
+const UNMARKED = Uint8Array.of(1);
+/** A trim ends after it has read this much of values. The limit affects replicated results, so it must never change. */
+const MAX_READ_BYTES = 1 << 20;
 const REVISION_BYTES = 8;
 const TOTAL_BYTES = 8;
 const SHARED_MAP = Buffer.from('keyv:keyv');
@@ -34,6 +40,9 @@ function mayBeForeign({ bytes, nameEnd, end }: EntryKey): boolean {
  * key is deleted. The index is derived from the entries, so it can be discarded, and later trims rebuild it.
  * Only claims are lost then: those entries are not evicted until they have been written again.
  *
+ * From `MapLevel.durableMark`, a put does not index a value that has the durable mark. An entry that was indexed earlier, or by
+ * `build` or `claim`, may have the mark. Its value is read when it is due for eviction, and if it is durable, it only leaves the index.
+ *
  * Each method concerns the map of its `key` argument.
  */
 export class CacheIndex {
@@ -42,11 +51,16 @@ export class CacheIndex {
    * indexing of existing entries continues; it is empty when all entries are indexed.
    */
   readonly totals: KeyedMap;
-  /** Has the key `| name | 0 | revision u64, big-endian | key |` for each indexed entry, with its current revision. */
+  /**
+   * Has the key `| name | 0 | revision u64, big-endian | key |` for each indexed entry, with its current revision. The value is
+   * `UNMARKED` if a put has found no durable mark, and otherwise empty.
+   */
   readonly order: KeyedMap;
   readonly #entries: KeyedMap;
+  readonly #level: Level;
 
-  constructor(store: KeyedStore, entries: KeyedMap) {
+  constructor(store: KeyedStore, entries: KeyedMap, level: Level) {
+    this.#level = level;
     this.totals = store.map(TOTAL_BYTES);
     this.order = store.map();
     this.#entries = entries;
@@ -71,9 +85,24 @@ export class CacheIndex {
     return this.#entries.find(bytes, TIME_BYTES, end) ? costOf(this.#entries.entry) : 0;
   }
 
-  /** Adds an entry to the index of a covered map, unless it is indexed already or needs a `claim`. */
-  add(key: EntryKey, entry: KeyedEntry): void {
-    if (!mayBeForeign(key)) this.#insert(key, entry);
+  /** Indexes an entry of a covered map that has just got the value `source[start, end)`, unless it is durable or needs a `claim`. */
+  add(key: EntryKey, entry: KeyedEntry, source: Uint8Array, start: number, end: number): void {
+    if (mayBeForeign(key) || this.exempts(key, source, start, end)) return;
+    this.#insert(key, entry, this.#honoursMark(key) ? UNMARKED : NOTHING);
+  }
+
+  /** Whether an entry with the value `source[start, end)` must not be evicted. */
+  exempts(key: EntryKey, source: Uint8Array, start: number, end: number): boolean {
+    return this.#honoursMark(key) && hasDurableMark(source, start, end);
+  }
+
+  /** Whether an entry must be evicted at once because it exceeds the budget alone. It would otherwise displace all others first. */
+  isOversized(key: EntryKey, maxBytes: number): boolean {
+    return this.costOf(key) > maxBytes && !(this.#honoursMark(key) && isDurable(this.#entries.entry));
+  }
+
+  #honoursMark(key: EntryKey): boolean {
+    return this.#level.inForce >= MapLevel.durableMark && canBeDurable(key);
   }
 
   /** Indexes an entry that `add` omits, because a writer with a budget has named it as its own. */
@@ -86,10 +115,10 @@ export class CacheIndex {
     this.#insert(key, this.#entries.entry);
   }
 
-  #insert(key: EntryKey, entry: KeyedEntry): void {
+  #insert(key: EntryKey, entry: KeyedEntry, value: Uint8Array = NOTHING): void {
     const cost = costOf(entry);
     const end = writeOrderKey(key, getU64(entry.page, entry.headAt));
-    if (this.order.set(orderKey, 0, end, NOTHING, 0, 0)) this.#addToTotal(key, cost);
+    if (this.order.set(orderKey, 0, end, value, 0, value.length)) this.#addToTotal(key, cost);
   }
 
   /** Removes an entry from the index of a covered map. Call this before the entry is replaced or deleted. */
@@ -132,25 +161,34 @@ export class CacheIndex {
         this.totals.set(key.bytes, TIME_BYTES, key.nameEnd, key.bytes, TIME_BYTES, key.end);
         return false;
       }
-      this.add(key, cursor.entry);
+      if (!mayBeForeign(key)) this.#insert(key, cursor.entry);
     }
     return true;
   }
 
   /**
-   * Sets `key` to each entry that must be evicted to meet `maxBytes`, oldest write first, and calls `visit`, which may
-   * delete it. Only the part of `key` after the map's name is overwritten, so no other map can be affected.
+   * Sets `key` to each entry that must leave the index to meet `maxBytes`, oldest write first, and calls `visit`, which may
+   * remove it. Only the part of `key` after the map's name is overwritten, so no other map can be affected.
    */
-  eachVictim(key: EntryKey, maxBytes: number, limit: number, visit: () => void): void {
+  eachVictim(key: EntryKey, maxBytes: number, limit: number, visit: (isDurable: boolean) => void): void {
     let excess = this.totalOf(key) - maxBytes;
     if (excess <= 0) return;
     const cursor = this.order.cursor(wholeMap(key));
     const keyAt = key.nameEnd + 1;
-    for (let visited = 0; excess > 0 && visited < limit && cursor.next(); visited++) {
+    const honoursMark = this.#honoursMark(key);
+    let readBytes = 0;
+    for (
+      let visited = 0;
+      excess > 0 && visited < limit && readBytes < MAX_READ_BYTES && cursor.next();
+      visited++
+    ) {
       const { buffer, position } = cursor.key;
       key.end = keyAt + buffer.copy(key.bytes, keyAt, keyAt - TIME_BYTES + REVISION_BYTES, position);
+      const mustRead = honoursMark && cursor.entry.valueBytes === 0;
       excess -= this.costOf(key);
-      visit();
+      const { entry } = this.#entries;
+      if (mustRead) readBytes += entry.valueBytes;
+      visit(mustRead && isDurable(entry));
     }
   }
 
@@ -159,6 +197,12 @@ export class CacheIndex {
     const { page, headAt } = this.totals.entry;
     setU64(page, headAt, getU64(page, headAt) + change);
   }
+}
+
+function isDurable(entry: KeyedEntry): boolean {
+  const value = new ByteWriter(entry.valueBytes);
+  entry.copyValue(value);
+  return hasDurableMark(value.buffer, 0, value.position);
 }
 
 function wholeMap({ bytes, nameEnd }: EntryKey): KeyRange {

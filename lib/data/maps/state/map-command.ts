@@ -9,12 +9,12 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
 import { MAX_LOCK_NAME_BYTES } from '../../locks/operations.ts';
-import { MapOp, Maps, MAX_TRANSACTION_STEPS, NOT_CACHED, TRANSACTION_STEPS } from '../operations.ts';
+import { MapOp, Maps, MAX_TRANSACTION_STEPS, TRANSACTION_STEPS } from '../operations.ts';
+import { canBeDurable, hasDurableMark } from './durable-mark.ts';
 import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
 import { rangeOf } from './map-entries.ts';
 import { rangeUpToLast } from './map-reads.ts';
 
-const NOT_CACHED_BYTES = Buffer.from(NOT_CACHED);
 const NO_CONDITION = 'A condition is [map, key, revision].';
 const NO_CHANGE = 'A change is [map, key, value, ttlMs], or [map, key] to delete.';
 /** The number of elements in the commands of that version that name a lock. */
@@ -115,7 +115,8 @@ export class MapCommand {
   whyCacheWrite(bytes: Uint8Array, start: number, end: number): string | null {
     const op = this.reader.command(bytes, start, end);
     const isCached = (isPut: boolean): boolean =>
-      this.key.isInCache && !(isPut && this.#isMarkedNotCached(bytes));
+      this.key.isInCache &&
+      !(isPut && canBeDurable(this.key) && hasDurableMark(bytes, this.value.start, this.value.end));
     const isCacheWrite =
       op === MapOp.put
         ? this.completeKey(this.keyInMap) && isCached(true)
@@ -129,17 +130,6 @@ export class MapCommand {
     return (
       `The map counts as a cache because its name begins with "${prefix}", so use another name for other data. ` +
       `${ofKeyv}The option maxBytes limits the size of a cache`
-    );
-  }
-
-  #isMarkedNotCached(bytes: Uint8Array): boolean {
-    const { start, end } = this.value;
-    const markAt = end - NOT_CACHED_BYTES.length;
-    return (
-      this.key.cachePrefix === 'keyv:' &&
-      arrayLength(bytes, start, end) === 3 &&
-      markAt > start &&
-      NOT_CACHED_BYTES.compare(bytes, markAt, end) === 0
     );
   }
 

@@ -5,6 +5,7 @@ import { isLongValue } from '../../../bytes/keyed/page.ts';
 import { type KeyRange, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
 import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { type CommandReader, type Slot } from '../../../bytes/command-reader.ts';
+import type { Level } from '../../../machine/level.ts';
 import { DueTimes } from '../../../machine/shared/due-times.ts';
 import { isInRanges, type LostRange } from '../../../bytes/keyed/discard.ts';
 import { CacheIndex } from './cache-index.ts';
@@ -26,7 +27,11 @@ export class MapEntries {
   readonly times: DueTimes = new DueTimes(this.store.map(), 'u64', [this.entries]);
   /** By name: the maps that have entries. */
   readonly names: KeyedMap = this.store.map(COUNT_BYTES);
-  readonly caches: CacheIndex = new CacheIndex(this.store, this.entries);
+  readonly caches: CacheIndex;
+
+  constructor(level: Level) {
+    this.caches = new CacheIndex(this.store, this.entries, level);
+  }
 
   /** Returns the revision of an entry, and selects it in `entries.entry`; 0 if there is none. */
   revisionOf({ bytes, end }: EntryKey): number {
@@ -68,7 +73,7 @@ export class MapEntries {
     const { page, headAt } = entries.entry;
     setU64(page, headAt, revision);
     setU64(page, headAt + 8, endMs);
-    if (isIndexed) this.caches.add(key, entries.entry);
+    if (isIndexed) this.caches.add(key, entries.entry, source, start, end);
     if (isNew) this.#count(key, 1);
     if (endMs > 0) this.times.add(key, endMs);
     return isNew;

@@ -35,7 +35,7 @@ export function readIndexes(
   bytes: Uint8Array,
   runTime: RunTime,
 ): void {
-  const { ifRevision, keepTtl, key, ttl } = command;
+  const { ifRevision, keepTtl, key, ttl, value } = command;
   const holds = (): boolean => maps.revisionOf(key) === ifRevision.number;
   const read = (isPut: boolean): void => {
     const revision = maps.revisionOf(key);
@@ -45,7 +45,8 @@ export function readIndexes(
     if (exists !== isPut) maps.keysOf(key);
     if (maps.caches.covers(key)) {
       if (exists) maps.caches.read(key, revision);
-      if (isPut) maps.caches.read(key, Number.MAX_SAFE_INTEGER);
+      if (isPut && !maps.caches.exempts(key, bytes, value.start, value.end))
+        maps.caches.read(key, Number.MAX_SAFE_INTEGER);
     }
     const keepsEnd = op === MapOp.put && keepTtl.number === 1 && endMs > 0;
     if (isPut && ttl.isGiven && !keepsEnd) maps.times.readNew(key, runTime, ttl.number);
@@ -55,10 +56,17 @@ export function readIndexes(
   } else if (op === MapOp.trim) {
     if (!command.completeKey(command.keyInMap) || !key.isInCache || maps.keysOf(key) === 0) return;
     const limit = command.reader.slot('limit').number;
-    if (command.keyInMap.isGiven) read(false);
+    const maxBytes = command.reader.slot('maxBytes').number;
+    if (command.keyInMap.isGiven) {
+      read(false);
+      maps.caches.isOversized(key, maxBytes);
+    }
     const unvisited = maps.caches.unvisited(key);
     if (unvisited !== null) unvisited.skip(limit + 1);
-    else maps.caches.eachVictim(key, command.reader.slot('maxBytes').number, limit, () => read(false));
+    else
+      maps.caches.eachVictim(key, maxBytes, limit, (isDurable) => {
+        if (!isDurable) read(false);
+      });
   } else if (
     op === MapOp.transact &&
     command.putBytes(bytes) >= 0 &&

@@ -122,7 +122,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   readonly #command = new MapCommand(this.level);
   /** Until all nodes know `ifLock`, all of them refuse it. */
   #takesLock = false;
-  #entries = new MapEntries();
+  #entries = new MapEntries(this.level);
   /** No entry expires before this time. */
   #graceEndMs = 0;
   readonly #locks: LockHolders | null;
@@ -134,7 +134,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #evicted = 0;
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
-    super(new Level(MapLevel.trim, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
+    super(new Level(MapLevel.durableMark, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
     if (new.target === MapPart)
       withFactory(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
     this.#changes = new WatchHistory(() => {
@@ -409,7 +409,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const entries = new MapEntries();
+    const entries = new MapEntries(this.level);
     entries.store.pageLike(this.#entries.store);
     let [graceEndMs, lastRevision] = [0, 0];
     await readSnapshot(chunks, 'maps', FORMAT, async (reader, format) => {
@@ -565,7 +565,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return Status.ok;
   }
 
-  /** Takes one step towards a cache's budget, and writes `[evicted, more]`. It never reads a value. */
+  /** Takes one step towards a cache's budget, and writes `[evicted, more]`. */
   #trim(out: ByteWriter, { revision }: ChangeMeta): number {
     const { key, keyInMap, reader } = this.#command;
     const { caches } = this.#entries;
@@ -577,11 +577,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
       this.#delete(revision);
       this.#evicted++;
     };
-    // An entry that can never fit would otherwise displace all the others first.
-    if (keyInMap.isGiven && caches.costOf(key) > maxBytes) evict();
+    if (keyInMap.isGiven && caches.isOversized(key, maxBytes)) evict();
     else if (keyInMap.isGiven) caches.claim(key);
     const isIndexed = this.#entries.keysOf(key) === 0 || caches.build(key, limit);
-    if (isIndexed) caches.eachVictim(key, maxBytes, limit, evict);
+    if (isIndexed)
+      caches.eachVictim(key, maxBytes, limit, (isDurable) => (isDurable ? caches.remove(key) : evict()));
     writeArrayHeader(out, 2);
     writeUint(out, this.#evicted - evictedBefore);
     writeBool(out, !isIndexed || caches.totalOf(key) > maxBytes);

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { encode } from '@msgpack/msgpack';
 import { root } from '../../../support/root.ts';
 import t from '../../../support/tap.ts';
-import { MapLevel, MapOp } from '../../../../lib/data/maps/operations.ts';
+import { MapLevel, MapOp, NOT_CACHED } from '../../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../../lib/data/maps/state/map-part.ts';
 import { LOSS } from '../../../../lib/machine/abilities.ts';
 import { Random } from '../../../../lib/core/random.ts';
@@ -12,7 +12,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import { PartRun } from '../../../machine/support/part-run.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
 
-function start(level: number = MapLevel.trim): { part: MapPart; maps: PartRun<MapPart> } {
+function start(level: number = MapLevel.durableMark): { part: MapPart; maps: PartRun<MapPart> } {
   const part = new MapPart();
   const maps = new PartRun(part);
   part.level.inForce = level;
@@ -62,6 +62,41 @@ t.test('trim evicts exactly the oldest writes of its own map, across snapshots a
   t.ok(part.counts()['map_evicted_total']! > 500);
   for (const name of names) maps.run(MapOp.clear, name);
   t.equal(part.storedBytes, 0, 'the index disappears with the entries');
+});
+
+const durable = (bytes: number): unknown => ['x'.repeat(bytes), '"k"', NOT_CACHED];
+
+for (const level of [MapLevel.trim, MapLevel.durableMark])
+  for (const isIndexed of [false, true])
+    t.test(`durable entries stay; written at level ${level}, into an index: ${isIndexed}`, async (t) => {
+      const { part, maps } = start(level);
+      const name = 'keyv:keyv';
+      const sizes = { 'claimed::k': 10, large: 2 << 20, long: 9000, 'was cached': 10 };
+      maps.run(MapOp.put, name, 'was cached', ['page']);
+      if (isIndexed) maps.run(MapOp.trim, name, 2 ** 40, 16);
+      maps.run(MapOp.put, name, 'was durable', durable(10));
+      maps.run(MapOp.put, name, 'was durable', [NOT_CACHED]);
+      for (const [key, bytes] of Object.entries(sizes)) maps.run(MapOp.put, name, key, durable(bytes));
+      await part.restore(chunked(collect(part.snapshot()), 100_000));
+      part.level.inForce = MapLevel.durableMark;
+      for (const key of 'xyz') maps.run(MapOp.put, name, key, ['page']);
+      // A cache whose own write was refused names a key that still has its durable value.
+      for (const key of Object.keys(sizes)) maps.run(MapOp.trim, name, 400, 16, key);
+      t.strictSame(maps.run(MapOp.trim, name, 300, 16), [Status.ok, [1, false]]);
+      t.strictSame(keysOf(maps, name), [...Object.keys(sizes), 'y', 'z']);
+      maps.run(MapOp.clear, name);
+      t.equal(part.storedBytes, 0);
+    });
+
+t.test('the durable mark means nothing below its level, or outside the maps of Keyv', async (t) => {
+  for (const [level, name] of [
+    [MapLevel.trim, 'keyv:a'],
+    [MapLevel.durableMark, 'cache:a'],
+  ] as const) {
+    const { maps } = start(level);
+    maps.run(MapOp.put, name, 'k', durable(10));
+    t.strictSame(maps.run(MapOp.trim, name, 1, 16), [Status.ok, [1, false]]);
+  }
 });
 
 t.test('a map that is not a cache cannot be trimmed', async (t) => {

@@ -1,12 +1,13 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { EntryKey, TIME_BYTES } from '../../../../lib/data/maps/state/entry-key.ts';
+import { Level } from '../../../../lib/machine/level.ts';
 import { keysToClear, MapEntries } from '../../../../lib/data/maps/state/map-entries.ts';
 import { Pager } from '../../../../lib/bytes/paging/pager.ts';
 import { PagedDisk, SMALL_FILES } from '../../../bytes/paging/paged-disk.ts';
 
 t.test('a step of clearing large maps makes the node wait for the disk only a few times', (t) => {
-  const [maps, pager, key] = [new MapEntries(), new Pager(), new EntryKey()];
+  const [maps, pager, key] = [new MapEntries(new Level(1)), new Pager(), new EntryKey()];
   const { device } = new PagedDisk();
   pager.connect(device, SMALL_FILES);
   pager.keepOnly([maps.store.pool]);
