@@ -83,7 +83,11 @@ for (const level of [MapLevel.trim, MapLevel.durableMark])
       // A cache whose own write was refused names a key that still has its durable value.
       for (const key of Object.keys(sizes)) maps.run(MapOp.trim, name, 400, 16, key);
       t.strictSame(maps.run(MapOp.trim, name, 300, 16), [Status.ok, [1, false]]);
-      t.strictSame(keysOf(maps, name), [...Object.keys(sizes), 'y', 'z']);
+      const isGone = (key: string): boolean => maps.ask(MapOp.get, name, key)[0] === Status.notFound;
+      t.strictSame([...Object.keys(sizes), 'was durable', 'x', 'y', 'z'].filter(isGone), [
+        'was durable',
+        'x',
+      ]);
       maps.run(MapOp.clear, name);
       t.equal(part.storedBytes, 0);
     });
