@@ -4,7 +4,7 @@ import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type ClusterOptions, connectionFlags } from '../../lib/command-line/cluster-options.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
-import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { systemError, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { printError, printLine, visibleText } from '../../lib/command-line/print.ts';
 import { removeOnSignal } from '../../lib/command-line/stop-signals.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
@@ -12,9 +12,11 @@ import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
 import { exportState } from '../../lib/restore/export/export-state.ts';
 import type { Choice } from '../../lib/restore/export/line-format.ts';
 import { loadBackup } from '../../lib/restore/export/load-backup.ts';
+import { TemporaryFileError } from '../../lib/restore/export/temporary-file-error.ts';
 import { PastState } from '../../lib/restore/replay/past-state.ts';
 import { flagOf, type SourceOptions } from '../../lib/restore/source/backup-source.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { fetchBackup, placeOf } from './backup.ts';
 
 /** The data is read once and in order, so a larger cache would only cost memory. */
@@ -78,10 +80,15 @@ async function writeExport(given: ExportOptions, write: (text: string) => Promis
     const directory = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-export-'));
     const backup = await removingAfter(directory, async () => {
       const file = path.join(directory, 'backup');
-      await fetchBackup(file, options);
+      await fetchBackup(file, options).catch((error: unknown) => {
+        throw systemError(error)?.code === 'DISK_FULL' ? new TemporaryFileError(error) : error;
+      });
       return loadBackup(past, file, options);
     });
     return await exportState(past, backup, options, write);
+  } catch (error) {
+    // The page files of `past` are temporary, too. A failed write of the output is a system error instead.
+    throw CordwoodError.is(error) && error.code === 'DISK_FULL' ? new TemporaryFileError(error) : error;
   } finally {
     await past.close();
   }

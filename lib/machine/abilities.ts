@@ -160,6 +160,8 @@ export interface CountedIds {
   setFloor(id: number): void;
   /** Leaves `count` ids unused; with `Infinity`, all that may have been handed out by `timeMs`. */
   skip?(count: number, timeMs: number): void;
+  /** Makes new IDs higher than `id`. Unlike a floor, the part stores this. Imported items may then get the IDs up to `id`. */
+  advance?(id: number, timeMs: number): void;
 }
 
 export interface NamespaceAbilities {

@@ -148,6 +148,11 @@ export interface MachineContext {
   readonly skipsLostValues?: boolean;
   /** @internal Then called by a command whose answer might have such a value. Its client gets `DATA_LOST` instead. */
   withholdAnswer?(): void;
+  /**
+   * @internal Makes later revisions higher than `revision`, and later job IDs in the namespace of `part` higher than `id`. Returns
+   * false, and changes nothing, if a number is too high for `timeMs`.
+   */
+  advanceIds?(part: object, revision: number, id: number, timeMs: number): boolean;
 }
 
 /**

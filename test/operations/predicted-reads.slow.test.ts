@@ -3,9 +3,9 @@
 // many pages, a command fails that could have run. If it has too few, all nodes rewind.
 import t from '../support/tap.ts';
 import { TABLES } from '../../lib/built-in/tables.ts';
-import { CounterOp } from '../../lib/data/counters/operations.ts';
+import { CounterOp, IMPORT_PREFIX } from '../../lib/data/counters/operations.ts';
 import { LockOp } from '../../lib/data/locks/operations.ts';
-import { MapOp } from '../../lib/data/maps/operations.ts';
+import { MapOp, NOT_CACHED } from '../../lib/data/maps/operations.ts';
 import { QueueOp } from '../../lib/data/queues/operations.ts';
 import { JobStore } from '../../lib/data/queues/state/job-store.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
@@ -102,13 +102,26 @@ const SUBJECTS: Readonly<Record<string, Subject | null>> = {
   maps: {
     parts: ['map', 'lock'],
     fill: fillMaps,
-    situations: ['m', 'cache:m'].flatMap((name) => [mapSituation(name, true), mapSituation(name, false)]),
+    situations: [
+      ...['m', 'cache:m'].flatMap((name) => [mapSituation(name, true), mapSituation(name, false)]),
+      // The index does not know whether this entry is durable, so a trim reads its value.
+      (recorder, n) => {
+        const name = `keyv:${n}`;
+        recorder.run(MapOp.put, name, 'durable', [LONG_VALUE, 'key', NOT_CACHED]);
+        recorder.run(MapOp.trim, name, 2 ** 40, 16);
+        return mapSituation(name, false)(recorder, n);
+      },
+    ],
     unpredicted: { clear: '*', clearAtOnce: '*', trim: 'cacheOrder cacheTotals' },
   },
   counters: {
     parts: ['counter'],
     fill: (recorder) => times(ITEMS, (n) => recorder.run(CounterOp.addExpiring, keyOf(n), 1, HOUR_MS + n)),
-    situations: [(_, n) => ({ name: keyOf((37 * n) % ITEMS) }), (_, n) => ({ name: `${keyOf(n)}new` })],
+    situations: [
+      (_, n) => ({ name: keyOf((37 * n) % ITEMS) }),
+      (_, n) => ({ name: `${keyOf(n)}new` }),
+      () => ({ name: IMPORT_PREFIX }),
+    ],
     unpredicted: {},
   },
   locks: {

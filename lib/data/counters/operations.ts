@@ -14,6 +14,7 @@ export const CounterOp = {
   add: 60,
   delete: 61,
   addExpiring: 62,
+  advanceIds: 63,
   get: 65,
   counters: 66,
   expect: 67,
@@ -29,9 +30,12 @@ export const CounterLevel = {
   expiry: 2,
   /** No limit on the size of all counters. */
   unlimited: 3,
+  advanceIds: 4,
 } as const;
 
 export const MAX_COUNTER_NAME_BYTES = 255;
+/** The progress counters of imports begin with this. The permission for such a counter is the permission to advance IDs. */
+export const IMPORT_PREFIX = 'cordwood:restore:import:';
 
 const name = text('name', { max: MAX_COUNTER_NAME_BYTES, help: 'name of the counter' });
 const by = optional(
@@ -53,6 +57,10 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     refusals: {
       counterOverflow: 'a counter holds whole numbers up to 2^53 - 1, and the sum would exceed that limit',
       tooManyCounters: 'there are too many counters: delete some, or give them a time to live',
+      notAnImport: `IDs can be advanced only in the name of a counter that begins with ${IMPORT_PREFIX}`,
+      idsTooHigh:
+        "the revision or job ID is higher than any cluster can have reached at this cluster's time, so nothing was " +
+        "changed: check the clocks of both clusters, and the export's header line",
     },
     group: {
       word: 'counter',
@@ -78,6 +86,10 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
       since: CounterLevel.expiry,
       answers: [value, time('remainingMs')],
       text: '{value}',
+    }),
+    advanceIds: write([name, integer('revision'), integer('jobId')], {
+      summary: 'make new revisions, fencing tokens and job IDs higher than those of an export',
+      since: CounterLevel.advanceIds,
     }),
     get: read([name], {
       summary: 'print the value',

@@ -28,7 +28,7 @@ import {
 import { endsOf, route } from '../router.ts';
 import { TimerPauses } from '../timer-pauses.ts';
 import { Topics } from '../topics.ts';
-import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
+import { importLimits, NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
 import { WriteHolds } from '../write-holds.ts';
 import {
   checksumOf,
@@ -202,6 +202,19 @@ export class MachineChanges implements MachineContext {
   /** See `SKIPS_IDS`. */
   skipIds(timeMs: number): void {
     this.idFloor = skippedAhead(this.idFloor, this.revision, timeMs).idFloor;
+  }
+
+  advanceIds(part: object, revision: number, id: number, timeMs: number): boolean {
+    const ends = [...endsOf(this.#machine, IDS, true)];
+    const namespace = ends.find(({ machine }) => machine === part)?.namespace;
+    const counted = ends.flatMap((end) => (end.namespace === namespace ? (end.machine[IDS] ?? []) : []));
+    const behind = counted.filter((ids) => ids.advance !== undefined && ids.last() < id);
+    const limits = importLimits(timeMs);
+    if (revision > Math.max(this.revision, limits.revision) || (behind.length > 0 && id > limits.id))
+      return false;
+    this.revision = Math.max(this.revision, revision);
+    for (const ids of behind) ids.advance!(id, timeMs);
+    return true;
   }
 
   withholdAnswer(): void {

@@ -65,3 +65,15 @@ export function skippedAhead(
     revision: Math.max(sinceMs * REVISIONS_PER_MS, revision + STEP_MS * REVISIONS_PER_MS),
   };
 }
+
+/** How far the clock of a restored cluster may have been ahead of the cluster that imports its data. It must never change. */
+const IMPORT_SKEW_MS = 60_000;
+
+/** Returns how far an import may advance the numbers at `timeMs`. So no client can exhaust them, and a later restoration skips them. */
+export function importLimits(timeMs: number): { id: number; revision: number } {
+  const { idFloor, revision } = skippedAhead(0, 0, timeMs);
+  return {
+    id: idFloor + IMPORT_SKEW_MS * IDS_PER_MS,
+    revision: revision + IMPORT_SKEW_MS * REVISIONS_PER_MS,
+  };
+}

@@ -11,7 +11,13 @@ import { Spool } from './spool.ts';
 const EXPIRES_SOON_MS = 600_000;
 
 /** Consecutive steps, each of which adds one value to the name with this index. */
-type StepRun = [index: number, namespace: string, firstStep: number, count: number, expiresAt: number | null];
+interface StepRun {
+  readonly index: number;
+  readonly namespace: string;
+  readonly firstStep: number;
+  count: number;
+  readonly expiresAt: number | null;
+}
 
 export interface ExpectedSize {
   readonly namespace: string;
@@ -24,7 +30,7 @@ export interface ExpectedSize {
 /** Computes how many values each stack, map and queue has after any step of an import, unless another client has changed it. */
 export class ExpectedSizes {
   readonly #names = new Spool<[namespace: string, kind: Kind, name: string, step: number]>();
-  readonly #runs = new Spool<StepRun>();
+  readonly #runs = new Spool<StepRun>(['index', 'namespace', 'firstStep', 'count', 'expiresAt']);
   readonly #scheduled = new Set<number>();
   #nameCount = 0;
   #lastRun: StepRun | null = null;
@@ -37,10 +43,11 @@ export class ExpectedSizes {
 
   addValue(index: number, namespace: string, step: number, expiresAt: number | null): void {
     const run = this.#lastRun;
-    if (run?.[0] === index && run[2] + run[3] === step && run[4] === expiresAt) run[3]++;
+    if (run?.index === index && run.firstStep + run.count === step && run.expiresAt === expiresAt)
+      run.count++;
     else {
       this.#endRun();
-      this.#lastRun = [index, namespace, step, 1, expiresAt];
+      this.#lastRun = { index, namespace, firstStep: step, count: 1, expiresAt };
     }
   }
 
@@ -54,7 +61,7 @@ export class ExpectedSizes {
     this.#endRun();
     const [lasting, written] = [new Float64Array(this.#nameCount), new Float64Array(this.#nameCount)];
     const soonMs = Date.now() + EXPIRES_SOON_MS;
-    for (const [index, namespace, firstStep, count, expiresAt] of this.#runs.items()) {
+    for (const { index, namespace, firstStep, count, expiresAt } of this.#runs.items()) {
       const done = Math.max(0, Math.min(count, doneIn(namespace) - firstStep + 1));
       written[index]! += done;
       if (expiresAt === null || expiresAt > soonMs) lasting[index]! += done;

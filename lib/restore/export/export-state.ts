@@ -1,5 +1,6 @@
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import { builtInMachine } from '../../built-in/machine.ts';
@@ -8,7 +9,9 @@ import { UsageError } from '../../command-line/exit-codes.ts';
 import { toStderr } from '../../command-line/numbers.ts';
 import { printError } from '../../command-line/print.ts';
 import { Locks } from '../../data/locks/operations.ts';
+import { QueuePart } from '../../data/queues/state/queue-part.ts';
 import { storeName } from '../../data/workflows/layout.ts';
+import { IDS } from '../../machine/abilities.ts';
 import { type CopySource, namesIn } from '../../operations/data-copy.ts';
 import { oneLine } from '../../util/text.ts';
 import { ownPartsIn } from '../replay/past-machine.ts';
@@ -39,16 +42,21 @@ export async function exportState(
     progress.end();
     printError(`not exported: ${oneLine(what)}`);
   };
+  const namespaces = only === undefined ? [...past.namespaces()].sort() : [only];
+  const lastJobIds = namespaces.map((namespace) => lastJobIdIn(past.source(namespace, Date.now())));
   let text = formatLine({
     type: 'header',
     version: FORMAT_VERSION,
     cluster: backup.cluster,
     index: backup.index,
+    revision: past.revision,
+    lastJobId: Math.max(0, ...lastJobIds),
+    jobNamespaces: encodeValue(namespaces.filter((_, i) => lastJobIds[i]! > 0)),
   });
   let lines = 0;
   let hasQueues = false;
   try {
-    for (const namespace of only === undefined ? [...past.namespaces()].sort() : [only]) {
+    for (const namespace of namespaces) {
       const source = past.source(namespace, Date.now());
       const namesOf = async (kind: string): Promise<Iterable<string>> =>
         untilGap(await namesOfKind(source, kind), () =>
@@ -98,6 +106,10 @@ export async function exportState(
     leave(`the custom state machine ${JSON.stringify(name)}`);
   leave('any CRDTs, idempotency keys and data of custom state machines');
   return lines;
+}
+
+function lastJobIdIn({ parts }: CopySource): number {
+  return parts.find((part) => part instanceof QueuePart)?.[IDS].last() ?? 0;
 }
 
 /** A custom machine may lack the part that stores a kind. */

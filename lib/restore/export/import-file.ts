@@ -15,17 +15,18 @@ import { toStderr } from '../../command-line/numbers.ts';
 import { printError, printOn } from '../../command-line/print.ts';
 import { removeOnSignal } from '../../command-line/stop-signals.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
-import { Counters } from '../../data/counters/operations.ts';
+import { Counters, IMPORT_PREFIX } from '../../data/counters/operations.ts';
 import { QueueLevel } from '../../data/queues/levels.ts';
-import { commandIn, type DataCopy, itemsOn, PROGRESS_PREFIX, tryOn } from '../../operations/data-copy.ts';
+import { commandIn, type DataCopy, itemsOn, tryOn } from '../../operations/data-copy.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { counted } from '../../util/text.ts';
 import { ifAuthorized } from '../source/await-shipped.ts';
 import { StepProgress } from '../source/progress-disk.ts';
 import { type ExpectedSize, sizeOn } from './expected-sizes.ts';
+import { ExportedIds, type InNamespace } from './exported-ids.ts';
 import { ImportPlan, type NameCheck, type Target } from './import-plan.ts';
 import { ImportSender } from './import-sender.ts';
-import { type Choice, describeName, type Kind, KINDS } from './line-format.ts';
+import { type Choice, describeName, type Kind, KINDS, type Line } from './line-format.ts';
 import { readLines } from './read-lines.ts';
 
 export interface ImportOptions extends ClusterOptions, Choice {
@@ -39,27 +40,33 @@ const COMPLETE = 2 ** 48;
 const CHECKED_AT_ONCE = 512;
 const MAX_LISTED_COUNTERS = 10_000;
 const SHOWN_NAMES = 10;
-const COUNTER_PREFIX = `${PROGRESS_PREFIX}import:`;
 const HOW_TO_COMPLETE = 'Some data may have been imported: run the same command again to complete the import';
 
 /** `cordwood import FILE`. The file is read only once, so it can be a pipe, and cannot change after its check. */
 export async function importFile(file: string, options: ImportOptions): Promise<void> {
   const plan = new ImportPlan();
   try {
-    const namesDefault = await readPlan(file, options, plan);
-    const counter = COUNTER_PREFIX + plan.finish();
+    const ids = new ExportedIds();
+    const { idTargets, namesDefault } = await readPlan(file, options, plan, ids);
+    const counter = IMPORT_PREFIX + plan.finish();
     const senders = new Map<string, ImportSender>();
-    const connect = ([namespace, ...others]: readonly string[]): Promise<void> => {
-      if (namespace === undefined) return execute(plan, senders, counter, options);
+    const inNamespace: InNamespace = (namespace, work) => {
+      const sender = senders.get(namespace);
+      if (sender !== undefined) return work(sender.client);
       // If nothing names a namespace, a confined token selects its own.
       return whileConnected(
         namespace === DEFAULT_NAMESPACE && !namesDefault ? options : { ...options, namespace },
-        async (client) => {
-          const done = (await tryOn(client, Counters.get, { name: counter }))!['value'] as number;
-          senders.set(namespace, new ImportSender(client, counter, done));
-          await connect(others);
-        },
+        work,
       );
+    };
+    const advanceIds = (): Promise<void> => ids.advance(idTargets, inNamespace, counter);
+    const connect = ([namespace, ...others]: readonly string[]): Promise<void> => {
+      if (namespace === undefined) return execute(plan, senders, counter, options, advanceIds);
+      return inNamespace(namespace, async (client) => {
+        const done = (await tryOn(client, Counters.get, { name: counter }))!['value'] as number;
+        senders.set(namespace, new ImportSender(client, counter, done));
+        await connect(others);
+      });
     };
     await connect([...plan.namespaces.keys()]);
   } finally {
@@ -67,8 +74,16 @@ export async function importFile(file: string, options: ImportOptions): Promise<
   }
 }
 
-/** Adds the chosen lines to `plan`. Resolves to whether an option or a line names a namespace. */
-async function readPlan(file: string, options: ImportOptions, plan: ImportPlan): Promise<boolean> {
+/**
+ * Adds the chosen lines to `plan`, and the headers to `ids`. Resolves to the namespaces whose IDs must advance, and to whether
+ * an option or a line names a namespace.
+ */
+async function readPlan(
+  file: string,
+  options: ImportOptions,
+  plan: ImportPlan,
+  ids: ExportedIds,
+): Promise<{ idTargets: Set<string>; namesDefault: boolean }> {
   const only = connectOptions(options).namespace;
   const chosen = new Set(KINDS.flatMap((kind) => (options[kind] ?? []).map((name) => `${kind} ${name}`)));
   const missing = new Set(chosen);
@@ -92,7 +107,7 @@ async function readPlan(file: string, options: ImportOptions, plan: ImportPlan):
   let namesNamespace = only !== undefined;
   let first: Target | undefined;
   const skipped = { lines: 0, namespace: '' };
-  await readLines(chunks(), (line, number) => {
+  const visit = (line: Line, number: number): void => {
     const kind = KINDS.find((each) => each === line.type) ?? 'queue';
     const name = line['name'] as string;
     const namespace = (line['namespace'] as string | undefined) ?? only ?? DEFAULT_NAMESPACE;
@@ -116,7 +131,8 @@ async function readPlan(file: string, options: ImportOptions, plan: ImportPlan):
     plan.add(line, number, { kind, name: newName ?? name, namespace: newNamespace ?? namespace });
     if (plan.namespaces.size > MAX_NAMESPACES + Number(plan.namespaces.has(DEFAULT_NAMESPACE)))
       throw malformed(`a cluster has at most ${MAX_NAMESPACES} namespaces`);
-  }).finally(() => progress.end());
+  };
+  await readLines(chunks(), visit, { file, onExport: ids.add.bind(ids) }).finally(() => progress.end());
   if (missing.size > 0 || (plan.lines === 0 && skipped.lines > 0)) {
     const what = `${[...missing].join(', ') || 'data'}${only === undefined ? '' : ` in the namespace ${only}`}`;
     const advice =
@@ -127,7 +143,10 @@ async function readPlan(file: string, options: ImportOptions, plan: ImportPlan):
   }
   if (skipped.lines > 0)
     printError(`not imported: ${counted(skipped.lines, 'line')} outside the namespace ${only!}`);
-  return namesNamespace;
+  const isAll = only === undefined && chosen.size === 0 && newName === undefined;
+  const idTargets = new Set([...plan.namespaces.keys(), ...(isAll ? ids.namespaces : [])]);
+  if (idTargets.size === 0) idTargets.add(newNamespace ?? only ?? DEFAULT_NAMESPACE);
+  return { idTargets, namesDefault: namesNamespace };
 }
 
 async function execute(
@@ -135,6 +154,7 @@ async function execute(
   senders: Senders,
   counter: string,
   options: ImportOptions,
+  advanceIds: () => Promise<void>,
 ): Promise<void> {
   const commandFor = (namespace: string, ...words: string[]): string =>
     commandIn({ namespace, connection: connectionFlags(options) }, ...words);
@@ -147,10 +167,10 @@ async function execute(
   const howToForget = (namespace: string): string =>
     commandFor(isComplete ? [...senders.keys()][0]! : namespace, 'counter', 'delete', counter);
   await checkNames(plan, senders, isComplete, howToForget);
-  if (!isComplete) {
-    if (isContinued) await checkSizes(plan, senders, false, howToForget);
-    await resumable(() => sendSteps(plan, senders));
-  }
+  if (!isComplete && isContinued) await checkSizes(plan, senders, false, howToForget);
+  // This precedes the data, so that no imported entry gets a revision that a client remembers for another value.
+  await advanceIds();
+  if (!isComplete) await resumable(() => sendSteps(plan, senders));
   await checkSizes(plan, senders, true, howToForget);
   await resumable(async () => {
     if (!isComplete) await tryOn(first.client, Counters.add, { name: counter, by: COMPLETE });
@@ -189,8 +209,8 @@ async function sendSteps(plan: ImportPlan, senders: Senders): Promise<void> {
   const progress = new StepProgress('importing', plan.bytes);
   try {
     for (const step of plan.steps()) {
-      await senders.get(step[0])!.add(step);
-      progress.add(step[2].length);
+      await senders.get(step.namespace)!.add(step);
+      progress.add(step.bytes.length);
     }
     for (const sender of senders.values()) await sender.end();
   } finally {
@@ -278,7 +298,7 @@ async function checkNames(
       counters.set(namespace, await ifAuthorized(fewCountersOn(client)));
   const taken: string[] = [];
   const takenIn = new Set<string>();
-  const check = async ([namespace, kind, name, step, isFirst, lasts]: NameCheck): Promise<void> => {
+  const check = async ({ namespace, kind, name, step, isFirst, lasts }: NameCheck): Promise<void> => {
     const { client, doneBefore } = senders.get(namespace)!;
     const isDone = isComplete || step <= doneBefore;
     if (!(isDone ? lasts : isFirst)) return;
@@ -316,7 +336,7 @@ async function unfinishedAdvice(senders: Senders, namespaces: Iterable<string>):
   for (const namespace of namespaces) {
     const { client, doneBefore } = senders.get(namespace)!;
     if (doneBefore > 0) continue;
-    const found = await ifAuthorized(itemsOn(client, Counters.counters, { prefix: COUNTER_PREFIX }).next());
+    const found = await ifAuthorized(itemsOn(client, Counters.counters, { prefix: IMPORT_PREFIX }).next());
     if (found?.done === false)
       return (
         `. The existing data may be incomplete, because the namespace ${namespace} has an unfinished import with other data ` +

@@ -16,7 +16,8 @@ import { Stacks } from '../../data/stacks/operations.ts';
 import { AS_BYTES, writeRequest } from '../../machine/shared/operation-codec.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { ExpectedSizes } from './expected-sizes.ts';
-import { type ImportStep, MAX_STEP_BYTES } from './import-sender.ts';
+import { MAX_STEP_BYTES } from './import-sender.ts';
+import { type ImportStep, stepSpool } from './import-step.ts';
 import type { Kind, Line } from './line-format.ts';
 import { badLine } from './read-lines.ts';
 import { Spool } from './spool.ts';
@@ -34,14 +35,11 @@ export interface Target {
 }
 
 /** With `isFirst`, the name must not exist before `step` is done. With `lasts`, it must exist afterwards. */
-export type NameCheck = [
-  namespace: string,
-  kind: Kind,
-  name: string,
-  step: number,
-  isFirst: boolean,
-  lasts: boolean,
-];
+export interface NameCheck extends Target {
+  readonly step: number;
+  readonly isFirst: boolean;
+  readonly lasts: boolean;
+}
 
 type Request = readonly [Operation, Fields];
 interface PlannedQueue extends Target {
@@ -53,15 +51,15 @@ interface PlannedQueue extends Target {
 export class ImportPlan {
   /** For each namespace, the number of its steps in `#steps`. */
   readonly namespaces: Map<string, number> = new Map();
-  readonly checks: Spool<NameCheck> = new Spool();
+  readonly checks: Spool<NameCheck> = new Spool(['namespace', 'kind', 'name', 'step', 'isFirst', 'lasts']);
   readonly sizes: ExpectedSizes = new ExpectedSizes();
   readonly queues: Map<string, PlannedQueue> = new Map();
   readonly names: Record<Kind, number> = { stack: 0, map: 0, counter: 0, queue: 0 };
   lines = 0;
   bytes = 0;
-  readonly #steps = new Spool<ImportStep>();
+  readonly #steps = stepSpool();
   /** Settings follow the jobs, because a queue may hold more than `maxJobs`. So do schedules, which use up job IDs. */
-  readonly #lastSteps = new Spool<ImportStep>();
+  readonly #lastSteps = stepSpool();
   readonly #keys = new UniqueKeys();
   /** For each stack, map and queue: its index in `sizes`. */
   readonly #indexes = new Map<string, number>();
@@ -192,7 +190,7 @@ export class ImportPlan {
   }
 
   #check({ kind, name, namespace }: Target, isFirst: boolean, lasts: boolean): void {
-    this.checks.add([namespace, kind, name, this.namespaces.get(namespace)!, isFirst, lasts]);
+    this.checks.add({ namespace, kind, name, step: this.namespaces.get(namespace)!, isFirst, lasts });
   }
 
   #change(condition: Request | null, command: Request | null, expiresAt?: number): void {
@@ -221,7 +219,8 @@ export class ImportPlan {
         'TOO_LARGE',
         `the value, with its name and options, exceeds the limit of ${MAX_STEP_BYTES} bytes`,
       );
-    steps.add([namespace, this.#number, out.buffer.subarray(0, out.position), commandAt, expiresAt, isSetup]);
+    const bytes = out.buffer.subarray(0, out.position);
+    steps.add({ namespace, line: this.#number, bytes, commandAt, expiresAt, isSetup });
     if (steps === this.#steps) this.namespaces.set(namespace, (this.namespaces.get(namespace) ?? 0) + 1);
     this.bytes += out.position;
     writeString(out, namespace);

@@ -9,19 +9,7 @@ import { Counters } from '../../data/counters/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
 import { encoded, tryOn } from '../../operations/data-copy.ts';
-
-/**
- * `bytes` has a condition and then a command, either of which may be empty. With `expiresAt`, the last byte of the command stands
- * for its time to live. A setup command cannot run in a transaction, and is harmless to repeat.
- */
-export type ImportStep = [
-  namespace: string,
-  line: number,
-  bytes: Uint8Array,
-  commandAt: number,
-  expiresAt: number | null,
-  isSetup: boolean,
-];
+import type { ImportStep } from './import-step.ts';
 
 /** Leaves room for the frame header, the namespace and the progress counter. */
 export const MAX_STEP_BYTES: number = Limits.maxFrameBytes - 256;
@@ -57,7 +45,7 @@ export class ImportSender {
   }
 
   async add(step: ImportStep): Promise<void> {
-    const [, line, bytes, , , isSetup] = step;
+    const { line, bytes, isSetup } = step;
     if (this.#seen >= this.doneBefore) {
       // A queue must be claimed before it is paused, and paused before it gets a job.
       if (isSetup !== this.#isInSetup) await this.#flush(0);
@@ -99,17 +87,17 @@ export class ImportSender {
 
   #sendBatch(): void {
     const [batch, name, nowMs] = [this.#batch, this.#counter, Date.now()];
-    const live = batch.filter(([, , , , expiresAt]) => expiresAt === null || expiresAt > nowMs);
-    const conditions = live.filter(([, , , commandAt]) => commandAt > 0);
-    const changes = live.filter(([, , bytes, commandAt]) => commandAt < bytes.length);
+    const live = batch.filter(({ expiresAt }) => expiresAt === null || expiresAt > nowMs);
+    const conditions = live.filter(({ commandAt }) => commandAt > 0);
+    const changes = live.filter(({ bytes, commandAt }) => commandAt < bytes.length);
     const out = new ByteWriter(this.#batchBytes + 4096);
     writeArrayHeader(out, 3);
     out.u8(TransactionOp.commit);
     writeArrayHeader(out, 1 + conditions.length);
     out.bytes(encoded(Counters.expect, { name, value: this.#done }));
-    for (const [, , bytes, commandAt] of conditions) out.bytes(bytes, 0, commandAt);
+    for (const { bytes, commandAt } of conditions) out.bytes(bytes, 0, commandAt);
     writeArrayHeader(out, changes.length + 1);
-    for (const [, , bytes, commandAt, expiresAt] of changes) {
+    for (const { bytes, commandAt, expiresAt } of changes) {
       out.bytes(bytes, commandAt, bytes.length - Number(expiresAt !== null));
       if (expiresAt !== null) writeUint(out, expiresAt - nowMs);
     }
@@ -118,8 +106,8 @@ export class ImportSender {
       if (status === Status.ok) return;
       const refusal = decodeValue(body);
       const [at, reason] = Array.isArray(refusal) ? (refusal as unknown[]) : [];
-      if (typeof at !== 'number') throw refused(batch[0]![1], status, body);
-      const [, line] = [...conditions, ...changes][at - 1] ?? batch[0]!;
+      if (typeof at !== 'number') throw refused(batch[0]!.line, status, body);
+      const { line } = [...conditions, ...changes][at - 1] ?? batch[0]!;
       if (status !== Status.conflict || at > conditions.length)
         throw refused(line, status, encodeValue(reason ?? null));
       throw new CordwoodError(

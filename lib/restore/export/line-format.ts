@@ -47,7 +47,14 @@ const namespace = optional(text('namespace'));
 
 const FIELDS: ReadonlyMap<unknown, ReadonlyMap<string, Field>> = new Map(
   Object.entries({
-    header: [integer('version'), optional(text('cluster')), optional(integer('index'))],
+    header: [
+      integer('version'),
+      optional(text('cluster')),
+      optional(integer('index')),
+      optional(integer('revision')),
+      optional(integer('lastJobId', { max: JOB_IDS_END - 1 })),
+      optional({ ...value(), name: 'jobNamespaces' }),
+    ],
     end: [optional(integer('lines'))],
     stack: [namespace, ...fieldsOf(Stacks.push, 'name'), optional(value()), ...flags('empty')],
     map: [namespace, ...fieldsOf(Maps.put, 'name', 'key', 'value'), time('expiresAt')],
@@ -118,6 +125,9 @@ export function parseLine(json: Uint8Array): Line {
     if (isOptional !== true && line[name] === undefined) throw malformed(`"${name}" is missing`);
   if (line['namespace'] !== undefined && !isNamespace(line['namespace']))
     throw malformed(`the name of a namespace ${NAMESPACE_FORM}`);
+  const listed = line['jobNamespaces'];
+  if (listed !== undefined && !(Array.isArray(listed) && listed.every(isNamespace)))
+    throw malformed('"jobNamespaces" must be an array of namespace names');
   return line as unknown as Line;
 }
 

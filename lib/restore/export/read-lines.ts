@@ -4,10 +4,10 @@ import { toStderr } from '../../command-line/numbers.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { counted } from '../../util/text.ts';
 import { type Line, MAX_LINE_BYTES, parseLine } from './line-format.ts';
+import { describeOtherFormat } from './other-formats.ts';
+import { TemporaryFileError } from './temporary-file-error.ts';
 
 const LINE_FEED = 0x0a;
-/** A backup file begins like a snapshot. */
-const BACKUP_MAGIC = 'CWSS';
 const isSpace = (byte: number): boolean => byte === 0x20 || byte === 0x0d || byte === 0x09;
 
 /** Returns the error for a line that has failed the check. */
@@ -15,46 +15,52 @@ export function badLine(number: number, text: string, code: ErrorCode = 'MALFORM
   return new CordwoodError(code, `line ${number}: ${text.replace(/\.$/, '')}. Nothing was imported`);
 }
 
+export interface ReadOptions {
+  /** The name of the file, for suggested commands. */
+  readonly file?: string;
+  /** Called at the end line of each export. `isFiltered`: some of its data lines have been removed, but not all. */
+  readonly onExport?: (header: Line, isFiltered: boolean) => void;
+}
+
 /** Calls `visit` for each data line of a file, and checks that each header has its end line. Errors get the line number. */
 export async function readLines(
   input: AsyncIterable<Buffer>,
   visit: (line: Line, number: number) => void,
+  { file = '-', onExport }: ReadOptions = {},
 ): Promise<void> {
   let number = 1;
   let lastNumber = 0;
-  /** The number of the header whose end line has not come yet, or 0. */
-  let header = 0;
+  /** The header whose end line has not come yet. */
+  let header = null as { line: Line; number: number } | null;
   let sinceHeader = 0;
   const truncated = (): CordwoodError =>
     malformed(
-      `the export that begins on line ${header} is truncated, because it has no end line. ` +
+      `the export that begins on line ${header!.number} is truncated, because it has no end line. ` +
         'Export the data again; if you have shortened the file on purpose, remove its header line',
     );
   const take = (bytes: Buffer): void => {
     if (bytes.every(isSpace)) return;
-    if (number === 1 && bytes.toString('latin1', 0, BACKUP_MAGIC.length) === BACKUP_MAGIC)
-      throw malformed(
-        'this file is a backup: use cordwood restore, or convert it with cordwood export --from',
-      );
     const line = parseLine(bytes);
     lastNumber = number;
     if (line.type === 'header') {
-      if (header > 0) throw truncated();
-      [header, sinceHeader] = [number, 0];
+      if (header !== null) throw truncated();
+      [header, sinceHeader] = [{ line, number }, 0];
     } else if (line.type === 'end') {
       const written = (line['lines'] as number | undefined) ?? sinceHeader;
       if (written !== sinceHeader)
         toStderr(
           `line ${number}: the export had ${counted(written, 'data line')}, and this file has ${sinceHeader}`,
         );
-      header = sinceHeader = 0;
+      if (header !== null) onExport?.(header.line, sinceHeader > 0 && sinceHeader < written);
+      [header, sinceHeader] = [null, 0];
     } else {
       sinceHeader++;
       visit(line, number);
     }
   };
+  /** The current line, as far as it has been read. */
+  let pieces: Buffer[] = [];
   try {
-    let pieces: Buffer[] = [];
     let length = 0;
     for await (const chunk of inUtf8(input))
       for (let at = 0; at < chunk.length; number++) {
@@ -74,9 +80,18 @@ export async function readLines(
       }
     take(Buffer.concat(pieces));
     number = Math.max(1, lastNumber);
-    if (header > 0) throw truncated();
+    if (header !== null) throw truncated();
     if (lastNumber === 0) throw malformed('the file is empty: check the command that wrote it');
   } catch (error) {
-    throw CordwoodError.is(error) ? badLine(number, error.message, error.code) : error;
+    if (!CordwoodError.is(error)) throw error;
+    const { code, message } = error;
+    if (error instanceof TemporaryFileError)
+      throw new CordwoodError(code, `${message}. Nothing was imported`, { cause: error });
+    const format = lastNumber === 0 ? describeOtherFormat(Buffer.concat(pieces), file) : null;
+    throw badLine(
+      number,
+      format === null ? message : code === 'TOO_LARGE' ? `${message}; ${format}` : format,
+      code,
+    );
   }
 }

@@ -3,10 +3,10 @@ import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { systemError } from '../../command-line/exit-codes.ts';
+import { TemporaryFileError } from './temporary-file-error.ts';
 
 const BLOCK_BYTES = 64 << 10;
 
@@ -16,10 +16,16 @@ export class Spool<T> {
   /** Block N of the file lies between the offsets N and N + 1. */
   readonly #offsets: number[] = [0];
   #fd: number | null = null;
+  readonly #fields: readonly (keyof T)[] | undefined;
+
+  /** @param fields all fields of an item. Only their values are then stored, because the names would take more space than most data. */
+  constructor(fields?: readonly (keyof T)[]) {
+    this.#fields = fields;
+  }
 
   add(item: T): void {
     const tail = this.#tail;
-    writeValue(tail, item);
+    writeValue(tail, this.#fields?.map((field) => item[field]) ?? item);
     if (tail.position < BLOCK_BYTES) return;
     try {
       if (this.#fd === null) {
@@ -29,8 +35,7 @@ export class Spool<T> {
       }
       writeFileSync(this.#fd, tail.buffer.subarray(0, tail.position));
     } catch (cause) {
-      const text = `${messageOf(cause)}: set TMPDIR to a writable directory with enough space for the data`;
-      throw new CordwoodError(systemError(cause)?.code ?? 'BAD_OPTION', text, { cause });
+      throw new TemporaryFileError(cause);
     }
     this.#offsets.push(this.#offsets.at(-1)! + tail.position);
     tail.clear();
@@ -59,7 +64,15 @@ export class Spool<T> {
       throw new CordwoodError('LOG_FAILED', `a temporary file is truncated: check the disk of ${tmpdir()}`);
     const items: T[] = [];
     for (let at = 0; at < bytes.length;)
-      items.push(decodeValue(bytes, at, (at = skipValue(bytes, at, bytes.length))) as T);
+      items.push(this.#itemOf(decodeValue(bytes, at, (at = skipValue(bytes, at, bytes.length)))));
     return items;
+  }
+
+  #itemOf(stored: unknown): T {
+    const fields = this.#fields;
+    if (fields === undefined) return stored as T;
+    const item = {} as T;
+    for (let i = 0; i < fields.length; i++) item[fields[i]!] = (stored as T[keyof T][])[i]!;
+    return item;
   }
 }

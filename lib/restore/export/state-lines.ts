@@ -1,3 +1,4 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { CounterPart } from '../../data/counters/state/counter-part.ts';
@@ -21,22 +22,34 @@ type LinesOf = (source: CopySource, name: string, onLeft: (what: string) => void
 
 export const STATE_LINES: Readonly<Record<Kind, LinesOf>> = {
   *stack(source, name, onLeft) {
-    let left = runOn(source, Stacks.size, { name })!['size'] as number;
-    if (left === 0) yield { type: 'stack', name, empty: true };
+    const size = runOn(source, Stacks.size, { name })!['size'] as number;
+    if (size === 0) yield { type: 'stack', name, empty: true };
     // The file begins at the bottom. A pop that meets a gap takes the values above it along.
     const count = source.hasGaps ? 1 : POPPED_AT_ONCE;
     const popped = new Spool<Uint8Array>();
     try {
-      unlessLost(() => {
-        while (left > 0) {
+      let left = size;
+      const gap = unlessLost(() => {
+        for (let taken = 1; left > 0 && taken > 0; left -= taken) {
           const values = runOn(source, Stacks.popMany, { name, count })!['values'] as Uint8Array;
           popped.add(values);
-          left -= arrayItems(values).length;
+          taken = arrayItems(values).length;
         }
       });
-      if (left > 0) onLeft(`the lowest ${counted(left, 'value')}, ${LOST}`);
+      const lost = gap instanceof UnreadablePage ? left : 0;
+      if (lost > 0) onLeft(`the lowest ${counted(lost, 'value')}, ${LOST}`);
+      let written = 0;
       for (const values of popped.reversed())
-        for (const value of arrayItems(values).reverse()) yield { type: 'stack', name, value };
+        for (const value of arrayItems(values).reverse()) {
+          yield { type: 'stack', name, value };
+          written++;
+        }
+      if (written !== size - lost)
+        throw new CordwoodError(
+          'MACHINE_FAILED',
+          `the stack ${JSON.stringify(name)} has ${counted(size - lost, 'value')}, but the export found ${written}. ` +
+            'The export is incomplete, and no data was changed: use cordwood backup instead, and report this bug',
+        );
     } finally {
       popped.close();
     }

@@ -206,6 +206,19 @@ t.test('the largest value that passes the check is imported', async (t) => {
   await cli('namespace', 'drop', namespace);
 });
 
+t.test('a stack whose values exceed one response is exported whole', async (t) => {
+  const lines = Array.from({ length: 2500 }, (_, i) => ({
+    type: 'stack',
+    name: 's',
+    value: `${i}`.padEnd(2000),
+  }));
+  t.match(await load(lines, '--namespace', 'large'), { code: 0 });
+  const exported = await dump('large');
+  t.equal(exported.length, lines.length);
+  t.ok(exported.every(({ value }, i) => value === lines[i]!.value));
+  await cli('namespace', 'drop', 'large');
+});
+
 t.test('a repeat notices what other clients have done since the interruption', async (t) => {
   // The empty stack separates the transactions, so the map is claimed before the import stops.
   const lines = [
@@ -296,6 +309,24 @@ t.test('a confined token imports only into its namespace, and cannot export', as
   t.match(await load(SIMPLE, ...token), { code: 0 });
   t.strictSame(await dump('confined'), SIMPLE);
   t.match(await cli('export', ...token), { code: 3, stdout: /^$/, stderr: /backup/ });
+});
+
+t.test('a confined token advances the IDs of its own namespace only', async (t) => {
+  const header = {
+    type: 'header',
+    version: 1,
+    revision: 1,
+    lastJobId: 7000,
+    jobNamespaces: ['confined', 'q'],
+  };
+  t.match(await load([header, { type: 'end' }], '--token-file', inDir('confined')), {
+    code: 0,
+    stderr: /may not advance them in the namespace q:/,
+  });
+  const push = async (namespace: string): Promise<number> =>
+    Number((await cli('queue', 'push', 'next', '1', '--namespace', namespace)).stdout);
+  t.equal(await push('confined'), 7001);
+  t.ok((await push('q')) < 7000);
 });
 
 t.test('an export names what it leaves out, and keeps stdout clean', async (t) => {

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { CounterLevel, Counters, IMPORT_PREFIX } from '../../../lib/data/counters/operations.ts';
+import { tryOn } from '../../../lib/operations/data-copy.ts';
 import { type ApiName, apiNames, openApi, type Request, sendWithKey } from '../../sim/pairs/apis.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
@@ -98,4 +100,35 @@ const manyKeys: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [...apiNames.map(counting), manyKeys];
+/** The command with which an import advances job IDs and revisions. No event takes them back. */
+const advancedIds: Workload = {
+  name: 'counters: advanced IDs',
+  create: () => ({
+    async main(program) {
+      const client = await program.connect();
+      let [revision, jobId] = [0, 0];
+      await program.repeat(async () => {
+        const next = [
+          await program.insist(() => client.map('m').put('k', 1)),
+          await program.insist(() => client.queue('q').push(1)),
+        ] as const;
+        assert(next[0] > revision && next[1] > jobId, `${next.join()} came after ${revision},${jobId}`);
+        [revision, jobId] = next;
+        if (client.partCalls.level('counter') >= CounterLevel.advanceIds) {
+          [revision, jobId] = [revision + 1000, jobId + 100];
+          await program.insist(() =>
+            tryOn(client, Counters.advanceIds, { name: IMPORT_PREFIX, revision, jobId }),
+          );
+        }
+        program.progress();
+      });
+    },
+    async verify(program) {
+      const client = await program.connect();
+      await client.map('m').delete('k');
+      await client.queue('q').drop();
+    },
+  }),
+};
+
+export const workloads: readonly Workload[] = [...apiNames.map(counting), manyKeys, advancedIds];

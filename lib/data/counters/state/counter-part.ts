@@ -1,12 +1,19 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { COUNTER_OPS, CounterLevel, CounterOp, Counters, MAX_COUNTER_NAME_BYTES } from '../operations.ts';
+import {
+  COUNTER_OPS,
+  CounterLevel,
+  CounterOp,
+  Counters,
+  IMPORT_PREFIX,
+  MAX_COUNTER_NAME_BYTES,
+} from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { quotedText } from '../../../bytes/paging/pool-content.ts';
-import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { opOf, writeArrayHeader, writeNil, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
 import {
   ATTACH,
@@ -88,7 +95,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   #adds = 0;
 
   constructor() {
-    super(new Level(CounterLevel.unlimited, SINCE_RELEASE_2));
+    super(new Level(CounterLevel.advanceIds, SINCE_RELEASE_2));
     if (new.target === CounterPart) withFactory(this, () => new CounterPart());
   }
 
@@ -130,6 +137,8 @@ export class CounterPart extends LeveledMachine implements MachinePart {
         return this.#addExpiring(out, nowMs, overMs);
       case CounterOp.delete:
         return this.#remove(out, overMs);
+      case CounterOp.advanceIds:
+        return this.#advanceIds(out, nowMs);
       default:
         return this.#reader.refuse(out);
     }
@@ -203,6 +212,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   /** @internal */
   [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
     const op = opOf(bytes, start, end);
+    if (op === CounterOp.advanceIds) return;
     const read = op === CounterOp.get || op === CounterOp.expect ? 'query' : 'command';
     if (this.#reader[read](bytes, start, end) >= 0) this.#prefetchName(this.#key, this.#name.end);
   }
@@ -217,7 +227,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     // The times of expiry.
     reads: (bytes, start, end, damage) => {
       const op = this.#reader.command(bytes, start, end);
-      if (op < 0) return;
+      if (op < 0 || op === CounterOp.advanceIds) return;
       const { ends, times } = this.#counters;
       const runTime = runTimeOf(this.#context, damage !== undefined);
       const endMs = this.#find(ends);
@@ -327,6 +337,18 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     writeValue(out, value);
     if (value === null) return Status.notFound;
     this.#delete();
+    return Status.ok;
+  }
+
+  #advanceIds(out: ByteWriter, nowMs: number): number {
+    const reader = this.#reader;
+    if (!this.#name.text.toString().startsWith(IMPORT_PREFIX))
+      return refuseWith(out, Status.badCommand, 'notAnImport');
+    const [revision, jobId] = [reader.slot('revision').number, reader.slot('jobId').number];
+    const isAdvanced = this.#context?.advanceIds?.(this, revision, jobId, nowMs);
+    if (isAdvanced === undefined) return reader.refuse(out);
+    if (!isAdvanced) return refuseWith(out, Status.limit, 'idsTooHigh');
+    writeNil(out);
     return Status.ok;
   }
 

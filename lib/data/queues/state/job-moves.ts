@@ -82,6 +82,14 @@ export class JobMoves {
     else this.lastId = Math.max(this.lastId, skippedAhead(0, 0, nowMs).idFloor);
   }
 
+  /** See `CountedIds.advance`. */
+  advanceIds(id: number, nowMs: number): void {
+    if (id <= this.lastId) return;
+    // Imported jobs with these IDs would otherwise seem as old as the last job before them.
+    this.pushTimes.note(this.lastId + 1, nowMs);
+    this.lastId = id;
+  }
+
   /** Adds a job to the cursor's queue, with the cursor's extras and the value `source[start, end)`. */
   push(
     job: JobCursor,

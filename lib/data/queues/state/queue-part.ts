@@ -201,6 +201,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       last: () => moves.lastId,
       setFloor: (id) => void (moves.idFloor = id),
       skip: (count, timeMs) => moves.skipIds(count, timeMs),
+      advance: (id, timeMs) => moves.advanceIds(id, timeMs),
     };
   }
 

@@ -1,0 +1,63 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { MAX_NAMESPACES } from '../../../protocol/namespaces.ts';
+import type { Client } from '../../client/client.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { CounterLevel, Counters } from '../../data/counters/operations.ts';
+import { tryOn } from '../../operations/data-copy.ts';
+import { malformed } from '../../operations/operation-request.ts';
+import type { Line } from './line-format.ts';
+
+const NOT_ACTIVE = 'this cluster cannot advance them yet: upgrade all nodes, and run cordwood activate';
+
+/** Runs `work` with a client of a namespace. */
+export type InNamespace = (namespace: string, work: (client: Client) => Promise<void>) => Promise<void>;
+
+/** How far job IDs and revisions had come in the exports of a file. Fencing tokens are revisions. */
+export class ExportedIds {
+  /** The exported namespaces that had issued job IDs. They may have no data left. */
+  readonly namespaces: Set<string> = new Set();
+  #revision = 0;
+  /** One number serves all namespaces, because lines may have been moved from one to another. */
+  #lastJobId = 0;
+  #hasOldExport = false;
+
+  get isEmpty(): boolean {
+    return this.#revision === 0 && this.#lastJobId === 0;
+  }
+
+  add({ cluster, jobNamespaces = [], lastJobId = 0, revision }: Line, isFiltered: boolean): void {
+    // A header that a person has written names no cluster.
+    this.#hasOldExport ||= cluster !== undefined && revision === undefined;
+    this.#revision = Math.max(this.#revision, (revision ?? 0) as number);
+    this.#lastJobId = Math.max(this.#lastJobId, lastJobId as number);
+    if (!isFiltered) for (const namespace of jobNamespaces as string[]) this.namespaces.add(namespace);
+    if (this.namespaces.size > MAX_NAMESPACES + 1)
+      throw malformed(`a cluster has at most ${MAX_NAMESPACES} namespaces`);
+  }
+
+  /** Makes the `targets` continue above these numbers, or warns that they will not. A repeat is harmless. */
+  async advance(targets: Iterable<string>, inNamespace: InNamespace, counter: string): Promise<void> {
+    const reasons = new Set<string>();
+    if (this.#hasOldExport)
+      reasons.add('this file does not record them: export the data again with this release');
+    const fields = { name: counter, revision: this.#revision, jobId: this.#lastJobId };
+    for (const namespace of this.isEmpty ? [] : targets)
+      await inNamespace(namespace, async (client) => {
+        // The command must not finalize an upgrade. Level 0 is that of a new cluster, whose features any import activates.
+        const level = client.partCalls.level('counter');
+        if (level === 0 || level >= CounterLevel.advanceIds) await tryOn(client, Counters.advanceIds, fields);
+        else reasons.add(NOT_ACTIVE);
+      }).catch((error: unknown) => {
+        const code = CordwoodError.is(error) && error.code;
+        if (code === 'BAD_COMMAND' || code === 'UNSUPPORTED') reasons.add(NOT_ACTIVE);
+        else if (code === 'UNAUTHORIZED' || code === 'UNAUTHENTICATED')
+          reasons.add(`this user may not advance them in the namespace ${namespace}: use another token`);
+        else throw error;
+      });
+    for (const reason of reasons)
+      toStderr(
+        `new job IDs, revisions and fencing tokens may repeat those of the exported cluster, because ${reason}. ` +
+          "Then import only the export's first and last lines, before you start the application",
+      );
+  }
+}

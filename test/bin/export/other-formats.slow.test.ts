@@ -1,0 +1,53 @@
+// The conversions that docs/export.md and the errors of `cordwood import` suggest.
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { gzipSync } from 'node:zlib';
+import { Redis } from 'ioredis';
+import t from '../../support/tap.ts';
+import { hasRedis, startRedis } from '../../data/bullmq/support/redis.ts';
+import { fences } from '../../docs/support/fences.ts';
+import { Workplace } from '../../docs/support/workplace.ts';
+import { TestCluster } from '../../support/cluster/test-cluster.ts';
+
+const cluster = await TestCluster.start(t, { nodes: 1 });
+const client = await cluster.client();
+const place = await Workplace.open(t, { CORDWOOD_ADDR: cluster.addresses[0]! });
+const recipe = (word: string): string =>
+  fences('docs/export.md').find(({ code }) => code.includes(word))!.code;
+
+t.test('a Redis list keeps its order', { skip: !hasRedis && 'needs redis-server' }, async (t) => {
+  const { port } = await startRedis(t);
+  const [from, to] = [new Redis(port, '127.0.0.1'), new Redis(`redis://${cluster.addresses[0]!}`)];
+  t.teardown(() => [from, to].forEach((each) => each.disconnect()));
+  await from.lpush('recent', 'oldest', '', 'two\nlines', '"é😀\\', '12', '{"a": 1}', 'newest');
+  t.match(await place.shell(recipe('LRANGE').replace('6379', String(port))), { code: 0 });
+  t.strictSame(await to.lrange('recent', 0, -1), await from.lrange('recent', 0, -1));
+  t.strictSame([await to.lpop('recent'), await from.lpop('recent')], ['newest', 'newest']);
+});
+
+t.test('a CSV file keeps its quoted fields', async (t) => {
+  t.match(await place.shell(recipe('DictReader')), { code: 0 });
+  t.strictSame(await client.map('customers').get('7'), { id: '7', name: 'Lee, Ann' });
+});
+
+const ROWS = [
+  { id: '1', name: 'é, b' },
+  { id: '2', name: 'c' },
+];
+for (const [format, content] of [
+  ['JSON array', JSON.stringify(ROWS, null, 2)],
+  ['CSV', '\ufeffid,name\r\n1,"é, b"\r\n2,c\r\n'],
+  ['CSV', 'id\tname\n1\té, b\n2\tc'],
+  ['gzip', gzipSync(ROWS.map((value) => JSON.stringify({ type: 'stack', name: 'NAME', value })).join('\n'))],
+] as const)
+  t.test(`the error for ${format} names a command that converts it`, async (t) => {
+    const file = path.join(cluster.dir, 'my data');
+    writeFileSync(file, content);
+    const refused = await place.shell(`cordwood import '${file}'`);
+    t.match(refused, { code: 2, stderr: format });
+    t.match(await place.shell(`${refused.stderr.split('`')[1]!} && cordwood import converted.jsonl`), {
+      code: 0,
+    });
+    t.strictSame(await client.popMany('NAME', 9), ROWS.toReversed());
+    await client.drop('NAME');
+  });
