@@ -1,3 +1,4 @@
+import { isAscii } from 'node:buffer';
 import { ReadStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
@@ -7,6 +8,7 @@ import { Client } from '../../lib/client/index.ts';
 import { GRACE_MS } from '../../lib/command-line/with-client.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { inUtf8 } from '../../lib/command-line/input.ts';
+import type { Word } from '../../lib/operations/line-words.ts';
 import { History, MAX_HISTORY_LINES } from './history.ts';
 import { HistorySearch } from './history-search.ts';
 import { complete } from './line-help.ts';
@@ -129,27 +131,31 @@ async function* typedLines(
 }
 
 /**
- * Yields the lines that each chunk completes, without line breaks.
+ * Yields the lines that each chunk completes, without line breaks. Most lines in ASCII are strings.
  *
  * @throws UsageError after the lines before one that is too long; what follows could not be told from the rest of that one
  */
 export async function* splitLines(
   chunks: AsyncIterable<Buffer>,
   maxLineBytes: number,
-): AsyncGenerator<Buffer[], void, undefined> {
+): AsyncGenerator<Word[], void, undefined> {
   /** The pieces of the line that has begun. */
-  let pieces: Buffer[] = [];
+  const pieces: Buffer[] = [];
   let lineBytes = 0;
   for await (const chunk of chunks) {
-    const lines: Buffer[] = [];
+    const lines: Word[] = [];
+    const chars = chunk.toString('latin1');
+    const isAllAscii = isAscii(chunk);
     for (let start = 0; start < chunk.length;) {
-      const end = chunk.indexOf(0x0a, start);
-      const piece = chunk.subarray(start, end === -1 ? undefined : end);
-      pieces.push(piece);
-      lineBytes += piece.length;
+      const end = chars.indexOf('\n', start);
+      lineBytes += (end === -1 ? chunk.length : end) - start;
+      if (end === -1) pieces.push(chunk.subarray(start));
       if (end === -1 || lineBytes > maxLineBytes) break;
-      lines.push(pieces.length === 1 ? piece : Buffer.concat(pieces));
-      pieces = [];
+      if (pieces.length > 0) lines.push(Buffer.concat([...pieces.splice(0), chunk.subarray(start, end)]));
+      else {
+        const line = chars.slice(start, end);
+        lines.push(isAllAscii || !/[\x80-\xff]/.test(line) ? line : chunk.subarray(start, end));
+      }
       lineBytes = 0;
       start = end + 1;
     }

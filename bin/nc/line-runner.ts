@@ -8,17 +8,25 @@ import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
 import { machineError } from '../../lib/machine/shared/answer-value.ts';
-import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
+import { isBinary, jsonOf } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
 import { wayOf } from '../../lib/operations/pipeline-way.ts';
-import { emptyText, itemsOf, type RunOptions, runWhole } from '../../lib/operations/run-operation.ts';
-import { firstWordOf } from '../../lib/operations/words.ts';
-import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
+import { type RunOptions, runWhole } from '../../lib/operations/run-operation.ts';
+import {
+  bytesOf,
+  charsOf,
+  headOf,
+  type Keyword,
+  keywordOf,
+  partOf,
+  type Word,
+} from '../../lib/operations/line-words.ts';
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { TO_UTF8 } from '../../lib/command-line/input.ts';
 import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
 import { ALL_LINES, helpOn } from './line-help.ts';
 import { LineOrder, type OrderedLine } from './line-order.ts';
+import { lineReply } from './line-reply.ts';
 import { statusText } from './status-text.ts';
 
 export interface LineOptions {
@@ -46,17 +54,34 @@ const LOST_LINE = new RegExp(
   'i',
 );
 
-/** A line that has been understood. */
+/** A line, from when it has been understood until its reply is written. */
 interface Line extends OrderedLine {
+  readonly typed: Word;
+  readonly number: number;
+  /** Executes a line that has no `request`, and resolves to its reply. */
+  readonly run: ((call: RunOptions) => Promise<string>) | undefined;
   /** True for a read or a wait. Any other write must get its answer, which may be the only copy of a popped value. */
-  readonly isCancellable?: boolean;
-  run(signal: AbortSignal | undefined): Promise<Reply>;
+  readonly isCancellable: boolean;
+  reply: string | null;
+  /** Set if the reply holds what the line has taken from the cluster. */
+  taken: Taken | undefined;
 }
 
-interface Reply {
-  readonly text: string;
-  /** Set if the text holds what its line has taken from the cluster. */
-  readonly what?: Taken | undefined;
+function operationLine(typed: Word, number: number, request: OperationRequest): Line {
+  const usual = wayOf(request);
+  const way = usual === 'alone' && Number(request.fields['waitMs']) > 0 ? 'wait' : usual;
+  const isCancellable = way === 'wait' || request.operation.right === 'read';
+  return { typed, number, way, request, run: undefined, isCancellable, reply: null, taken: undefined };
+}
+
+function otherLine(
+  typed: Word,
+  number: number,
+  run: Line['run'],
+  way?: Line['way'],
+  isCancellable = false,
+): Line {
+  return { typed, number, way, request: undefined, run, isCancellable, reply: null, taken: undefined };
 }
 
 /**
@@ -72,9 +97,9 @@ export class LineRunner {
   readonly #client: Client;
   readonly #output: Writable;
   readonly #options: LineOptions;
+  readonly #call: RunOptions;
   /** The lines whose replies have not been written, in order, and their total size. */
-  readonly #due: { readonly bytes: number; readonly signal: AbortSignal | undefined; reply: Reply | null }[] =
-    [];
+  readonly #due: Line[] = [];
   #dueBytes = 0;
   readonly #order = new LineOrder();
   /** Whether the output is not being read. */
@@ -105,6 +130,7 @@ export class LineRunner {
     this.#client = client;
     this.#output = output;
     this.#options = options;
+    this.#call = { timeoutMs: options.timeout };
     // An output that has ended takes everything, and tells the writer that it is lost.
     for (const event of ['drain', 'error', 'close'])
       output.on(event, () => {
@@ -118,15 +144,15 @@ export class LineRunner {
    *
    * @param isFile all lines exist already, however long it takes to read them
    */
-  async run(input: AsyncIterable<readonly Buffer[]>, isFile = false): Promise<void> {
+  async run(input: AsyncIterable<readonly Word[]>, isFile = false): Promise<void> {
     let number = 0;
     for await (const lines of input) {
       this.#awaitsInput = false;
-      for (const bytes of lines) {
-        const line = this.#understand(bytes, ++number);
+      for (const typed of lines) {
+        const line = this.#understand(typed, ++number);
         while (line !== null && !this.#isStopped && !this.#hasCapacityFor(line)) await this.#change();
         if (this.#isStopped) return;
-        if (line !== null) this.#start(line, bytes, number);
+        if (line !== null) this.#start(line);
       }
       this.#awaitsInput = !isFile;
     }
@@ -143,7 +169,7 @@ export class LineRunner {
   cancel(): boolean {
     this.#cancel?.abort(new CordwoodError('ABORTED', 'cancelled by Ctrl-C'));
     this.#renewSignal();
-    return this.#due.some(({ signal, reply }) => signal !== undefined && reply === null);
+    return this.#due.some(({ isCancellable, reply }) => isCancellable && reply === null);
   }
 
   #renewSignal(): void {
@@ -188,41 +214,59 @@ export class LineRunner {
     return this.#order.mayStart(line);
   }
 
-  #start(line: Line, typed: Buffer, number: number): void {
+  #start(line: Line): void {
+    const { request, way } = line;
     this.#started++;
-    const bytes = typed.length;
-    const signal = line.isCancellable === true ? this.#cancel?.signal : undefined;
-    const due = { bytes, signal, reply: null as Reply | null };
-    this.#due.push(due);
-    this.#dueBytes += bytes;
+    this.#due.push(line);
+    this.#dueBytes += line.typed.length;
     this.#order.start(line);
-    const settle = (reply: Reply): void => {
-      due.reply = reply;
-      this.#order.end(line);
-      if (this.#order.waitsAdmit === 'related' && this.#isConversing()) this.#order.waitsAdmit = 'writes';
-      if (this.#isScheduled) return;
-      this.#isScheduled = true;
-      // After the microtasks in which the client settles the other calls of this turn, so that there is one write.
-      nextTick(() => this.#writeReplies());
-    };
-    line.run(signal).then(
-      (reply) => {
-        this.#countSent(number);
-        settle(reply);
-      },
-      (error: unknown) => {
-        const known = CordwoodError.is(error) ? error : undefined;
-        // The first requests of a line that runs alone may have been applied, whatever became of its last.
-        if (
-          known?.code !== 'CLOSED' ||
-          known.outcome === 'unknown' ||
-          line.way === 'alone' ||
-          line.way === 'wait'
-        )
-          this.#countSent(number);
-        settle(this.#failure(error, number, known?.code === 'NOT_FOUND' ? hintOfInvisible(typed) : ''));
-      },
+    const call =
+      this.#cancel !== null && line.isCancellable
+        ? { ...this.#call, signal: this.#cancel.signal }
+        : this.#call;
+    let outcome: Promise<Result | null | string>;
+    if (request === undefined) outcome = line.run!(call);
+    else outcome = way === 'wait' ? this.#wait(request, call) : runWhole(this.#client, request, call);
+    outcome.then(
+      (result) => this.#onResult(line, result),
+      (error: unknown) => this.#onError(line, error),
     );
+  }
+
+  #onResult(line: Line, result: Result | null | string): void {
+    let reply: string;
+    try {
+      reply =
+        typeof result === 'string' ? result : lineReply(line.request!, result, this.#options.json === true);
+    } catch (error) {
+      this.#onError(line, error);
+      return;
+    }
+    if (result !== null) line.taken = line.request?.operation.removes;
+    this.#countSent(line.number);
+    this.#settle(line, reply);
+  }
+
+  #onError(line: Line, error: unknown): void {
+    const { way, number, typed } = line;
+    const known = CordwoodError.is(error) ? error : undefined;
+    // The first requests of a line that takes several may have been applied, whatever became of its last.
+    if (known?.code !== 'CLOSED' || known.outcome === 'unknown' || way === 'alone' || way === 'wait')
+      this.#countSent(number);
+    this.#settle(
+      line,
+      this.#failure(error, number, known?.code === 'NOT_FOUND' ? hintOfInvisible(typed) : ''),
+    );
+  }
+
+  #settle(line: Line, reply: string): void {
+    line.reply = reply;
+    this.#order.end(line);
+    if (this.#order.waitsAdmit === 'related' && this.#isConversing()) this.#order.waitsAdmit = 'writes';
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    // After the microtasks in which the client settles the other calls of this turn, so that there is one write.
+    nextTick(this.#writeReplies);
   }
 
   #countSent(number: number): void {
@@ -231,105 +275,96 @@ export class LineRunner {
   }
 
   /** Writes the replies that wait for no earlier one. */
-  #writeReplies(): void {
+  readonly #writeReplies = (): void => {
     this.#isScheduled = false;
     const missing = this.#due.findIndex(({ reply }) => reply === null);
     let text = '';
-    let replies: Reply[] = [];
-    for (const { bytes, reply } of this.#due.splice(0, missing === -1 ? Infinity : missing)) {
+    let taken: Line[] = [];
+    for (const line of this.#due.splice(0, missing === -1 ? Infinity : missing)) {
       if (text.length >= WRITE_BYTES) {
-        this.#write(text, replies);
-        [text, replies] = ['', []];
+        this.#write(text, taken);
+        [text, taken] = ['', []];
       }
-      text += `${reply!.text}\n`;
-      replies.push(reply!);
-      this.#dueBytes -= bytes;
+      text += `${line.reply!}\n`;
+      if (line.taken !== undefined) taken.push(line);
+      this.#dueBytes -= line.typed.length;
     }
-    if (text !== '') this.#write(text, replies);
+    if (text !== '') this.#write(text, taken);
     if (this.#due.length === 0) this.onAnswered?.();
     this.#wake();
-  }
+  };
 
-  #write(text: string, replies: readonly Reply[]): void {
+  #write(text: string, taken: readonly Line[]): void {
     const output = this.#output;
-    const taken = replies.filter(({ what }) => what !== undefined);
     this.#hasTaken ||= taken.length > 0;
     const onWritten = (error: Error | null | undefined): void => {
       // Also without anything taken in this write: earlier replies may still be in the pipe.
       if (error && this.#hasTaken)
         rescue(
           error,
-          taken.map((one) => ({ text: `${one.text}\n`, what: one.what! })),
+          taken.map((one) => ({ text: `${one.reply!}\n`, what: one.taken! })),
         );
     };
     const isTerminal = 'isTTY' in output && output.isTTY === true;
     if (!output.write(isTerminal ? visibleText(text) : text, onWritten)) this.#isBlocked = true;
   }
 
-  #understand(line: Buffer, number: number): Line | null {
+  #understand(line: Word, number: number): Line | null {
     try {
-      return this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line, number);
+      return this.#parse(line, number);
     } catch (error) {
-      return {
-        way: undefined,
-        request: undefined,
-        run: async () => this.#failure(error, number, hintOfInvisible(line)),
-      };
+      return this.#malformedLine(line, number, error);
     }
   }
 
+  #malformedLine(line: Word, number: number, error: unknown): Line {
+    return otherLine(line, number, async () => this.#failure(error, number, hintOfInvisible(line)));
+  }
+
   /** Returns null for a line that has no reply. Throws `MALFORMED`. */
-  #parse(line: Buffer, number: number): Line | null {
-    const client = this.#client;
-    const { timeout: timeoutMs, json = false, shell = false } = this.#options;
-    const [word, rest] = firstWordOf(line);
+  #parse(line: Word, number: number): Line | null {
+    let chars = charsOf(line);
+    const hasReturn = chars.includes('\r');
+    if (hasReturn && chars.endsWith('\r')) {
+      chars = chars.slice(0, -1);
+      line = partOf(line, 0, chars.length);
+    }
+    const first = keywordOf(chars);
+    const { word } = first;
     if (word === '') return null;
-    if (line.includes(0x0d) && LOST_LINE.test(line.toString('latin1')))
+    if (hasReturn && LOST_LINE.test(chars))
       throw malformed("the lines end with carriage returns only: convert them, with tr '\\r' '\\n'");
     if (word.startsWith('#')) return null;
-    if (word === 'send' || word === 'ask') return this.#machineLine(word, rest);
-    const request = shell ? VOCABULARY.parseShellLine(line) : VOCABULARY.parseLine(line);
-    if (request !== undefined) {
-      if (!shell && !this.#hasWarnedOfOption) this.#warnOfOption(line, number);
-      const value = request.fields['value'] as Uint8Array | undefined;
-      if (value !== undefined && !this.#hasWarned && isBinary(value)) {
-        this.#hasWarned = true;
-        printError(
-          `warning: line ${number} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}`,
-        );
-      }
-      const waits = Number(request.fields['waitMs']) > 0;
-      return {
-        way: waits ? 'wait' : wayOf(request),
-        request,
-        isCancellable: request.operation.right === 'read' || waits,
-        run: async (signal) => {
-          const call = { timeoutMs, signal };
-          return replyOf(
-            request,
-            await (waits ? this.#wait(request, call) : runWhole(client, request, call)),
-            json,
-          );
-        },
-      };
+    if (word === 'send' || word === 'ask') return this.#machineLine(line, number, first);
+    const isShell = this.#options.shell === true;
+    const request = isShell ? VOCABULARY.parseShellLine(line) : VOCABULARY.parseLine(line, first);
+    if (request === undefined) return this.#toolLine(line, number, first);
+    if (!isShell && !this.#hasWarnedOfOption) this.#warnOfOption(chars, number);
+    const value = request.fields['value'] as Uint8Array | undefined;
+    if (value !== undefined && !this.#hasWarned && isBinary(value)) {
+      this.#hasWarned = true;
+      printError(
+        `warning: line ${number} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}`,
+      );
     }
+    return operationLine(line, number, request);
+  }
+
+  /** Parses a line that is not about data. */
+  #toolLine(line: Word, number: number, { word, end }: Keyword): Line | null {
+    const { json = false } = this.#options;
     const isForPerson = this.#cancel !== null && !json;
     if (word === 'status') {
       const format = isForPerson ? statusText : JSON.stringify;
-      return {
-        way: 'read',
-        request: undefined,
-        run: async () => ({ text: format(await client.status({ timeoutMs })) }),
-      };
+      return otherLine(line, number, async (call) => format(await this.#client.status(call)), 'read');
     }
     if (word === 'help') {
-      const topic = rest.toString('utf8', 0, 100).trim().toLowerCase().replace(/ +/g, ' ');
+      const topic = headOf(partOf(line, end, line.length), 100)
+        .trim()
+        .toLowerCase()
+        .replace(/ +/g, ' ');
       const help = helpOn(topic, isForPerson);
-      return {
-        way: undefined,
-        request: undefined,
-        run: async () => ({ text: json ? JSON.stringify({ help }) : help }),
-      };
+      return otherLine(line, number, async () => (json ? JSON.stringify({ help }) : help));
     }
     if (word !== 'quit' && word !== 'exit')
       throw malformed(`unknown command ${JSON.stringify(shownWord(word, line))}; try help`);
@@ -368,25 +403,19 @@ export class LineRunner {
   }
 
   /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
-  #machineLine(word: 'send' | 'ask', rest: Buffer): Line {
-    const request = parseJson(rest, `the argument of ${word}`);
-    const run: Line['run'] = async (signal) => {
-      const options = { timeoutMs: this.#options.timeout, signal };
+  #machineLine(line: Word, number: number, { word, end }: Keyword): Line {
+    const request = parseJson(bytesOf(line).subarray(end), `the argument of ${word}`);
+    const run: Line['run'] = async (options) => {
       const { status, body } = await this.#client[word === 'send' ? 'command' : 'query'](request, options);
       if (status !== Status.ok) throw machineError(status, body, 0, body.length);
       const result = body.length === 0 ? 'null' : jsonOf(body);
-      return { text: this.#options.json === true ? `{"result":${result}}` : result };
+      return this.#options.json === true ? `{"result":${result}}` : result;
     };
-    return {
-      way: word === 'send' ? 'write' : 'read',
-      request: undefined,
-      isCancellable: word === 'ask',
-      run,
-    };
+    return otherLine(line, number, run, word === 'send' ? 'write' : 'read', word === 'ask');
   }
 
   /** A person is warned each time, and a pipe once. */
-  #warnOfOption(line: Buffer, number: number): void {
+  #warnOfOption(line: string, number: number): void {
     const flag = VOCABULARY.optionInValue(line);
     if (flag === undefined) return;
     this.#hasWarnedOfOption = this.#cancel === null;
@@ -395,7 +424,7 @@ export class LineRunner {
     );
   }
 
-  #failure(error: unknown, number: number, hint: string): Reply {
+  #failure(error: unknown, number: number, hint: string): string {
     const { exitCode } = describeFailure(error);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
@@ -407,42 +436,21 @@ export class LineRunner {
       if (number < (this.#firstFailure?.number ?? Infinity))
         this.#firstFailure = { number, text: `${code} ${message}` };
     }
-    if (this.#options.json === true) return { text: JSON.stringify({ error: { code, message, outcome } }) };
-    return { text: `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}` };
+    if (this.#options.json === true) return JSON.stringify({ error: { code, message, outcome } });
+    return `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}`;
   }
 }
 
-/** `firstWordOf` decodes single bytes, which is sufficient to find a command but garbles other words than ASCII. */
-function shownWord(word: string, line: Buffer): string {
+/** `keywordOf` decodes single bytes, which is sufficient to find a command but garbles other words than ASCII. */
+function shownWord(word: string, line: Word): string {
   if (!/[^\0-\x7f]/.test(word)) return word;
-  return /[^ \t]{1,40}/u.exec(line.toString('utf8', 0, 4096))?.[0] ?? word;
+  return /[^ \t]{1,40}/u.exec(headOf(line, 4096))?.[0] ?? word;
 }
 
 /** Names a character that looks like a space or like nothing, as text from a web page or a chat often has. */
-function hintOfInvisible(line: Buffer): string {
-  const found = /(?! )[\p{Z}\p{Cf}]/u.exec(line.toString('utf8', 0, 4096));
+function hintOfInvisible(line: Word): string {
+  const found = /(?! )[\p{Z}\p{Cf}]/u.exec(headOf(line, 4096));
   if (found === null) return '';
   const code = found[0].codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0');
   return ` (the line has the invisible character U+${code} in column ${found.index + 1})`;
-}
-
-/** Returns the reply to a result, which is a single line. */
-function replyOf(request: OperationRequest, result: Result | null, isJson: boolean): Reply {
-  if (result === null)
-    return { text: isJson ? '{"empty":true}' : `ERR EMPTY ${oneLine(emptyText(request))}` };
-  const { operation, fields, view } = request;
-  const own = view.reply?.({ ...(fields as Result), ...result }, isJson);
-  const text = own ?? (isJson ? jsonText(shownOf(request, result)) : textOf(request, result));
-  return { text, what: operation.removes };
-}
-
-/** What would take several lines, or look like a failure, is shown as JSON. */
-function textOf(request: OperationRequest, result: Result): string {
-  if (request.operation.lists !== undefined) return jsonText(itemsOf(request.operation, result));
-  if (result['values'] instanceof Uint8Array) return jsonOf(result['values']);
-  const [value] = bareValues(request, result) ?? [];
-  if (value === undefined) return textLines(request, result)[0]!.replaceAll('\n', ' ');
-  const { type, bytes } = scalarOf(value);
-  const text = type === 'str' ? utf8Of(bytes) : null;
-  return text === null || /^ERR |[\n\r]/.test(text) ? jsonOf(value) : text;
 }

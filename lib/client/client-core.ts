@@ -286,6 +286,11 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return this.#dispatcher;
   }
 
+  /** @internal The time limit of calls that have none of their own. */
+  get defaultTimeoutMs(): number {
+    return this.#dispatcher.settings.timeoutMs;
+  }
+
   /** @internal Makes commands and queries from their bytes. */
   get requestWriter(): RequestWriter {
     return this.#requests;

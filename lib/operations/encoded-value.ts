@@ -1,4 +1,4 @@
-import { isUtf8 } from 'node:buffer';
+import { Buffer, isUtf8 } from 'node:buffer';
 import { asBuffer, ByteWriter, copyBytes } from '../../protocol/byte-writer.ts';
 import { msgpackToJson } from '../../protocol/msgpack/json-writer.ts';
 import { writeArrayHeader, writeTextHeader } from '../../protocol/msgpack/msgpack-write.ts';
@@ -23,13 +23,25 @@ export function isBinary(value: Uint8Array): boolean {
   return value[0]! >= 0xc4 && value[0]! <= 0xc6;
 }
 
+/** Returns where the content of a str or bin value begins; 0 for any other value. */
+export function contentStart(value: Uint8Array): number {
+  const type = value[0]!;
+  if (type >= 0xa0 && type < 0xc0) return 1;
+  if (type >= 0xd9 && type <= 0xdb) return 1 + (1 << (type - 0xd9));
+  return isBinary(value) ? 1 + (1 << (type - 0xc4)) : 0;
+}
+
 /** Decodes the value in `bytes` as far as plain text needs it. */
 export function scalarOf(bytes: Uint8Array): Scalar {
-  const type = bytes[0]!;
-  if (type >= 0xa0 && type < 0xc0) return { type: 'str', bytes: bytes.subarray(1) };
-  if (type >= 0xd9 && type <= 0xdb) return { type: 'str', bytes: bytes.subarray(1 + (1 << (type - 0xd9))) };
-  if (isBinary(bytes)) return { type: 'bin', bytes: bytes.subarray(1 + (1 << (type - 0xc4))) };
-  return { type: 'other', bytes };
+  const start = contentStart(bytes);
+  if (start === 0) return { type: 'other', bytes };
+  return { type: isBinary(bytes) ? 'bin' : 'str', bytes: bytes.subarray(start) };
+}
+
+/** Returns the text of a str value; null for any other value. */
+export function stringOf(value: Uint8Array): string | null {
+  const start = contentStart(value);
+  return start === 0 || isBinary(value) ? null : asBuffer(value).toString(undefined, start);
 }
 
 /**
@@ -54,15 +66,18 @@ export function valueBytes(value: Uint8Array): Uint8Array {
   return type === 'other' ? Buffer.from(jsonOf(value)) : bytes;
 }
 
-/** Encodes a value that was sent as raw bytes: as text if it is valid text, otherwise as bin. */
-export function textValue(bytes: Uint8Array): Uint8Array {
-  if (!isUtf8(bytes)) return encodeValue(bytes);
-  // Without an intermediate string, which the garbage collector would have to free.
+/** Encodes a value that was sent as a word or as raw bytes: as text if it is valid text, otherwise as bin. */
+export function textValue(content: string | Uint8Array): Uint8Array {
+  const isString = typeof content === 'string';
+  if (!isString && !isUtf8(content)) return encodeValue(content);
+  const length = isString ? Buffer.byteLength(content) : content.length;
   header.clear();
-  writeTextHeader(header, bytes.length);
-  const value = new Uint8Array(header.position + bytes.length);
+  writeTextHeader(header, length);
+  // From Node's pool: above 64 bytes, an array with its own memory costs more than the rest of a request.
+  const value = Buffer.allocUnsafe(header.position + length);
   copyBytes(header.buffer, 0, header.position, value, 0);
-  value.set(bytes, header.position);
+  if (isString) value.write(content, header.position, length === content.length ? 'latin1' : 'utf8');
+  else value.set(content, header.position);
   return value;
 }
 

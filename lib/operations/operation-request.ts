@@ -4,6 +4,7 @@ import { type Field, roundedUp } from '../../protocol/operations/fields.ts';
 import type { ApiView, Fields, Operation } from '../../protocol/operations/operation.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
+import { derived } from './derived.ts';
 import { textValue } from './encoded-value.ts';
 
 /* What a caller has asked for, in the form thin all APIs bring it into. */
@@ -34,8 +35,35 @@ export interface OperationRequest {
   readonly idempotencyKey?: string;
 }
 
+/** What `requestOf` needs to know of an operation. */
+interface RequestRules {
+  readonly variants: readonly { readonly serves: (fields: Fields) => boolean; readonly variant: Operation }[];
+  /** The fields that are required, have a fallback or must not be null. Most optional fields need no check. */
+  readonly checked: readonly Field[];
+  readonly views: Readonly<Record<Api, ResultView>>;
+}
+
+const rulesOf = derived((operation: Operation): RequestRules => {
+  const { variants = {}, takes, table, lists, at = {} } = operation;
+  const view = (own: ApiView | undefined): ResultView =>
+    viewWith(operation, { isJson: lists !== undefined, ...own });
+  return {
+    variants: Object.entries(variants).map(([name, serves]) => ({
+      serves,
+      variant: table.operations[name]!,
+    })),
+    checked: takes.filter(
+      ({ isOptional, fallback, ifNull }) => isOptional !== true || (fallback ?? ifNull) !== undefined,
+    ),
+    views: { http: view(at.http), command: view(at.command), line: view({ ...at.command, ...at.line }) },
+  };
+});
+
+const nameOf = ({ name }: Field): string => name;
+
 /**
- * Checks that the fields belong together, and adds the defaults. `label` says what the caller calls a field.
+ * Checks that the fields belong together, and adds the defaults. `label` says what the caller calls a field. The request
+ * may keep `given`, so the caller must not change it afterwards.
  *
  * @throws CordwoodError `MALFORMED`
  */
@@ -43,51 +71,51 @@ export function requestOf(
   named: Operation,
   given: Fields,
   api: Api = 'command',
-  label: (field: Field) => string = ({ name }) => name,
+  label: (field: Field) => string = nameOf,
 ): OperationRequest {
-  const operation = variantOf(named, given);
-  if (operation !== named) {
-    const isIn = (all: readonly Field[], { name }: Field): boolean =>
-      all.some((field) => field.name === name);
-    const present = named.takes.filter(({ name, choices }) => name in given && choices === undefined);
-    const stray = present.find((field) => !isIn(operation.takes, field));
-    const cause = present.find((field) => isIn(operation.takes, field) && !isIn(named.sends, field));
-    const when = cause === undefined ? `to ${operation.summary}` : `together with ${label(cause)}`;
-    if (stray !== undefined) throw malformed(`${label(stray)} cannot be used ${when}`);
+  let operation = named;
+  let rules = rulesOf(named);
+  for (const { serves, variant } of rules.variants) {
+    if (!serves(given)) continue;
+    refuseStray(named, variant, given, label);
+    operation = variant;
+    rules = rulesOf(variant);
+    break;
   }
-  const view = viewOf(operation, api);
-  const fields: Record<string, unknown> = Object.assign({}, view.defaults, given);
-  for (const field of operation.takes) {
-    if (field.ifNull !== undefined && fields[field.name] === null)
-      throw malformed(`${label(field)} ${field.ifNull}`);
-    if (field.name in fields) continue;
+  const view = rules.views[api];
+  let fields: Record<string, unknown> =
+    view.defaults === undefined ? given : Object.assign({}, view.defaults, given);
+  for (const field of rules.checked) {
+    const content = fields[field.name];
+    if (content === null && field.ifNull !== undefined) throw malformed(`${label(field)} ${field.ifNull}`);
+    if (content !== undefined || field.name in fields) continue;
     if (field.isOptional !== true) throw malformed(`${label(field)} is missing`);
-    if (field.fallback !== undefined) fields[field.name] = field.fallback;
+    if (field.fallback === undefined) continue;
+    if (fields === given) fields = Object.assign({}, given);
+    fields[field.name] = field.fallback;
   }
   return { operation, fields, view };
 }
 
-function variantOf(operation: Operation, fields: Fields): Operation {
-  for (const name in operation.variants)
-    if (operation.variants[name]!(fields)) return operation.table.operations[name]!;
-  return operation;
+/** Refuses a field of the named operation that its variant would ignore. */
+function refuseStray(
+  named: Operation,
+  variant: Operation,
+  given: Fields,
+  label: (field: Field) => string,
+): void {
+  const isIn = (all: readonly Field[], { name }: Field): boolean => all.some((field) => field.name === name);
+  const present = named.takes.filter(({ name, choices }) => name in given && choices === undefined);
+  const stray = present.find((field) => !isIn(variant.takes, field));
+  if (stray === undefined) return;
+  const cause = present.find((field) => isIn(variant.takes, field) && !isIn(named.sends, field));
+  const when = cause === undefined ? `to ${variant.summary}` : `together with ${label(cause)}`;
+  throw malformed(`${label(stray)} cannot be used ${when}`);
 }
-
-const views: Readonly<Record<Api, Map<Operation, ResultView>>> = {
-  http: new Map(),
-  command: new Map(),
-  line: new Map(),
-};
 
 /** Returns how an API shows the results of an operation. */
 export function viewOf(operation: Operation, api: Api): ResultView {
-  let view = views[api].get(operation);
-  if (view === undefined) {
-    const { lists, at = {} } = operation;
-    const own = { isJson: lists !== undefined, ...(api === 'line' ? at.command : {}), ...at[api] };
-    views[api].set(operation, (view = viewWith(operation, own)));
-  }
-  return view;
+  return rulesOf(operation).views[api];
 }
 
 /** Returns the view of the table, changed by an API's own. */
@@ -159,7 +187,7 @@ export function parseField(field: Field, text: string, what: string, unit: 'ms' 
       return name === undefined ? refuse('NAME:TOKEN') : { name, token: Number(token) };
     }
     case 'value':
-      return textValue(Buffer.from(text));
+      return textValue(text);
     case 'values': {
       const values = parseJson(Buffer.from(text), what);
       return text.trimStart().startsWith('[') ? values : refuse('a list in JSON');

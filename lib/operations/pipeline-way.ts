@@ -1,4 +1,4 @@
-import { dataTypeOf } from './data-type.ts';
+import { planOf } from './operation-plan.ts';
 import type { OperationRequest } from './operation-request.ts';
 
 /**
@@ -11,13 +11,9 @@ export type PipelineWay = 'write' | 'read' | 'service' | 'alone';
 /** Derives the way of a request from the declaration of its operation. */
 export function wayOf(request: OperationRequest): PipelineWay {
   const { operation, fields, idempotencyKey } = request;
-  const { run, op, pagedBy, name, right } = operation;
-  if (run !== undefined || op === undefined || pagedBy !== undefined || 'waitMs' in fields) return 'alone';
-  const type = dataTypeOf(operation);
-  const sendsAtOnce =
-    type?.runs?.[name] === undefined || (operation.sendsAtOnce === true && idempotencyKey === undefined);
-  if (!sendsAtOnce) return 'alone';
-  return type?.send === undefined ? right : 'service';
+  const { isAlone, run, send, right } = planOf(operation);
+  if (isAlone || 'waitMs' in fields || (run !== undefined && idempotencyKey !== undefined)) return 'alone';
+  return send === undefined ? right : 'service';
 }
 
 /** Whether a request may start while earlier ones, which take the way `current`, are still in progress. */

@@ -10,12 +10,13 @@ import {
   type Operation,
   type Result,
 } from '../../protocol/operations/operation.ts';
+import type { Decode } from '../client/calls/call.ts';
 import type { Answer } from '../client/client-core.ts';
 import type { Client } from '../client/client.ts';
 import { runSteps } from '../client/part-calls.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
-import { AS_BYTES, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
-import { dataTypeOf } from './data-type.ts';
+import { AS_BYTES, writeRequest } from '../machine/shared/operation-codec.ts';
+import { type OperationPlan, planOf } from './operation-plan.ts';
 import type { OperationRequest } from './operation-request.ts';
 import type { NamedCommand, RunOptions } from './run-options.ts';
 
@@ -35,13 +36,25 @@ const MAX_CURSOR_PAGE_LENGTH = 10_000;
  * @returns null if there was nothing to take, also after waiting; `emptyText` says so in words
  * @throws CordwoodError `NOT_FOUND` and `CONFLICT` with the sentence of the table, and the errors of the client
  */
-export async function runOperation(client: Client, asked: Asked, given: RunOptions): Promise<Result | null> {
+export function runOperation(client: Client, asked: Asked, given: RunOptions): Promise<Result | null> {
   const { operation, fields, idempotencyKey } = asked;
   const call = idempotencyKey === undefined ? given : { ...given, idempotencyKey };
-  if (operation.run !== undefined)
-    return runSteps(operation, fields, call, (...step) => sendOperation(client, ...step));
-  const run = dataTypeOf(operation)?.runs?.[operation.name];
-  return run === undefined ? sendOperation(client, operation, fields, call) : run(client, fields, call);
+  const plan = planOf(operation);
+  return plan.hasSteps || plan.run !== undefined
+    ? runCustom(client, operation, fields, call)
+    : sendOperation(client, operation, fields, call, plan);
+}
+
+async function runCustom(
+  client: Client,
+  operation: Operation,
+  fields: Fields,
+  call: RunOptions,
+): Promise<Result | null> {
+  const { hasSteps, run } = planOf(operation);
+  return hasSteps
+    ? runSteps(operation, fields, call, (...step) => sendOperation(client, ...step))
+    : run!(client, fields, call);
 }
 
 /** Like `runOperation`, but yields all pages of a list, up to the request's `limit`. Other results are one page. */
@@ -71,9 +84,14 @@ export async function* eachPage(
 }
 
 /** Like `runOperation`, but with all pages of a list in one result. */
-export async function runWhole(client: Client, asked: Asked, call: RunOptions): Promise<Result | null> {
+export function runWhole(client: Client, asked: Asked, call: RunOptions): Promise<Result | null> {
+  return asked.operation.pagedBy === undefined
+    ? runOperation(client, asked, call)
+    : joinPages(client, asked, call);
+}
+
+async function joinPages(client: Client, asked: Asked, call: RunOptions): Promise<Result> {
   const { operation } = asked;
-  if (operation.pagedBy === undefined) return runOperation(client, asked, call);
   const pages: Result[] = [];
   for await (const page of eachPage(client, asked, call)) pages.push(page!);
   return { ...pages.at(-1), [operation.lists!]: pages.flatMap((page) => itemsOf(operation, page)) };
@@ -97,15 +115,63 @@ function sentence(template: string, fields: Fields): string {
 let out = new ByteWriter(1024);
 const MAX_KEPT_BYTES = 1 << 20;
 
-function bodyOf(operation: Operation, fields: Fields): Uint8Array {
+function encode(operation: Operation, fields: Fields): void {
   if (out.buffer.length > MAX_KEPT_BYTES) out = new ByteWriter(1024);
   out.clear();
   writeRequest(out, operation, fields, AS_BYTES);
-  return out.buffer.subarray(0, out.position);
 }
 
-/** Sends the one command or query that the table describes. */
-export async function sendOperation(
+const encoded = (): Uint8Array => out.buffer.subarray(0, out.position);
+const writeEncoded = (frame: ByteWriter): void => void frame.bytes(out.buffer, 0, out.position);
+
+/**
+ * Sends the one command or query that the table describes. Usually, this returns the client's own promise: thousands of
+ * requests live until their commit, and each further promise or async function adds to the garbage collector's work.
+ */
+export function sendOperation(
+  client: Client,
+  operation: Operation,
+  fields: Fields,
+  call: RunOptions,
+  plan: OperationPlan = planOf(operation),
+): Promise<Result | null> {
+  if (plan.isPaged || plan.send !== undefined) return sendAndComplete(client, operation, fields, call);
+  try {
+    encode(operation, fields);
+    assertKeeps(client, plan.keeps);
+    const { timeoutMs, idempotencyKey, signal, level, onCommand } = call;
+    // The client batches only calls without options.
+    const isUsual = timeoutMs === client.defaultTimeoutMs && signal === undefined;
+    const decode = decoderOf(operation, plan, fields);
+    if (plan.right === 'read') {
+      const options = isUsual && level === undefined ? undefined : { timeoutMs, signal, level };
+      return client.requestWriter.read(options, out.position, decode, writeEncoded);
+    }
+    onCommand?.(encoded());
+    const waitMs = fields['waitMs'] as number | undefined;
+    const options =
+      isUsual && idempotencyKey === undefined && waitMs === undefined
+        ? undefined
+        : { timeoutMs, idempotencyKey, signal, waitMs };
+    return client.requestWriter.write(options, out.position, decode, writeEncoded);
+  } catch (error) {
+    return Promise.reject(error as Error);
+  }
+}
+
+function decoderOf(operation: Operation, plan: OperationPlan, fields: Fields): Decode<Result | null> {
+  return (status, bytes, start, end) => {
+    try {
+      return resultIn(operation, plan, fields, status, bytes, start, end);
+    } catch (error) {
+      // The call's promise follows this one. A thrown error would be reworded, and get a second stack trace.
+      return Promise.reject(error as Error) as never;
+    }
+  };
+}
+
+/** For results that need more than their answer has: the `next` of a page, or what a service adds. */
+async function sendAndComplete(
   client: Client,
   operation: Operation,
   given: Fields,
@@ -117,9 +183,10 @@ export async function sendOperation(
     hasCursor(operation) ? MAX_CURSOR_PAGE_LENGTH : MAX_PAGE_LENGTH,
   );
   const fields = pagedBy === undefined ? given : { ...given, limit };
-  const body = bodyOf(operation, fields);
+  encode(operation, fields);
+  const body = encoded();
   const waitMs = right === 'write' ? (fields['waitMs'] as number | undefined) : undefined;
-  const { send = sendBody } = dataTypeOf(operation) ?? {};
+  const { send = sendBody } = planOf(operation);
   const answer: Answer & { readonly adds?: Result } = await send(client, operation, body, call, waitMs);
   const result = resultOf(operation, fields, answer);
   if (result === null) return null;
@@ -142,13 +209,17 @@ export function sendBody(
   call: RunOptions,
   waitMs?: number,
 ): Promise<Answer> {
-  // A machine that has only commands of its own would take these bytes for one of them.
-  const fault = client.whyNot(operation.table.keeps);
-  if (fault !== null) throw fault;
+  assertKeeps(client, operation.table.keeps);
   const { timeoutMs, idempotencyKey, signal, level, onCommand } = call;
   if (operation.right === 'read') return client.query(body, { timeoutMs, signal, level });
   onCommand?.(body);
   return client.command(body, { timeoutMs, idempotencyKey, signal, waitMs });
+}
+
+/** A machine that has only commands of its own would take the bytes of an operation for one of them. */
+function assertKeeps(client: Client, type: string): void {
+  const fault = client.whyNot(type);
+  if (fault !== null) throw fault;
 }
 
 const FALSE = 0xc2;
@@ -157,26 +228,31 @@ const FALSE = 0xc2;
 export function resultOf(
   operation: Operation,
   fields: Fields,
-  answer: Answer,
+  { status, body }: Answer,
 ): Record<string, Datum | undefined> | null {
-  const { answers, confirms, unless, notFound, conflict, empty } = operation;
-  const { body } = answer;
-  const shape = answers !== undefined && isOneField(answers) ? answers : null;
-  const isNo =
-    answer.status === Status.ok && notFound !== undefined && shape?.type === 'flag' && body[0] === FALSE;
-  const status = isNo ? Status.notFound : answer.status;
-  if (status === Status.ok) {
-    const result = asRecord(operation, answers && readAnswer(answers, body, 0, body.length, AS_BYTES));
-    if (confirms !== undefined) result[confirms] = true;
-    return result;
-  }
+  return resultIn(operation, planOf(operation), fields, status, body, 0, body.length);
+}
+
+function resultIn(
+  operation: Operation,
+  plan: OperationPlan,
+  fields: Fields,
+  answered: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Record<string, Datum | undefined> | null {
+  const isNo = answered === Status.ok && plan.isFalseMissing && start < end && bytes[start] === FALSE;
+  const status = isNo ? Status.notFound : answered;
+  if (status === Status.ok) return plan.readResult(bytes, start, end);
+  const { confirms, unless, notFound, conflict, empty } = operation;
   if (unless !== undefined && status === Status[unless]) return { [confirms!]: false };
   if (status === Status.empty && empty !== undefined) return null;
   if (status === Status.notFound && notFound !== undefined)
     throw new CordwoodError('NOT_FOUND', sentence(notFound, fields));
   if (status === Status.conflict && conflict !== undefined)
     throw new CordwoodError('CONFLICT', sentence(conflict, fields));
-  throw machineError(status, body, 0, body.length);
+  throw machineError(status, bytes, start, end);
 }
 
 /** Returns the error of an operation that gave up waiting for what others hold. */

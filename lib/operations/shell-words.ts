@@ -1,16 +1,33 @@
+import { Buffer } from 'node:buffer';
+import { bytesOf, skipBlanks, type Word } from './line-words.ts';
 import { malformed } from './operation-request.ts';
 
 const [TAB, SPACE, DOUBLE, SINGLE, BACKSLASH] = [0x09, 0x20, 0x22, 0x27, 0x5c];
 /** Within double quotes, a backslash escapes only these. */
 const ESCAPED = Buffer.from('"\\$`');
+/** A line without these is simply split at its spaces. */
+const SPECIAL = /['"\\\t]/;
 
 /**
- * Splits a line by the quoting rules of a POSIX shell, without any expansion. It works on bytes, because a value need not be text.
+ * Splits a line by the quoting rules of a POSIX shell, without any expansion.
  *
  * @throws CordwoodError `MALFORMED`
  */
-export function shellWords(line: Buffer): Buffer[] {
-  const unquoted = Buffer.alloc(line.length);
+export function shellWords(line: Word): Word[] {
+  if (typeof line !== 'string' || SPECIAL.test(line)) return quotedWords(bytesOf(line));
+  const words: Word[] = [];
+  for (let start = skipBlanks(line, 0); start < line.length;) {
+    const space = line.indexOf(' ', start);
+    const end = space === -1 ? line.length : space;
+    words.push(line.slice(start, end));
+    start = skipBlanks(line, end);
+  }
+  return words;
+}
+
+/** Works on bytes, because a value need not be text. */
+function quotedWords(line: Buffer): Buffer[] {
+  const unquoted = Buffer.allocUnsafe(line.length);
   const words: Buffer[] = [];
   let [start, end, quote] = [-1, 0, -1];
   for (let at = 0; at < line.length; at++) {

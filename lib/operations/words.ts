@@ -1,8 +1,8 @@
-import { isUtf8 } from 'node:buffer';
 import { type Field, flag as flagField, wordOf } from '../../protocol/operations/fields.ts';
 import type { Operation } from '../../protocol/operations/operation.ts';
 import { nearName } from '../util/text.ts';
-import { arrayOf, textValue, utf8Of } from './encoded-value.ts';
+import { arrayOf, textValue } from './encoded-value.ts';
+import { bytesOf, charsOf, type Keyword, keywordOf, lineWords, textOf, type Word } from './line-words.ts';
 import {
   type Api,
   malformed,
@@ -16,8 +16,6 @@ import { shellWords } from './shell-words.ts';
 
 /* Operations as words: `map put users ann 5 --ttl 30s`. The command line, `cordwood nc` and RESP have the same ones. */
 
-export type Word = string | Uint8Array;
-
 export interface Argument {
   readonly field: Field;
   /** What messages call it. */
@@ -25,6 +23,13 @@ export interface Argument {
   readonly isRequired: boolean;
   /** It takes all further words: several values, or in a short form the rest of the line. */
   readonly isRest: boolean;
+  /** Stores its field, which is `words[at]` and with `isRest` all further words. */
+  readonly read: (
+    fields: Record<string, unknown>,
+    words: readonly Word[],
+    at: number,
+    isJson: boolean,
+  ) => void;
 }
 
 export interface Syntax {
@@ -35,18 +40,21 @@ export interface Syntax {
   readonly args: readonly Argument[];
   /** How many of them are required. */
   readonly required: number;
+  /** The index of the one that `isRest`; -1 if there is none. */
+  readonly restAt: number;
   /** By their flags: `--ttl`. */
   readonly options: ReadonlyMap<string, Field>;
 }
 
-function syntaxOf(operation: Operation, api: 'command' | 'line'): Syntax[] {
+function syntaxOf(operation: Operation, api: 'command' | 'line', hasRest = true): Syntax[] {
   const parts = operation[api]?.split(' ') ?? [];
   const args = parts.flatMap((part) => {
     const [, bracket, name, dots] = /^([<[])(\w+)(\.\.\.)?[>\]]$/.exec(part) ?? [];
     if (name === undefined) return [];
     const field = operation.takes.find((one) => one.name === name)!;
-    const isRest = dots !== undefined || (api === 'line' && name === 'value');
-    return [{ field, what: `the ${wordOf(field)}`, isRequired: bracket === '<', isRest }];
+    const isRest = hasRest && (dots !== undefined || (api === 'line' && name === 'value'));
+    const what = `the ${wordOf(field)}`;
+    return [{ field, what, isRequired: bracket === '<', isRest, read: readerOf(field, what, isRest) }];
   });
   const others = operation.takes.filter(
     (field) => field.type !== 'values' && !args.some((arg) => arg.field === field),
@@ -54,7 +62,31 @@ function syntaxOf(operation: Operation, api: 'command' | 'line'): Syntax[] {
   const options = new Map(others.map((field) => [`--${wordOf(field)}`, field]));
   const words = parts.slice(0, parts.length - args.length);
   const required = args.filter(({ isRequired }) => isRequired).length;
-  return parts.length === 0 ? [] : [{ operation, api, words, args, required, options }];
+  const restAt = args.findIndex(({ isRest }) => isRest);
+  return parts.length === 0 ? [] : [{ operation, api, words, args, required, restAt, options }];
+}
+
+function readerOf(field: Field, what: string, isRest: boolean): Argument['read'] {
+  const { name, type, unit, choices } = field;
+  if (type === 'value')
+    return (fields, words, at, isJson) => {
+      if (isRest && at + 1 < words.length) fields['values'] = valuesOf(words.slice(at), isJson);
+      else fields['value'] = valueOf(words[at]!, isJson);
+    };
+  const isAnyText = type === 'text' && choices === undefined;
+  return (fields, words, at) => {
+    let text = textOf(words[at]!, what);
+    if (isRest) for (const word of words.slice(at + 1)) text += ` ${textOf(word, what)}`;
+    fields[name] = isAnyText ? text : parseField(field, text, what, unit);
+  };
+}
+
+function valueOf(word: Word, isJson: boolean): Uint8Array {
+  return isJson ? parseJson(bytesOf(word), 'the value') : textValue(word);
+}
+
+function valuesOf(words: readonly Word[], isJson: boolean): Uint8Array {
+  return arrayOf(words.map((word) => valueOf(word, isJson)));
 }
 
 const byWords = (all: readonly Syntax[]): ReadonlyMap<string, Syntax> =>
@@ -68,24 +100,30 @@ export class Vocabulary {
   readonly shortLines: readonly Syntax[];
   readonly #commands: ReadonlyMap<string, Syntax>;
   readonly #shortLines: ReadonlyMap<string, Syntax>;
-  /** The first words of the commands that have two. A program's data type may use one that is also a stack command. */
-  readonly #groups: ReadonlySet<string>;
+  /** The short forms with the quoting of a shell, in which no argument is the rest of the line. */
+  readonly #shellLines: ReadonlyMap<string, Syntax>;
+  /** The commands of two words, by each word. A program's data type may use a first one that is also a stack command. */
+  readonly #groups = new Map<string, Map<string, Syntax>>();
 
   constructor(operations: readonly Operation[]) {
     this.commands = operations.flatMap((operation) => syntaxOf(operation, 'command'));
     this.shortLines = operations.flatMap((operation) => syntaxOf(operation, 'line'));
     this.#commands = byWords(this.commands);
     this.#shortLines = byWords(this.shortLines);
-    this.#groups = new Set(this.commands.flatMap(({ words }) => (words.length > 1 ? words[0]! : [])));
+    this.#shellLines = byWords(operations.flatMap((operation) => syntaxOf(operation, 'line', false)));
+    for (const syntax of this.commands) {
+      const [first = '', ...others] = syntax.words;
+      if (others.length > 0)
+        this.#groups.set(
+          first,
+          (this.#groups.get(first) ?? new Map<string, Syntax>()).set(others.join(' '), syntax),
+        );
+    }
   }
 
-  /** Returns the command that `words` begin with, in upper or lower case. */
-  find(words: readonly Word[]): Syntax | undefined {
-    const first = lowerCase(words[0]);
-    const inGroup = this.#groups.has(first)
-      ? this.#commands.get(`${first} ${lowerCase(words[1])}`)
-      : undefined;
-    return inGroup ?? this.#commands.get(first);
+  /** Returns the command that `words` begin with, in upper or lower case. `first` is the first word in lower case. */
+  find(words: readonly Word[], first: string = lowerCase(words[0])): Syntax | undefined {
+    return this.#groups.get(first)?.get(lowerCase(words[1])) ?? this.#commands.get(first);
   }
 
   /**
@@ -94,36 +132,40 @@ export class Vocabulary {
    *
    * @throws CordwoodError `MALFORMED`
    */
-  parseLine(line: Buffer): OperationRequest | undefined {
-    const [first, rest] = firstWordOf(line);
-    const short = this.#shortLines.get(first);
-    if (short !== undefined) return parseShortLine(short, first, rest);
-    const syntax = this.find([first, firstWordOf(rest)[0]]);
-    return syntax && parseWords(syntax, [first, ...splitWords(rest, Infinity)]);
+  parseLine(line: Word, first: Keyword = keywordOf(charsOf(line))): OperationRequest | undefined {
+    const { word, end } = first;
+    const short = this.#shortLines.get(word);
+    if (short !== undefined) return parseShortLine(short, line, first);
+    const syntax =
+      this.#groups.get(word)?.get(keywordOf(charsOf(line), end).word) ?? this.#commands.get(word);
+    return syntax && parseWords(syntax, lineWords(line, first));
   }
 
   /** Like `parseLine`, with the quoting of a shell. Short forms then take options, and no argument is the rest of the line. */
-  parseShellLine(line: Buffer): OperationRequest | undefined {
+  parseShellLine(line: Word): OperationRequest | undefined {
     const words = shellWords(line);
-    const short = this.#shortLines.get(lowerCase(words[0]));
-    const syntax = short === undefined || isRestOfLine(short) ? (this.find(words) ?? short) : short;
-    if (syntax === undefined || !isRestOfLine(syntax)) return syntax && parseWords(syntax, words);
-    return parseWords({ ...syntax, args: syntax.args.map((arg) => ({ ...arg, isRest: false })) }, words);
+    const first = lowerCase(words[0]);
+    const short = this.#shortLines.get(first);
+    const syntax =
+      short === undefined || isRestOfLine(short)
+        ? (this.find(words, first) ?? this.#shellLines.get(first))
+        : short;
+    return syntax && parseWords(syntax, words);
   }
 
   /** Returns an option of this line's command that `parseLine` takes for a part of its value. */
-  optionInValue(line: Buffer): string | undefined {
-    if (!line.includes(' --')) return undefined;
-    const short = this.#shortLines.get(firstWordOf(line)[0]);
+  optionInValue(chars: string): string | undefined {
+    if (!chars.includes('--')) return undefined;
+    const short = this.#shortLines.get(keywordOf(chars).word);
     if (short === undefined || !isRestOfLine(short)) return undefined;
-    const text = `${line.toString('latin1')} `;
+    const text = `${chars} `;
     return flagsOf(short).find((flag) => text.includes(` ${flag} `) || text.includes(` ${flag}=`));
   }
 }
 
 /** Whether this is a short form whose last argument is the rest of the line, so that it takes no options. */
-export function isRestOfLine({ api, args }: Syntax): boolean {
-  return api === 'line' && args.some(({ isRest }) => isRest);
+export function isRestOfLine({ api, restAt }: Syntax): boolean {
+  return api === 'line' && restAt >= 0;
 }
 
 /** Returns all options that `parseWords` accepts for a command. */
@@ -149,7 +191,7 @@ export function usageWithOptions(syntax: Syntax): string {
 }
 
 function lowerCase(word: Word = ''): string {
-  return word.length > 32 ? '' : (typeof word === 'string' ? word : utf8Of(word)).toLowerCase();
+  return word.length > 32 ? '' : (typeof word === 'string' ? word : word.toString()).toLowerCase();
 }
 
 /**
@@ -160,6 +202,12 @@ function lowerCase(word: Word = ''): string {
  * @throws CordwoodError `MALFORMED`
  */
 export function parseWords(syntax: Syntax, words: readonly Word[]): OperationRequest {
+  return words.some(startsWithDashes)
+    ? parseWithOptions(syntax, words)
+    : parseArguments(syntax, words, syntax.words.length);
+}
+
+function parseWithOptions(syntax: Syntax, words: readonly Word[]): OperationRequest {
   const { operation, args, required } = syntax;
   const fields: Record<string, unknown> = {};
   const given: Word[] = [];
@@ -197,9 +245,7 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
       given.push(word);
     else throw unknownOption(syntax, flag);
   }
-  if (given.length < required || (given.length > args.length && args.at(-1)?.isRest !== true))
-    throw malformed(`usage: ${usageWithOptions(syntax)}`);
-  return requestOfWords(syntax, given, fields, extras);
+  return parseArguments(syntax, given, 0, fields, extras);
 }
 
 /** Both name the idempotency key. The key of a job is `--unique`. */
@@ -213,29 +259,26 @@ interface Extras {
   idempotencyKey?: string;
 }
 
-function requestOfWords(
-  { operation, api, args }: Syntax,
-  given: readonly Word[],
-  fields: Record<string, unknown>,
-  { value, isJson, idempotencyKey }: Extras,
+const NO_EXTRAS: Extras = {};
+
+/**
+ * Like `parseWords`, but all words from the index `first` on are arguments, also those that begin with dashes.
+ *
+ * @throws CordwoodError `MALFORMED`
+ */
+export function parseArguments(
+  syntax: Syntax,
+  words: readonly Word[],
+  first = 0,
+  fields: Record<string, unknown> = {},
+  { value, isJson = false, idempotencyKey }: Extras = NO_EXTRAS,
 ): OperationRequest {
-  const encode = (word: Word): Uint8Array => {
-    const bytes = typeof word === 'string' ? Buffer.from(word) : word;
-    return isJson === true ? parseJson(bytes, 'the value') : textValue(bytes);
-  };
-  if (value !== undefined) fields['value'] = encode(value);
-  for (let i = 0; i < args.length && i < given.length; i++) {
-    const { field, what, isRest } = args[i]!;
-    const words = given.slice(i, isRest ? undefined : i + 1);
-    if (field.type === 'value') addValues(fields, words.map(encode));
-    else
-      fields[field.name] = parseField(
-        field,
-        words.map((word) => textOf(word, what)).join(' '),
-        what,
-        field.unit,
-      );
-  }
+  const { operation, api, args, required } = syntax;
+  const count = Math.max(0, words.length - first);
+  if (count < required || (count > args.length && args.at(-1)?.isRest !== true))
+    throw malformed(`usage: ${usageWithOptions(syntax)}`);
+  if (value !== undefined) fields['value'] = valueOf(value, isJson);
+  for (let i = 0; i < args.length && i < count; i++) args[i]!.read(fields, words, first + i, isJson);
   const request = requestOf(operation, fields, api, flagOf);
   return idempotencyKey === undefined ? request : { idempotencyKey, ...request };
 }
@@ -254,76 +297,18 @@ function startsWithDashes(word: Word): boolean {
   return typeof word === 'string' ? word.startsWith('--') : word[0] === 0x2d && word[1] === 0x2d;
 }
 
-function textOf(word: Word, what: string): string {
-  if (typeof word === 'string') return word;
-  if (!isUtf8(word)) throw malformed(`${what} is not UTF-8`);
-  return utf8Of(word);
-}
-
 function unknownOption({ words, options }: Syntax, flag: string): Error {
   const meant = nearName(flag, [...options.keys()]);
   const hint = meant === undefined ? 'put -- before arguments that begin with --' : `did you mean ${meant}?`;
   return malformed(`${words.join(' ')} has no option ${flag.slice(0, 40)} (${hint})`);
 }
 
-const SPACE = 0x20;
-const QUOTE = 0x22;
-
-function parseShortLine(short: Syntax, first: string, rest: Buffer): OperationRequest {
-  const restAt = short.args.findIndex(({ isRest }) => isRest);
-  if (short.args[0]?.field.name === 'prefix' && /[^ "] +$/.test(rest.toString('latin1')))
+function parseShortLine(short: Syntax, line: Word, first: Keyword): OperationRequest {
+  const { args, restAt, required } = short;
+  if (args[0]?.field.name === 'prefix' && /[^ "] +$/.test(charsOf(line).slice(first.end)))
     throw malformed('a space at the end may be part of the prefix: write the prefix in quotes');
-  if (restAt === -1) return parseWords(short, [first, ...splitWords(rest, Infinity)]);
-  const given = splitWords(rest, restAt);
-  if (given.length < short.required) throw malformed(`usage: ${usageOf(short)}`);
-  return requestOfWords(short, given, {}, {});
-}
-
-/** Returns the first word of a line in lower case, and what follows it. */
-export function firstWordOf(line: Buffer): [word: string, rest: Buffer] {
-  const start = skipBlanks(line, 0);
-  let end = start;
-  while (end < line.length && !isBlank(line[end]!)) end++;
-  return [line.toString('latin1', start, Math.min(end, start + 40)).toLowerCase(), line.subarray(end)];
-}
-
-/** Splits a line at spaces. After `most` words, all that follows the next space is one more word, unchanged. */
-function splitWords(line: Buffer, most: number): Word[] {
-  const words: Word[] = [];
-  let end = 0;
-  while (words.length < most) {
-    const start = skipBlanks(line, end);
-    if (start === line.length) return words;
-    if (line[start] === QUOTE) {
-      for (end = start + 1; end < line.length && line[end] !== QUOTE;) end += line[end] === 0x5c ? 2 : 1;
-      end = Math.min(end + 1, line.length);
-      if (end < line.length && line[end] !== SPACE)
-        throw malformed('a space is missing after a word in quotes');
-      words.push(unquoted(line.subarray(start, end)));
-      continue;
-    }
-    end = line.indexOf(SPACE, start);
-    if (end === -1) end = line.length;
-    words.push(line.subarray(start, end));
-  }
-  if (end < line.length) words.push(line.subarray(end + 1));
-  return words;
-}
-
-function unquoted(word: Buffer): string {
-  const text = textOf(word, 'a word in quotes');
-  try {
-    return JSON.parse(text) as string;
-  } catch {
-    throw malformed('a word in quotes is not a JSON string');
-  }
-}
-
-function skipBlanks(line: Buffer, at: number): number {
-  while (at < line.length && isBlank(line[at]!)) at++;
-  return at;
-}
-
-function isBlank(byte: number): boolean {
-  return byte === SPACE || byte === 0x09;
+  if (restAt === -1) return parseWords(short, lineWords(line, first));
+  const words = lineWords(line, first, restAt);
+  if (words.length <= required) throw malformed(`usage: ${usageOf(short)}`);
+  return parseArguments(short, words, 1);
 }

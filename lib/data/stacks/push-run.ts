@@ -6,7 +6,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { FastPath } from '../../server/resp/data-commands.ts';
-import type { RespParser } from '../../server/resp/resp-parser.ts';
+import { isAscii, type RespParser } from '../../server/resp/resp-parser.ts';
 import { failureLine, type RespReply } from '../../server/resp/reply.ts';
 
 /** A command that is too large for the node would fail all others of its run. */
@@ -62,6 +62,11 @@ export class PushRun implements FastPath {
   send(client: Client, timeoutMs: number): Promise<readonly RespReply[]> {
     const places = this.#places;
     this.clear();
+    // A push between other commands, as in a capped list, joins their batch. That requires a call without options.
+    if (places.length === 1 && timeoutMs === client.defaultTimeoutMs)
+      return client.requestWriter
+        .write(undefined, this.#bounds[3]! - this.#bounds[0]!, decodeOnly, this.#writeOnly)
+        .catch(failOnly);
     const sizes = client.requestWriter.writeMany(
       places,
       { timeoutMs },
@@ -76,6 +81,8 @@ export class PushRun implements FastPath {
       );
     });
   }
+
+  readonly #writeOnly = (out: ByteWriter): void => this.#writePush(out, 0);
 
   readonly #writePush = (out: ByteWriter, place: number): void => {
     const { buffer } = this.#parser;
@@ -92,6 +99,14 @@ export class PushRun implements FastPath {
   };
 }
 
+function decodeOnly(status: number, bytes: Uint8Array, start: number, end: number): RespReply[] {
+  return [decodeAnswerValue(status, bytes, start, end) as RespReply];
+}
+
+function failOnly(error: unknown): RespReply[] {
+  return [failureLine(error)];
+}
+
 function writeText(out: ByteWriter, bytes: Buffer, start: number, end: number): void {
   writeTextHeader(out, end - start);
   out.bytes(bytes, start, end);
@@ -103,10 +118,4 @@ function isPush(bytes: Buffer, start: number, end: number): boolean {
   for (let i = 0; i < word.length; i++)
     if ((bytes[start + i]! | LOWER_CASE) !== word.charCodeAt(i)) return false;
   return true;
-}
-
-function isAscii(bytes: Buffer, start: number, end: number): boolean {
-  let all = 0;
-  for (let at = start; at < end; at++) all |= bytes[at]!;
-  return all < 0x80;
 }

@@ -11,8 +11,9 @@ import {
   parseField,
   requestOf,
 } from '../../operations/operation-request.ts';
+import { headOf, textOf, type Word } from '../../operations/line-words.ts';
 import { itemsOf, resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
-import { parseWords } from '../../operations/words.ts';
+import { parseArguments } from '../../operations/words.ts';
 import {
   type Command,
   isWord,
@@ -83,11 +84,10 @@ export const objectionTo: NonNullable<RespExtension['objectionTo']> = ({ operati
     ? 'there are no numbered databases. To move one value to a stack whose name is a number, use LMOVE FROM TO LEFT LEFT'
     : undefined;
 
-/** Parses one of our commands. `--` keeps a name or value that begins with dashes from being an option. */
-function requestFor({ vocabulary }: RespContext, word: string, args: readonly Buffer[]): OperationRequest {
+/** Parses one of our commands. A name or value that begins with dashes is not an option. */
+function requestFor({ vocabulary }: RespContext, word: string, args: readonly Word[]): OperationRequest {
   if (args.length === 0) throw malformed('the name of the list is missing');
-  const words = [word, '--', ...args];
-  return parseWords(vocabulary.find(words)!, words);
+  return parseArguments(vocabulary.find([], word)!, args);
 }
 
 function zeroIfMissing(error: unknown): 0 {
@@ -97,32 +97,34 @@ function zeroIfMissing(error: unknown): 0 {
 
 const DROPPING_POP = encodeValue([StackOp.pop, 'name', true]);
 
-/** Returns a function that makes pops of one stack. As in Redis, the last value takes the list with it. */
-function popsOf(context: RespContext, args: readonly Buffer[]): (more?: Fields) => Command {
-  const { fields } = requestFor(context, 'pop', args);
-  const dropsEmpty = context.isActive(DROPPING_POP) || undefined;
-  return (more) => {
-    const request = requestOf(Stacks.pop, { ...fields, ...more });
-    return operationCommand({ ...request, fields: { ...request.fields, dropsEmpty } });
-  };
+/** As in Redis, the last value takes the list with it. */
+function popOf(context: RespContext, name: string, more?: Fields): Command {
+  const fields = { name, dropsEmpty: context.isActive(DROPPING_POP) || undefined };
+  return operationCommand(requestOf(Stacks.pop, more === undefined ? fields : Object.assign(fields, more)));
 }
 
 /** One pop stops at 1 MiB, so a count may take several. A reply is put together in memory, so it ends here. */
 const MAX_REPLY_BYTES = 16 << 20;
 
-function lpop(args: readonly Buffer[], context: RespContext): Command {
-  if (args.length !== 2) return popsOf(context, args)();
-  const text = args[1]!.toString('latin1', 0, 64);
+function lpop(args: readonly Word[], context: RespContext): Command {
+  if (args.length === 1) return popOf(context, nameIn(args[0]!));
+  // With any other number of arguments, this throws the usage of `pop`.
+  if (args.length !== 2) requestFor(context, 'pop', args);
+  return lpopMany(args, context);
+}
+
+function lpopMany(args: readonly Word[], context: RespContext): Command {
+  const text = headOf(args[1]!, 64, 'latin1');
   // Redis takes 64 bits, and programs pass the largest number for "all".
   const count = /^[1-9]\d{15,18}$/.test(text)
     ? Number.MAX_SAFE_INTEGER
     : (parseField(integer('count'), text, 'the count') as number);
-  const name = [args[0]!];
+  const name = nameIn(args[0]!);
   if (count === 0) {
-    const size = commands['llen']!(name, context);
+    const size = commands['llen']!([name], context);
     return { ...size, run: async (client, call) => ((await size.run(client, call)) === 0 ? NO_LIST : []) };
   }
-  const pop = popsOf(context, name);
+  const pop = (more: Fields): Command => popOf(context, name, more);
   const first = pop({ count });
   const run: Command['run'] = async (client, call) => {
     let values = ((await first.run(client, call)) ?? []) as Uint8Array[];
@@ -140,15 +142,15 @@ function lpop(args: readonly Buffer[], context: RespContext): Command {
   return { ...first, way: 'alone', run };
 }
 
-function blpop(args: readonly Buffer[], context: RespContext): Command {
+function blpop(args: readonly Word[], context: RespContext): Command {
   if (args.length !== 2) throw malformed('usage: BLPOP NAME SECONDS, for one stack');
-  const text = args[1]!.toString('latin1', 0, 400);
+  const text = headOf(args[1]!, 400, 'latin1');
   const seconds = text.trim() === '' ? NaN : Number(text);
   // Earlier versions took a unit, too.
   const ms = Number.isNaN(seconds) ? millisecondsOf(text, 's') : Math.ceil(seconds * 1000);
   if (!(ms >= 0 && ms < Infinity)) throw malformed('the timeout must be a number of seconds; 0: no timeout');
-  const pop = popsOf(context, [args[0]!]);
-  const key = args[0]!.toString();
+  const key = nameIn(args[0]!);
+  const pop = (more: Fields): Command => popOf(context, key, more);
   const run: Command['run'] = async (client, call) => {
     for (let leftMs = ms || Infinity; leftMs > 0; leftMs -= MAX_ADMIN_WAIT_MS) {
       const value = await pop({ waitMs: Math.min(leftMs, MAX_ADMIN_WAIT_MS) }).run(client, call);
@@ -159,21 +161,21 @@ function blpop(args: readonly Buffer[], context: RespContext): Command {
   return { ...pop({ waitMs: 1 }), run };
 }
 
-function nameIn(context: RespContext, word: Buffer): string {
-  return requestFor(context, 'size', [word]).fields['name'] as string;
+function nameIn(word: Word): string {
+  return textOf(word, 'the name');
 }
 
 /** Redis takes 64 bits, and programs pass the largest number for "all". */
-function indexIn(word: Buffer): number {
-  const text = word.toString('latin1', 0, 64);
+function indexIn(word: Word): number {
+  const text = headOf(word, 64, 'latin1');
   if (!/^(0|-?[1-9]\d{0,18})$/.test(text))
     throw malformed(`an index must be a whole number, not ${JSON.stringify(text)}`);
   return Math.max(1 - MAX_INTEGER, Math.min(Number(text), MAX_INTEGER - 1));
 }
 
-function lindex(args: readonly Buffer[], context: RespContext): Command {
+function lindex(args: readonly Word[]): Command {
   if (args.length !== 2) throw malformed('usage: LINDEX NAME INDEX');
-  const [name, index] = [nameIn(context, args[0]!), indexIn(args[1]!)];
+  const [name, index] = [nameIn(args[0]!), indexIn(args[1]!)];
   const top = operationCommand(requestOf(Stacks.top, { name }));
   // The permission for `top` is enough for index 0. Any other index is one query, too.
   if (index === 0) return top;
@@ -186,9 +188,9 @@ function lindex(args: readonly Buffer[], context: RespContext): Command {
 /** How often `LRANGE` begins a range of several pages, if other clients remove its values meanwhile. */
 const RANGE_ATTEMPTS = 3;
 
-function lrange(args: readonly Buffer[], context: RespContext): Command {
+function lrange(args: readonly Word[]): Command {
   if (args.length !== 3) throw malformed('usage: LRANGE NAME START STOP');
-  const [name, start, stop] = [nameIn(context, args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
+  const [name, start, stop] = [nameIn(args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
   const run: Command['run'] = async (client, call) => {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -238,7 +240,12 @@ async function readRange(
 function onceActive(context: RespContext, name: string, command: Command): Command {
   // The stacks are either a part of the machine or its base.
   const levels = context.levels();
-  if ((levels?.['stack'] ?? levels?.['machine'] ?? 0) >= StackLevel.trim) return command;
+  return (levels?.['stack'] ?? levels?.['machine'] ?? 0) >= StackLevel.trim
+    ? command
+    : ifActiveByThen(name, command);
+}
+
+function ifActiveByThen(name: string, command: Command): Command {
   const run: Command['run'] = async (client, call) => {
     const fault = client.whyNot('stacks');
     if (fault !== null) throw fault;
@@ -264,22 +271,21 @@ function onceActive(context: RespContext, name: string, command: Command): Comma
   return { ...command, way: 'alone', run };
 }
 
-function ltrim(args: readonly Buffer[], context: RespContext): Command {
+function ltrim(args: readonly Word[], context: RespContext): Command {
   if (args.length !== 3) throw malformed('usage: LTRIM NAME 0 STOP');
-  const [name, start, stop] = [nameIn(context, args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
+  const [name, start, stop] = [nameIn(args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
   if (start !== 0)
     throw malformed(
       'a list is a stack here, so LTRIM must start at 0: use LPOP NAME COUNT to remove the newest values, or DEL to remove all',
     );
   const fields = { name, keep: Math.abs(stop + 1), dropsEmpty: true, countsRemoved: stop < 0 || undefined };
-  const trim = onceActive(context, name, operationCommand(requestOf(Stacks.trim, fields)));
-  return { ...trim, run: (client, call) => trim.run(client, call).then(() => OK) };
+  return onceActive(context, name, operationCommand(requestOf(Stacks.trim, fields), OK));
 }
 
-function lmove(args: readonly Buffer[], context: RespContext): Command {
+function lmove(args: readonly Word[], context: RespContext): Command {
   if (args.length !== 4 || !isWord(args[2], 'left') || !isWord(args[3], 'left'))
     throw malformed(`${ONE_END}: use LMOVE FROM TO LEFT LEFT`);
-  const [name, to] = [nameIn(context, args[0]!), nameIn(context, args[1]!)];
+  const [name, to] = [nameIn(args[0]!), nameIn(args[1]!)];
   return onceActive(context, name, operationCommand(requestOf(Stacks.move, { name, to, dropsEmpty: true })));
 }
 
@@ -287,7 +293,7 @@ function lmove(args: readonly Buffer[], context: RespContext): Command {
 const DROPS_AT_ONCE = 256;
 
 /** Each stack is dropped by a command of its own. */
-function del(args: readonly Buffer[], context: RespContext): Command {
+function del(args: readonly Word[], context: RespContext): Command {
   const first = operationCommand(requestFor(context, 'drop', args.slice(0, 1)));
   if (args.length === 1) return first;
   const drops = args.map((name) => operationCommand(requestFor(context, 'drop', [name])));

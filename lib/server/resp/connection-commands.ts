@@ -2,6 +2,7 @@ import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import { VERSION } from '../../version.ts';
 import { textValue } from '../../operations/encoded-value.ts';
+import { headOf, type Word } from '../../operations/line-words.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import type { Command, DataCommands } from './data-commands.ts';
 import { aboutChoice } from '../access/forgotten-choices.ts';
@@ -80,7 +81,7 @@ export class ConnectionCommands {
    *
    * @throws CordwoodError `MALFORMED`
    */
-  answer(name: string, words: readonly Buffer[]): { reply: RespReply } | Command | undefined {
+  answer(name: string, words: readonly Word[]): { reply: RespReply } | Command | undefined {
     if (name === 'auth' && !this.isInMulti) return this.#auth(words.slice(1).map(String));
     if (name === 'hello' && !this.isInMulti) return this.#hello(words.slice(1).map(String));
     if (name === 'select' && !this.isInMulti && words.length === 2 && !/^-?\d+$/.test(String(words[1])))
@@ -89,7 +90,7 @@ export class ConnectionCommands {
     return reply === undefined ? undefined : { reply };
   }
 
-  #reply(name: string, words: readonly Buffer[]): RespReply | undefined {
+  #reply(name: string, words: readonly Word[]): RespReply | undefined {
     if (name === 'quit') {
       this.#connection.quit();
       return OK;
@@ -124,7 +125,7 @@ export class ConnectionCommands {
       case 'help': {
         const start = words
           .slice(1, 3)
-          .map((word) => word.toString('utf8', 0, 64).toLowerCase())
+          .map((word) => headOf(word, 64).toLowerCase())
           .join(' ');
         return this.#connection.commands.usages().filter((usage) => usage.startsWith(start));
       }
@@ -136,7 +137,7 @@ export class ConnectionCommands {
       case 'client':
         if (isSecond(words, 'getname')) return this.#name;
         if (isSecond(words, 'setinfo')) {
-          if (isSecond(words.slice(1), 'lib-name')) this.#library = words[3]?.toString('utf8', 0, 64) ?? '';
+          if (isSecond(words.slice(1), 'lib-name')) this.#library = headOf(words[3] ?? '', 64);
           return OK;
         }
         if (!isSecond(words, 'setname') || words.length !== 3) return undefined;
@@ -238,6 +239,6 @@ export class ConnectionCommands {
   }
 }
 
-function isSecond(words: readonly Buffer[], word: string): boolean {
+function isSecond(words: readonly Word[], word: string): boolean {
   return words[1]?.length === word.length && words[1].toString().toLowerCase() === word;
 }

@@ -13,8 +13,10 @@ import { machineError } from '../../machine/shared/answer-value.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
 import { nearName } from '../../util/text.ts';
 import { type DataType, operationsOf } from '../../operations/data-type.ts';
+import { bytesOf, headOf, type Word } from '../../operations/line-words.ts';
 import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
+import { planOf } from '../../operations/operation-plan.ts';
 import { type PipelineWay, wayOf } from '../../operations/pipeline-way.ts';
 import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
 import { shownOf } from '../../operations/show-result.ts';
@@ -34,13 +36,15 @@ export interface Command {
   readonly waits?: boolean;
   /** Whether it renews a lease, and so does not count for its caller's rate. */
   readonly renews?: boolean;
-  run(client: Client, call: RunOptions & { readonly waiter?: Waiter | undefined }): Promise<RespReply>;
+  run(client: Client, call: CommandCall): Promise<RespReply>;
 }
+
+export type CommandCall = RunOptions & { readonly waiter?: Waiter | undefined };
 
 /** What RESP does for a data type beyond its table. */
 export interface RespExtension {
   /** Redis commands that mean exactly the same here, by their names in lower case. */
-  readonly commands?: Readonly<Record<string, (args: readonly Buffer[], context: RespContext) => Command>>;
+  readonly commands?: Readonly<Record<string, (args: readonly Word[], context: RespContext) => Command>>;
   /** What to tell the users of Redis commands that are refused. It takes precedence over `DataType.insteadOfRedis`. */
   readonly advice?: readonly (readonly [names: RegExp, text: string])[];
   /** Returns advice if a request must be refused, because its words are a Redis command with another meaning. */
@@ -51,7 +55,10 @@ export interface RespExtension {
 /** What the Redis commands of a data type are built from. */
 export interface RespContext {
   readonly vocabulary: Vocabulary;
-  /** Whether the cluster runs this command without activating anything. A Redis command must not finalize an upgrade. */
+  /**
+   * Whether the cluster runs this command without activating anything. A Redis command must not finalize an upgrade.
+   * `command` must be a constant, because it is remembered once it is active: no feature is ever deactivated.
+   */
   isActive(command: Uint8Array): boolean;
   /** See `Requests.levels`. */
   levels(): Levels | null | undefined;
@@ -73,6 +80,8 @@ export class DataCommands {
   readonly fastPath: RespExtension['fastPath'];
   readonly #types: readonly DataType[];
   readonly #calls: readonly NamedCall[];
+  /** The words that they begin with, as `parse` gets them. */
+  readonly #callNames: ReadonlySet<string>;
   readonly #vocabulary: Vocabulary;
   readonly #context: RespContext;
   readonly #advice: NonNullable<RespExtension['advice']>;
@@ -83,15 +92,19 @@ export class DataCommands {
     const calls = node.replica?.machine.calls ?? [];
     this.#types = [...extensions.keys()];
     this.#calls = calls;
+    this.#callNames = new Set(calls.map(({ part, name }) => commandNameOf(Buffer.from(part?.name ?? name))));
     this.#advice = [...extensions.values()].flatMap(({ advice = [] }) => advice);
     this.#objections = [...extensions.values()].flatMap(({ objectionTo }) => objectionTo ?? []);
     this.#vocabulary = new Vocabulary(operationsOf(this.#types));
+    const active = new Set<Uint8Array>();
     this.#context = {
       vocabulary: this.#vocabulary,
       levels: () => node.levels,
       isActive(command) {
+        if (active.has(command)) return true;
         const feature = node.replica?.machine.featureOf?.(command, 0, command.length);
-        return typeof feature === 'string' && covers(node.replica!.features, feature);
+        if (typeof feature === 'string' && covers(node.replica!.features, feature)) active.add(command);
+        return active.has(command);
       },
     };
     this.#others = new Map([
@@ -114,10 +127,10 @@ export class DataCommands {
    *
    * @throws CordwoodError `MALFORMED`
    */
-  parse(name: string, words: readonly Buffer[]): Command | Line {
-    const own = this.#ownCall(words);
+  parse(name: string, words: readonly Word[]): Command | Line {
+    const own = this.#callNames.has(name) ? this.#ownCall(words) : undefined;
     if (own !== undefined) return ownCommand(own, words.slice(own.part === undefined ? 1 : 2));
-    const syntax = this.#vocabulary.find(words);
+    const syntax = this.#vocabulary.find(words, name);
     if (syntax === undefined)
       return this.#others.get(name)?.(words.slice(1), this.#context) ?? this.#unknown(name, words[1]);
     const request = parseWords(syntax, words);
@@ -129,7 +142,7 @@ export class DataCommands {
   }
 
   /** Returns the request if `words` renew a lease, and have no mistake. */
-  renewalIn(words: readonly Buffer[]): OperationRequest | undefined {
+  renewalIn(words: readonly Word[]): OperationRequest | undefined {
     const syntax = this.#vocabulary.find(words);
     if (syntax?.operation.renews !== true || this.#ownCall(words) !== undefined) return undefined;
     try {
@@ -140,7 +153,7 @@ export class DataCommands {
     }
   }
 
-  #ownCall(words: readonly Buffer[]): NamedCall | undefined {
+  #ownCall(words: readonly Word[]): NamedCall | undefined {
     return this.#calls.find(({ part, name }) =>
       part === undefined ? isWord(words[0], name) : isWord(words[0], part.name) && isWord(words[1], name),
     );
@@ -154,12 +167,12 @@ export class DataCommands {
     return [...this.#vocabulary.commands.map(usageWithOptions), ...own];
   }
 
-  #unknown(name: string, second: Buffer | undefined): Line {
+  #unknown(name: string, second: Word | undefined): Line {
     const all = this.usages().map((usage) => usage.split(' '));
     const subcommands = [...new Set(all.filter(([first]) => first === name).map(([, next]) => next!))];
     // Clients look for "unknown command" to learn what a server lacks.
     if (subcommands.length > 0) {
-      const given = `${name} ${second?.toString('utf8', 0, 64) ?? ''}`.trim();
+      const given = `${name} ${headOf(second ?? '', 64)}`.trim();
       return new Line(`-ERR unknown command '${given}': ${name} has ${subcommands.join(', ')}`);
     }
     const instead = this.#types
@@ -180,37 +193,79 @@ function notRedis(name: string, hint: string): Line {
   );
 }
 
-export function isWord(word: Buffer | undefined, text: string): boolean {
+/** Returns the first word of a command in the form by which it is looked up. */
+export function commandNameOf(word: Word): string {
+  return headOf(word, 64).toLowerCase();
+}
+
+export function isWord(word: Word | undefined, text: string): boolean {
   return word?.length === Buffer.byteLength(text) && word.toString().toLowerCase() === text.toLowerCase();
 }
 
-/** Returns the command that carries out a request. */
-export function operationCommand(request: OperationRequest): Command {
-  const { operation, fields } = request;
-  const { right, pagedBy, answered } = operation;
-  const waits = right === 'write' && 'waitMs' in fields;
+/** Returns the command that executes a request. `reply` replaces the usual reply to a result. */
+export function operationCommand(request: OperationRequest, reply?: RespReply): Command {
+  const command: Command = new OperationCommand(request, reply);
+  return request.operation.pagedBy === undefined ? command : listCommand(command, request);
+}
+
+function listCommand(command: Command, request: OperationRequest): Command {
   return {
-    right,
-    way: wayOf(request),
-    mayBeLarge: answered.some(({ type }) => type !== 'integer' && type !== 'flag' && type !== 'time'),
-    waits,
-    renews: operation.renews === true,
-    run: async (client, call) => {
-      try {
-        if (pagedBy !== undefined) return await wholeList(client, request, call);
-        const result = await (call.waiter === undefined
-          ? runOperation(client, request, call)
-          : runWhileConnected(client, request, call, call.waiter));
-        return result === null ? null : replyOf(request, result);
-      } catch (error) {
-        if (!CordwoodError.is(error) || error.code !== 'NOT_FOUND') throw error;
-        // As with Redis, a missing value is nil, and deleting what is not there deletes 0.
-        if (operation.confirms !== undefined) return false;
-        if (answered.some(({ type }) => type === 'value' || type === 'values')) return null;
-        throw error;
-      }
-    },
+    ...command,
+    run: (client, call) =>
+      wholeList(client, request, call).catch((error: unknown) => replyToMissing(request, error)),
   };
+}
+
+/** A connection calls the steps of `run` itself, which saves a promise and two closures for each command in progress. */
+export class OperationCommand implements Command {
+  readonly right: Right;
+  readonly way: PipelineWay;
+  readonly mayBeLarge: boolean;
+  readonly waits: boolean;
+  readonly renews: boolean;
+  readonly #request: OperationRequest;
+  readonly #reply: RespReply | undefined;
+
+  constructor(request: OperationRequest, reply: RespReply | undefined) {
+    const { right, mayBeLarge } = planOf(request.operation);
+    this.right = right;
+    this.way = wayOf(request);
+    this.mayBeLarge = mayBeLarge;
+    this.waits = this.way === 'alone' && right === 'write' && 'waitMs' in request.fields;
+    this.renews = request.operation.renews === true;
+    this.#request = request;
+    this.#reply = reply;
+  }
+
+  run(client: Client, call: CommandCall): Promise<RespReply> {
+    return this.send(client, call).then(
+      (result) => this.replyTo(result),
+      (error: unknown) => this.recover(error),
+    );
+  }
+
+  send(client: Client, call: CommandCall): Promise<Result | null> {
+    return call.waiter === undefined
+      ? runOperation(client, this.#request, call)
+      : runWhileConnected(client, this.#request, call, call.waiter);
+  }
+
+  replyTo(result: Result | null): RespReply {
+    return this.#reply ?? (result && replyOf(this.#request, result));
+  }
+
+  /** Returns the reply for an error that is none in RESP, and throws any other. */
+  recover(error: unknown): RespReply {
+    return replyToMissing(this.#request, error);
+  }
+}
+
+/** As with Redis, a missing value is nil, and deleting what is not there deletes 0. */
+function replyToMissing({ operation }: OperationRequest, error: unknown): RespReply {
+  if (!CordwoodError.is(error) || error.code !== 'NOT_FOUND') throw error;
+  if (operation.confirms !== undefined) return false;
+  if (operation.answered.some(({ type }) => type === 'value' || type === 'values')) return null;
+  throw error;
 }
 
 /** What the `cordwood` command would print: one value, a list, or a record. */
@@ -250,7 +305,7 @@ async function wholeList(client: Client, request: OperationRequest, call: RunOpt
 }
 
 /** `deposit '{"to":"ann"}' --key K`. Without a name, the input is the whole command, as in `client.send`. */
-function ownCommand({ name, part, right }: NamedCall, args: readonly Buffer[]): Command {
+function ownCommand({ name, part, right }: NamedCall, args: readonly Word[]): Command {
   const hasKey = right === 'write' && KEY_FLAGS.some((flag) => isWord(args.at(-2), flag));
   const idempotencyKey = hasKey ? parseKey(args.at(-1)!.toString()) : undefined;
   const [input, extra] = hasKey ? args.slice(0, -2) : args;
@@ -262,7 +317,7 @@ function ownCommand({ name, part, right }: NamedCall, args: readonly Buffer[]): 
   const out = new ByteWriter(64);
   if (head.length > 0) writeArrayHeader(out, head.length + (input === undefined ? 0 : 1));
   for (const item of head) writeValue(out, item);
-  if (input !== undefined) out.bytes(parseJson(input, 'the input'));
+  if (input !== undefined) out.bytes(parseJson(bytesOf(input), 'the input'));
   const sent = out.take();
   return {
     right,

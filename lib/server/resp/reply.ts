@@ -2,15 +2,17 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type Outcome } from '../../../protocol/errors.ts';
 import type { Datum } from '../../../protocol/operations/operation.ts';
 import { oneLine } from '../../util/text.ts';
-import { valueBytes } from '../../operations/encoded-value.ts';
+import { contentStart, valueBytes } from '../../operations/encoded-value.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';
 
 /** A reply of one line, with its first character: `+OK`, `-ERR …`. */
 export class Line {
   readonly text: string;
+  readonly bytes: Buffer;
 
   constructor(text: string) {
     this.text = `${oneLine(text)}\r\n`;
+    this.bytes = Buffer.from(this.text);
   }
 }
 
@@ -20,6 +22,7 @@ export type RespReply = Datum | Line;
 export const OK: Line = new Line('+OK');
 /** In RESP2, a missing list differs from a missing value. */
 export const NO_LIST: Line = new Line('*-1');
+const NO_VALUE = { 2: new Line('$-1'), 3: new Line('_') };
 
 /** Clients know these words, and stop connecting again when they see them. */
 const REDIS_WORDS: Readonly<Record<string, string>> = { UNAUTHENTICATED: 'NOAUTH', UNAUTHORIZED: 'NOPERM' };
@@ -46,12 +49,13 @@ export function failureLine(error: unknown): Line {
 /** Writes a reply in RESP2 or RESP3. They differ in nil, and in RESP2 a record is a list of names and values. */
 export function writeReply(out: ByteWriter, reply: RespReply, version: 2 | 3): void {
   if (typeof reply === 'number' || typeof reply === 'boolean') writeHead(out, INTEGER, Number(reply));
-  else if (reply === null || (reply === NO_LIST && version === 3))
-    writeText(out, version === 3 ? '_\r\n' : '$-1\r\n');
-  else if (reply instanceof Line) writeText(out, reply.text);
+  else if (reply === null || (reply === NO_LIST && version === 3)) out.bytes(NO_VALUE[version].bytes);
+  else if (reply instanceof Line) out.bytes(reply.bytes);
   else if (typeof reply === 'string') writeBulk(out, Buffer.from(reply));
-  else if (reply instanceof Uint8Array) writeBulk(out, valueBytes(reply));
-  else if (Array.isArray(reply)) {
+  else if (reply instanceof Uint8Array) {
+    const start = contentStart(reply);
+    writeBulk(out, start === 0 ? valueBytes(reply) : reply, start);
+  } else if (Array.isArray(reply)) {
     writeHead(out, ARRAY, reply.length);
     for (const item of reply as Datum[]) writeReply(out, item, version);
   } else {
@@ -88,9 +92,9 @@ function writeHead(out: ByteWriter, type: number, number: number): void {
   out.u16(CRLF);
 }
 
-function writeBulk(out: ByteWriter, bytes: Uint8Array): void {
-  writeHead(out, BULK, bytes.length);
-  out.bytes(bytes).u16(CRLF);
+function writeBulk(out: ByteWriter, bytes: Uint8Array, start = 0): void {
+  writeHead(out, BULK, bytes.length - start);
+  out.bytes(bytes, start).u16(CRLF);
 }
 
 function writeText(out: ByteWriter, text: string): void {

@@ -13,6 +13,7 @@ import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { isRetryable } from '../../client/retry.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
+import type { Word } from '../../operations/line-words.ts';
 import { runOperation } from '../../operations/run-operation.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
@@ -25,7 +26,14 @@ import { CommandPace } from './command-pace.ts';
 import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
 import { type Commanded, ConnectionCommands } from './connection-commands.ts';
-import type { Command, DataCommands, FastPath } from './data-commands.ts';
+import {
+  type Command,
+  type CommandCall,
+  commandNameOf,
+  type DataCommands,
+  type FastPath,
+  OperationCommand,
+} from './data-commands.ts';
 import { errorLine, failureLine, Line, type RespReply, writeReply } from './reply.ts';
 import { recordRequest } from '../audit/request-record.ts';
 import type { SharedClients } from '../shared-clients.ts';
@@ -49,6 +57,16 @@ const RENEWAL_BYTES = 64;
 interface Due {
   replies: readonly RespReply[] | null;
   version: 2 | 3;
+}
+
+/** A command in progress. */
+interface Started extends Due {
+  readonly command: Command;
+  readonly record: ReturnType<typeof recordRequest>;
+  /** Ends its wait. */
+  readonly ending: AbortSignal | undefined;
+  /** The connection's count when it started. */
+  readonly shrinkings: number;
 }
 
 /**
@@ -180,7 +198,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.server.log.warn('a client may forget its namespace', { code: 'SETUP' }, message);
   }
 
-  renewalIn(words: readonly Buffer[]): OperationRequest | undefined {
+  renewalIn(words: readonly Word[]): OperationRequest | undefined {
     return this.commands.renewalIn(words);
   }
 
@@ -398,7 +416,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   /** Answers the parser's command, or makes it the next one. */
   #understand(): void {
     const words = this.#parser.words();
-    const name = words[0]!.toString('utf8', 0, 64).toLowerCase();
+    const name = commandNameOf(words[0]!);
     try {
       const found = this.#own.answer(name, words) ?? this.commands.parse(name, words);
       if (found instanceof Line) this.#answer(found);
@@ -418,11 +436,13 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (writes === null || writes.length === 0) return;
     const count = writes.length;
     const refusal = this.intake.admit('write', count);
-    if (refusal === null)
+    if (refusal === null) {
+      const due: Due = { replies: null, version: this.#own.version };
+      this.#expect(due, 'write', count);
       void writes
         .send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs)
-        .then(this.#expect('write', count));
-    else {
+        .then((replies) => this.#fill(due, replies));
+    } else {
       writes.clear();
       this.#due.push({
         replies: new Array<RespReply>(count).fill(errorLine(refusal)),
@@ -442,48 +462,72 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     this.#wait = waits === true ? new AbortController() : null;
     const ending = this.#wait?.signal;
-    const { limits, commandNames, scopes } = this.server;
-    const { scope } = this.intake;
-    const shrinkings = this.#shrinkings;
+    const { limits, commandNames } = this.server;
     const record = right === null ? null : recordRequest(commandNames, this.auth);
-    const ownClient = scope === null ? undefined : () => this.#clients.of(scopes.ofServer(scope));
     const call = {
       timeoutMs: limits.commandTimeoutMs,
-      waiter: ending && { socket: this.socket, endings: [ending], ownClient },
+      waiter: ending && this.#waiterUntil(ending),
       onCommand: record?.onCommand,
     };
-    const onReply = (reply: RespReply): RespReply[] => {
-      record?.end();
-      return [right === 'read' && shrinkings !== this.#shrinkings ? errorLine(SHRUNK) : reply];
+    const started: Started = {
+      replies: null,
+      version: this.#own.version,
+      command,
+      record,
+      ending,
+      shrinkings: this.#shrinkings,
     };
-    const onError = (error: unknown): RespReply[] => {
-      const isEnded = ending?.aborted === true && error === ending.reason;
-      record?.end(error);
-      return [isEnded ? errorLine(error as ErrorBody) : failureLine(error)];
-    };
-    const due = this.#expect(way, 1);
-    void command.run(this.#clients.of(scope), call).then(onReply, onError).then(due);
+    this.#expect(started, way, 1);
+    const client = this.#clients.of(this.intake.scope);
+    (command instanceof OperationCommand ? command.send(client, call) : command.run(client, call)).then(
+      (result) => this.#onEnd(started, result, false),
+      (error: unknown) => this.#onEnd(started, error, true),
+    );
   }
 
-  /** Keeps the place of `count` replies, and returns the function that fills it. */
-  #expect(way: Command['way'], count: number): (replies: readonly RespReply[]) => void {
-    const due: Due = { replies: null, version: 2 };
-    const { version } = this.#own;
+  #waiterUntil(ending: AbortSignal): CommandCall['waiter'] {
+    const { scope } = this.intake;
+    const ownClient = scope === null ? undefined : () => this.#clients.of(this.server.scopes.ofServer(scope));
+    return { socket: this.socket, endings: [ending], ownClient };
+  }
+
+  #onEnd(started: Started, outcome: unknown, isError: boolean): void {
+    const { command, record, ending, shrinkings } = started;
+    let reply = outcome as RespReply;
+    try {
+      if (command instanceof OperationCommand)
+        reply = isError ? command.recover(outcome) : command.replyTo(outcome as Result | null);
+      else if (isError) throw outcome;
+      record?.end();
+      if (command.right === 'read' && shrinkings !== this.#shrinkings) reply = errorLine(SHRUNK);
+    } catch (error) {
+      record?.end(error);
+      reply =
+        ending?.aborted === true && error === ending.reason
+          ? errorLine(error as ErrorBody)
+          : failureLine(error);
+    }
+    this.#fill(started, [reply]);
+  }
+
+  /** Keeps the place of `count` replies. */
+  #expect(due: Due, way: Command['way'], count: number): void {
     this.#due.push(due);
     this.#way = way;
     this.#scope = this.intake.scope;
     this.#underWay += count;
     this.flow.count(count);
-    return (replies) => {
-      due.replies = replies;
-      due.version = this.#onLogin === null ? version : this.#own.version;
-      this.#underWay -= count;
-      this.#wait = this.#onLogin = null;
-      // A closed connection has given back its count already.
-      if (this.flow.unanswered > 0) this.flow.count(-count);
-      // After the microtasks in which the client settles the other commands of this turn, so that there is one write.
-      this.#schedule(nextTick);
-    };
+  }
+
+  #fill(due: Due, replies: readonly RespReply[]): void {
+    due.replies = replies;
+    if (this.#onLogin !== null) due.version = this.#own.version;
+    this.#underWay -= replies.length;
+    this.#wait = this.#onLogin = null;
+    // A closed connection has given back its count already.
+    if (this.flow.unanswered > 0) this.flow.count(-replies.length);
+    // After the microtasks in which the client settles the other commands of this turn, so that there is one write.
+    this.#schedule(nextTick);
   }
 
   #sendReplies(): void {

@@ -1,5 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Word } from '../../operations/line-words.ts';
 
 const CR = 0x0d;
 const LF = 0x0a;
@@ -12,6 +13,8 @@ const KEPT_BYTES = 128 << 10;
 export const MAX_LINE_BYTES: number = 64 << 10;
 /** Each word costs an object, so a command of a million empty words would stop the node for half a second. */
 export const MAX_WORDS = 65_536;
+/** Up to this size, a string is cheaper than a view that is checked and decoded later. */
+const SHORT_WORD_BYTES = 64;
 /** What `#length` returns if the line has not ended yet. */
 const INCOMPLETE = -1;
 
@@ -70,11 +73,11 @@ export class RespParser {
     return this.#bounds[2 * word + 1]!;
   }
 
-  /** Returns the words of the command that was found, as views that are valid as long as `buffer` is. */
-  words(): Buffer[] {
+  /** Returns the words of the command that was found: short ones in ASCII as strings, others as views on `buffer`. */
+  words(): Word[] {
     if (this.#typed !== null) return this.#typed;
-    const words: Buffer[] = [];
-    for (let i = 0; i < this.count; i++) words.push(this.buffer.subarray(this.startOf(i), this.endOf(i)));
+    const words = new Array<Word>(this.count);
+    for (let i = 0; i < this.count; i++) words[i] = wordAt(this.buffer, this.startOf(i), this.endOf(i));
     return words;
   }
 
@@ -180,6 +183,18 @@ export class RespParser {
     this.count = this.#typed.length;
     return true;
   }
+}
+
+function wordAt(buffer: Buffer, start: number, end: number): Word {
+  return end - start <= SHORT_WORD_BYTES && isAscii(buffer, start, end)
+    ? buffer.toString('latin1', start, end)
+    : buffer.subarray(start, end);
+}
+
+export function isAscii(bytes: Buffer, start: number, end: number): boolean {
+  let all = 0;
+  for (let at = start; at < end; at++) all |= bytes[at]!;
+  return all < 0x80;
 }
 
 /**

@@ -9,7 +9,7 @@ function read(...chunks: (string | Uint8Array)[]): string[][] {
   const commands: string[][] = [];
   for (const chunk of chunks) {
     reader.add(Buffer.from(chunk));
-    while (reader.next()) commands.push(reader.words().map((word) => word.toString('latin1')));
+    while (reader.next()) commands.push(reader.words().map((word) => Buffer.from(word).toString('latin1')));
     reader.trim();
   }
   return commands;
