@@ -60,11 +60,13 @@ export class RateLimitStore {
     this.prefix = options.prefix ?? 'rl:';
   }
 
+  /** Sets the length of the window. express-rate-limit calls this when it creates the limiter. */
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = lifetime(windowMs);
     checkSyncInterval(this.#syncMs, this.#windowMs);
   }
 
+  /** Resolves to a key's hits and the end of its window, or to undefined if it has no current window. */
   async get(key: string): Promise<Hits | undefined> {
     const counter = this.#counter(key);
     const read: Read = () => this.#writes.read(counter.name, () => readWindow(counter));
@@ -74,6 +76,7 @@ export class RateLimitStore {
     return count === undefined || count.value === 0 ? undefined : hitsOf(count);
   }
 
+  /** Counts one hit, and resolves to the key's hits and the end of its window. */
   async increment(key: string): Promise<Hits> {
     return hitsOf(await this.#add(this.#counter(key), 1));
   }
@@ -90,6 +93,7 @@ export class RateLimitStore {
     }
   }
 
+  /** Deletes a key's hits, so that its next hit starts a new window. */
   async resetKey(key: string): Promise<void> {
     const counter = this.#counter(key);
     this.#local?.delete(counter.name);

@@ -191,6 +191,7 @@ export class SessionStore extends session.Store {
     return answer(done, async () => (await this.ids())!.length);
   }
 
+  /** Lists the IDs of the login sessions that have not expired. */
   ids(done?: (error: unknown, ids?: string[]) => void): Promise<string[] | undefined> {
     return answer(done, () => this.#each((id) => id));
   }

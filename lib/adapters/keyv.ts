@@ -159,6 +159,7 @@ export class KeyvCordwood extends EventEmitter {
     return this.#isUnderKeyv6 || (this.namespace === undefined && Object.hasOwn(this, 'capabilities'));
   }
 
+  /** Resolves to the value of a key, or to undefined if it is missing or has expired. */
   async get<Value>(key: string): Promise<Value | undefined> {
     try {
       const { map, writer } = this.#target;
@@ -200,6 +201,7 @@ export class KeyvCordwood extends EventEmitter {
       : Promise.allSettled([written, deleted]).then(() => Promise.all([written, deleted]));
   }
 
+  /** Deletes a key; resolves to false if there was no such key. */
   delete(key: string): Promise<boolean> {
     const target = this.#target;
     return this.#own.write(key, () => this.#pacer.run(() => this.#delete(target, textOf(key))));
@@ -253,6 +255,7 @@ export class KeyvCordwood extends EventEmitter {
     });
   }
 
+  /** Iterates over the keys and values of this store's namespace. */
   async *iterator<Value>(namespace?: string): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
     const { map, writer } = this.#target;
     const skipsPrefixed = this.#sharesMap && !namespace;

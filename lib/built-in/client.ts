@@ -259,6 +259,7 @@ export class Client extends StackClient {
    * await client.cron('0 3 * * *', { tz: 'Europe/Berlin' }, () => sendReports());
    */
   cron(expression: string, work: CronWork): Promise<CronJob>;
+  /** Runs `work` on a cron schedule, in one of the processes that make this call, with options such as a time zone. */
   cron(expression: string, options: CronOptions, work: CronWork): Promise<CronJob>;
   cron(expression: string, ...rest: [CronWork] | [CronOptions, CronWork]): Promise<CronJob> {
     const [options, work] = rest.length === 1 ? [{}, rest[0]] : rest;
@@ -298,6 +299,7 @@ export class Client extends StackClient {
 
   /** Lists the queues, sorted by name, with the number of their jobs in each state. */
   queues(prefix?: string, options?: QueryOptions): AsyncGenerator<QueueInfo, void, undefined>;
+  /** Lists all queues, sorted by name, with the number of their jobs in each state. */
   queues(options?: QueryOptions): AsyncGenerator<QueueInfo, void, undefined>;
   queues(
     prefix: string | QueryOptions = '',

@@ -502,6 +502,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.closeHooks.run()?.then(leave) ?? leave();
   }
 
+  /** Closes the node at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -25,9 +25,13 @@ export function debugStack(error: unknown): void {
  * throws does not affect the node: it is reported as uncaught.
  */
 export interface Logger {
+  /** Logs a detail that is useful only for troubleshooting. */
   debug(fields: object, message: string): void;
+  /** Logs an event of normal operation. */
   info(fields: object, message: string): void;
+  /** Logs a condition that may need attention. */
   warn(fields: object, message: string): void;
+  /** Logs a failure. */
   error(fields: object, message: string): void;
 }
 

@@ -46,6 +46,7 @@ export interface ReadonlyCollection<Value> {
    * @throws CommandError if the key is not a string of at most 1024 bytes
    */
   get(key: string): Value | undefined;
+  /** Returns whether the collection has an entry with this key. */
   has(key: string): boolean;
   /**
    * Iterates over entries in UTF-8 byte order of their keys ('10' comes before '9'). The collection may be modified
@@ -61,6 +62,7 @@ export interface ReadonlyCollection<Value> {
    * entries occupy a few thousand pages.
    */
   count(range?: EntryRange): number;
+  /** Iterates over all entries, in the order of their keys. */
   [Symbol.iterator](): Generator<[string, Value], void, undefined>;
 }
 

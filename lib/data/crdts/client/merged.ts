@@ -159,6 +159,7 @@ export class MergedSet {
     return call(this.#calls, Table.setRemove, { name: this.name, member }, options);
   }
 
+  /** Resolves to whether the set contains `member`, as far as the connected node knows. */
   has(member: string, options?: CallOptions): Promise<boolean> {
     return call(this.#calls, Table.setHas, { name: this.name, member }, options);
   }
