@@ -105,6 +105,7 @@ async function runNc(host: string | undefined, port: string | undefined, options
   const client = await (options.hex === true
     ? Client.connect(settings, (address, tls) => new TappedChannel(address, tls))
     : Client.connect(settings));
+  client.timeCallsInTurn();
   try {
     const { stdin, stdout } = process;
     const interactive = stdin.isTTY && stdout.isTTY;

@@ -207,6 +207,14 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     );
   }
 
+  /**
+   * @internal From now on, a call has at least `timeoutMs` after the result of an earlier call. This is for tools that
+   * pipeline their user's data: the time that a command waits behind the others on a slow link is not the user's choice.
+   */
+  timeCallsInTurn(): void {
+    this.#dispatcher.timesCallsInTurn = true;
+  }
+
   /** @internal Like `end`, but commands that were sent may still get their answers, for up to `graceMs`. */
   async finish(reason: CordwoodError, graceMs: number): Promise<void> {
     this.warnsOfDropped = false;

@@ -52,8 +52,8 @@ export interface ClientOptions {
   /** Largest answer the client accepts. Default 64 MiB. */
   readonly maxResponseBytes?: number | undefined;
   /**
-   * If a connection with pending requests receives nothing for this long, the client tries another node. Default
-   * 500.
+   * If a connection with pending requests receives nothing for this long, the client tries another node. It waits
+   * longer before it restarts a large transfer, and after each change of node that brought no result. Default 500.
    */
   readonly stallMs?: number | undefined;
   /**

@@ -70,8 +70,13 @@ export interface ServerLimits {
    * abandoned if other requests are waiting for its capacity. Default 10,000.
    */
   readonly headersTimeoutMs: number;
-  /** Time from the start of an HTTP request to the end of its body. Default 60,000. */
+  /** Time from the start of an HTTP request to the end of its body, but see `minBodyBytesPerSecond`. Default 60,000. */
   readonly requestTimeoutMs: number;
+  /**
+   * An HTTP body gets another `requestTimeoutMs` whenever it has arrived at this average rate during the last one.
+   * Default 8 KiB, or no extension if `requestTimeoutMs` is given.
+   */
+  readonly minBodyBytesPerSecond?: number | undefined;
   /**
    * An HTTP connection that has been idle for this long is closed. A load balancer must close it first: it would answer
    * 502 for a request that it sends while the node closes the connection. Most keep idle connections for 60 s. Default
@@ -127,7 +132,7 @@ export const defaultLimits: ServerLimits = {
 /** A time must suit a timer. Other limits may be infinite, except for one that Node's HTTP parser gets. */
 const RULES = {
   ...Object.fromEntries(
-    [...Object.keys(defaultLimits), 'loopbackSilenceMs'].map((name) => [
+    [...Object.keys(defaultLimits), 'loopbackSilenceMs', 'minBodyBytesPerSecond'].map((name) => [
       name,
       name.endsWith('Ms') ? timeMs : positiveOrInfinite,
     ]),
@@ -144,5 +149,6 @@ export function resolveLimits(given: GivenLimits = {}): ServerLimits {
   checkOptions<GivenLimits>(given, RULES, 'limits.');
   // Not in `defaultLimits`: a program that copies those and sets its own handshake timeout must get just that timeout.
   const silence = given.handshakeTimeoutMs === undefined && { loopbackSilenceMs: 600_000 };
-  return { ...defaultLimits, ...silence, ...givenOf(given) };
+  const rate = given.requestTimeoutMs === undefined && { minBodyBytesPerSecond: 8 << 10 };
+  return { ...defaultLimits, ...silence, ...rate, ...givenOf(given) };
 }

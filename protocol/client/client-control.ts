@@ -53,6 +53,8 @@ export interface Welcome {
   readonly limited?: true | undefined;
   /** Set if the node sends `position` frames to a client that asks for them. */
   readonly positions?: true | undefined;
+  /** Set if the node reports the progress of uploads to a client that asks for it, with the same ping. */
+  readonly progress?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
   readonly messages?: true | undefined;
 }
@@ -105,6 +107,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...levelsOf(fields),
     ...(fields.flag('limited') ? { limited: true } : {}),
     ...(fields.flag('positions') ? { positions: true } : {}),
+    ...(fields.flag('progress') ? { progress: true } : {}),
     ...(fields.flag('messages') ? { messages: true } : {}),
   };
 }
@@ -192,6 +195,10 @@ export interface Notice {
   readonly limited?: boolean;
   /** The login is no longer valid. The node reads no further requests, and closes after the answers that are due. */
   readonly revoked?: boolean;
+  /** How many bytes the node has read from this connection, after the preamble. */
+  readonly received?: number;
+  /** Those bytes end within a frame. */
+  readonly incomplete?: boolean;
 }
 
 export function encodeNotice(out: ByteWriter, notice: Notice): void {
@@ -201,7 +208,14 @@ export function encodeNotice(out: ByteWriter, notice: Notice): void {
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeNotice(bytes: Uint8Array, start: number, end: number): Notice {
   const fields = decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'notice');
-  return { limited: fields.flag('limited'), revoked: fields.flag('revoked') };
+  return {
+    limited: fields.flag('limited'),
+    revoked: fields.flag('revoked'),
+    ...(fields.has('received') && {
+      received: fields.integer('received', Number.MAX_SAFE_INTEGER),
+      incomplete: fields.flag('incomplete'),
+    }),
+  };
 }
 
 /** Body of error frames and of responses with an error status. */

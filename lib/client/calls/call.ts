@@ -47,6 +47,8 @@ export interface CallRoute {
 export interface Carrier {
   /** Removes a call from the wire whose answer is not needed any more. */
   forget(call: Call): void;
+  /** How many bytes of a call the node has received; null unless the rest is known to be in transit. */
+  uploadedBytes(call: Call): number | null;
 }
 
 /**
@@ -78,6 +80,8 @@ export class Call implements Queued<Call>, Watched<Call> {
 
   connection: Carrier | null = null;
   requestId = 0;
+  /** The low 32 bits of the number of bytes that its connection had sent after this call. A larger number would be allocated. */
+  wireEnd = 0;
   settled = false;
   queued = false;
   queuePrevious: Call | null = null;

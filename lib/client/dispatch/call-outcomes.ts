@@ -246,6 +246,13 @@ function whyHeld({ queue, wantsSession, session }: Call, routes: Routes): ErrorC
 
 function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): string {
   const end = call.mayHaveRun ? 'the request may still run' : 'the request did not run';
+  const uploaded = call.connection?.uploadedBytes(call) ?? null;
+  if (uploaded !== null)
+    return (
+      `the call timed out during its upload, after ${uploaded} of ${call.bytes} bytes were sent` +
+      `${uploaded === 0 ? ' (it waited behind earlier requests)' : ''}; ${end}; ` +
+      'on a slow link, use a longer timeout or send less at once'
+    );
   if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
   if (refusal === 'NO_LEADER')
     return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;

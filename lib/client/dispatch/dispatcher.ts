@@ -45,6 +45,11 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   holdings: Holdings = { name: undefined };
   /** When the latest answer arrived. */
   answeredMs = 0;
+  /** See `ClientCore.timeCallsInTurn`. */
+  timesCallsInTurn = false;
+  /** With `timesCallsInTurn`: the caller's call that got the latest result, and when, on the clock of deadlines. */
+  #resultOrder = Infinity;
+  #resultMs = 0;
   readonly #events: DispatcherEvents;
   readonly #sessions: SessionKeeper;
   readonly #outcomes: CallOutcomes;
@@ -179,7 +184,9 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   }
 
   onExpired(call: Call): void {
-    this.#outcomes.expired(call);
+    const leftMs = this.#resultMs + this.settings.timeoutMs - this.calls.clock.at(this.runtime.now());
+    if (this.#resultOrder <= call.order && leftMs > 0) this.calls.prolong(call, leftMs);
+    else this.#outcomes.expired(call);
   }
 
   onAborted(call: Call, reason: unknown): void {
@@ -271,6 +278,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.answeredMs = connection.quietSince;
     this.sender.linger.answered();
     if (connection !== this.#answering) this.#answering = connection;
+    if (this.timesCallsInTurn && queue.weight > 0 && effectOf(status) === Effect.result) {
+      this.#resultOrder = call.order;
+      this.#resultMs = this.calls.clock.at(connection.quietSince);
+    }
     if (effectOf(status) !== Effect.result) {
       const refused = this.#offWire(call, place);
       this.#outcomes.refused(connection, refused, status, bytes, start, end, place);

@@ -12,10 +12,21 @@ import type { AnswerListener, NodeConnection, ConnectionEvents } from './node-co
 import { Dialler, type DialState } from './dialler.ts';
 import { lasting, whyEnded } from './end-of-connection.ts';
 import { LockoutWatch } from './lockout-watch.ts';
+import { Lookout } from './lookout.ts';
 import { RollbackWatch } from './rollback-watch.ts';
 
 /** How long a node may know no leader, or be unable to reach it, before the client asks another node. */
 const LEADERLESS_MS = 200;
+
+/**
+ * A transfer may be silent for this many times `stallMs`. On a congested link, TCP pauses for several retransmission
+ * timeouts in a row, and a second copy would only add to the congestion.
+ */
+const TRANSFER_STALLS = 4;
+/** Each change of node that brings no result doubles the wait before the next one, up to this factor. */
+const MAX_BACKOFF = 8;
+/** A change was of use if the node responded for this long. A client that only waits for jobs may never get a result. */
+const SETTLED_MS = 10_000;
 
 /**
  * A connection that has lasted this long counts as working, even without any request. After one that ended sooner, with
@@ -60,6 +71,7 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
  */
 export class ClusterLink implements ConnectionEvents, DialState {
   readonly book: AddressBook;
+  readonly lookout: Lookout;
   active: NodeConnection | null = null;
   leader: LeaderHint | null = null;
   clusterId: string | null = null;
@@ -81,6 +93,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly #rollbacks = new RollbackWatch();
   readonly #lockouts: LockoutWatch;
   #leaderlessSince: number;
+  /** Multiplies the time for which the client stays with a node that is silent or refuses calls. See `MAX_BACKOFF`. */
+  #backoff = 1;
   /** Since the client was last connected: when it lost its login, and when a node first refused a new one. */
   #revokedSince = Infinity;
   #refusedSince = Infinity;
@@ -90,7 +104,9 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.#settings = settings;
     this.#runtime = runtime;
     this.#events = events;
-    this.book = new AddressBook(settings.addresses, () => runtime.random() / 4294967296);
+    const random = (): number => runtime.random() / 4294967296;
+    this.book = new AddressBook(settings.addresses, random);
+    this.lookout = new Lookout(settings.tls !== null, random);
     this.#lockouts = new LockoutWatch(this.book);
     this.#dialler = new Dialler(settings, this.book, open, runtime, this, this);
     this.#leaderlessSince = runtime.now();
@@ -119,11 +135,50 @@ export class ClusterLink implements ConnectionEvents, DialState {
       // New commands wait for those on a retiring connection. A ping might be answered there although these commands
       // were lost between that node and the leader, so only their answers count.
       if (quietMs > stallMs / 2 && !connection.retiring) connection.ping();
-      if (quietMs <= stallMs || connection.stalled) continue;
+      if (quietMs <= stallMs || connection.stalled || quietMs <= this.#maxSilenceMs(connection)) continue;
       connection.stalled = true;
       if (connection.retiring) this.#events.onAbandoned(connection);
-      else this.pump();
+      else this.#replaceActive();
     }
+    const { active } = this;
+    if (active === null) return;
+    if (active.quietSince - active.activeSince > SETTLED_MS && active.refusesSince === Infinity)
+      this.#backoff = 1;
+    if (!this.#isInDoubt(active, now)) this.lookout.end();
+    else if (this.lookout.isDue(now)) this.#dialler.scout(0);
+  }
+
+  #maxSilenceMs(connection: NodeConnection): number {
+    const { stallMs } = this.#settings;
+    if (!connection.retiring) return stallMs * this.#backoff * (connection.hasTransfer ? TRANSFER_STALLS : 1);
+    // Requests that were passed to an earlier leader are probably lost, whatever their size.
+    const isSameLeader = connection.welcome!.leader?.id === this.leader?.id;
+    return (
+      stallMs * ((isSameLeader ? connection.hasTransfer : connection.isWithinFrame) ? TRANSFER_STALLS : 1)
+    );
+  }
+
+  /**
+   * Whether calls wait at a node that the client would leave if the others had a new leader. A deposed leader answers
+   * pings, and refuses nothing unless it gets a new request: it does not know yet whether the earlier ones will commit.
+   */
+  #isInDoubt(active: NodeConnection, now: number): boolean {
+    if (active.stalled || active.leaving || active.channel.isLocal === true) return false;
+    return (
+      this.#isSilent(active, now) ||
+      (this.leader === null &&
+        active.requests.some(({ queue, kind }) => queue.needsLeader || kind === Kind.openSession))
+    );
+  }
+
+  #isSilent(connection: NodeConnection, now: number): boolean {
+    return connection.requests.size > 0 && now - connection.quietSince > this.#settings.stallMs;
+  }
+
+  /** The active node is stalled or leaving, so any other node will do, including that of the lookout. */
+  #replaceActive(): void {
+    this.lookout.end();
+    this.pump();
   }
 
   /** Closes a retiring connection that has got its last answer. To be called whenever that may be so. */
@@ -154,6 +209,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   close(): void {
     this.#closed = true;
     this.#dialler.close();
+    this.lookout.end();
     for (const connection of this.connections()) connection.close();
     this.#retiring.clear();
     this.active = null;
@@ -181,7 +237,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
       // If two nodes each take the other for the leader, a client would switch between them forever.
       if (welcome.nodeId === this.leader?.id && welcome.leader?.id !== welcome.nodeId)
         this.book.wasDetour(connection.address, this.#runtime.now());
-      connection.close();
+      if (this.lookout.isWanted) this.lookout.keep(connection);
+      else connection.close();
     }
     this.pump();
   }
@@ -193,6 +250,13 @@ export class ClusterLink implements ConnectionEvents, DialState {
       if (call.kind !== Kind.status) this.isBound = true;
       if (!connection.proven) this.#prove(connection);
       if (call.queue.needsLeader) connection.refusesSince = Infinity;
+      // A read or a keep-alive may succeed on every connection, before the same large command stalls again.
+      if (
+        this.#backoff > 1 &&
+        connection.refusesSince === Infinity &&
+        (call.isCommand || connection.requests.commands === 0)
+      )
+        this.#backoff = 1;
     }
     this.#events.onAnswer(connection, call, status, bytes, start, end, place);
     if (connection.retiring) this.settle(connection);
@@ -202,7 +266,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       // A node may say so for long, as while it repairs its data. Without a pause, the client would switch between two such
       // addresses without end. Within one process, it would not even let the event loop run.
       this.book.failed(connection.address, this.#runtime.now(), 'the node is not accepting requests');
-      this.pump();
+      this.#replaceActive();
     }
   };
 
@@ -212,13 +276,22 @@ export class ClusterLink implements ConnectionEvents, DialState {
   }
 
   onLeader(connection: NodeConnection, leader: LeaderHint | null): void {
+    if (this.lookout.release(connection)) {
+      this.onWelcome(connection, (connection.welcome = { ...connection.welcome!, leader }));
+      return;
+    }
     // A retiring node's knowledge of the leader is older than that of the active node.
-    if (connection === this.active) this.#setLeader(leader);
+    if (connection === this.active) {
+      connection.isDeposed =
+        leader === null && (connection.isDeposed || this.leader?.id === connection.welcome!.nodeId);
+      this.#setLeader(leader);
+    }
     this.pump();
   }
 
   onLevels(connection: NodeConnection, levels: Welcome['levels']): void {
     if (connection === this.active) this.#events.onLevels(connection.welcome!.clusterId, levels);
+    else if (connection === this.lookout.connection) connection.welcome = { ...connection.welcome!, levels };
   }
 
   onPosition(connection: NodeConnection, position: Position): void {
@@ -228,6 +301,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   onRevoked(connection: NodeConnection): void {
     if (connection.revoked) return;
     connection.revoked = true;
+    this.lookout.end();
     if (connection !== this.active) {
       if (this.active !== null) this.#events.onAbandoned(connection);
       return;
@@ -255,6 +329,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     const now = this.#runtime.now();
     const wasDial = this.#dialler.end(connection);
     this.#retiring.delete(connection);
+    this.lookout.release(connection);
     if (!wasDial && connection.retiring) {
       this.#events.onLost(connection, error);
       return;
@@ -263,6 +338,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.book.failed(connection.address, now, whyEnded(error), lasting.has(error.code) ? error.code : null);
     if (connection === this.active) {
       this.active = null;
+      this.lookout.end();
       // The client tries other addresses at once, and then this one again, because the node may have restarted.
       if (connection.proven && !lasting.has(error.code))
         this.book.forgetBackoff(this.#settings.tls === null ? -Infinity : now);
@@ -299,21 +375,27 @@ export class ClusterLink implements ConnectionEvents, DialState {
     const now = this.#runtime.now();
     active.refusesSince = Math.min(active.refusesSince, now);
     const sinceMs = this.leader === null ? this.#leaderlessSince : active.refusesSince;
-    if (now - sinceMs > LEADERLESS_MS) this.#dialler.scout(LEADERLESS_MS);
+    if (now - sinceMs > LEADERLESS_MS * (this.leader === null ? 1 : this.#backoff))
+      this.#dialler.scout(LEADERLESS_MS);
   }
 
   #isBetter(welcome: Welcome): boolean {
     const active = this.active;
     if (active === null || active.stalled || active.leaving) return true;
     // A node that knows no leader, either, does not help. One that knows the leader does, even if it only forwards.
-    if (this.leader === null) return welcome.leader !== null;
+    if (welcome.leader === null) return false;
+    // A node that still names the deposed leader is of more use as the lookout.
+    if (this.leader === null) return !this.lookout.isWanted || welcome.leader.id !== active.welcome!.nodeId;
+    const now = this.#runtime.now();
+    if (this.lookout.isWanted && this.#isSilent(active, now) && welcome.leader.id !== this.leader.id)
+      return true;
     // The active node gets messages from the leader but cannot reach it. A firewall rule can cause that for any length
     // of time.
-    if (this.#runtime.now() - active.refusesSince > LEADERLESS_MS) return welcome.leader !== null;
+    if (now - active.refusesSince > LEADERLESS_MS) return true;
     return (
       this.#settings.preferLeader &&
       welcome.nodeId === this.leader.id &&
-      welcome.leader?.id === welcome.nodeId &&
+      welcome.leader.id === welcome.nodeId &&
       active.welcome!.nodeId !== this.leader.id
     );
   }
@@ -325,20 +407,27 @@ export class ClusterLink implements ConnectionEvents, DialState {
     for (const other of this.#retiring) if (other.revoked) this.#events.onAbandoned(other);
     connection.quietSince = connection.activeSince = this.#runtime.now();
     this.#dialler.giveUpOthers(welcome.leader === null ? null : this.book.addressOf(welcome.leader.id));
-    if (old !== null) {
-      old.retiring = true;
-      this.#retiring.add(old);
-      if (old.stalled) {
-        this.book.wasDetour(old.address, connection.activeSince);
-        this.#events.onAbandoned(old);
-      }
-      this.settle(old);
-    }
-    if (welcome.positions === true) connection.askForPositions();
+    if (old !== null) this.#retire(old, welcome.leader?.id !== this.leader?.id);
+    this.lookout.end();
+    if (welcome.positions === true || welcome.progress === true) connection.askForReports();
     this.onLevels(connection, welcome.levels);
     this.#setLeader(welcome.leader);
     // A listener may have closed the client.
     if (!connection.closed) this.#events.onReady(connection);
+  }
+
+  #retire(old: NodeConnection, hasNewLeader: boolean): void {
+    const now = this.#runtime.now();
+    old.retiring = true;
+    this.#retiring.add(old);
+    if (old.stalled || (!hasNewLeader && old.refusesSince !== Infinity))
+      this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF);
+    if (old.stalled) this.book.wasDetour(old.address, now);
+    // The calls have already waited for a whole election. Without a session they cannot move, so nothing would be gained.
+    else if (this.lookout.isWanted && hasNewLeader)
+      old.stalled = this.#isSilent(old, now) || (old.isDeposed && this.#settings.session);
+    if (old.stalled) this.#events.onAbandoned(old);
+    this.settle(old);
   }
 
   #prove(connection: NodeConnection): void {

@@ -5,6 +5,7 @@ import { runningTimer } from '../calls/running-clock.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
+import type { Lookout } from './lookout.ts';
 import { NodeConnection, type ConnectionEvents } from './node-connection.ts';
 
 /** If a node has not answered by then, the client also tries the next address. */
@@ -33,6 +34,7 @@ export interface DialState {
   /** The connection that requests go to. */
   readonly active: NodeConnection | null;
   readonly leader: LeaderHint | null;
+  readonly lookout: Pick<Lookout, 'connection'>;
 }
 
 /**
@@ -145,10 +147,11 @@ export class Dialler {
 
   /** Dials the next address if it is due. Returns when to check again. */
   #dialAny(now: number): number {
-    const { active, leader } = this.#state;
+    const { active, leader, lookout } = this.#state;
     const book = this.#book;
     const busy = new Set(this.#dials.keys());
     if (active !== null) busy.add(active.address);
+    if (lookout.connection !== null) busy.add(lookout.connection.address);
     const staggered = this.#dials.size > 0 ? this.#lastDialAt + this.#pauseMs() : -Infinity;
     if (staggered > now) return staggered;
     const preferred = leader === null ? null : book.addressOf(leader.id);

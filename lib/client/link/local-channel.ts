@@ -136,6 +136,11 @@ export class LocalChannel implements Channel {
     return this.#waitingBytes;
   }
 
+  /** @internal Whether the node has received only a part of a frame. */
+  get isWithinFrame(): boolean {
+    return this.#reader.pendingBytes > 0;
+  }
+
   close(): void {
     if (this.#events === null) return;
     this.#events = null;

@@ -60,6 +60,8 @@ export interface ConnectionEvents {
 const LARGEST_ANSWER_BYTES = 128 << 20;
 /** The largest size that a length field can express. */
 const ANY_BYTES = 2 ** 32 + 3;
+/** Requests of this total size need several round trips of TCP, and are costly to send again. */
+const BULK_BYTES = 64 << 10;
 
 /**
  * One connection to one node: the handshake, outgoing requests and incoming answers. It never throws, whatever bytes
@@ -92,6 +94,8 @@ export class NodeConnection {
   stalled = false;
   /** The connection is retiring and has been silent for too long: new calls do not wait for those left on it. */
   abandoned = false;
+  /** The node was the leader, and has announced that it knows none now. */
+  isDeposed = false;
   /** The node has announced that it is stopping. */
   leaving = false;
   /** Since when the node has refused all requests that need a leader. */
@@ -113,6 +117,10 @@ export class NodeConnection {
   #beforeLogin: Welcome | null = null;
   /** Bytes still to come of a large answer that is skipped. */
   #toSkip = 0;
+  /** Bytes written after the preamble. */
+  #sentBytes = 0;
+  /** How many of them the node has confirmed, while it reports an incomplete request; otherwise Infinity. */
+  #uploadedBytes = Infinity;
   readonly #consume = (bytes: Uint8Array, start: number, end: number): number =>
     this.#read(bytes, start, end);
 
@@ -154,6 +162,7 @@ export class NodeConnection {
     if (batch === null) this.#number(call, 0, at);
     else for (let place = 0; place < call.count; place++) this.#number(call, place, batch.offsetOf(place));
     call.connection = this;
+    call.wireEnd = (this.#sentBytes += call.bytes) | 0;
     if (buffer !== this.#run || at !== this.#runEnd) {
       this.#writeRun();
       this.#run = buffer;
@@ -177,6 +186,25 @@ export class NodeConnection {
     this.channel.flush();
   }
 
+  uploadedBytes(call: Call): number | null {
+    const end = this.#sentBytes - ((this.#sentBytes - call.wireEnd) >>> 0);
+    const missing = end - this.#uploadedBytes;
+    return missing > 0 ? Math.max(0, call.bytes - missing) : null;
+  }
+
+  /** Whether a request or a response is known to have arrived only in part. */
+  get isWithinFrame(): boolean {
+    return this.#uploadedBytes !== Infinity || this.#splitter.pendingBytes > 0 || this.#toSkip > 0;
+  }
+
+  /** Whether leaving this connection would restart a transfer. It may look at all calls. */
+  get hasTransfer(): boolean {
+    let bytes = 0;
+    return (
+      this.isWithinFrame || this.requests.some((call) => (bytes += call.bytes / call.count) >= BULK_BYTES)
+    );
+  }
+
   /** Checks whether the connection is alive. Any bytes that come back prove it. */
   ping(): void {
     if (this.pinged) return;
@@ -186,7 +214,8 @@ export class NodeConnection {
     this.writeNow(out.take());
   }
 
-  askForPositions(): void {
+  /** Asks for `position` frames and for the progress of uploads. */
+  askForReports(): void {
     const out = new ByteWriter(FRAME_HEADER_BYTES);
     encodePositionRequest(out);
     this.writeNow(out.take());
@@ -195,6 +224,7 @@ export class NodeConnection {
   /** Sends a frame that belongs to no call. */
   writeNow(frame: Uint8Array): void {
     if (this.closed) return;
+    this.#sentBytes += frame.length;
     this.channel.write(frame);
     this.channel.flush();
   }
@@ -321,7 +351,8 @@ export class NodeConnection {
     } else if (kind === Kind.position) {
       for (const position of decodePositions(bytes, at, end)) this.#events.onPosition?.(this, position);
     } else if (kind === Kind.notice) {
-      const { limited, revoked } = decodeNotice(bytes, at, end);
+      const { limited, revoked, received, incomplete } = decodeNotice(bytes, at, end);
+      if (received !== undefined) this.#uploadedBytes = incomplete === true ? received : Infinity;
       if (limited === true) this.isLimited = true;
       if (revoked === true) this.#events.onRevoked(this);
     } else if (KNOWN_KINDS.has(kind)) {
@@ -470,6 +501,11 @@ export class RequestRing {
       return;
     }
     for (let slot = 0; slot <= this.#mask; slot++) if (this.#slots[slot] === call) this.#free(slot, call);
+  }
+
+  /** Whether `test` holds for the call of any request. A batch is tested once for each of its commands. */
+  some(test: (call: Call) => boolean): boolean {
+    return this.#slots.some((call) => call !== null && test(call));
   }
 
   /** All calls, in the order they were made. */

@@ -96,6 +96,7 @@ export class CopySender {
 
   constructor(client: Client, { done, progress, receipts }: CopyRecords, onBytes: (bytes: number) => void) {
     this.#client = client;
+    client.timeCallsInTurn();
     this.#progress = progress;
     this.#receipts = receipts;
     this.#done = this.#doneBefore = done ?? 0;

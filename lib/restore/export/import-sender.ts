@@ -40,6 +40,7 @@ export class ImportSender {
 
   constructor(client: Client, counter: string, done: number) {
     this.client = client;
+    client.timeCallsInTurn();
     this.#counter = counter;
     this.doneBefore = this.#done = done;
   }

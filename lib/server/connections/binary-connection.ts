@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeError,
@@ -9,7 +10,9 @@ import {
   negotiateVersion,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
+import type { Notice } from '../../../protocol/client/client-control.ts';
 import { encodePositions } from '../../../protocol/client/position.ts';
+import { UploadReporter } from '../../../protocol/client/upload-reporter.ts';
 import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
@@ -35,6 +38,7 @@ const POSITION_MS = 10;
 /** A client of the binary protocol: preamble, welcome, then frames in both directions, which need no translation. */
 export class BinaryConnection extends Connection {
   readonly protocol = 'binary';
+  readonly #uploads = new UploadReporter(() => performance.now());
   #nextPositionMs = 0;
 
   /** @param head has the whole preamble, unless the client did not send it in time */
@@ -52,7 +56,12 @@ export class BinaryConnection extends Connection {
   }
 
   read(chunk: Buffer, maxMs: number): number {
-    return this.intake.feed(chunk, maxMs);
+    const { intake } = this;
+    const taken = intake.feed(chunk, maxMs);
+    const notice = this.#uploads.count(taken, intake.pendingBytes > 0);
+    // Every version of the protocol that has `position` frames also has `notice` frames. Other clients may not expect them.
+    if (notice !== null && intake.wantsPositions) this.#notify(notice);
+    return taken;
   }
 
   override beginsRequestForData(chunk: Buffer): boolean {
@@ -66,13 +75,13 @@ export class BinaryConnection extends Connection {
 
   override onPermissionsChange(): void {
     if (this.flow.has(Hold.ending) || !this.flow.meter.hasBecomeLimited()) return;
-    this.#send((out) => encodeNotice(out, { limited: true }));
+    this.#notify({ limited: true });
   }
 
   override end(reason?: ErrorBody): void {
     super.end(reason);
     // A query may keep the connection open for seconds, and the client could log in with its new token meanwhile.
-    if (reason === REVOKED && this.isBusy) this.#send((out) => encodeNotice(out, { revoked: true }));
+    if (reason === REVOKED && this.isBusy) this.#notify({ revoked: true });
   }
 
   protected sendAnswers(frames: ByteWriter): void {
@@ -86,6 +95,10 @@ export class BinaryConnection extends Connection {
 
   protected sendError({ code, message }: ErrorBody): void {
     this.#send((out) => encodeError(out, code, message));
+  }
+
+  #notify(notice: Notice): void {
+    this.#send((out) => encodeNotice(out, notice));
   }
 
   /** Sends a frame that answers no request. */
@@ -102,6 +115,7 @@ export class BinaryConnection extends Connection {
       ...welcomeOf(node, version),
       limited: this.flow.meter.announce(),
       positions: node.replica && true,
+      progress: true,
     };
     // The address of another node is only for clients that may use the cluster.
     if (auth?.needsLogin === true)

@@ -196,7 +196,12 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     socket.end();
     // Until the other side closes too, or has had time to.
     discardInput(socket, server.discarding);
-    this.#stopTimer = inputDeadline(server.limits.closeGraceMs, () => socket.destroy());
+    const closeSoon = (): void => {
+      this.#stopTimer = inputDeadline(server.limits.closeGraceMs, () => socket.destroy());
+    };
+    // The last answers may take long on a slow link. `OutputBudget` ends the connection if they stop moving.
+    if (reason === undefined) socket.once('finish', closeSoon);
+    else closeSoon();
   }
 
   #onClose(): void {

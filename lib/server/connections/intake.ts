@@ -90,7 +90,7 @@ export interface IntakeConnection extends Sink {
 export class Intake implements RequestHandler {
   /** Number of writes and queries so far: requests other than questions about the node and the cluster. */
   dataRequests = 0;
-  /** Whether the client has asked for `position` frames. */
+  /** Whether the client has asked for `position` frames and notices of its uploads' progress. */
   wantsPositions = false;
   /** The part of the data that the connection reaches; null if nothing holds it back. */
   scope: Scope | null = null;

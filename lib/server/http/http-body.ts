@@ -17,10 +17,13 @@ const NO_BODY = Buffer.alloc(0);
  */
 export class ArrivingRequest extends IncomingMessage {
   onComplete: (() => void) | null = null;
+  /** How much of the body has arrived. */
+  bodyBytes = 0;
 
   override push(chunk: unknown, encoding?: BufferEncoding): boolean {
     const hasRoom = super.push(chunk, encoding);
     if (chunk === null) this.onComplete?.();
+    else this.bodyBytes += (chunk as Buffer).length;
     return hasRoom;
   }
 }

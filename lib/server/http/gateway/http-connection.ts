@@ -158,10 +158,18 @@ export class HttpConnection implements ListedConnection {
     if (this.#isIdle) this.#end();
   }
 
-  /** Like `fail`, unless the client is not to blame: Node's timeout also runs while the connection is not read. */
-  late(finalReply: Reply): void {
-    const { headersTimeoutMs, requestTimeoutMs } = this.#server.limits;
-    if (!this.#held && performance.now() - this.#readingSinceMs >= headersTimeoutMs) {
+  /**
+   * Like `fail`, unless the client is not to blame: Node's timeout also runs while the connection is not read, and while a
+   * body advances over a slow link.
+   *
+   * @param bytesBefore how much of the body had arrived at the previous timeout
+   */
+  late(finalReply: Reply, bytesBefore: number = 0): void {
+    const { headersTimeoutMs, requestTimeoutMs, minBodyBytesPerSecond = Infinity } = this.#server.limits;
+    // The rest of a body that has been answered is only discarded, and has no size limit.
+    const bytes = this.#latest?.complete === false && !this.#isIdle ? this.#latest.bodyBytes : 0;
+    const advances = bytes - bytesBefore >= (minBodyBytesPerSecond * requestTimeoutMs) / 1000;
+    if (!advances && !this.#held && performance.now() - this.#readingSinceMs >= headersTimeoutMs) {
       this.fail(finalReply);
       return;
     }
@@ -170,7 +178,7 @@ export class HttpConnection implements ListedConnection {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
       const arrived = this.#seen > number || (this.#seen === number && this.#latest!.complete);
-      if (!arrived) this.late(finalReply);
+      if (!arrived) this.late(finalReply, bytes);
     }, requestTimeoutMs);
   }
 
