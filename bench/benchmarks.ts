@@ -137,6 +137,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'the leader killed, frozen or stopped under load',
     short: '--faults=kill --rounds=1 --every=20',
   },
+  'failover outages': {
+    program: 'outages/main',
+    measures: 'one host with a bad link or a slow disk, beside etcd',
+    short: '--faults=partition --rounds=1 --warm=1 --secs=4 --beside=',
+  },
   recovery: {
     program: 'recovery',
     measures: 'all nodes killed with a million values',

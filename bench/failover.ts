@@ -32,6 +32,8 @@ npm run bench -- failover [options]
   --beside=etcd               who takes turns with it, with the same timers; default: nobody
   --data=DIR                  where the nodes' data goes
   --json                      a line of JSON for each fault in place of the table
+
+For faults of links and disks, see: npm run bench -- failover outages --help
 `;
 
 const args = new Arguments(USAGE, {

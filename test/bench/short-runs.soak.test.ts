@@ -6,6 +6,7 @@ import t from '../support/tap.ts';
 import { BENCHMARKS } from '../../bench/benchmarks.ts';
 import { installed } from '../../bench/peers/peer-process.ts';
 import type { Point } from '../../bench/support/load/measure.ts';
+import { lackForHosts } from '../../bench/outages/hosts.ts';
 import { lackForZones } from '../../bench/zones/network.ts';
 import { root } from '../support/root.ts';
 import { run } from '../support/run-program.ts';
@@ -15,12 +16,13 @@ import { compiledDirectory } from '../support/built.ts';
 const MAIN = path.join(compiledDirectory(), 'bench/main.js');
 const bench = (...args: string[]) => run(process.execPath, [MAIN, ...args]);
 /** They keep nothing on disk. */
-const IN_MEMORY = ['machine-apply', 'bullmq-apply'];
+const IN_MEMORY = ['failover outages', 'machine-apply', 'bullmq-apply'];
 /** Why a benchmark cannot run here. */
 const LACKS: Record<string, string | false> = {
   compare: !existsSync(path.join(root, 'dist/bin/cordwood.js')) && 'the checkout is not built',
   resp: spawnSync('redis-benchmark', ['--version']).status !== 0 && 'it needs redis-benchmark',
   zones: lackForZones() !== null && `it needs ${lackForZones()}`,
+  'failover outages': lackForHosts() !== null && `it needs ${lackForHosts()}`,
   dapr: process.platform === 'win32' && 'it needs Unix sockets',
   'pauses rewrite': process.platform !== 'linux' && 'it needs Linux',
   'large-state': process.platform !== 'linux' && 'it needs Linux',
