@@ -32,6 +32,8 @@ export interface Channel {
   readonly isPrivate?: boolean;
   /** Whether the node runs in this process. */
   readonly isLocal?: boolean;
+  /** @internal The encrypted bytes that have arrived. They reach `onData` only when their TLS record is complete. */
+  readonly encryptedBytes?: number;
   /** Bytes written that have not left this process yet. */
   readonly bufferedBytes: number;
   /**

@@ -131,6 +131,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     for (const connection of this.connections()) {
       // Only a revoked connection can bring the answers to its commands, as long as there is no other.
       if (connection.requests.size === 0 || connection.revoked) continue;
+      connection.pollInput(now);
       const quietMs = now - connection.quietSince;
       // New commands wait for those on a retiring connection. A ping might be answered there although these commands
       // were lost between that node and the leader, so only their answers count.
@@ -384,8 +385,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (active === null || active.stalled || active.leaving) return true;
     // A node that knows no leader, either, does not help. One that knows the leader does, even if it only forwards.
     if (welcome.leader === null) return false;
-    // A node that still names the deposed leader is of more use as the lookout.
-    if (this.leader === null) return !this.lookout.isWanted || welcome.leader.id !== active.welcome!.nodeId;
+    // Even if it still names the deposed leader: an idle follower notices that loss only when it gets a request.
+    if (this.leader === null) return true;
     const now = this.#runtime.now();
     if (this.lookout.isWanted && this.#isSilent(active, now) && welcome.leader.id !== this.leader.id)
       return true;

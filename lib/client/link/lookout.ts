@@ -1,11 +1,11 @@
 import type { NodeConnection } from './node-connection.ts';
 
 /** Most elections after a crash or a handover are over by then, and cost no connections. */
-const DELAY_MS = 200;
+const DELAY_MS = 150;
 /** Clients spread their attempts over this time. */
 const SPREAD_MS = 100;
 /** The handshakes of a large fleet would otherwise occupy the nodes that are holding the election. */
-const TLS_SPREAD_MS = 500;
+const TLS_SPREAD_MS = 300;
 const MAX_PAUSE_MS = 4000;
 
 /**

@@ -119,6 +119,7 @@ export class NodeConnection {
   #toSkip = 0;
   /** Bytes written after the preamble. */
   #sentBytes = 0;
+  #encryptedBytes = 0;
   /** How many of them the node has confirmed, while it reports an incomplete request; otherwise Infinity. */
   #uploadedBytes = Infinity;
   readonly #consume = (bytes: Uint8Array, start: number, end: number): number =>
@@ -203,6 +204,15 @@ export class NodeConnection {
     return (
       this.isWithinFrame || this.requests.some((call) => (bytes += call.bytes / call.count) >= BULK_BYTES)
     );
+  }
+
+  /** Counts a part of a TLS record as a sign of life: on a shared narrow link, a whole one can take seconds. */
+  pollInput(now: number): void {
+    const { encryptedBytes = 0 } = this.channel;
+    if (encryptedBytes <= this.#encryptedBytes) return;
+    this.#encryptedBytes = encryptedBytes;
+    this.quietSince = now;
+    this.stalled = false;
   }
 
   /** Checks whether the connection is alive. Any bytes that come back prove it. */

@@ -5,6 +5,10 @@ import { dial } from '../../transport/sockets.ts';
 import { type ClientTls, tlsError } from '../security/client-tls.ts';
 import type { Channel, ChannelEvents } from './channel.ts';
 
+interface TlsInternals {
+  readonly _handle?: { readonly _parent?: { readonly bytesRead?: number } | null } | null;
+}
+
 /** A TCP connection to the client port of a node, encrypted or not. */
 export class TcpChannel implements Channel {
   readonly #address: Address;
@@ -78,6 +82,11 @@ export class TcpChannel implements Channel {
 
   get isPrivate(): boolean {
     return this.#tls !== null || isLoopback(this.#socket?.remoteAddress ?? '');
+  }
+
+  /** @internal */
+  get encryptedBytes(): number {
+    return (this.#socket as TlsInternals | undefined)?._handle?._parent?.bytesRead ?? 0;
   }
 
   get bufferedBytes(): number {

@@ -1,3 +1,6 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeNotice } from '../../../protocol/client/client-codec.ts';
+import { UploadReporter } from '../../../protocol/client/upload-reporter.ts';
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
 import { LocalChannel } from '../../client/link/local-channel.ts';
 import { OVERWRITTEN, peerOf, type Place, type SimNetwork, SimPipe } from './sim-network.ts';
@@ -18,6 +21,7 @@ export class SimChannel implements Channel {
   readonly #network: SimNetwork;
   readonly #place: Place;
   readonly #node: SimServer | undefined;
+  readonly #uploads = new UploadReporter(() => this.#network.events.nowMs);
   #events: ChannelEvents | null = null;
   #there: SimPipe | null = null;
   #back: SimPipe | null = null;
@@ -72,6 +76,7 @@ export class SimChannel implements Channel {
         const parts = end - start === bytes.length ? chunks : [bytes.subarray(start, end)];
         for (const part of parts) this.#server.write(part);
         this.#server.flush();
+        this.#report(end - start);
       });
     });
   }
@@ -90,19 +95,29 @@ export class SimChannel implements Channel {
     this.#server = server;
     server.open({
       onOpen: () => undefined,
-      onData: (chunk) => {
-        const bytes = Uint8Array.from(chunk);
-        this.#back?.send(bytes.length, (start, end) => {
-          this.#events?.onData(bytes.subarray(start, end));
-          bytes.fill(OVERWRITTEN, start, end);
-        });
-      },
+      onData: (chunk) => this.#sendBack(Uint8Array.from(chunk)),
       onDrain: () => undefined,
       onClose: (error) => {
         this.#network.events.after(this.#network.delayMs(), () => {
           this.#end(error ?? new Error(`node ${node.id} closed the connection`));
         });
       },
+    });
+  }
+
+  /** Does what `BinaryConnection` does after each read. */
+  #report(bytes: number): void {
+    const notice = this.#uploads.count(bytes, this.#server?.isWithinFrame === true);
+    if (notice === null) return;
+    const out = new ByteWriter(64);
+    encodeNotice(out, notice);
+    this.#sendBack(out.take());
+  }
+
+  #sendBack(bytes: Uint8Array): void {
+    this.#back?.send(bytes.length, (start, end) => {
+      this.#events?.onData(bytes.subarray(start, end));
+      bytes.fill(OVERWRITTEN, start, end);
     });
   }
 
