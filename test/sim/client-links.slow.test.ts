@@ -16,7 +16,7 @@ class Rig extends Simulation {
   readonly changesMs: number[] = [];
 
   constructor(nodes: number, seed = 1) {
-    const options = { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 64 << 20 };
+    const options = { heartbeatMs: 100, electionTimeoutMs: 1000, restMs: 5000, snapshotLogBytes: 64 << 20 };
     super({ seed, nodes, machine: () => new StackMachine(), options });
   }
 

@@ -74,6 +74,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly lookout: Lookout;
   active: NodeConnection | null = null;
   leader: LeaderHint | null = null;
+  /** The leader that has told this client of its own resignation, until there is a successor; otherwise 0. */
+  deposedId = 0;
   clusterId: string | null = null;
   /**
    * `clusterId` is final. It comes from a cluster with a leader, or from a node that has answered more than a status
@@ -167,7 +169,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (active.stalled || active.leaving || active.channel.isLocal === true) return false;
     return (
       this.#isSilent(active, now) ||
-      (this.leader === null &&
+      ((this.leader === null || this.deposedId !== 0) &&
         active.requests.some(({ queue, kind }) => queue.needsLeader || kind === Kind.openSession))
     );
   }
@@ -238,7 +240,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       // If two nodes each take the other for the leader, a client would switch between them forever.
       if (welcome.nodeId === this.leader?.id && welcome.leader?.id !== welcome.nodeId)
         this.book.wasDetour(connection.address, this.#runtime.now());
-      if (this.lookout.isWanted) this.lookout.keep(connection);
+      if (this.lookout.isWanted && welcome.nodeId !== this.leader?.id) this.lookout.keep(connection);
       else connection.close();
     }
     this.pump();
@@ -250,7 +252,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
       // Otherwise a client could stay with a node that its cluster has left behind until every call had failed.
       if (call.kind !== Kind.status) this.isBound = true;
       if (!connection.proven) this.#prove(connection);
-      if (call.queue.needsLeader) connection.refusesSince = Infinity;
+      if (call.queue.needsLeader) {
+        connection.refusesSince = Infinity;
+        this.deposedId = 0;
+      }
       // A read or a keep-alive may succeed on every connection, before the same large command stalls again.
       if (
         this.#backoff > 1 &&
@@ -283,8 +288,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
     }
     // A retiring node's knowledge of the leader is older than that of the active node.
     if (connection === this.active) {
-      connection.isDeposed =
-        leader === null && (connection.isDeposed || this.leader?.id === connection.welcome!.nodeId);
+      const { nodeId } = connection.welcome!;
+      if (leader === null && this.leader?.id === nodeId) this.deposedId = nodeId;
       this.#setLeader(leader);
     }
     this.pump();
@@ -387,12 +392,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (welcome.leader === null) return false;
     // Even if it still names the deposed leader: an idle follower notices that loss only when it gets a request.
     if (this.leader === null) return true;
-    const now = this.#runtime.now();
-    if (this.lookout.isWanted && this.#isSilent(active, now) && welcome.leader.id !== this.leader.id)
-      return true;
+    if (this.lookout.isWanted && welcome.leader.id !== this.leader.id) return true;
     // The active node gets messages from the leader but cannot reach it. A firewall rule can cause that for any length
     // of time.
-    if (now - active.refusesSince > LEADERLESS_MS) return true;
+    if (this.#runtime.now() - active.refusesSince > LEADERLESS_MS) return true;
     return (
       this.#settings.preferLeader &&
       welcome.nodeId === this.leader.id &&
@@ -426,7 +429,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (old.stalled) this.book.wasDetour(old.address, now);
     // The calls have already waited for a whole election. Without a session they cannot move, so nothing would be gained.
     else if (this.lookout.isWanted && hasNewLeader)
-      old.stalled = this.#isSilent(old, now) || (old.isDeposed && this.#settings.session);
+      old.stalled = this.#isSilent(old, now) || (this.deposedId !== 0 && this.#settings.session);
     if (old.stalled) this.#events.onAbandoned(old);
     this.settle(old);
   }
@@ -439,6 +442,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   #setLeader(leader: LeaderHint | null): void {
     if (this.#closed) return;
     if (leader !== null) this.isBound = true;
+    if (leader !== null && leader.id !== this.deposedId) this.deposedId = 0;
     if (leader !== null && leader.address !== '') this.book.learn(leader.address, leader.id);
     if (leader === null && this.leader !== null) this.#leaderlessSince = this.#runtime.now();
     if (leader?.id === this.leader?.id && leader?.address === this.leader?.address) return;

@@ -34,7 +34,8 @@ export interface DialState {
   /** The connection that requests go to. */
   readonly active: NodeConnection | null;
   readonly leader: LeaderHint | null;
-  readonly lookout: Pick<Lookout, 'connection'>;
+  readonly deposedId: number;
+  readonly lookout: Pick<Lookout, 'connection' | 'isWanted'>;
 }
 
 /**
@@ -147,7 +148,7 @@ export class Dialler {
 
   /** Dials the next address if it is due. Returns when to check again. */
   #dialAny(now: number): number {
-    const { active, leader, lookout } = this.#state;
+    const { active, leader, deposedId, lookout } = this.#state;
     const book = this.#book;
     const busy = new Set(this.#dials.keys());
     if (active !== null) busy.add(active.address);
@@ -155,7 +156,10 @@ export class Dialler {
     const staggered = this.#dials.size > 0 ? this.#lastDialAt + this.#pauseMs() : -Infinity;
     if (staggered > now) return staggered;
     const preferred = leader === null ? null : book.addressOf(leader.id);
-    let address = book.next(preferred, busy, now);
+    // The client is looking for the successor of that leader, so it asks the other nodes first.
+    const isAvoided = preferred !== null && (lookout.isWanted || leader?.id === deposedId);
+    let address = isAvoided ? book.next(null, new Set([...busy, preferred]), now) : null;
+    address ??= book.next(preferred, busy, now);
     if (address === null && active?.stalled === true && !this.#dials.has(active.address)) {
       // There is no other address. Perhaps only this connection has failed and not the node.
       busy.delete(active.address);

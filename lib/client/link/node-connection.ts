@@ -94,8 +94,6 @@ export class NodeConnection {
   stalled = false;
   /** The connection is retiring and has been silent for too long: new calls do not wait for those left on it. */
   abandoned = false;
-  /** The node was the leader, and has announced that it knows none now. */
-  isDeposed = false;
   /** The node has announced that it is stopping. */
   leaving = false;
   /** Since when the node has refused all requests that need a leader. */
