@@ -177,6 +177,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'heap, disk and startup time of three embedded replicas during a million jobs',
     short: '--jobs=30 --runs=3 --workers=3 --rows=1',
   },
+  keys: {
+    program: 'idempotency-keys',
+    measures: 'five minutes of idempotency keys on small nodes, through a restart and a snapshot transfer',
+    short: '--secs=0.5 --rate=200 --cgroup=off',
+  },
   'large-state': {
     program: 'large-state/main',
     measures: 'twenty times as much data as memory',

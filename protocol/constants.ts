@@ -162,6 +162,8 @@ export const Status = {
   sessionFull: 66,
   /** The idempotency key was used for another command: not executed. */
   keyReused: 67,
+  /** The command has run under this idempotency key, but its response is no longer stored: not executed again. */
+  responseDropped: 68,
 
   /** Not applied: this node knows no leader. */
   noLeader: 128,

@@ -39,6 +39,7 @@ export const ErrorCodes = [
   'NOT_FOUND',
   'DATA_LOST',
   'TERM_ENDED',
+  'RESPONSE_DROPPED',
   // changing members
   'NOT_LEADER',
   'CHANGE_PENDING',
@@ -122,7 +123,9 @@ export class CordwoodError extends Error {
   constructor(code: ErrorCode, message: string, options: CordwoodErrorOptions = {}) {
     super(message, options);
     this.code = code;
-    this.outcome = options.outcome ?? (code === 'OUTCOME_UNKNOWN' ? 'unknown' : 'not_applied');
+    this.outcome =
+      options.outcome ??
+      (code === 'OUTCOME_UNKNOWN' || code === 'RESPONSE_DROPPED' ? 'unknown' : 'not_applied');
     if (options.encoded !== undefined) this.encoded = options.encoded;
     if (options.results !== undefined) this.results = options.results;
     Object.defineProperty(this, brand, { value: true });
@@ -167,6 +170,7 @@ const codeOfStatus = new Map<number, ErrorCode>([
   [Status.alreadyAcked, 'SESSION_EXPIRED'],
   [Status.sessionFull, 'SESSION_FULL'],
   [Status.keyReused, 'KEY_REUSED'],
+  [Status.responseDropped, 'RESPONSE_DROPPED'],
   [Status.noLeader, 'NO_LEADER'],
   [Status.busy, 'BUSY'],
   [Status.unknown, 'OUTCOME_UNKNOWN'],

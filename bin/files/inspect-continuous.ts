@@ -175,7 +175,7 @@ async function reportOf(
     // The same bytes mean something else to another machine.
     if ((about?.machine ?? SERVER_MACHINE) !== SERVER_MACHINE) return { ...listed(), ...whose };
     const commands = await DestructiveCommands.load();
-    commands.beginAfter(about?.meta.config.decisions?.at(-1)?.number ?? 0);
+    if (about !== undefined) commands.beginAfter(about.meta.config);
     if (sinceMs !== null) commands.listRoutines((timeMs) => wall(timeMs) >= sinceMs);
     const reader = new PieceReader(repository, history);
     const searched = first === undefined ? [] : Pieces.list(repository, history, first.index);

@@ -107,8 +107,9 @@ export interface CallOptions {
 /** Options of every call that changes data. */
 export interface CommandOptions extends CallOptions {
   /**
-   * All calls with the same key, from any client, run the command only once. The cluster remembers a key for 24 hours, and
-   * at most the latest 100,000 keys or 64 MiB of keys and answers. 1 to 255 bytes.
+   * All calls with the same key, from any client, run the command only once. The cluster retains a key for at least five
+   * minutes, up to two million keys. It retains the latest 100,000 keys, or 64 MiB of keys and responses, for 24 hours. A
+   * retry fails with `RESPONSE_DROPPED` if the command was applied, but its response is no longer stored. 1 to 255 bytes.
    */
   readonly idempotencyKey?: string | undefined;
 }

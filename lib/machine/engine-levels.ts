@@ -68,3 +68,6 @@ export const PAUSE_NOTES_LEVEL = 5;
 
 /** Every leader removes BullMQ's silent workers from their lists, so workers may take long leases. */
 export const ROLL_CALL_LEVEL = 5;
+
+/** Idempotency keys are retained for a minimum time, and have a more compact format in snapshots. */
+export const KEY_RETENTION_LEVEL = 6;

@@ -45,6 +45,7 @@ export const FindingCodes = [
   'PAGES_UNVERIFIED',
   'DATA_LOST',
   // writes
+  'KEYS_FORGOTTEN_EARLY',
   'SATURATED',
   'COPIES_UNREACHABLE',
   'READS_WAIT',

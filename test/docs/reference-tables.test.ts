@@ -87,9 +87,23 @@ const limitsInCode = (): Record<string, number> => ({
     'maxSessionBytes',
   ),
   'idempotency keys: length': constant('protocol/constants.ts', 'maxIdempotencyKeyBytes'),
-  'idempotency keys: retention': constant('lib/machine/sessions/session-table.ts', 'keyTtlMs'),
-  'idempotency keys: keys retained': constant('lib/machine/sessions/session-table.ts', 'maxKeys'),
-  'idempotency keys: size of the keys and their responses': constant(
+  'idempotency keys: guaranteed retention': constant(
+    'lib/machine/sessions/keys/keyed-answers.ts',
+    'MIN_KEY_RETENTION_MS',
+  ),
+  'idempotency keys: keys retained':
+    constant('lib/machine/sessions/session-table.ts', 'maxKeys') +
+    constant('lib/machine/sessions/keys/keyed-answers.ts', 'MAX_DISPLACED_KEYS'),
+  'idempotency keys: size of all long responses': constant(
+    'lib/machine/sessions/session-table.ts',
+    'maxKeyBytes',
+  ),
+  'idempotency keys: extended retention': constant('lib/machine/sessions/session-table.ts', 'keyTtlMs'),
+  'idempotency keys: keys with extended retention': constant(
+    'lib/machine/sessions/session-table.ts',
+    'maxKeys',
+  ),
+  'idempotency keys: size of those keys and their responses': constant(
     'lib/machine/sessions/session-table.ts',
     'maxKeyBytes',
   ),

@@ -44,6 +44,7 @@ export function effectOf(status: number): Effect {
     case Status.sessionExpired:
       return Effect.sessionExpired;
     case Status.alreadyAcked:
+    case Status.responseDropped:
       return Effect.alreadyAcked;
     default:
       return Effect.unknown;

@@ -228,7 +228,8 @@ export class CallMaker {
       listener(chunk.writer.buffer, start, start + bytes);
     const promise = new Promise<T>(this.#takeResolve);
     // A call with options has its own signal or deadline, so it cannot join a batch.
-    const deadline = options === undefined ? calls.sharedDeadline() : null;
+    const mayJoin = options === undefined || (route.kind === Kind.keyedCommand && hasOnlyKey(options));
+    const deadline = mayJoin ? calls.sharedDeadline() : null;
     if (
       deadline !== null &&
       this.#gathering.join(route, deadline, decode, this.#resolve, chunk, start, bytes)
@@ -236,10 +237,9 @@ export class CallMaker {
       calls.count(route.queue, 1, bytes);
       return promise;
     }
-    const call =
-      options === undefined
-        ? this.#gathering.begin(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes)
-        : new Call(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes);
+    const call = mayJoin
+      ? this.#gathering.begin(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes)
+      : new Call(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes);
     calls.add(call, options);
     return promise;
   }
@@ -312,6 +312,11 @@ export class CallMaker {
 function unwatched<T>(run: () => T): T {
   const { watcher } = commandWatch;
   return watcher === null ? run() : watcher.outside(run);
+}
+
+/** An idempotency key is part of the frame, so it gives the call nothing of its own. */
+function hasOnlyKey({ signal, timeoutMs, awaitsAnswer, isRenewal, isUpkeep }: CallOptions): boolean {
+  return (signal ?? timeoutMs ?? awaitsAnswer ?? isRenewal ?? isUpkeep) === undefined;
 }
 
 /** Pinned reads are excluded, because their views belong to the sink of their connection. */

@@ -36,6 +36,7 @@ export function encodeBody(writeBody: (out: ByteWriter) => void): Uint8Array {
 export function writeKey(out: ByteWriter, key: string): void {
   if (typeof key !== 'string')
     throw badArgument(new TypeError(`an idempotency key must be a string, not ${typeof key}`));
+  if (writeAsciiKey(out, key)) return;
   if (!isWellFormed(key))
     throw badArgument(
       new TypeError('an idempotency key must be well-formed Unicode: it contains half a surrogate pair'),
@@ -49,4 +50,19 @@ export function writeKey(out: ByteWriter, key: string): void {
     );
   }
   out.u16(bytes.length).bytes(bytes);
+}
+
+/** Writes the usual kind of key without a temporary buffer. Returns false, and adds nothing, for any other. */
+function writeAsciiKey(out: ByteWriter, key: string): boolean {
+  const { length } = key;
+  if (length === 0 || length > Limits.maxIdempotencyKeyBytes) return false;
+  out.ensure(2 + length);
+  const { buffer, position } = out;
+  for (let i = 0; i < length; i++) {
+    const code = key.charCodeAt(i);
+    if (code > 0x7f) return false;
+    buffer[position + 2 + i] = code;
+  }
+  out.u16(length).position += length;
+  return true;
 }

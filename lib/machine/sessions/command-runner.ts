@@ -1,5 +1,4 @@
-import { createHash } from 'node:crypto';
-import { type ByteWriter, getU64, readU16, readU32, readU64 } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, getU64, readU32, readU64 } from '../../../protocol/byte-writer.ts';
 import { Kind, Limits, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import {
   headerBytes,
@@ -9,25 +8,22 @@ import {
   writeNil,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
-import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
-import { DISCARD_LEVEL, KEY_OWNER_LEVEL, RECEIPT_LEVEL } from '../engine-levels.ts';
+import { DISCARD_LEVEL, KEY_RETENTION_LEVEL, RECEIPT_LEVEL } from '../engine-levels.ts';
 import type { ApplyMeta } from '../state-machine.ts';
-import { isSameCommand, NO_OWNER, ownerOf, withOwner } from './key-owners.ts';
-import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
+import type { KeyedAnswers } from './keys/keyed-answers.ts';
+import { KeyedRunner } from './keys/keyed-runner.ts';
+import { isTrimKeys } from './keys/trim-frame.ts';
 import type { MachineChanges, StateFailure } from './machine-changes.ts';
-import { DIGEST_BYTES, RECEIPT_KIND } from './receipt.ts';
+import { RECEIPT_KIND } from './receipt.ts';
 import { malformed } from './response-frame.ts';
 import { MAX_SCATTERED_REFUSALS, type SessionLimits, SessionTable } from './session-table.ts';
 import { ABSENT, REFUSED, roundTtl, type Session } from './session.ts';
 import { decodeDiscard, DISCARD_KIND } from './discard-frame.ts';
 
-/** The digest of all commands for which `StateMachine.isAttempt` holds. */
-const ANY_ATTEMPT = new Uint8Array(DIGEST_BYTES);
-
 /** Runs each command exactly once, however often it arrives, and remembers the answers by session and by key. */
 export class CommandRunner {
   sessions: SessionTable = new SessionTable();
-  keyed: KeyedAnswers = new KeyedAnswers();
+  readonly keys: KeyedRunner;
   /** The cluster's clock. */
   timeMs = 0;
   readonly #changes: MachineChanges;
@@ -40,15 +36,17 @@ export class CommandRunner {
     this.#changes = changes;
     this.#limits = limits;
     this.#failure = failure;
-    changes.onNamespaceDropped = (namespace) => {
-      if (changes.engineLevel >= KEY_OWNER_LEVEL) this.keyed.dropAllOf(ownerOf(namespace));
-    };
+    this.keys = new KeyedRunner(changes, limits, this);
+  }
+
+  get keyed(): KeyedAnswers {
+    return this.keys.answers;
   }
 
   /** Continues from a snapshot. */
   restore(sessions: SessionTable, keyed: KeyedAnswers, timeMs: number): void {
     this.sessions = sessions;
-    this.keyed = keyed;
+    this.keys.answers = keyed;
     this.timeMs = timeMs;
     this.#session = undefined;
   }
@@ -123,7 +121,7 @@ export class CommandRunner {
     }
     // This frame may end the current session.
     this.#leaveSession();
-    return this.#other(kind, bytes, at, end, out, meta);
+    return this.#other(kind, bytes, view, at, end, out, meta);
   }
 
   #leaveSession(): void {
@@ -162,24 +160,37 @@ export class CommandRunner {
     const status =
       kind === Kind.command
         ? this.#changes.apply(bytes, at + WRITE_HEADER_BYTES, end, out, meta)
-        : this.#other(kind, bytes, at, end, out, meta);
+        : this.#other(kind, bytes, view, at, end, out, meta);
     session.record(seq, status, out.buffer, body, out.position);
     return status;
   }
 
   /** Handles frames other than plain commands, under a session or without one. */
-  #other(kind: number, bytes: Uint8Array, at: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
-    const id = readU64(bytes, at + 16);
+  #other(
+    kind: number,
+    bytes: Uint8Array,
+    view: DataView,
+    at: number,
+    end: number,
+    out: ByteWriter,
+    meta: ApplyMeta,
+  ): number {
     const start = at + WRITE_HEADER_BYTES;
+    if (kind === Kind.keyedCommand) return this.keys.command(bytes, view, start, end, out, meta);
+    const id = readU64(bytes, at + 16);
     if (kind === Kind.closeSession) return this.#closeSession(id, out);
     if (kind === Kind.keepAlive) return malformed(out, 'keepAlive needs a session');
-    if (kind === Kind.keyedCommand) return this.#keyedCommand(bytes, start, end, out, meta);
     if (id !== 0) return malformed(out, 'this kind of frame has session 0');
     if (kind === Kind.openSession) return this.#openSession(bytes, start, end, out);
     if (kind === RECEIPT_KIND && this.#changes.engineLevel >= RECEIPT_LEVEL)
-      return this.#receipt(bytes, start, end, out);
+      return this.keys.receipt(bytes, view, start, end, out);
     if (kind === DISCARD_KIND && this.#changes.engineLevel >= DISCARD_LEVEL)
       return this.#changes.discard(decodeDiscard(bytes, start, end), out, this.timeMs);
+    if (isTrimKeys(bytes, at, end) && this.#changes.engineLevel >= KEY_RETENTION_LEVEL) {
+      this.keyed.trim(readU64(bytes, start), this.timeMs);
+      writeNil(out);
+      return Status.ok;
+    }
     return malformed(out, 'unknown kind of frame');
   }
 
@@ -206,71 +217,6 @@ export class CommandRunner {
     writeUint(out, session.id);
     return Status.ok;
   }
-
-  /** Runs a command only once, however many frames contain its key. */
-  #keyedCommand(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
-    const body = keyEnd(bytes, start, end);
-    if (body < 0) return malformed(out, 'an idempotency key has 1 to 255 bytes');
-    const digest = this.digestOf(bytes, body, end);
-    const run = (): number => this.#changes.apply(bytes, body, end, out, meta);
-    const owner =
-      this.#changes.engineLevel >= KEY_OWNER_LEVEL ? ownerOf(namespaceOfRequest(bytes, body, end)) : NO_OWNER;
-    return this.#once(bytes.subarray(start + 2, body), digest, out, run, owner);
-  }
-
-  #receipt(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
-    const digestAt = keyEnd(bytes, start, end);
-    const body = digestAt + DIGEST_BYTES;
-    if (digestAt < 0 || body >= end) return malformed(out, 'a receipt has a key, a digest and an answer');
-    return this.#once(bytes.subarray(start + 2, digestAt), bytes.subarray(digestAt, body), out, () => {
-      out.bytes(bytes, body, end);
-      return Status.ok;
-    });
-  }
-
-  /** Returns what a key remembers of the command in `bytes[start, end)`. */
-  digestOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
-    return this.#changes.isAttempt(bytes, start, end) ? ANY_ATTEMPT : digestOf(bytes, start, end);
-  }
-
-  /** Returns the answer to a repeat of the request with this key and digest; undefined if the key is unknown. */
-  answerOfKey(key: Uint8Array, digest: Uint8Array): Pick<KeyedAnswer, 'status' | 'body'> | undefined {
-    const known = this.keyed.get(key);
-    return known === undefined || isSameCommand(known.digest, digest) ? known : KEY_REUSED;
-  }
-
-  /** Writes the answer that is remembered for `key`. If there is none, `run` writes it. */
-  #once(key: Uint8Array, digest: Uint8Array, out: ByteWriter, run: () => number, owner = NO_OWNER): number {
-    const { keyed, timeMs } = this;
-    const known = this.answerOfKey(key, digest);
-    if (known !== undefined) {
-      out.bytes(known.body);
-      return known.status;
-    }
-    const bodyStart = out.position;
-    const status = run();
-    if (digest === ANY_ATTEMPT && status !== Status.ok) return status;
-    // The data may come back, and a repeat with the key must run then.
-    if (this.#changes.refuses) return status;
-    const answer = out.buffer.subarray(bodyStart, out.position);
-    keyed.makeRoom(key.length + answer.length, this.#limits.maxKeys, this.#limits.maxKeyBytes);
-    keyed.add(key, withOwner(digest, owner), status, answer, timeMs);
-    return status;
-  }
-}
-
-const KEY_REUSED = { status: Status.keyReused, body: Uint8Array.of(0xc0) };
-
-/** Returns where the key at `start` ends; −1 if it is malformed. */
-export function keyEnd(bytes: Uint8Array, start: number, end: number): number {
-  const keyBytes = end - start < 2 ? 0 : readU16(bytes, start);
-  const after = start + 2 + keyBytes;
-  return keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes || after > end ? -1 : after;
-}
-
-/** Returns the digest by which a repeat of the command in `bytes[start, end)` is recognised. */
-export function digestOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
-  return createHash('sha256').update(bytes.subarray(start, end)).digest();
 }
 
 /** Answers a command that has had its outcome. */

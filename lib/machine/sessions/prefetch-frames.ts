@@ -4,7 +4,7 @@ import { PREFETCH_GROUP } from '../../bytes/paging/prefetch.ts';
 import { PREFETCH } from '../abilities.ts';
 import { ask } from '../router.ts';
 import type { StateMachine } from '../state-machine.ts';
-import { keyEnd } from './command-runner.ts';
+import { keyEnd } from './keys/keyed-runner.ts';
 
 /**
  * Loads what the next group of commands or queries in `bytes[start, end)` will need; `view` covers the same bytes.

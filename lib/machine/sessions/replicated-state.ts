@@ -28,7 +28,8 @@ import type { ApplyMeta, SnapshotView, StateMachine, Stock } from '../state-mach
 import { isBuiltIn, noteMistake, sizeOf, unpagedBytesOf } from '../faults/callback-faults.ts';
 import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner, type CommandTimer } from './batch-runner.ts';
-import { KeyedAnswers } from './keyed-answers.ts';
+import { KeyedAnswers } from './keys/keyed-answers.ts';
+import type { KeyedRunner, RepeatedAnswer } from './keys/keyed-runner.ts';
 import { PlainBytes } from './plain-bytes.ts';
 import { RefusalLists } from './refusal-lists.ts';
 import { NO_REFUSALS, SKIPS_IDS, skipsLostValues } from './refusals.ts';
@@ -54,8 +55,13 @@ import { adapt } from '../published/adapt.ts';
 /** An allowance for the objects of a session, and for its buffers while its answers are small. */
 const HEAP_BYTES_PER_SESSION = 768;
 const BUFFER_BYTES_PER_SESSION = 512;
-/** The entry of an idempotency key in its index. */
-const HEAP_BYTES_PER_KEY = 48;
+/**
+ * So much of the index of idempotency keys counts as data. The rest is bounded and lasts only minutes, so it shrinks the
+ * cache like any other memory of the process, but is no reason to refuse requests.
+ */
+const MAX_CHARGED_INDEX_BYTES = 2 << 20;
+/** After a burst of keys, an idle cluster frees them with one entry in this time. */
+const KEY_SWEEP_MS = 10_000;
 
 /**
  * The replicated state of a node: the machine, and the session layer in front of it. It applies committed entries in
@@ -190,10 +196,13 @@ export class ReplicatedState {
     return this.#changes.effects;
   }
 
-  /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
+  /** When an entry is needed to call the machine's `tick` or to free idempotency keys, on the cluster's clock; null if none is. */
   get dueMs(): number | null {
     try {
-      return this.#isBroken() ? null : this.#changes.pacedMs;
+      if (this.#isBroken()) return null;
+      const { pacedMs } = this.#changes;
+      const { expiryMs } = this.#runner.keyed;
+      return expiryMs === Infinity ? pacedMs : Math.min(expiryMs + KEY_SWEEP_MS, pacedMs ?? Infinity);
     } catch (error) {
       this.#throwUnlessOfPages(error);
       // Only an entry can pause the timers that are lost, and the others wait for that.
@@ -213,19 +222,18 @@ export class ReplicatedState {
 
   /** At most how much of the JavaScript heap the state takes; `Infinity` if the machine does not say. */
   get heapBytes(): number {
-    const { keyed, sessions } = this.#runner;
-    return (
-      (sizeOf(this.machine, 'heapBytes') ?? Infinity) +
-      HEAP_BYTES_PER_SESSION * sessions.count +
-      HEAP_BYTES_PER_KEY * keyed.count
-    );
+    return (sizeOf(this.machine, 'heapBytes') ?? Infinity) + HEAP_BYTES_PER_SESSION * this.sessionCount;
   }
 
   /** @internal At most how much of the state is in buffers that cannot be paged; `Infinity` if the machine does not say. */
   get unpagedBytes(): number {
     const { chargedBytes, count, maxUnparkedBytes } = this.#runner.sessions;
     const ofSessions = 2 * Math.min(chargedBytes, maxUnparkedBytes) + BUFFER_BYTES_PER_SESSION * count;
-    return unpagedBytesOf(this.machine) + ofSessions;
+    return (
+      unpagedBytesOf(this.machine) +
+      ofSessions +
+      Math.min(this.#runner.keyed.indexBytes, MAX_CHARGED_INDEX_BYTES)
+    );
   }
 
   /** @internal Returns up to `max` sessions that have been idle since `sinceMs`, and without which the rest takes `budgetBytes`. */
@@ -239,6 +247,11 @@ export class ReplicatedState {
     this.pager.connect(device, sizes);
     this.pager.budgetBytes = budgetBytes;
     this.#followPools();
+  }
+
+  /** @internal */
+  get keys(): KeyedRunner {
+    return this.#runner.keys;
   }
 
   get sessionCount(): number {
@@ -380,15 +393,15 @@ export class ReplicatedState {
     }
   }
 
-  /** See `CommandRunner.digestOf`. */
+  /** See `KeyedRunner.digestOf`. */
   digestOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
-    return this.#runner.digestOf(bytes, start, end);
+    return this.#runner.keys.digestOf(bytes, start, end);
   }
 
-  /** See `CommandRunner.answerOfKey`. */
-  answerOfKey(key: Uint8Array, digest: Uint8Array): ReturnType<CommandRunner['answerOfKey']> {
+  /** See `KeyedRunner.answerOf`. */
+  answerOfKey(key: Uint8Array, digest: Uint8Array): RepeatedAnswer | undefined {
     try {
-      return this.#runner.answerOfKey(key, digest);
+      return this.#runner.keys.answerOf(key, digest);
     } catch (error) {
       // No turn would catch this. The next one looks at the pager.
       this.#throwUnlessOfPages(error);
@@ -424,7 +437,7 @@ export class ReplicatedState {
 
   /**
    * Returns an immutable view of the current state: sessions and their answers, idempotency keys, clock, applied index
-   * and the machine. Takes constant time, apart from the machine's own part.
+   * and the machine. Copies no data, apart from the machine's own part.
    */
   snapshot(): SnapshotView {
     return this.#viewWith(() => this.machine.snapshot());
@@ -538,7 +551,7 @@ export class ReplicatedState {
     const { keyed, sessions } = this.#runner;
     this.pager.allowManyFiles(this.engineLevel >= MANY_FILES_LEVEL);
     this.pager.files!.mayHaveEmptyLeaves = this.engineLevel >= EMPTY_LEAVES_LEVEL;
-    this.pager.keepOnly([sessions.pool, keyed.store.pool, ...poolsOf(this.machine)]);
+    this.pager.keepOnly([sessions.pool, keyed.pool, ...poolsOf(this.machine)]);
   }
 
   #tick(meta: ApplyMeta, newLeader: boolean): void {

@@ -5,19 +5,6 @@ import { Limits } from '../../../protocol/constants.ts';
 import { damaged } from '../../bytes/chunk-reader.ts';
 import { ABSENT, REFUSED, Session, SESSION_TTLS_MS } from './session.ts';
 
-/** The outcome of a command that carried an idempotency key. */
-export interface KeyedAnswer {
-  /** Position in the order of execution. */
-  readonly id: number;
-  /** Cluster time of execution. */
-  readonly timeMs: number;
-  readonly status: number;
-  /** SHA-256 of the command's body. */
-  readonly digest: Uint8Array;
-  readonly key: Uint8Array;
-  readonly body: Uint8Array;
-}
-
 /** Reads the fields of one record; a record that is too short or too long is damage. */
 export class FieldReader {
   readonly #bytes: Uint8Array;
@@ -123,26 +110,4 @@ export function readSession(fields: FieldReader, mark: number): Session {
   if (session.next !== next) throw damaged('a session is missing a stored response');
   fields.done();
   return session;
-}
-
-/**
- * ```
- * | order u64 | timeMs u64 | status u8 | digest 32 | keyBytes u8 | key … | bodyBytes u32 | body … |
- * ```
- */
-export function writeKeyedAnswer(answer: KeyedAnswer, out: ByteWriter): void {
-  out.u64(answer.id).u64(answer.timeMs).u8(answer.status).bytes(answer.digest);
-  out.u8(answer.key.length).bytes(answer.key);
-  out.u32(answer.body.length).bytes(answer.body);
-}
-
-export function readKeyedAnswer(fields: FieldReader): KeyedAnswer {
-  const id = fields.u64();
-  const timeMs = fields.u64();
-  const status = fields.u8();
-  const digest = fields.bytes(32);
-  const key = fields.bytes(fields.u8());
-  const body = fields.bytes(fields.u32());
-  fields.done();
-  return { id, timeMs, status, digest, key, body };
 }

@@ -27,11 +27,11 @@ export interface SessionLimits {
    * Maximum size of the answers of all sessions. Beyond it, each session is limited to an equal share. Default 256 MiB.
    */
   readonly maxAnswerBytes: number;
-  /** Maximum number of idempotency keys that are remembered. Default 100,000. */
+  /** Maximum number of idempotency keys that are remembered for more than five minutes. Default 100,000. */
   readonly maxKeys: number;
-  /** Maximum size of idempotency keys and their answers. Default 64 MiB. */
+  /** Maximum size of these keys and their answers, and of the long answers of all keys. Default 64 MiB. */
   readonly maxKeyBytes: number;
-  /** How long an idempotency key is remembered. Default 24 hours. */
+  /** How long an idempotency key is remembered at most. Default 24 hours. */
   readonly keyTtlMs: number;
 }
 

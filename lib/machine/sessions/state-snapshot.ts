@@ -2,14 +2,17 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
-import type { KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
-import { KeyedAnswers } from './keyed-answers.ts';
+import { KEY_RETENTION_LEVEL } from '../engine-levels.ts';
+import { engineLevelIn } from '../features.ts';
+import type { KeyedAnswers, KeysView } from './keys/keyed-answers.ts';
+import { readKeys, writeKeys } from './keys/keys-snapshot.ts';
+import { readNumberedKeys, writeNumberedKeys } from './keys/numbered-keys.ts';
 import type { LiveView } from '../shared/live-views.ts';
 import { releaseViews } from '../shared/release-views.ts';
 import { NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
 import { NEVER_RESTORED, type Restored } from './restoration.ts';
-import { FieldReader, readKeyedAnswer, readSession } from './session-codec.ts';
+import { FieldReader, readSession } from './session-codec.ts';
 import { SessionTable } from './session-table.ts';
 import type { Session } from './session.ts';
 import { blocksOf, readBlocks, readRecord, writeBlocks } from '../shared/snapshot-stream.ts';
@@ -20,7 +23,7 @@ import { borrowChunks } from '../shared/snapshot-chunks.ts';
 /**
  * A whole snapshot, which is divided into the blocks described in `snapshot-stream.ts`:
  * ```
- * | record: head | record: session … | record: keyed answer … | the machine's own bytes … |
+ * | record: head | record: session … | idempotency keys … | the machine's own bytes … |
  * record: | bytes u32 | … |
  * head:   | "CWST" | format u32 | appliedIndex u64 | timeMs u64 | sessions u64 | nextSession u64 | useOrder u64 |
  *         | keyed u64 | nextKeyed u64 | answersHash u32 | machine version u32 | nameBytes u8 | machine name … |
@@ -33,6 +36,8 @@ import { borrowChunks } from '../shared/snapshot-chunks.ts';
  * Format 6 adds `| ranges u32 |` for each pause, and `| owner u32 | key | before |` for each range. These two are
  * `| bytes u32 | … |`, and an empty `before` is the end. Format 7 is that of a snapshot by reference, and adds
  * `| bytes u32 | … |` for `RecordAges`.
+ *
+ * The engine's level among the features decides the format of the keys: `keys/keys-snapshot.ts` or `keys/numbered-keys.ts`.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
@@ -74,7 +79,8 @@ interface StoredHead extends StateHead {
 export class StateSnapshot implements SnapshotView {
   readonly #head: Uint8Array;
   readonly #sessions: LiveView<Session, Uint8Array>;
-  readonly #keyed: KeyedView;
+  readonly #keyed: KeysView;
+  readonly #writeKeys: typeof writeKeys;
   readonly #machine: SnapshotView;
 
   constructor(head: StateHead, sessions: SessionTable, keyed: KeyedAnswers, machine: SnapshotView) {
@@ -88,6 +94,7 @@ export class StateSnapshot implements SnapshotView {
     });
     this.#sessions = sessions.view();
     this.#keyed = keyed.view();
+    this.#writeKeys = hasNumberedKeys(head) ? writeNumberedKeys : writeKeys;
     this.#machine = machine;
   }
 
@@ -110,11 +117,8 @@ export class StateSnapshot implements SnapshotView {
       out.u32(session.length).bytes(session);
       if (out.position >= PIECE_BYTES) yield flush(out);
     }
-    for (const answers = this.#keyed.maps[0]!.cursor(); answers.next();) {
-      answers.entry.copyValue(out.u32(answers.entry.valueBytes));
-      if (out.position >= PIECE_BYTES) yield flush(out);
-    }
     if (out.position > 0) yield flush(out);
+    yield* this.#writeKeys(this.#keyed);
     yield* borrowChunks(this.#machine);
   }
 }
@@ -361,15 +365,15 @@ async function readSessions(
 
 async function readKeyed(reader: ChunkReader, head: StoredHead, pager: Pager | null): Promise<KeyedAnswers> {
   const { keyed: count, nextKeyed: nextId } = head;
-  const keyed = new KeyedAnswers();
-  keyed.store.pool.pageTo(pager);
+  const keyed = await (hasNumberedKeys(head)
+    ? readNumberedKeys(reader, count, nextId, pager)
+    : readKeys(reader, count, pager));
   keyed.nextId = nextId;
-  for (let i = 0; i < count; i++) {
-    const answer = readKeyedAnswer(await readFields(reader, MAX_RECORD_BYTES));
-    if (answer.id >= nextId || keyed.get(answer.key) !== undefined || !keyed.insert(answer))
-      throw damaged('an idempotency key is duplicated');
-  }
   return keyed;
+}
+
+function hasNumberedKeys({ features }: StateHead): boolean {
+  return engineLevelIn(features) < KEY_RETENTION_LEVEL;
 }
 
 /** Yields all bytes that the reader has not returned yet. Each piece is valid until the next one is requested. */

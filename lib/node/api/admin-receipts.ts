@@ -106,6 +106,7 @@ export class AdminReceipts {
   #recordedAnswer(key: string, digest: Buffer): Uint8Array | null {
     const recorded = this.#deps.state.answerOfKey(keyOfAnswer(key), digest);
     if (recorded?.status === Status.keyReused) throw keyReused();
+    if (recorded?.status === Status.responseDropped) throw responseDropped('was applied');
     return recorded?.body ?? null;
   }
 
@@ -168,6 +169,7 @@ export class AdminReceipts {
     const status = frameFlags(response, 0);
     if (status === Status.ok) return response.subarray(FRAME_HEADER_BYTES);
     if (status === Status.keyReused) throw keyReused();
+    if (status === Status.responseDropped) throw responseDropped('has begun');
     if (status === Status.diskFull) return null;
     throw new CordwoodError('NOT_LEADER', 'leadership was lost before the request began');
   }
@@ -191,6 +193,13 @@ function keyOfAnswer(key: string): Uint8Array {
 
 function sha256(content: Uint8Array | string): Buffer {
   return createHash('sha256').update(content).digest();
+}
+
+function responseDropped(progress: string): CordwoodError {
+  return new CordwoodError(
+    'RESPONSE_DROPPED',
+    `the request with this idempotency key ${progress}, but its response is no longer stored: check its effect with \`cordwood members\``,
+  );
 }
 
 function keyReused(): CordwoodError {

@@ -32,6 +32,7 @@ import { MemoryGuard } from '../shortage/memory-guard.ts';
 import { QuarantineGuard } from '../health/quarantine-guard.ts';
 import { ReportSender } from '../health/report-sender.ts';
 import { SpaceGuard } from '../shortage/space-guard.ts';
+import { KeyCeiling } from '../shortage/key-ceiling.ts';
 import { SpaceReclaimer } from '../shortage/space-reclaimer.ts';
 import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
@@ -251,6 +252,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly admission: Admission = new Admission(this);
   readonly machineTimer: MachineTimer = new MachineTimer(this);
   readonly wallClocks: WallClocks = new WallClocks(this);
+  readonly keyCeiling: KeyCeiling = new KeyCeiling(this);
   readonly wallTimer: WallTimer = new WallTimer(this);
   readonly machineFindings: MachineFindings = new MachineFindings(this);
 

@@ -44,6 +44,7 @@ export const GUARD_TURNS: readonly string[] = [
   'quarantine',
   'fileWatch',
   'wallTimer',
+  'keyCeiling',
   'memory',
   // This tells the peers what the components above have found.
   'reportSender',

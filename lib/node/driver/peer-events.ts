@@ -13,6 +13,7 @@ import {
 } from '../../../protocol/peer/peer-transfer.ts';
 import { hasDamagedLog } from '../../core/recovery/quarantine.ts';
 import type { AppendAck, Message, NodeId } from '../../core/types.ts';
+import { isTrimKeys } from '../../machine/sessions/keys/trim-frame.ts';
 import { isReceipt } from '../../machine/sessions/receipt.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
@@ -254,6 +255,7 @@ export class PeerEvents implements TransportEvents {
         next > end ||
         (checkWriteFrame(bytes, at, next) !== Status.ok &&
           !isReceipt(bytes, at, next) &&
+          !isTrimKeys(bytes, at, next) &&
           !isDiscard(bytes, at, next))
       ) {
         throw new CordwoodError('PROTOCOL_ERROR', 'peer: a forwarded batch of requests is malformed');

@@ -9,7 +9,8 @@ import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
 import { arrayLength, opOf } from '../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
 import { type Config, EntryKind } from '../../core/types.ts';
-import { keyEnd } from '../../machine/sessions/command-runner.ts';
+import { keyEnd } from '../../machine/sessions/keys/keyed-runner.ts';
+import { TRIM_KEYS_KIND } from '../../machine/sessions/keys/trim-frame.ts';
 import { DISCARD_KIND } from '../../machine/sessions/discard-frame.ts';
 import { RECEIPT_KIND } from '../../machine/sessions/receipt.ts';
 import type { NamedCall, StateMachine } from '../../machine/state-machine.ts';
@@ -89,6 +90,8 @@ export class EntryDescriber {
         return 'keep session alive';
       case RECEIPT_KIND:
         return 'record the result of an admin request';
+      case TRIM_KEYS_KIND:
+        return 'trim idempotency keys';
       case DISCARD_KIND:
         return 'discard lost data';
       default:

@@ -10,6 +10,7 @@ import { aboutMissingVoters, aboutQuorum, quorumOf } from '../members/quorum-vie
 import { JoinAdvice } from '../options/join-advice.ts';
 import { movedAddress } from '../peers/cluster-list.ts';
 import type { DescribedNode } from './described-node.ts';
+import { aboutKeyRetention } from './key-retention.ts';
 
 /** What `node.explain` returns. docs/findings.md lists the findings. */
 export interface Explanation {
@@ -55,6 +56,7 @@ function aboutAll(node: DescribedNode, onlyCheap: boolean): Finding[] {
     ...aboutDiskAndProcess(node),
     ...node.memory.findings(),
     ...aboutWrites(node),
+    ...aboutKeyRetention(node.state),
     ...node.core.config.members.flatMap(({ id }) => [...aboutPeer(node, id)]),
     ...aboutIdentities(node),
     ...aboutMembers(node),

@@ -8,6 +8,7 @@ import { isChanging, shownConfig } from '../members/config-change.ts';
 import { quorumNow } from '../members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';
 import { catchUpBytesOf, explain, type Explanation, whyNoLeader } from './explain.ts';
+import { keyMetricsOf } from './key-retention.ts';
 import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.ts';
 
 /**
@@ -90,6 +91,7 @@ export class NodeView {
       queuedBytes: admission.uncommittedBytes + reads.asideBytes,
       saturated: admission.saturated,
       takers: waiters.count,
+      idempotencyKeys: keyMetricsOf(state),
       leaderChanges: this.#node.leaderWatch.changes,
       segments,
       snapshotBytes,

@@ -88,6 +88,8 @@ export interface NodeMetrics {
   readonly saturated: boolean;
   /** On the leader: calls that wait until there is something to take. */
   readonly takers: number;
+  /** The retained idempotency keys, without those of CRDTs. The age is 0 if there are none. */
+  readonly idempotencyKeys?: { readonly count: number; readonly oldestAgeMs: number } | undefined;
   /** How often this node saw the leader change, including changes to no leader. */
   readonly leaderChanges: number;
   readonly segments: number;

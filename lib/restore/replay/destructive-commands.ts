@@ -1,10 +1,11 @@
 import { COPY_IMPORTS, DECISION_IMPORTS, type DroppedBy } from '../../built-in/copy-imports.ts';
-import { EntryKind, type Index } from '../../core/types.ts';
+import { type Config, EntryKind, type Index } from '../../core/types.ts';
 import { MapOp } from '../../data/maps/operations.ts';
 import { NamespaceOp } from '../../data/namespaces/operations.ts';
 import { Queues } from '../../data/queues/operations.ts';
 import { storeName } from '../../data/workflows/layout.ts';
 import { runDeletionOf } from '../../data/workflows/undo.ts';
+import { engineLevelIn } from '../../machine/features.ts';
 import { decodeDiscard, DISCARD_KIND } from '../../machine/sessions/discard-frame.ts';
 import type { DataCopy, Deletion } from '../../operations/data-copy.ts';
 import { RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
@@ -146,9 +147,10 @@ export class DestructiveCommands {
     return [this.#found, ...this.#routines.values()].flat().sort((a, b) => a.index - b.index);
   }
 
-  /** Tells it the number of the last decision about CRDTs before the records that follow. */
-  beginAfter(decision: number): void {
-    this.#lastDecision = decision;
+  /** Tells it the configuration before the records that follow. */
+  beginAfter({ decisions, features }: Config): void {
+    this.#lastDecision = decisions?.at(-1)?.number ?? 0;
+    this.#resent.engineLevel = engineLevelIn(features);
   }
 
   /** Lists the first `MOST_ROUTINES` routine deletions with a wanted time in addition to the latest, and ignores unwanted ones. */
@@ -203,7 +205,8 @@ export class DestructiveCommands {
 
   #readConfig(records: Uint8Array, at: number, index: Index, timeMs: number): void {
     const start = at + RECORD_HEADER_BYTES;
-    const { decisions = [] } = decodeConfig(records, start, start + recordBodyBytes(records, at));
+    const { decisions = [], features } = decodeConfig(records, start, start + recordBodyBytes(records, at));
+    this.#resent.engineLevel = engineLevelIn(features);
     for (const { number, what } of decisions) {
       if (number <= this.#lastDecision) continue;
       this.#lastDecision = number;

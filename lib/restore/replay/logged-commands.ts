@@ -10,7 +10,7 @@ import { NamespaceOp } from '../../data/namespaces/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import type { LogSlice } from '../../log/log-store.ts';
-import { keyEnd } from '../../machine/sessions/command-runner.ts';
+import { keyEnd } from '../../machine/sessions/keys/keyed-runner.ts';
 import type { Elements } from '../../operations/data-copy.ts';
 
 /** A command, taken apart as far as that is cheap. A client may have sent anything, so nothing here throws. */

@@ -1,6 +1,8 @@
 import { readU64 } from '../../../protocol/byte-writer.ts';
 import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
-import { digestOf } from '../../machine/sessions/command-runner.ts';
+import { KEY_RETENTION_LEVEL } from '../../machine/engine-levels.ts';
+import { sha256Of } from '../../machine/sessions/keys/command-digest.ts';
+import { MAX_DISPLACED_KEYS, MIN_KEY_RETENTION_MS } from '../../machine/sessions/keys/keyed-answers.ts';
 import { RECEIPT_KIND } from '../../machine/sessions/receipt.ts';
 import { defaultSessionLimits } from '../../machine/sessions/session-table.ts';
 
@@ -19,6 +21,7 @@ interface Keyed<T> {
   readonly original: T;
   readonly timeMs: number;
   readonly keyCount: number;
+  readonly hasMinRetention: boolean;
 }
 
 /**
@@ -26,6 +29,8 @@ interface Keyed<T> {
  * Equal content proves nothing, because a second drop may have removed newer data.
  */
 export class ResentCommands<T> {
+  /** As of the frames that are being read. If it is too low, a copy may be taken for a second deletion. */
+  engineLevel = 1;
   #numbered = new Map<string, T>();
   /** The previous content of `#numbered`. */
   #older = new Map<string, T>();
@@ -46,18 +51,28 @@ export class ResentCommands<T> {
     if (key === '') return;
     const keys = this.#keyed.get(sent.namespace) ?? new Map<string, Keyed<T>>();
     if (keys.size === defaultSessionLimits.maxKeys) keys.clear();
-    this.#keyed.set(sent.namespace, keys.set(key, { original, timeMs, keyCount: this.#keyCount }));
+    const hasMinRetention = this.engineLevel >= KEY_RETENTION_LEVEL;
+    this.#keyed.set(
+      sent.namespace,
+      keys.set(key, { original, timeMs, keyCount: this.#keyCount, hasMinRetention }),
+    );
   }
 
   /** Returns what was added with an earlier copy of the same command. */
   find(sent: SentChange, timeMs: number): T | undefined {
-    const { keyTtlMs, maxKeys } = defaultSessionLimits;
     const keyed = this.#keyed.get(sent.namespace)?.get(keyOf(sent));
-    const isRemembered =
-      keyed !== undefined && timeMs - keyed.timeMs < keyTtlMs && this.#keyCount - keyed.keyCount < maxKeys;
+    const isRemembered = keyed !== undefined && this.#isRetained(keyed, timeMs);
     const number = numberOf(sent);
     return (
       this.#numbered.get(number) ?? this.#older.get(number) ?? (isRemembered ? keyed.original : undefined)
+    );
+  }
+
+  #isRetained({ timeMs, keyCount, hasMinRetention }: Keyed<T>, nowMs: number): boolean {
+    const { keyTtlMs, maxKeys } = defaultSessionLimits;
+    const isYoung = hasMinRetention && nowMs - timeMs < MIN_KEY_RETENTION_MS;
+    return (
+      nowMs - timeMs < keyTtlMs && this.#keyCount - keyCount < maxKeys + (isYoung ? MAX_DISPLACED_KEYS : 0)
     );
   }
 
@@ -76,6 +91,6 @@ function numberOf({ change, frame }: SentChange): string {
 /** Returns an empty string for a command without an idempotency key. */
 function keyOf({ change, frame }: SentChange): string {
   if (frame[4] !== Kind.keyedCommand) return '';
-  const digest = Buffer.from(digestOf(frame, WRITE_HEADER_BYTES, frame.length)).toString('base64');
+  const digest = Buffer.from(sha256Of(frame, WRITE_HEADER_BYTES, frame.length)).toString('base64');
   return `${digest} ${change.byteOffset - frame.byteOffset}`;
 }

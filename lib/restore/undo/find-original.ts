@@ -18,6 +18,7 @@ export async function findOriginal(
     const commands = await DestructiveCommands.load();
     try {
       const point = await findRestorePoint(repository, { history, index: base.index, skipsJournal: true });
+      commands.beginAfter(point.base.about.meta.config);
       for await (const { bytes } of point.laterEntries(before.end.index + 1)) commands.read(bytes);
     } catch (error) {
       // The older log may have expired, or have a gap.

@@ -127,7 +127,7 @@ async function findMistake(repository: Repository, entry: string, options: UndoO
   const deletions = slice === undefined ? [] : commands.deletionsAt(slice.bytes, 0);
   if (slice !== undefined && deletions.length === 0) {
     // Configurations repeat their decisions, so the earlier entries say which are new.
-    commands.beginAfter(before.base.about.meta.config.decisions?.at(-1)?.number ?? 0);
+    commands.beginAfter(before.base.about.meta.config);
     if (recordKind(slice.bytes, 0) === EntryKind.config)
       for await (const { bytes } of before.entries()) commands.read(bytes);
     commands.read(slice.bytes);

@@ -107,6 +107,15 @@ export function describeNode(
     metrics.takers,
   );
   to.gauge('cordwood_sessions', 'Number of open client sessions in the cluster.', status.sessions);
+  if (metrics.idempotencyKeys !== undefined) {
+    const { count, oldestAgeMs } = metrics.idempotencyKeys;
+    to.gauge('cordwood_idempotency_keys', 'Number of idempotency keys that the cluster retains.', count);
+    to.gauge(
+      'cordwood_idempotency_key_oldest_age_seconds',
+      'Age of the oldest retained idempotency key; 0 if there is none.',
+      oldestAgeMs / 1000,
+    );
+  }
   to.counter('cordwood_snapshots_total', 'Snapshots taken by this node.', [
     [{ outcome: 'taken' }, snapshots.taken],
     [{ outcome: 'failed' }, snapshots.failed],

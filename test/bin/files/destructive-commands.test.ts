@@ -43,8 +43,16 @@ await t.test('a command is a duplicate only if the cluster would not apply it ag
     (out: ByteWriter) =>
       encodeCommand(out, 1, session, seq, 0, body);
   const keyed = (key: string) => (out: ByteWriter) => encodeKeyedCommand(out, 1, Buffer.from(key), drop);
-  const listed = async (frames: readonly ((out: ByteWriter) => void)[], pauseMs = 1): Promise<string> => {
+  const listed = async (
+    frames: readonly ((out: ByteWriter) => void)[],
+    pauseMs = 1,
+    level = 5,
+  ): Promise<string> => {
     const commands = await DestructiveCommands.load();
+    commands.beginAfter({
+      ...bootstrapOf([{ id: 1, peerAddress: '127.0.0.1:1' }]),
+      features: [`engine-level:${level}`],
+    });
     for (const [i, write] of frames.entries()) {
       const out = new ByteWriter(256);
       write(out);
@@ -57,6 +65,12 @@ await t.test('a command is a duplicate only if the cluster would not apply it ag
   t.equal(await listed([numbered(7, 1, clears), numbered(7, 1, clears)]), '1.1=2.1 1.2=2.2');
   t.equal(await listed([keyed('a'), keyed('b'), keyed('a')]), '1=3 2');
   t.equal(await listed([keyed('a'), keyed('a')], 25 * 3_600_000), '1 2');
+  const flood = (out: ByteWriter): void => {
+    for (let n = 0; n < 100_000; n++) encodeKeyedCommand(out, 1, Buffer.from(`${n}`), Uint8Array.of(0x91, 0));
+  };
+  t.equal(await listed([keyed('a'), flood, keyed('a')], 1, 5), '1 3');
+  t.equal(await listed([keyed('a'), flood, keyed('a')], 1, 6), '1=3');
+  t.equal(await listed([keyed('a'), flood, keyed('a')], 150_000, 6), '1 3');
   t.equal(
     await listed([keyed('a'), numbered(7, 1, encodeValue([NamespaceOp.drop, 'shop'])), keyed('a')]),
     '1 2 3',

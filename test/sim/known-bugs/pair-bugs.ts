@@ -20,7 +20,13 @@ export const pairBugs: readonly PairBug[] = [
   {
     name: 'idempotency keys are kept as objects, and fill the memory by themselves',
     seenIn: 'here',
-    change: [['machine/sessions/replicated-state', 'HEAP_BYTES_PER_KEY * keyed.count', '512 * keyed.count']],
+    change: [
+      [
+        'machine/sessions/replicated-state',
+        'HEAP_BYTES_PER_SESSION * this.sessionCount',
+        '512 * this.#runner.keyed.count',
+      ],
+    ],
     file: 'data/counters/counters.workload',
     workload: 'counters: many idempotency keys',
     event: 'member replaced',

@@ -4,6 +4,7 @@ import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { touchEveryApi } from './apis.ts';
 import { isNodeFailure } from './node-failure.ts';
+import { defaultSessionLimits } from '../../../lib/machine/sessions/session-table.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { Deployment } from './deployment.ts';
 import { type Costs, Program, type ProgramDeps } from './program.ts';
@@ -178,6 +179,8 @@ export async function runPair(
   trace?: (line: string) => void,
 ): Promise<number> {
   await (loaded ??= loadServer());
+  const usualLimits = { ...defaultSessionLimits };
+  Object.assign(defaultSessionLimits, workload.sessionLimits);
   const deployment = new Deployment({
     seed,
     trace,
@@ -197,6 +200,8 @@ export async function runPair(
   } catch (cause) {
     const where = `seed ${seed} at ${simulation.nowMs.toFixed(2)} ms, ${workload.name} × ${event.name}`;
     throw new Error(`${where}: ${messageOf(cause)}`, { cause });
+  } finally {
+    Object.assign(defaultSessionLimits, usualLimits);
   }
 }
 

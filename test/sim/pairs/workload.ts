@@ -3,6 +3,7 @@ import type { Program } from './program.ts';
 import type { Version } from './releases.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
+import type { SessionLimits } from '../../../lib/machine/sessions/session-table.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 
 /** What users do with a cluster, and what they may rely on. Any file `test/…/x.workload.ts` exports `workloads`. */
@@ -20,6 +21,8 @@ export interface Workload {
   readonly machine?: () => StateMachine;
   /** How long a snapshot of its machine takes. The nodes then take snapshots by replay time too, as they do by default. */
   readonly snapshotMs?: number;
+  /** Replace the defaults on all nodes, so that a short run reaches them. */
+  readonly sessionLimits?: Partial<SessionLimits>;
   /** For what happens only on a network or disk that is faster or slower than usual. */
   readonly conditions?: Partial<Conditions>;
   /** Events that only this workload meets, besides those that all do. */

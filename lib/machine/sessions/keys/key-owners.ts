@@ -1,23 +1,35 @@
 import { createHash } from 'node:crypto';
-import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import { DEFAULT_NAMESPACE } from '../../../../protocol/namespaces.ts';
 
 /*
- * An idempotency key does not show its namespace. So the digest that is kept with its answer ends with a tag:
+ * An idempotency key does not show its namespace. Below `KEY_RETENTION_LEVEL`, its digest therefore ends with a tag:
  * `| SHA-256 of the command, cut to 22 bytes | MARK u32 | owner u48 |`. Snapshots keep their format that way.
  */
 
 /** Owns the keys of the namespace `default`, and all that were used below `KEY_OWNER_LEVEL`. */
 export const NO_OWNER = 0;
 
-const MARK_AT = 22;
+/** How much of a digest is the same with and without a tag. */
+export const UNTAGGED_BYTES = 22;
+const MARK_AT = UNTAGGED_BYTES;
 const OWNER_AT = 26;
 const OWNER_BYTES = 6;
 const MARK = 0x6e73_6b01;
 
+/** Spares each keyed command a call of SHA-256. */
+const knownOwners = new Map<string, number>();
+const MAX_KNOWN_OWNERS = 4096;
+
 /** Returns the number that stands for a namespace. */
 export function ownerOf(namespace: string): number {
   if (namespace === DEFAULT_NAMESPACE) return NO_OWNER;
-  return createHash('sha256').update(namespace).digest().readUIntBE(0, OWNER_BYTES);
+  let owner = knownOwners.get(namespace);
+  if (owner === undefined) {
+    if (knownOwners.size === MAX_KNOWN_OWNERS) knownOwners.clear();
+    owner = createHash('sha256').update(namespace).digest().readUIntBE(0, OWNER_BYTES);
+    knownOwners.set(namespace, owner);
+  }
+  return owner;
 }
 
 /** Returns a digest with the tag of `owner`. */
@@ -32,9 +44,4 @@ export function withOwner(digest: Uint8Array, owner: number): Uint8Array {
 export function ownerIn(digest: Uint8Array): number {
   const bytes = Buffer.from(digest.buffer, digest.byteOffset, digest.length);
   return bytes.readUInt32BE(MARK_AT) === MARK ? bytes.readUIntBE(OWNER_AT, OWNER_BYTES) : NO_OWNER;
-}
-
-/** Whether two digests are those of the same command, with or without tags. */
-export function isSameCommand(a: Uint8Array, b: Uint8Array): boolean {
-  return Buffer.compare(a.subarray(0, MARK_AT), b.subarray(0, MARK_AT)) === 0;
 }

@@ -1,0 +1,28 @@
+// @shares-process
+import t from '../../support/tap.ts';
+import { Client } from '../../../lib/index.ts';
+import { SpaceGuard } from '../../../lib/node/shortage/space-guard.ts';
+import { MemoryCluster } from '../support/memory-cluster.ts';
+
+t.test('a full disk stops the growth of young keys, and keeps those that it has', async (t) => {
+  const cluster = await MemoryCluster.start(t, 1);
+  const node = await cluster.leader();
+  await node.ready();
+  const { state } = node;
+  Object.assign(state.limits, { maxKeys: 10 });
+  await using client = Client.local(node);
+  await client.stack('s').pushMany(Array.from({ length: 6000 }, (_, n) => 5999 - n));
+  const pop = (n: number) => client.pop('s', { idempotencyKey: `${n}`.padEnd(250) });
+  const popFrom = (first: number) => Promise.all(Array.from({ length: 200 }, (_, n) => pop(first + n)));
+  const findings = () => node.explain().findings.filter(({ code }) => code === 'KEYS_FORGOTTEN_EARLY');
+
+  for (let n = 0; n < 2000; n += 200) await popFrom(n);
+  t.intercept(SpaceGuard.prototype, 'refusal', { get: () => 'the disk of the leader is nearly full' });
+  await t.rejects(client.push('s', 0), { code: 'DISK_FULL' });
+  t.strictSame([await pop(0), await pop(0), findings()], [0, 0, []]);
+
+  for (let n = 2000; n < 6000; n += 200) await popFrom(n);
+  t.strictSame([await client.size('s'), await pop(4100)], [0, 4100]);
+  t.ok(node.metrics().idempotencyKeys!.count < 3500);
+  t.match(findings(), [{ message: /free space on the disks/ }]);
+});
