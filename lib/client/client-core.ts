@@ -222,6 +222,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     this.end(reason);
   }
 
+  /** Closes the client at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
