@@ -126,18 +126,8 @@ export class UnfinishedInput extends Share {
   }
 }
 
-interface Handle {
-  readonly bytesWritten?: number;
-  readonly writeQueueSize?: number;
-  /** The TCP handle below a TLS handle, whose own queue has the same size for each piece of a long write. */
-  readonly _parent?: Handle | null;
-}
-
-/** A write of many MiB counts as unsent until its end: only libuv knows how much the kernel has accepted. */
-function acceptedBytes(socket: Socket): number {
-  const { _handle: top } = socket as { readonly _handle?: Handle | null };
-  const handle = top?._parent ?? top;
-  return (handle?.bytesWritten ?? 0) - (handle?.writeQueueSize ?? 0);
+interface SocketInternals {
+  readonly _handle?: { readonly writeQueueSize?: number } | null;
 }
 
 /** The answers that a connection has not read yet. */
@@ -145,7 +135,7 @@ export class UnsentOutput extends Share {
   readonly #socket: Socket;
   #stillSweeps = 0;
   #sweptSent = 0;
-  #sweptAccepted = 0;
+  #sweptQueue = 0;
 
   constructor(budget: Budget, socket: Socket, cutOff: CutOff) {
     super(budget, cutOff);
@@ -171,11 +161,13 @@ export class UnsentOutput extends Share {
     const bytes = this.weigh();
     // If answers of the same length follow each other, the unsent size alone does not change.
     const sent = bytes === 0 ? 0 : this.#socket.bytesWritten - bytes;
-    const accepted = bytes === 0 ? 0 : acceptedBytes(this.#socket);
-    const hasMoved = bytes === 0 || sent !== this.#sweptSent || accepted !== this.#sweptAccepted;
+    // A write of many MiB is sent piece by piece, and counts as unsent until its end: only libuv knows how much
+    // remains.
+    const queue = bytes === 0 ? 0 : ((this.#socket as SocketInternals)._handle?.writeQueueSize ?? 0);
+    const hasMoved = bytes === 0 || sent !== this.#sweptSent || queue !== this.#sweptQueue;
     this.#stillSweeps = hasMoved ? 0 : this.#stillSweeps + 1;
     this.#sweptSent = sent;
-    this.#sweptAccepted = accepted;
+    this.#sweptQueue = queue;
     if (this.#stillSweeps >= SWEEPS_PER_STALL)
       this.cutOff('the client has not read any of its responses for too long');
   }

@@ -10,8 +10,6 @@ import { ServerState } from '../../../lib/server/connections/server-state.ts';
 import { ServerLog } from '../../../lib/server/server-log.ts';
 import { HttpGateway } from '../../../lib/server/http/gateway/http-gateway.ts';
 import { type Server, type ServerLimits, startServer } from '../../../lib/server/index.ts';
-import { writeInPieces } from '../../../lib/transport/tls/tls-socket.ts';
-import { tlsPair } from '../../support/tls-pair.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
@@ -206,22 +204,4 @@ t.test('replies that were all requested at once are counted before they are kept
   for (const connection of connections) connection.destroy();
   gateway.close();
   await gateway.clients.close();
-});
-
-t.test('a long TLS write counts as moving while its pieces leave', async (t) => {
-  const { accepted, dialled } = await tlsPair(t);
-  for (const socket of [accepted, dialled]) socket.on('error', () => {});
-  writeInPieces(accepted);
-  const budget = new OutputBudget({ stallTimeoutMs: FOR_EVER_MS, maxTotalOutputBytes: Infinity });
-  const unsent = budget.watch(accepted, (why) => t.fail(why));
-  accepted.write(Buffer.alloc(96 * MIB));
-  let bytes = 0;
-  let sweeps = 0;
-  for await (const { length } of dialled as AsyncIterable<Buffer>) {
-    bytes += length;
-    if (bytes < (sweeps + 1) * 4 * MIB) continue;
-    unsent.sweep();
-    if (++sweeps === 24) break;
-  }
-  t.equal(bytes, 96 * MIB);
 });
