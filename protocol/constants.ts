@@ -284,6 +284,10 @@ export const PeerKind = {
   snapshotOffer: 0x35,
   /** Says when and for how long a snapshot blocks the sender. */
   snapshotPause: 0x36,
+  /** Follows other frames on a lane, to show that they have arrived. */
+  linkMark: 0x37,
+  /** Asks, or says, what has arrived on the lanes between two nodes. */
+  linkStatus: 0x38,
   /** Describes the CRDT data that the sender has. The receiver replies with what is missing. */
   mergedQuestion: 0x40,
   /** Changes of CRDTs, either new ones or the answer to a question. */

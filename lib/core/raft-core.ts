@@ -187,7 +187,9 @@ export class RaftCore extends CoreView {
     this.state.diskStalled = stalled;
   }
 
-  stepDown(): void {
+  /** Gives up leadership. For `sitOutMs`, this node votes but does not campaign. */
+  stepDown(sitOutMs = 0): void {
+    this.state.sitsOutUntilMs = this.state.nowMs + sitOutMs;
     stepDown(this.state);
   }
 
@@ -308,6 +310,7 @@ export class RaftCore extends CoreView {
     wakeLeader(this.state);
   }
 
+  /** Called when `id` is known not to lead any longer: its port is closed, or it has said so. */
   leaderConnectionRefused(id: NodeId): void {
     leaderConnectionRefused(this.state, id);
   }

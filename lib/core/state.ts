@@ -133,6 +133,8 @@ export class CoreState {
   readonly startedMs: number;
   /** This node's writes take too long, so it does not campaign. */
   diskStalled = false;
+  /** Until then, this node does not campaign, because it has stepped down in favour of others. */
+  sitsOutUntilMs: number = -Infinity;
   electionDeadlineMs = 0;
   /** A stall of this node has already postponed the current deadline of its election or its quorum. */
   stallGraceUsed = false;

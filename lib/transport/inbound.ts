@@ -57,6 +57,9 @@ export class InboundConnection {
   readonly #context: TransportContext;
   readonly #host: InboundHost;
   #socket: Socket;
+  /** The connection below any encryption, and how much of its input was the handshake. */
+  readonly #raw: Socket;
+  #handshakeBytes = 0;
   /** The same socket, if it is encrypted. */
   #secured: TLSSocket | null = null;
   readonly from: string;
@@ -71,7 +74,7 @@ export class InboundConnection {
   constructor(context: TransportContext, host: InboundHost, socket: Socket) {
     this.#context = context;
     this.#host = host;
-    this.#socket = socket;
+    this.#socket = this.#raw = socket;
     this.from = socket.remoteAddress ?? 'unknown address';
     this.#cancelTimer = this.#limitIntroduction();
     socket.on('error', () => {});
@@ -96,6 +99,11 @@ export class InboundConnection {
 
   get lane(): Lane {
     return this.#lane;
+  }
+
+  /** The bytes since the handshake. They are counted below TLS, because one record can take long on a narrow link. */
+  get receivedBytes(): number {
+    return this.#raw.bytesRead - this.#handshakeBytes;
   }
 
   destroy(): void {
@@ -256,6 +264,7 @@ export class InboundConnection {
     const { limits } = this.#context;
     this.#clearTimer();
     this.#handshake = null;
+    this.#handshakeBytes = this.#raw.bytesRead;
     this.#peer = hello.from;
     this.#lane = hello.lane;
     this.#splitter = new FrameSplitter(maxFrameBytesOf(limits, hello.lane), { trusted: true });

@@ -15,6 +15,8 @@ export class PeerLink {
   unreached: { readonly fault: DialFault; readonly sinceMs: number } | null = null;
   /** Whether its closed port has been reported: one loss ends several connections but is reported only once. */
   isPortClosed = false;
+  /** For each lane, the bytes that arrived on those of the peer's connections that have ended. */
+  readonly formerBytes: [number, number, number, number] = [0, 0, 0, 0];
   readonly #context: TransportContext;
   readonly #lanes: readonly [
     control: OutgoingLane,

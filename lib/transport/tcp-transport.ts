@@ -142,6 +142,12 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     return this.#links.get(peer)?.lane(lane).totalBytes ?? 0;
   }
 
+  receivedBytes(peer: NodeId, lane: Lane): number {
+    let bytes = this.#links.get(peer)?.formerBytes[lane] ?? 0;
+    for (const one of this.#inbound) if (one.peer === peer && one.lane === lane) bytes += one.receivedBytes;
+    return bytes;
+  }
+
   clientAddress(peer: NodeId): string | undefined {
     return this.#clientAddresses.get(peer);
   }
@@ -289,6 +295,8 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   closed(connection: InboundConnection): void {
     this.#unidentified.delete(connection);
     this.#inbound.delete(connection);
+    const link = this.#links.get(connection.peer);
+    if (link !== undefined) link.formerBytes[connection.lane] += connection.receivedBytes;
   }
 
   // — both —

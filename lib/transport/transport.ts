@@ -32,6 +32,8 @@ export interface Transport {
   queuedBytes(peer: NodeId, lane: Lane): number;
   /** Bytes that were ever queued for `peer` on `lane`; they count from zero again if `peer` was removed meanwhile. */
   totalBytes(peer: NodeId, lane: Lane): number;
+  /** Bytes that have ever arrived from `peer` on `lane`, including those of incomplete frames, but not handshakes. */
+  receivedBytes(peer: NodeId, lane: Lane): number;
   /** The client address (`host:port`) that a peer announced in its handshake. */
   clientAddress(peer: NodeId): string | undefined;
   /** Why this node or `peer` last refused the other, if that was recent. */

@@ -61,6 +61,7 @@ export const FindingCodes = [
   'PEER_LAGS',
   'PEER_BEHIND',
   'PEER_PLAIN',
+  'LINK_STALLED',
   'MESSAGES_LOST',
   // CRDTs
   'MERGED_DAMAGED',

@@ -46,6 +46,8 @@ export const PeerFeature = {
   unreached: 'unreached',
   /** The node understands `backlog`, `snapshotOffer` and `snapshotPause`. */
   backlog: 'backlog',
+  /** The node understands `linkMark`, and answers `linkStatus`. */
+  links: 'links',
   /** The node has the option `holdVersion`. */
   holdsVersion: 'holdsVersion',
 } as const;

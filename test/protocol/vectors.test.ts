@@ -639,6 +639,18 @@ golden(
     peer('backlog', { backlogMs: 23_000 }),
     peer('snapshotOffer', { index: 771, bytes: 4096, loadMs: 12, isAccepted: false }),
     peer('snapshotPause', { isPausing: false, pauseMs: 1500 }),
+    peer('linkMark', { lane: 1, mark: 12 }),
+    peer('linkStatus', {
+      round: 12,
+      isAnswer: true,
+      data: { bytes: 70_000, mark: 9, stalls: 0 },
+      bulk: { bytes: 0, mark: 0, stalls: 2 },
+      pauses: 1,
+      isTransferring: false,
+      wantsSurvey: false,
+      reaches: [3],
+      resignedTerm: 0,
+    }),
     peer('entriesQuestion', { token: 9, first: 770, last: 771, stuckAt: { index: 902, term: 6 } }),
     peer('entriesAnswer', {
       token: 9,

@@ -93,6 +93,7 @@ export class ScratchCluster {
       setPeers: () => undefined,
       renew: () => undefined,
       queuedBytes: () => 0,
+      receivedBytes: () => 0,
       totalBytes: () => 0,
       clientAddress: () => undefined,
       close: async () => void this.#ends.delete(id),

@@ -97,6 +97,7 @@ export function hasLost(s: CoreState): boolean {
  */
 export function mayCampaign(s: CoreState): boolean {
   if (hasLost(s) || s.diskStalled) return false;
+  if (s.nowMs < s.sitsOutUntilMs) return false;
   if (s.role === 'leader' || s.installing !== null) return false;
   return s.isVoter || s.configs.sinceCommitted(s.commitIndex).some(({ config }) => isVoter(config, s.id));
 }

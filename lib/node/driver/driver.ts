@@ -56,6 +56,8 @@ import { failureOf, type NodeFailure } from '../node-failure.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 import type { Introduce } from '../peers/introduce.ts';
+import { LinkChecks } from '../links/link-checks.ts';
+import { Resignation } from '../links/resignation.ts';
 import { Quiescence, Liveness } from '../peers/liveness.ts';
 import { PeerBacklogs } from '../health/peer-backlogs.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
@@ -187,6 +189,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     this.transport,
     this.electionTimeoutMs,
   );
+  readonly links: LinkChecks = new LinkChecks(this);
   readonly liveness: Liveness = new Liveness(this);
   readonly quiescence: Quiescence = new Quiescence(this);
   readonly health: Health = new Health(this);
@@ -263,6 +266,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly leadership: Leadership = new Leadership(this);
   readonly membership: Membership = new Membership(this);
   readonly roleWatcher: RoleWatcher = new RoleWatcher(this);
+  readonly resignation: Resignation = new Resignation(this);
   readonly fitness: Fitness = new Fitness(this);
 
   readonly services: Services = new Services(this, this.definitions);

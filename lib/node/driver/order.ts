@@ -36,6 +36,8 @@ export const STORAGE_TURNS: readonly string[] = [
 
 /** The `turn` hooks that run next, before the node expires requests and releases memory. */
 export const GUARD_TURNS: readonly string[] = [
+  // The role watcher must see a resignation in the same turn.
+  'resignation',
   'roleWatcher',
   'leadingTerm',
   'levelWatch',
@@ -52,9 +54,9 @@ export const GUARD_TURNS: readonly string[] = [
 
 export const HOOK_ORDER: HookOrder = {
   // These run last. Add a new component here, unless one of those above depends on its result.
-  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services'],
-  peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses'],
+  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links'],
+  peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses', 'links'],
   peerDown: ['telemetry', 'services', 'peerBacklogs', 'pauses'],
   // `explain` appends these to the findings that it ranks itself.
-  findings: ['wallClocks', 'services', 'catchUp', 'peerBacklogs', 'holdWatch', 'machineFindings'],
+  findings: ['links', 'wallClocks', 'services', 'catchUp', 'peerBacklogs', 'holdWatch', 'machineFindings'],
 };

@@ -49,9 +49,12 @@ export class PeerEvents implements TransportEvents {
   }
 
   onFrame(peer: NodeId, lane: Lane, bytes: Uint8Array, start: number, end: number): void {
-    const { loop, deadConnections } = this.#driver;
+    const { loop, deadConnections, links } = this.#driver;
     if (loop.stopped) return;
-    deadConnections.heard(peer, lane);
+    const link = links.of(peer);
+    if (link !== undefined) link.isHeard = true;
+    // A peer keeps asking about its own link even if nothing from this node reaches it.
+    if (peerFrameKind(bytes, start) !== PeerKind.linkStatus) deadConnections.heard(peer, lane);
     try {
       this.#dispatch(peer, bytes, start, end);
     } catch (error) {
@@ -75,6 +78,7 @@ export class PeerEvents implements TransportEvents {
       core.campaignSoon();
       core.peerReached(peer);
     }
+    this.#driver.links.of(peer)?.lane(lane)?.connected();
     if (lane === Lane.data) this.#outbox.sendTo(peer);
     if (lane === Lane.bulk) transfers.announce(peer);
     else this.#driver.rounds.peerUp(peer);
@@ -96,6 +100,7 @@ export class PeerEvents implements TransportEvents {
       }
       core.askingLost(peer);
     }
+    this.#driver.links.of(peer)?.lane(lane)?.disconnected();
     if (lane !== Lane.data) return;
     peerSender.lost(peer);
     this.#driver.rounds.peerDown(peer);
@@ -110,7 +115,15 @@ export class PeerEvents implements TransportEvents {
    */
   onRedialled(peer: NodeId, lane: Lane): void {
     if (lane === Lane.control) this.#driver.core.answersLost(peer);
+    const { forwarder, links, loop, transport } = this.#driver;
+    const link = links.of(peer);
+    if (lane === Lane.control) link?.forgetQuestion();
     if (lane !== Lane.data) return;
+    // This node's own connection may survive, if it is new or encrypted. Replies wait for a peer's first one (`ReplyOutbox`).
+    if (link !== undefined && transport.receivedBytes(peer, lane) > 0) {
+      loop.wake();
+      forwarder.lost(peer);
+    }
     this.#outbox.discard(peer);
     this.#driver.admin.relay.endWaits((leader) => leader === peer);
     this.#driver.rounds.peerUp(peer);

@@ -2,13 +2,19 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane, MAX_PEER_BODY_BYTES } from '../../../protocol/constants.ts';
 import { encodeAppendHeader, encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { recordBodyBytes, recordBytes, recordTerm } from '../../../protocol/record.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
 import type { Append, Index, Message, NodeId } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Applier } from './applier.ts';
 import type { EntryCache } from './entry-cache.ts';
 
+/** Repeating a smaller append costs no more than a heartbeat. */
+const MIN_UNREPEATED_BYTES = 1024;
+
 export interface PeerSenderDeps {
+  readonly core: Pick<RaftCore, 'progressOf'>;
+  readonly links: { of(peer: NodeId): { readonly data: { readonly settledBytes: number } } | undefined };
   readonly log: LogStore;
   readonly transport: Transport;
   /** Called when entries up to `last` have been sent to `peer`. */
@@ -29,6 +35,9 @@ export class AppendOutbox {
   readonly #header = new ByteWriter(64);
   #reading = false;
   #generation = 0;
+  /** The last large append on this connection, and the lane's `totalBytes` after it. */
+  #lastLarge: Append | null = null;
+  #lastLargeEnd = 0;
 
   constructor(peer: NodeId, deps: PeerSenderDeps) {
     this.#peer = peer;
@@ -45,6 +54,7 @@ export class AppendOutbox {
   /** Drops all appends, because their term or their connection is over. */
   clear(): void {
     this.#queue = [];
+    this.#lastLarge = null;
     this.#generation++;
   }
 
@@ -60,12 +70,30 @@ export class AppendOutbox {
   #write(message: Append, records: Uint8Array[]): void {
     let bytes = 0;
     for (const part of records) bytes += part.length;
+    if (bytes >= MIN_UNREPEATED_BYTES && this.#isInTransit(message)) return;
     const header = this.#header;
     header.clear();
     encodeAppendHeader(message, bytes, message.last - message.prevIndex, header);
     const { transport } = this.#deps;
-    if (transport.send(this.#peer, Lane.data, [header.buffer.subarray(0, header.position), ...records]))
-      this.#deps.onAppendSent(this.#peer, message.last);
+    if (!transport.send(this.#peer, Lane.data, [header.buffer.subarray(0, header.position), ...records]))
+      return;
+    if (bytes >= MIN_UNREPEATED_BYTES) {
+      this.#lastLarge = message;
+      this.#lastLargeEnd = transport.totalBytes(this.#peer, Lane.data);
+    }
+    this.#deps.onAppendSent(this.#peer, message.last);
+  }
+
+  /**
+   * Whether `message` repeats an append that has not arrived yet. The core repeats a probe with each heartbeat, and on a
+   * narrow link, the copies would delay all later entries many times as long as the first one takes.
+   */
+  #isInTransit({ term, prevIndex, last }: Append): boolean {
+    const { core, links } = this.#deps;
+    const sent = this.#lastLarge;
+    if (sent?.prevIndex !== prevIndex || sent.term !== term) return false;
+    if (sent.last !== last && core.progressOf(this.#peer)?.state !== 'probe') return false;
+    return (links.of(this.#peer)?.data.settledBytes ?? Infinity) < this.#lastLargeEnd;
   }
 
   #pump(): void {

@@ -46,6 +46,7 @@ export interface HandOverDeps extends Pick<
   readonly applier: { readonly applied: Index };
   readonly backlog: Pick<ApplyBacklog, 'ms'>;
   readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
+  readonly links: { hasFailed(peer: NodeId): boolean; isUnreliable(peer: NodeId): boolean };
   readonly space: Pick<SpaceGuard, 'low'>;
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
@@ -93,7 +94,7 @@ export class HandOver {
       // A voter that has not reported its health does not count as well.
       const isWell =
         id !== options.id && liveness.canVote(id) && reports.of(id)?.unwell === false && !this.#isBehind(id);
-      if (!isWell) this.#wellSinceMs.delete(id);
+      if (!isWell || this.#deps.links.isUnreliable(id)) this.#wellSinceMs.delete(id);
       else if (!this.#wellSinceMs.has(id)) this.#wellSinceMs.set(id, now);
     }
     const leads = core.role === 'leader';
@@ -221,9 +222,10 @@ export class HandOver {
 
   /** Returns the voter of the highest rank among the others that can vote and that `fits`; 0 if there is none. Those that are behind come last. */
   #best(fits: (id: NodeId) => boolean, rankOf: (id: NodeId) => number): NodeId {
-    const { core, liveness, options } = this.#deps;
+    const { core, links, liveness, options } = this.#deps;
     const others = core.config.voters.filter(
-      (id) => id !== options.id && liveness.canVote(id) && fits(id) && this.#mayWin(id),
+      (id) =>
+        id !== options.id && liveness.canVote(id) && !links.hasFailed(id) && fits(id) && this.#mayWin(id),
     );
     others.sort((a, b) => rankOf(b) - rankOf(a));
     return others.find((id) => !this.#isBehind(id)) ?? others[0] ?? 0;

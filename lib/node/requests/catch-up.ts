@@ -15,6 +15,7 @@ const MAX_LAG = 32;
 
 interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'electionTimeoutMs'> {
   readonly backlog: Pick<ApplyBacklog, 'entries' | 'ms'>;
+  readonly links: { readonly isCutFromLeader: boolean };
   readonly holds: Pick<Holds, 'applyLimit' | 'isOutOfService' | 'stopsReads'>;
 }
 
@@ -44,6 +45,8 @@ export class CatchUp {
   check(): Promise<boolean> {
     const { core, electionTimeoutMs, holds, loop } = this.#deps;
     if (loop.stopped || holds.isOutOfService) return Promise.resolve(false);
+    // Heartbeats do not tell a follower of the entries that it lacks.
+    if (this.#deps.links.isCutFromLeader) return Promise.resolve(false);
     // A node that applies nothing answers no read, however few entries it lacks.
     const isHeld = holds.stopsReads || holds.applyLimit < core.commitIndex;
     // A leader quiesces only while all members have every entry.

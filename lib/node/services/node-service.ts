@@ -65,6 +65,8 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly joiningNodes: JoiningNodes;
   readonly space: SpaceGuard;
   /** @internal */
+  readonly links: { isTransferringTo(peer: number): boolean };
+  /** @internal */
   readonly wallClocks: { offsets(): { readonly clusterMs: number } };
   readonly applier: { readonly applied: Index };
   readonly waiters: Pick<Waiters, 'waiting'>;

@@ -170,6 +170,10 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Let node ${about} catch up before you stop another node.`,
     `If this persists, give node ${about} more CPU time or a faster disk, or reduce the write rate.`,
   ],
+  LINK_STALLED: ({ about }) => [
+    `Check that full-sized packets pass to and from the host of node ${about}. A tunnel or an overlay network may need a lower MTU.`,
+    'Check the link for packet loss. The nodes recover automatically once it works.',
+  ],
   PEER_PLAIN: ({ about }) => [
     `Start node ${about} with --certs.`,
     "If that node already has a certificate, the log output says why one of the two nodes rejects the other's.",

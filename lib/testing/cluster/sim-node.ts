@@ -61,6 +61,7 @@ export interface SimWorld extends World<SimNode> {
   readonly clusterId: string;
   readonly memoryBytes: number | undefined;
   readonly hasWholeDirectories: boolean;
+  readonly checksLinks: boolean;
   readonly onDiverged: ((node: NodeId, error: Error) => void) | undefined;
   makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'>;
   /** Returns the features of the release that a node starts with; undefined for this one. */
@@ -350,10 +351,12 @@ export class SimNode {
       clientAddress: clientAddressOf(id),
       peerAddress: memberOf(id).peerAddress,
       leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
-      features: announcedFeatures(features, this.#options.holdVersion).filter(
-        (feature) =>
-          (feature !== PeerFeature.messages && feature !== PeerFeature.backlog) ||
-          simulation.featuresOf(id) === undefined,
+      features: announcedFeatures(features, this.#options.holdVersion).filter((feature) =>
+        simulation.featuresOf(id) === undefined
+          ? feature !== PeerFeature.links || simulation.checksLinks
+          : feature !== PeerFeature.messages &&
+            feature !== PeerFeature.backlog &&
+            feature !== PeerFeature.links,
       ),
     };
     const deps: Omit<SimTransportDeps, 'events' | 'policy'> = {

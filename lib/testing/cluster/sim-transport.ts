@@ -2,7 +2,12 @@ import { encodePreamble, negotiateVersion } from '../../../protocol/client/clien
 import { Lane, PEER_MAGIC, PROTOCOL_VERSION, type VersionRange } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
-import type { Hello, PeerIntroduction, PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
+import {
+  type Hello,
+  PeerFeature,
+  type PeerIntroduction,
+  type PeerRefusal,
+} from '../../../protocol/peer/peer-handshake.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import type { AckChannel } from '../../log/log-store.ts';
 import type { PeerPolicy, PeerIdentity, Transport, TransportEvents } from '../../transport/transport.ts';
@@ -349,7 +354,11 @@ export class SimTransport implements Transport {
   }
 
   #introduce(to: NodeId): PeerIntroduction {
-    return introductionTo({ ...this.#deps, limits: { maxFrameBytes: 64 << 20 } }, to);
+    const own = introductionTo({ ...this.#deps, limits: { maxFrameBytes: 64 << 20 } }, to);
+    // A node that stands for an earlier release runs today's code, which would check any peer that has the feature.
+    const other = this.#deps.listener(to);
+    if (other === undefined || other.#deps.identity.features?.includes(PeerFeature.links)) return own;
+    return { ...own, features: own.features.filter((feature) => feature !== PeerFeature.links) };
   }
 }
 

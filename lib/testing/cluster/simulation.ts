@@ -37,6 +37,8 @@ export interface SimulationOptions extends WorldOptions {
   readonly memoryBytes?: number | undefined;
   /** @internal Whether directories have an identity, and nodes watch their files. Those calls would shift the faults of older seeds. */
   readonly hasWholeDirectories?: boolean | undefined;
+  /** @internal Whether nodes announce the feature `links`, as real ones do. Its frames would shift the faults of older seeds. */
+  readonly checksLinks?: boolean | undefined;
   /** @internal Awaited after each event; it must let the real event loop turn. Default: until short chains of promises have run. */
   readonly settle?: (() => Promise<void>) | undefined;
 }
@@ -253,6 +255,11 @@ export class Simulation extends World<SimNode> {
   /** @internal */
   get hasWholeDirectories(): boolean {
     return this.#options.hasWholeDirectories === true;
+  }
+
+  /** @internal */
+  get checksLinks(): boolean {
+    return this.#options.checksLinks === true;
   }
 
   /** @internal */

@@ -6,7 +6,7 @@ import type { Scope } from './scope.ts';
 
 /** These fields affect only when a timer fires, or features that no scope enables: leases, quiescence, spare followers. */
 const UNUSED = [
-  'options random nowMs electionDeadlineMs heartbeatDeadlineMs quorumDeadlineMs stallGraceUsed quickAttempts missedLeader',
+  'options random nowMs electionDeadlineMs heartbeatDeadlineMs quorumDeadlineMs stallGraceUsed sitsOutUntilMs quickAttempts missedLeader',
   'campaignByTransfer startedMs leaseFloorMs leaseVoid ackedSentMs sentAtMs quiescenceMs quietIndex quietSinceMs',
   'roundSentMs excusedMs commitPace heldUntilMs lostRaces nextTicket roundTookMs',
 ].flatMap((names) => names.split(' '));

@@ -142,6 +142,18 @@ rule('a node that has lost its leader asks for pre-votes at once', {
   },
 });
 
+rule('a leader that has stepped down campaigns again', {
+  given: () => new LoneCore().lead(),
+  holds: (n) => n.timeOut().core.role === 'preCandidate',
+  yes: {
+    'after an election timeout': (n) => n.do((core) => core.stepDown()),
+    'after it has sat out': (n) => n.do((core) => core.stepDown(3 * T)).timeOut(),
+  },
+  no: {
+    'while it sits out': (n) => n.do((core) => core.stepDown(3 * T)),
+  },
+});
+
 rule('a leader has a lease', {
   given: () => new LoneCore({ leases: true }),
   holds: (n) =>

@@ -337,6 +337,7 @@ export class Rig {
       setPeers: ignore,
       renew: ignore,
       queuedBytes: () => 0,
+      receivedBytes: () => 0,
       totalBytes: () => 0,
       clientAddress: () => undefined,
       close: async () => undefined,

@@ -11,6 +11,7 @@ t.test('reads and waits are repeated if their answers may be lost with a connect
     waits.push(...[1, 2].filter(mayBeLost));
   const lanes = new PeerEvents({
     core: { answersLost: (peer: number) => reads.push(peer) },
+    links: { of: () => undefined },
     rounds: { peerUp: () => undefined },
     admin: { relay: { endWaits } },
   } as unknown as Driver);
@@ -19,3 +20,21 @@ t.test('reads and waits are repeated if their answers may be lost with a connect
   lanes.onRedialled(2, Lane.control);
   t.strictSame({ reads, waits }, { reads: [2], waits: [2] });
 });
+
+t.test(
+  'forwarded requests end when the leader replaces a connection that may have carried their replies',
+  async (t) => {
+    const ignore = (): void => undefined;
+    const lost: number[] = [];
+    const lanes = new PeerEvents({
+      links: { of: () => ({}) },
+      transport: { receivedBytes: (peer: number) => (peer === 2 ? 100 : 0) },
+      forwarder: { lost: (peer: number) => lost.push(peer) },
+      loop: { wake: ignore },
+      rounds: { peerUp: ignore },
+      admin: { relay: { endWaits: ignore } },
+    } as unknown as Driver);
+    for (const peer of [2, 3]) lanes.onRedialled(peer, Lane.data);
+    t.strictSame(lost, [2], 'replies wait for a first connection');
+  },
+);

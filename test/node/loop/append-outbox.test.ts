@@ -14,6 +14,8 @@ const record = (index: number): Uint8Array =>
   encodeRecord(EntryKind.noop, index > 3 ? 2 : 1, index, 0, new Uint8Array(100));
 
 const healthy = {
+  core: { progressOf: () => undefined },
+  links: { of: () => undefined },
   onAppendSent: () => undefined,
   applier: { applied: 0 },
   failed: (error: Error): void => {

@@ -57,7 +57,11 @@ class LoneNode {
       },
     };
     this.health = new Health(parts as unknown as HealthDeps);
-    this.handOver = new HandOver({ ...parts, health: this.health } as unknown as HandOverDeps);
+    this.handOver = new HandOver({
+      ...parts,
+      links: { hasFailed: () => false, isUnreliable: () => false },
+      health: this.health,
+    } as unknown as HandOverDeps);
   }
 
   /** Seconds go by; in a slow one the process stands still for half of it. */

@@ -196,6 +196,7 @@ export class SnapshotRig {
       setPeers: () => undefined,
       renew: (peer, lane) => this.renewed.push([peer, lane]),
       queuedBytes: () => 0,
+      receivedBytes: () => 0,
       totalBytes: () => 0,
       clientAddress: () => undefined,
       close: () => Promise.resolve(),

@@ -22,6 +22,7 @@ import {
 import * as introductions from '../../../protocol/peer/introduction.ts';
 import * as entries from '../../../protocol/peer/peer-log-repair.ts';
 import * as repair from '../../../protocol/peer/peer-repair.ts';
+import * as links from '../../../protocol/peer/peer-link-check.ts';
 import * as backlog from '../../../protocol/peer/peer-backlog.ts';
 import * as round from '../../../protocol/peer/peer-round.ts';
 import * as effects from '../../../protocol/peer/peer-effects.ts';
@@ -180,6 +181,10 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return backlog.encodeSnapshotOffer(rest as backlog.SnapshotOffer);
     case 'snapshotPause':
       return backlog.encodePauseNotice(rest as backlog.PauseNotice);
+    case 'linkMark':
+      return links.encodeLinkMark(rest as links.LinkMark);
+    case 'linkStatus':
+      return links.encodeLinkStatus(rest as links.LinkStatus);
     case 'entriesQuestion':
       return entries.encodeEntriesQuestion(rest as entries.EntriesQuestion);
     case 'entriesAnswer':
@@ -266,6 +271,10 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       return { kind: 'snapshotOffer', ...backlog.decodeSnapshotOffer(bytes, 0, end) };
     case PeerKind.snapshotPause:
       return { kind: 'snapshotPause', ...backlog.decodePauseNotice(bytes, 0, end) };
+    case PeerKind.linkMark:
+      return { kind: 'linkMark', ...links.decodeLinkMark(bytes, 0, end) };
+    case PeerKind.linkStatus:
+      return { kind: 'linkStatus', ...links.decodeLinkStatus(bytes, 0, end) };
     case PeerKind.entriesQuestion:
       return { kind: 'entriesQuestion', ...entries.decodeEntriesQuestion(bytes, 0, end) };
     case PeerKind.entriesAnswer:

@@ -57,7 +57,7 @@ type DataKind = Parameters<typeof encodeMerged>[1];
 export type AntiEntropyDeps = Pick<
   CommonDeps,
   'id' | 'core' | 'runtime' | 'logger' | 'transport' | 'registry' | 'connected' | 'electionTimeoutMs'
->;
+> & { readonly links?: { isTransferringTo(peer: NodeId): boolean } };
 
 /** Is called with a description of what a node has. For this node itself, that covers only data on the disk. */
 type Heard = (member: NodeId, question: Uint8Array) => void;
@@ -388,6 +388,10 @@ export class AntiEntropy {
     const timeoutMs = PROBE_TIMEOUTS * electionTimeoutMs * Math.min(2 ** probe.missed, MAX_TIMEOUT_FACTOR);
     probe.cancel = runtime.timer(timeoutMs, () => {
       probe.cancel = null;
+      if (lane === Lane.data && this.#deps.links?.isTransferringTo(peer) === true) {
+        this.#probe(peer, lane);
+        return;
+      }
       probe.missed++;
       transport.renew(peer, lane);
     });

@@ -1,0 +1,225 @@
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import {
+  decodeLinkMark,
+  decodeLinkStatus,
+  encodeLinkStatus,
+  type LinkStatus,
+} from '../../../protocol/peer/peer-link-check.ts';
+import type { NodeId } from '../../core/types.ts';
+import { type Finding, problem, warning } from '../../util/finding.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { PeerFrames } from '../hooks.ts';
+import type { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
+import { PAUSE_MS, PAUSE_TIMEOUTS } from './lane-watch.ts';
+import { FAILED_STALLS, LinkWatch } from './link-watch.ts';
+
+const ROUNDS_PER_TIMEOUT = 4;
+/** For how many election timeouts a survey continues after a stall of the leader's data, and after the leader's request. */
+const SURVEY_TIMEOUTS = 3;
+/** With this many recent pauses, a link is lossy. The leader starts a survey one pause earlier. */
+const LOSSY_PAUSES = 3;
+
+export interface LinkChecksDeps extends Pick<
+  CommonDeps,
+  'connected' | 'core' | 'electionTimeoutMs' | 'id' | 'logger' | 'registry' | 'runtime' | 'transport' | 'wake'
+> {
+  readonly deadConnections: Pick<DeadConnectionDetector, 'heard'>;
+  readonly transfers: { readonly active: number };
+}
+
+/**
+ * Finds links that carry heartbeats but no data. While a node has data outstanding, it asks the peer in rounds what has
+ * arrived (`LaneWatch`). An idle link has no rounds.
+ *
+ * When a data lane of the leader stalls or keeps pausing, the leader starts a *survey*: all nodes test their links, also
+ * with full-sized packets. The results tell `Resignation` whether another leader would do better.
+ */
+export class LinkChecks {
+  readonly peerFrames: PeerFrames = {
+    kinds: [PeerKind.linkMark, PeerKind.linkStatus],
+    handle: (from, kind, ...frame) => {
+      if (kind === PeerKind.linkStatus) this.#received(this.#linkTo(from), decodeLinkStatus(...frame));
+      else {
+        const { lane, mark } = decodeLinkMark(...frame);
+        this.#linkTo(from).lane(lane)!.receivedMark = mark;
+      }
+    },
+  };
+  readonly #deps: LinkChecksDeps;
+  /** Has only peers with the feature `links`. */
+  readonly #links = new Map<NodeId, LinkWatch>();
+  #roundDueMs = Infinity;
+  #surveySinceMs = -Infinity;
+  #surveyUntilMs = -Infinity;
+  /** When any link of this node was last busy. */
+  #busyMs = -Infinity;
+
+  constructor(deps: LinkChecksDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns undefined for a peer of an earlier version. */
+  of(peer: NodeId): LinkWatch | undefined {
+    return this.#links.get(peer);
+  }
+
+  /** Whether the link with `peer` has stalled again on a new connection. */
+  hasFailed(peer: NodeId): boolean {
+    return (this.of(peer)?.stalls(this.#deps.runtime.now()) ?? 0) >= FAILED_STALLS;
+  }
+
+  /** Whether the link with `peer` has failed, or keeps losing packets. */
+  isUnreliable(peer: NodeId): boolean {
+    return this.hasFailed(peer) || this.#pausesOf(peer) >= LOSSY_PAUSES;
+  }
+
+  /** Whether this node knows a leader, but cannot exchange entries and requests with it. */
+  get isCutFromLeader(): boolean {
+    const { core, runtime } = this.#deps;
+    return (this.of(core.leader)?.dataStalls(runtime.now()) ?? 0) >= FAILED_STALLS;
+  }
+
+  /** When a slow transfer, for which forwarded requests may be waiting, last advanced. */
+  get leaderTransferMs(): number {
+    const link = this.of(this.#deps.core.leader);
+    return link === undefined ? -Infinity : Math.max(link.data.transferMs, link.peerTransferMs);
+  }
+
+  /** Whether frames to `peer` are waiting on the data lane behind a slow transfer that advances. */
+  isTransferringTo(peer: NodeId): boolean {
+    const { electionTimeoutMs, runtime } = this.#deps;
+    return runtime.now() - (this.of(peer)?.data.transferMs ?? -Infinity) < electionTimeoutMs;
+  }
+
+  isSurveying(nowMs: number): boolean {
+    return nowMs < this.#surveyUntilMs;
+  }
+
+  /** Tells `successors` that this node has stepped down, so that they need not wait for an election timeout. */
+  announceResignation(successors: readonly NodeId[]): void {
+    for (const link of this.#links.values())
+      if (successors.includes(link.peer)) this.#send(link, 0, false, this.#deps.core.term);
+  }
+
+  peerUp(peer: NodeId): void {
+    const { connected, core, registry } = this.#deps;
+    for (const known of this.#links.keys())
+      if (!connected.has(known) && !core.config.members.some(({ id }) => id === known))
+        this.#links.delete(known);
+    if (registry.supports(peer, PeerFeature.links)) this.#linkTo(peer).forgetQuestion();
+    else this.#links.delete(peer);
+  }
+
+  turn(nowMs: number): void {
+    const isDue = nowMs >= this.#roundDueMs;
+    if (!isDue && this.#roundDueMs !== Infinity) return;
+    const { connected, electionTimeoutMs, registry } = this.#deps;
+    const isSurveying = this.isSurveying(nowMs);
+    const concernsAll = isSurveying || (isDue && this.#isCommitInTransfer());
+    this.#roundDueMs = Infinity;
+    for (const link of this.#links.values()) {
+      if (!connected.has(link.peer) || !(concernsAll || link.needsRound)) continue;
+      // The first round waits too, so that it adds nothing to the latency of a single write.
+      this.#roundDueMs = nowMs + electionTimeoutMs / ROUNDS_PER_TIMEOUT;
+      // A peer that has been rolled back may connect on another lane first.
+      if (!isDue || !registry.supports(link.peer, PeerFeature.links)) continue;
+      const round = link.beginRound(nowMs, isSurveying);
+      if (round !== 0) this.#send(link, round, false);
+    }
+  }
+
+  nextTurnMs(): number {
+    return this.#roundDueMs;
+  }
+
+  *findings(): Generator<Finding> {
+    const { connected, core, id } = this.#deps;
+    for (const { peer, data, bulk } of this.#links.values()) {
+      if (!connected.has(peer) || !this.hasFailed(peer)) continue;
+      const isCut = peer === core.leader && this.isCutFromLeader;
+      const ownStalls = isCut ? data.stalls : Math.max(data.stalls, bulk.stalls);
+      const [from, to] = ownStalls >= FAILED_STALLS ? [id, peer] : [peer, id];
+      const message =
+        `the link from node ${from} to node ${to} carries small messages, but its data does not arrive, ` +
+        'even on a new connection: check the MTU and the packet loss between these hosts';
+      yield (isCut ? problem : warning)('peer', 'LINK_STALLED', message, { peer, data: { from, to } });
+    }
+  }
+
+  /** Pauses do not count if this node's own traffic may have caused them: it would do the same to another leader. */
+  #pausesOf(peer: NodeId): number {
+    const { electionTimeoutMs, runtime } = this.#deps;
+    const nowMs = runtime.now();
+    return nowMs - this.#busyMs < PAUSE_TIMEOUTS * electionTimeoutMs
+      ? 0
+      : (this.of(peer)?.pauses(nowMs) ?? 0);
+  }
+
+  #linkTo(peer: NodeId): LinkWatch {
+    const { electionTimeoutMs, transport } = this.#deps;
+    if (!this.#links.has(peer)) this.#links.set(peer, new LinkWatch(transport, peer, electionTimeoutMs));
+    return this.#links.get(peer)!;
+  }
+
+  /** Usually needs no turn. */
+  #received(link: LinkWatch, status: LinkStatus): void {
+    const { core, deadConnections, electionTimeoutMs, logger, runtime, transport, wake } = this.#deps;
+    const { peer } = link;
+    const nowMs = runtime.now();
+    const hadStalled = link.data.stalls > 0;
+    link.received(status, nowMs);
+    if (!hadStalled && link.data.stalls > 0)
+      logger.info({ peer }, `reconnecting to node ${peer}, because the data sent to it has stopped arriving`);
+    if (link.isBusy || this.#deps.transfers.active > 0) this.#busyMs = nowMs;
+    else if (status.isAnswer && link.data.awaits(status.round)) {
+      // By the next regular round, a lost packet would have been repeated unnoticed.
+      this.#roundDueMs = Math.min(this.#roundDueMs, nowMs + PAUSE_MS);
+      wake();
+    }
+    const isSuspect = link.dataStalls(nowMs) > 0 || this.#pausesOf(peer) >= LOSSY_PAUSES - 1;
+    if (core.role === 'leader' ? isSuspect : status.wantsSurvey) {
+      if (!this.isSurveying(nowMs)) this.#surveySinceMs = nowMs;
+      this.#surveyUntilMs = nowMs + SURVEY_TIMEOUTS * electionTimeoutMs;
+      wake();
+    }
+    if (status.resignedTerm !== 0 && status.resignedTerm === core.term) {
+      wake();
+      core.leaderConnectionRefused(peer);
+    }
+    // While answers come, bytes decide about the data lane, and no timeout interrupts a slow transfer.
+    if (status.isAnswer) deadConnections.heard(peer, Lane.data);
+    else {
+      this.#send(link, status.round, true);
+      transport.flush();
+    }
+  }
+
+  #send(link: LinkWatch, round: number, isAnswer: boolean, resignedTerm = 0): void {
+    const { connected, core, electionTimeoutMs, runtime, transport } = this.#deps;
+    const nowMs = runtime.now();
+    const isSurveying = this.isSurveying(nowMs);
+    // One round would not reveal a lossy link.
+    const hasResults = isSurveying && nowMs - this.#surveySinceMs >= electionTimeoutMs;
+    const frame = encodeLinkStatus({
+      round,
+      isAnswer,
+      data: link.data.status,
+      bulk: link.bulk.status,
+      pauses: link.data.pauses(nowMs),
+      isTransferring: this.isTransferringTo(link.peer) || this.#isCommitInTransfer(),
+      wantsSurvey: isSurveying && core.role === 'leader',
+      // A peer of an earlier version cannot be tested, so its connection has to do.
+      reaches: hasResults ? [...connected].filter((peer) => this.of(peer)?.isProven(nowMs) ?? true) : [],
+      resignedTerm,
+    });
+    transport.send(link.peer, Lane.control, [frame]);
+  }
+
+  /** Whether this node leads, and its next commit may be waiting for a slow transfer. */
+  #isCommitInTransfer(): boolean {
+    const { role, commitIndex, lastIndex } = this.#deps.core;
+    if (role !== 'leader' || commitIndex === lastIndex) return false;
+    return [...this.#links.keys()].some((peer) => this.isTransferringTo(peer));
+  }
+}

@@ -1,0 +1,131 @@
+import { Lane } from '../../../protocol/constants.ts';
+import type { LinkStatus } from '../../../protocol/peer/peer-link-check.ts';
+import type { NodeId } from '../../core/types.ts';
+import { LaneWatch, type WatchedTransport } from './lane-watch.ts';
+
+/** A lane has failed once it has stalled this often, because a new connection has not helped. */
+export const FAILED_STALLS = 2;
+/** The control lane is reconnected after this many rounds in which the peer sent frames, but no answer. */
+const IGNORED_ROUNDS = 6;
+/** A link that moves this much between two statuses may lose packets only because it is full. */
+const BUSY_BYTES = 32 << 10;
+/** For how many election timeouts the peer's status is valid. A peer with a stalled lane keeps repeating it. */
+const STATUS_TIMEOUTS = 3;
+
+/** What this node knows about its link with one peer, in both directions. One question is open at a time. */
+export class LinkWatch {
+  readonly peer: NodeId;
+  readonly data: LaneWatch;
+  readonly bulk: LaneWatch;
+  /** Whether any frame has arrived since the last round. */
+  isHeard = false;
+  /** When the peer last reported `isTransferring`. */
+  peerTransferMs: number = -Infinity;
+  /** Whether much data moved before the peer's last status. */
+  isBusy = false;
+  readonly #transport: WatchedTransport;
+  readonly #timeoutMs: number;
+  #status: LinkStatus | null = null;
+  #statusMs = -Infinity;
+  #round = 0;
+  #movedBytes = 0;
+  /** When the open question was sent; null if there is none. */
+  #askedMs: number | null = null;
+  #ignoredRounds = 0;
+  /** Whether the last question reported a stall, so that the peer must hear of its end. */
+  #hasToldStall = false;
+
+  constructor(transport: WatchedTransport, peer: NodeId, timeoutMs: number) {
+    this.peer = peer;
+    this.#transport = transport;
+    this.#timeoutMs = timeoutMs;
+    this.data = new LaneWatch(transport, peer, Lane.data, timeoutMs);
+    this.bulk = new LaneWatch(transport, peer, Lane.bulk, timeoutMs);
+  }
+
+  /** False for an idle link that works. */
+  get needsRound(): boolean {
+    return this.#hasOutstandingData || this.bulk.isInDoubt || this.#hasToldStall;
+  }
+
+  get #hasOutstandingData(): boolean {
+    return this.data.isInDoubt || this.#transport.totalBytes(this.peer, Lane.data) !== this.data.settledBytes;
+  }
+
+  lane(lane: Lane): LaneWatch | null {
+    return lane === Lane.data ? this.data : lane === Lane.bulk ? this.bulk : null;
+  }
+
+  /** Returns the peer's status, if it is recent. */
+  peerStatus(nowMs: number): LinkStatus | null {
+    return nowMs - this.#statusMs < STATUS_TIMEOUTS * this.#timeoutMs ? this.#status : null;
+  }
+
+  /** Returns the stalls of the data lane, in its worse direction. */
+  dataStalls(nowMs: number): number {
+    return Math.max(this.data.stalls, this.peerStatus(nowMs)?.data.stalls ?? 0);
+  }
+
+  /** Returns the stalls of the worst lane and direction. */
+  stalls(nowMs: number): number {
+    return Math.max(this.dataStalls(nowMs), this.bulk.stalls, this.peerStatus(nowMs)?.bulk.stalls ?? 0);
+  }
+
+  /** Returns the recent pauses of the data lane, in both directions. */
+  pauses(nowMs: number): number {
+    return this.data.pauses(nowMs) + (this.peerStatus(nowMs)?.pauses ?? 0);
+  }
+
+  /** Whether full-sized packets have reached the peer recently, and nothing has stalled or paused. */
+  isProven(nowMs: number): boolean {
+    return (
+      nowMs - this.bulk.confirmedMs < 2 * this.#timeoutMs && this.stalls(nowMs) + this.pauses(nowMs) === 0
+    );
+  }
+
+  /** Sends the marks of a round. Returns the number of the question to ask, or 0 if the last one is still open. */
+  beginRound(nowMs: number, isSurveying: boolean): number {
+    const { isHeard } = this;
+    this.isHeard = false;
+    if (this.#askedMs !== null) {
+      // On a link that loses packets, a handshake takes longer than the next retransmission.
+      const patience = IGNORED_ROUNDS * (this.pauses(nowMs) > 0 ? 3 : 1);
+      // A peer that sends nothing may only be busy, and is left to `DeadConnectionDetector`.
+      if (isHeard && ++this.#ignoredRounds >= patience && nowMs - this.#askedMs >= this.#timeoutMs) {
+        this.#transport.renew(this.peer, Lane.control);
+        return 0;
+      }
+      if (nowMs - this.#askedMs < 2 * this.#timeoutMs) return 0;
+    }
+    const round = ++this.#round;
+    if (isSurveying || this.#hasOutstandingData) this.data.mark(round, nowMs);
+    if (this.bulk.isInDoubt || (isSurveying && nowMs - this.bulk.confirmedMs >= this.#timeoutMs))
+      this.bulk.mark(round, nowMs);
+    this.#askedMs = nowMs;
+    this.#hasToldStall = this.data.stalls + this.bulk.stalls > 0;
+    return round;
+  }
+
+  /** Called when a control connection has been replaced, so that the question or its answer may be lost. */
+  forgetQuestion(): void {
+    this.#askedMs = null;
+    this.#ignoredRounds = 0;
+  }
+
+  received(status: LinkStatus, nowMs: number): void {
+    this.#status = status;
+    this.#statusMs = nowMs;
+    const movedBytes =
+      status.data.bytes + status.bulk.bytes + this.data.status.bytes + this.bulk.status.bytes;
+    this.isBusy = movedBytes - this.#movedBytes >= BUSY_BYTES;
+    this.#movedBytes = movedBytes;
+    if (status.isTransferring) this.peerTransferMs = nowMs;
+    if (!status.isAnswer) return;
+    this.#ignoredRounds = 0;
+    const askedMs = this.#askedMs;
+    if (askedMs === null || status.round !== this.#round) return;
+    this.#askedMs = null;
+    this.data.answered(status.data, askedMs);
+    this.bulk.answered(status.bulk, askedMs);
+  }
+}

@@ -1,0 +1,136 @@
+// @shares-process
+// What the checks of links must not take for a dead link, and where another leader would not help.
+import t from '../../support/tap.ts';
+import { Lane } from '../../../protocol/constants.ts';
+import { LinkRun } from './link-run.ts';
+import { WRONG_MTU } from './outages.ts';
+
+const VALUE_BYTES = 1_800_000;
+/** One copy of the value takes 12 s, which is longer than any timeout between nodes. */
+const NARROW = { bytesPerMs: 150 };
+
+/** Returns a function that counts how many of the present connections between nodes have ended. */
+function watchConnections({ simulation }: LinkRun): () => number {
+  const pipes = simulation.network.pipes.filter(
+    ({ near, far }) => simulation.node(near) && simulation.node(far),
+  );
+  return () => pipes.filter(({ ended }) => ended).length;
+}
+
+for (const nodes of [3, 5]) {
+  t.test(`${nodes} nodes: a forwarded command and a response cross narrow links once`, async (t) => {
+    const run = await LinkRun.start({ seed: 1, nodes });
+    const { leader, simulation } = run;
+    const follower = run.followers[0]!;
+    const ended = watchConnections(run);
+    for (const node of simulation.nodes) run.impair([node], simulation.nodes, NARROW);
+    const client = run.clientOf(follower, 100_000);
+    const beganMs = simulation.nowMs;
+    t.equal(await run.finish(client.push('large', new Uint8Array(VALUE_BYTES))), 1);
+    t.equal(((await run.finish(client.pop('large'))) as Uint8Array).length, VALUE_BYTES);
+    t.equal(Math.round(run.sentBytes(follower, leader) / VALUE_BYTES), 1);
+    t.equal(Math.round(run.sentBytes(leader, follower) / VALUE_BYTES), 2, 'the entry and the response');
+    t.ok(simulation.nowMs - beganMs < (1.5 * (nodes + 1) * VALUE_BYTES) / NARROW.bytesPerMs);
+    t.strictSame([run.elections, ended()], [0, 0]);
+  });
+
+  t.test(`${nodes} nodes: if every link has a wrong MTU, the leader stays and reads work`, async (t) => {
+    const run = await LinkRun.start({ seed: 1, nodes });
+    run.impair(run.simulation.nodes, run.simulation.nodes, WRONG_MTU);
+    run.pushLarge(run.leader);
+    await run.simulation.run(100);
+    for (const node of [run.followers[0]!, run.leader]) t.ok((await run.serve(node, 8000)).readMs < 1000);
+    t.equal(run.elections, 0);
+    t.equal(run.stalledPeers(run.leader).length, nodes - 1);
+    await run.heal();
+  });
+}
+
+t.test('if every link loses packets, leadership does not circle', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  run.impair(run.simulation.nodes, run.simulation.nodes, { lossRate: 0.1 });
+  t.ok((await run.serve(run.leader, 30_000)).readMs < 3000);
+  t.ok(run.elections <= 1, `${run.elections} elections`);
+});
+
+t.test('a probe is not repeated while it crosses a narrow link', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const follower = run.followers[0]!;
+  run.surround([follower], NARROW);
+  run.pushLarge(run.leader, VALUE_BYTES);
+  await run.simulation.run(500);
+  run.simulation.network.breakPipes(run.leader.id, follower.id);
+  await run.serve(run.leader, 14_000);
+  t.equal(Math.round(run.sentBytes(run.leader, follower) / VALUE_BYTES), 2, 'once on each connection');
+  t.ok(await run.isReady(follower));
+});
+
+const harmless: Record<string, (run: LinkRun) => void> = {
+  'slow disks': ({ followers, simulation }) =>
+    followers.forEach(({ id }) => simulation.slowDisks.set(id, 8000)),
+  'full disks': ({ followers }) => followers.forEach(({ storage }) => storage.fill(100_000)),
+  'delays of 200 ms': (run) => run.surround([run.leader], { delayMs: 200 }),
+  'blocked event loops': ({ simulation }) => {
+    for (const node of simulation.nodes)
+      for (let ms = 70 * node.id; ms < 8000; ms += 500)
+        simulation.events.after(ms, () => node.run(() => node.spend(400)));
+  },
+};
+for (const [name, begin] of Object.entries(harmless))
+  t.test(`${name} cause no reconnection and no election`, async (t) => {
+    const run = await LinkRun.start({ seed: 1, nodes: 3 });
+    const ended = watchConnections(run);
+    begin(run);
+    run.pushLarge(run.leader);
+    await run.serve(run.followers[0]!, 8000);
+    t.strictSame([run.elections, ended()], [0, 0]);
+  });
+
+t.test('a snapshot crosses a narrow link once, without an election', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3, options: { snapshotLogBytes: 16 << 10 } });
+  const { leader, simulation } = run;
+  const follower = run.followers[0]!;
+  follower.crash(false);
+  const client = run.clientOf(leader);
+  const value = (): Uint8Array =>
+    Uint8Array.from({ length: VALUE_BYTES / 20 }, () => 256 * simulation.random.next());
+  for (let i = 0; i < 20; i++) await run.finish(client.push('large', value()));
+  await simulation.run(3000);
+  run.surround([leader], { bytesPerMs: 300 });
+  follower.start();
+  t.ok((await run.serve(run.followers[1]!, 10_000)).writeMs < 1000);
+  t.equal(Math.round(run.sentBytes(leader, follower, Lane.bulk) / VALUE_BYTES), 1);
+  t.ok(await run.isReady(follower));
+  t.equal(run.elections, 0);
+});
+
+t.test('the checks end when a cluster becomes idle, also after a fault', async (t) => {
+  let frames = 0;
+  const trace = (line: string): void => void (frames += Number(/link(Mark|Status)/.test(line)));
+  const run = await LinkRun.start({ seed: 1, nodes: 3, trace });
+  run.surround([run.leader], WRONG_MTU);
+  run.pushLarge(run.leader);
+  await run.simulation.run(6000);
+  await run.heal();
+  await run.simulation.run(2000);
+  t.ok(frames > 0);
+  frames = 0;
+  await run.simulation.run(10_000);
+  t.equal(frames, 0);
+});
+
+t.test(
+  'a node of an earlier version gets no checks, and helps to replace a leader that cannot replicate',
+  async (t) => {
+    const checked = new Set<number>();
+    const trace = (line: string): void => void checked.add(Number(/→ (\d) +link/.exec(line)?.[1]));
+    const features = (id: number): string[] | undefined => (id === 5 ? [] : undefined);
+    const run = await LinkRun.start({ seed: 1, nodes: 5, trace, features });
+    t.not(run.leader.id, 5);
+    run.followers[1]!.crash(false);
+    run.surround([run.leader], WRONG_MTU);
+    run.pushLarge(run.leader);
+    t.ok((await run.serve(run.followers[0]!, 8000)).writeMs < 6000);
+    t.strictSame([checked.has(run.followers[0]!.id), checked.has(5)], [true, false]);
+  },
+);
