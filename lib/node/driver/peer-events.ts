@@ -51,8 +51,7 @@ export class PeerEvents implements TransportEvents {
   onFrame(peer: NodeId, lane: Lane, bytes: Uint8Array, start: number, end: number): void {
     const { loop, deadConnections, links } = this.#driver;
     if (loop.stopped) return;
-    const link = links.of(peer);
-    if (link !== undefined) link.isHeard = true;
+    links.of(peer)?.heard(lane);
     // A peer keeps asking about its own link even if nothing from this node reaches it.
     if (peerFrameKind(bytes, start) !== PeerKind.linkStatus) deadConnections.heard(peer, lane);
     try {

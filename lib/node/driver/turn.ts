@@ -252,8 +252,10 @@ export class Turn implements TurnSteps {
     const timeoutMs = 5 * options.electionTimeoutMs;
     this.#sweepDueMs = now + options.electionTimeoutMs;
     admission.expire(now);
-    if (now - this.#driver.links.leaderTransferMs >= timeoutMs) forwarder.expire(now - timeoutMs);
-    reads.expire(now - timeoutMs);
+    if (now - this.#driver.links.leaderTransferMs >= timeoutMs) {
+      forwarder.expire(now - timeoutMs);
+      reads.expire(now - timeoutMs);
+    }
     admin.relay.expire(now, timeoutMs);
     this.#driver.transferNotices.sweep(now);
     transfers.sweep(timeoutMs);

@@ -49,6 +49,8 @@ export class LaneWatch {
   #peerBytes = 0;
   #fruitless = 0;
   #fruitful = 0;
+  /** The stalls since a mark last arrived. Each restarts a large frame, so progress alone must not end the backoff. */
+  #restarts = 0;
   /** For each of the last marks, newest first: when the lane paused with it in transit, or `-Infinity`. */
   readonly #pausesMs: number[] = [];
 
@@ -108,6 +110,7 @@ export class LaneWatch {
     if (mark === inTransit?.mark) {
       this.settledBytes = inTransit.totalBytes;
       this.confirmedMs = askedMs;
+      this.#restarts = 0;
       this.#inTransit = null;
       this.#progressed(Infinity);
     } else if (hasMoved) {
@@ -127,9 +130,11 @@ export class LaneWatch {
     if (askedMs - Math.max(sentMs, this.#waitingSinceMs) >= PAUSE_MS) this.#pausesMs[0] = askedMs;
     // One such answer means nothing: the question may have overtaken the mark.
     if (++this.#fruitless > 1) this.#fruitful = 0;
-    const timeoutMs = this.#timeoutMs * Math.min(Math.max(this.stalls, 1), MAX_TIMEOUT_FACTOR);
+    const timeoutMs =
+      this.#timeoutMs * Math.min(Math.max(this.stalls, this.#restarts, 1), MAX_TIMEOUT_FACTOR);
     if (this.#fruitless < FRUITLESS_ANSWERS || askedMs - this.#waitingSinceMs < timeoutMs) return;
     this.stalls++;
+    this.#restarts++;
     this.#fruitless = 0;
     this.#waitingSinceMs = askedMs;
     this.#inTransit = null;

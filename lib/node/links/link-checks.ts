@@ -6,6 +6,7 @@ import {
   encodeLinkStatus,
   type LinkStatus,
 } from '../../../protocol/peer/peer-link-check.ts';
+import { canWrite } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -216,10 +217,14 @@ export class LinkChecks {
     transport.send(link.peer, Lane.control, [frame]);
   }
 
-  /** Whether this node leads, and its next commit may be waiting for a slow transfer. */
+  /** Whether this node leads, and its next commit needs a peer to which a slow transfer is under way. */
   #isCommitInTransfer(): boolean {
-    const { role, commitIndex, lastIndex } = this.#deps.core;
+    const { connected, core, id } = this.#deps;
+    const { role, commitIndex, lastIndex } = core;
     if (role !== 'leader' || commitIndex === lastIndex) return false;
-    return [...this.#links.keys()].some((peer) => this.isTransferringTo(peer));
+    const slow = [...connected].filter((peer) => this.isTransferringTo(peer));
+    const isPrompt = (voter: NodeId): boolean =>
+      voter === id || (connected.has(voter) && !slow.includes(voter));
+    return slow.length > 0 && !canWrite(core.config, isPrompt);
   }
 }

@@ -5,7 +5,7 @@ import { LaneWatch, type WatchedTransport } from './lane-watch.ts';
 
 /** A lane has failed once it has stalled this often, because a new connection has not helped. */
 export const FAILED_STALLS = 2;
-/** The control lane is reconnected after this many rounds in which the peer sent frames, but no answer. */
+/** The control lane is reconnected after this many rounds in which an answer was due, and only other lanes carried frames. */
 const IGNORED_ROUNDS = 6;
 /** A link that moves this much between two statuses may lose packets only because it is full. */
 const BUSY_BYTES = 32 << 10;
@@ -17,8 +17,6 @@ export class LinkWatch {
   readonly peer: NodeId;
   readonly data: LaneWatch;
   readonly bulk: LaneWatch;
-  /** Whether any frame has arrived since the last round. */
-  isHeard = false;
   /** When the peer last reported `isTransferring`. */
   peerTransferMs: number = -Infinity;
   /** Whether much data moved before the peer's last status. */
@@ -32,6 +30,8 @@ export class LinkWatch {
   /** When the open question was sent; null if there is none. */
   #askedMs: number | null = null;
   #ignoredRounds = 0;
+  /** Whether a frame has arrived since the last round, on a lane other than the control lane. */
+  #isHeard = false;
   /** Whether the last question reported a stall, so that the peer must hear of its end. */
   #hasToldStall = false;
 
@@ -85,8 +85,8 @@ export class LinkWatch {
 
   /** Sends the marks of a round. Returns the number of the question to ask, or 0 if the last one is still open. */
   beginRound(nowMs: number, isSurveying: boolean): number {
-    const { isHeard } = this;
-    this.isHeard = false;
+    const isHeard = this.#isHeard;
+    this.#isHeard = false;
     if (this.#askedMs !== null) {
       // On a link that loses packets, a handshake takes longer than the next retransmission.
       const patience = IGNORED_ROUNDS * (this.pauses(nowMs) > 0 ? 3 : 1);
@@ -106,6 +106,12 @@ export class LinkWatch {
     return round;
   }
 
+  /** Called for each frame. A control connection that delivers frames works, however late the answers are. */
+  heard(lane: Lane): void {
+    if (lane === Lane.control) this.#ignoredRounds = 0;
+    else this.#isHeard = true;
+  }
+
   /** Called when a control connection has been replaced, so that the question or its answer may be lost. */
   forgetQuestion(): void {
     this.#askedMs = null;
@@ -121,7 +127,6 @@ export class LinkWatch {
     this.#movedBytes = movedBytes;
     if (status.isTransferring) this.peerTransferMs = nowMs;
     if (!status.isAnswer) return;
-    this.#ignoredRounds = 0;
     const askedMs = this.#askedMs;
     if (askedMs === null || status.round !== this.#round) return;
     this.#askedMs = null;

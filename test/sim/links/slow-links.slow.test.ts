@@ -70,6 +70,10 @@ const harmless: Record<string, (run: LinkRun) => void> = {
     followers.forEach(({ id }) => simulation.slowDisks.set(id, 8000)),
   'full disks': ({ followers }) => followers.forEach(({ storage }) => storage.fill(100_000)),
   'delays of 200 ms': (run) => run.surround([run.leader], { delayMs: 200 }),
+  'queues that grow to 1.8 s': (run) => {
+    for (let ms = 0; ms < 3600; ms += 400)
+      run.simulation.events.after(ms, () => run.impair([run.leader], run.followers, { delayMs: 200 }));
+  },
   'blocked event loops': ({ simulation }) => {
     for (const node of simulation.nodes)
       for (let ms = 70 * node.id; ms < 8000; ms += 500)
