@@ -1,5 +1,5 @@
 import type { OperationRequest } from '../../lib/operations/operation-request.ts';
-import { mayJoin, type PipelineWay } from '../../lib/operations/pipeline-way.ts';
+import { LARGE_REPLY_BYTES, mayJoin, type PipelineWay } from '../../lib/operations/pipeline-way.ts';
 
 /** What decides when a line may start. */
 export interface OrderedLine {
@@ -21,7 +21,7 @@ export class LineOrder {
   /** The number of waits in progress, which all have the kind and name of `#wait`. */
   #waits = 0;
   #wait: OperationRequest | undefined;
-  /** The number of other lines in progress, which all take `#way`. */
+  /** The number of other lines in progress, and the way of those that may join them. */
   #others = 0;
   #way: PipelineWay = 'alone';
   /** The line that started last, while it is in progress. */
@@ -49,7 +49,8 @@ export class LineOrder {
     }
   }
 
-  end(line: OrderedLine): void {
+  end(line: OrderedLine, replyBytes: number): void {
+    if (line.way === 'write' && replyBytes >= LARGE_REPLY_BYTES) this.#way = 'alone';
     if (line === this.#last) this.#last = null;
     if (line.way === 'wait') this.#waits--;
     else if (line.way !== undefined) this.#others--;

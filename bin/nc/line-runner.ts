@@ -11,7 +11,7 @@ import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
 import { wayOf } from '../../lib/operations/pipeline-way.ts';
-import { type RunOptions, runWhole } from '../../lib/operations/run-operation.ts';
+import { type OutcomeListener, type RunOptions, runWhole, startOperation, tellOutcome } from '../../lib/operations/run-operation.ts';
 import {
   bytesOf,
   charsOf,
@@ -101,6 +101,10 @@ export class LineRunner {
   /** The lines whose replies have not been written, in order, and their total size. */
   readonly #due: Line[] = [];
   #dueBytes = 0;
+  readonly #listener: OutcomeListener<Line, Result | null | string> = {
+    onResult: (line, result) => this.#onResult(line, result),
+    onError: (line, error) => this.#onError(line, error),
+  };
   readonly #order = new LineOrder();
   /** Whether the output is not being read. */
   #isBlocked = false;
@@ -224,13 +228,9 @@ export class LineRunner {
       this.#cancel !== null && line.isCancellable
         ? { ...this.#call, signal: this.#cancel.signal }
         : this.#call;
-    let outcome: Promise<Result | null | string>;
-    if (request === undefined) outcome = line.run!(call);
-    else outcome = way === 'wait' ? this.#wait(request, call) : runWhole(this.#client, request, call);
-    outcome.then(
-      (result) => this.#onResult(line, result),
-      (error: unknown) => this.#onError(line, error),
-    );
+    if (request === undefined) tellOutcome(line.run!(call), this.#listener, line);
+    else if (way === 'wait') tellOutcome(this.#wait(request, call), this.#listener, line);
+    else startOperation(this.#client, request, call, this.#listener, line);
   }
 
   #onResult(line: Line, result: Result | null | string): void {
@@ -261,11 +261,11 @@ export class LineRunner {
 
   #settle(line: Line, reply: string): void {
     line.reply = reply;
-    this.#order.end(line);
+    this.#order.end(line, reply.length);
     if (this.#order.waitsAdmit === 'related' && this.#isConversing()) this.#order.waitsAdmit = 'writes';
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    // After the microtasks in which the client settles the other calls of this turn, so that there is one write.
+    // After the client has settled the other calls of this turn, so that there is one write.
     nextTick(this.#writeReplies);
   }
 

@@ -21,6 +21,8 @@ export interface OperationPlan {
   readonly send: DataType['send'];
   /** Whether it may take several requests, whatever its fields are. */
   readonly isAlone: boolean;
+  /** Whether it is exactly one command of the machine. */
+  readonly isOneCommand: boolean;
   /** Whether its result may have megabytes. */
   readonly mayBeLarge: boolean;
   /** Whether the answer `false` stands for `notFound`. */
@@ -43,6 +45,7 @@ export const planOf: (operation: Operation) => OperationPlan = derived((operatio
     run,
     send: type?.send,
     isAlone: hasSteps || isPaged || op === undefined || (run !== undefined && sendsAtOnce !== true),
+    isOneCommand: right === 'write' && !hasSteps && !isPaged && (run ?? type?.send) === undefined,
     mayBeLarge: !answered.every(isSmall),
     isFalseMissing:
       notFound !== undefined && answers !== undefined && isOneField(answers) && answers.type === 'flag',

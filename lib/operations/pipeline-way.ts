@@ -20,3 +20,10 @@ export function wayOf(request: OperationRequest): PipelineWay {
 export function mayJoin(way: PipelineWay, current: PipelineWay): boolean {
   return way === current && way !== 'alone';
 }
+
+/**
+ * After a write with a reply of this size, a pipeline starts nothing until all its writes have ended. Their responses may have
+ * filled the session (16 MiB, or 4,096 of twice this size), so that the last ones were refused and will be sent again. A new
+ * write would acknowledge the first responses, find room, and overtake those.
+ */
+export const LARGE_REPLY_BYTES = 2048;

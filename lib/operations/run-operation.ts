@@ -159,6 +159,45 @@ export function sendOperation(
   }
 }
 
+/** Receives the outcomes of requests, each with the item that was given for it. It must not throw, or call the client. */
+export interface OutcomeListener<Item, Outcome = Result | null> {
+  readonly onResult: (item: Item, result: Outcome) => void;
+  readonly onError: (item: Item, error: unknown) => void;
+}
+
+/**
+ * Like `runWhole`, for pipelines. A command without options then needs no promise, which would cost about as much as
+ * parsing it. The listener is called once, and not before this returns.
+ */
+export function startOperation<Item>(client: Client, asked: Asked, call: RunOptions, listener: OutcomeListener<Item>, item: Item): void {
+  const { operation, fields } = asked;
+  const plan = planOf(operation);
+  const option = asked.idempotencyKey ?? call.idempotencyKey ?? call.signal ?? call.onCommand ?? fields['waitMs'];
+  if (!plan.isOneCommand || option !== undefined || call.timeoutMs !== client.defaultTimeoutMs) {
+    tellOutcome(runWhole(client, asked, call), listener, item);
+    return;
+  }
+  const settle = (outcome: Result | null | Promise<Result | null>): void => {
+    if (outcome instanceof Promise) tellOutcome(outcome, listener, item);
+    else listener.onResult(item, outcome);
+  };
+  try {
+    encode(operation, fields);
+    assertKeeps(client, plan.keeps);
+    const { maker, routes } = client.serviceCalls;
+    maker.makeFor(settle, routes.command, out.position, writeEncoded, decoderOf(operation, plan, fields));
+  } catch (error) {
+    settle(Promise.reject(error as Error));
+  }
+}
+
+export function tellOutcome<Item, Outcome>(outcome: Promise<Outcome>, listener: OutcomeListener<Item, Outcome>, item: Item): void {
+  outcome.then(
+    (result) => listener.onResult(item, result),
+    (error: unknown) => listener.onError(item, error),
+  );
+}
+
 function decoderOf(operation: Operation, plan: OperationPlan, fields: Fields): Decode<Result | null> {
   return (status, bytes, start, end) => {
     try {

@@ -84,3 +84,17 @@ t.test('the last of several waits can still be sent its value', async (t) => {
   nc.send('push talk b');
   t.strictSame(await nc.end(), ['1', 'a', 'b', '1']);
 });
+
+t.test('waits that run together are served in their order', async (t) => {
+  const nc = await startNc();
+  const values = Array.from({ length: 5_000 }, (_, i) => `v${i}`);
+  await other.pushMany('drain', values);
+  nc.send(...values.map(() => 'pop drain --wait 1ms'), 'pop drain --wait 1ms');
+  nc.send('locks acquire door a --wait 50ms --key door', 'locks acquire door b --wait 50ms');
+  const replies = await nc.end();
+  t.equal(
+    replies.splice(0, values.length).findIndex((reply, i) => reply !== values.at(-1 - i)),
+    -1,
+  );
+  t.match(replies, [/^ERR EMPTY/, /^\d/, /^ERR CONFLICT/]);
+});

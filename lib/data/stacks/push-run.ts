@@ -58,15 +58,23 @@ export class PushRun implements FastPath {
     this.#places = [];
   }
 
-  /** Sends the pushes, which must be before the parser gets more bytes. Resolves to their replies. */
-  send(client: Client, timeoutMs: number): Promise<readonly RespReply[]> {
+  send(client: Client, timeoutMs: number, onReplies: (replies: readonly RespReply[]) => void): void {
     const places = this.#places;
     this.clear();
+    if (places.length > 1 || timeoutMs !== client.defaultTimeoutMs) {
+      void this.#sendMany(client, timeoutMs, places).then(onReplies);
+      return;
+    }
     // A push between other commands, as in a capped list, joins their batch. That requires a call without options.
-    if (places.length === 1 && timeoutMs === client.defaultTimeoutMs)
-      return client.requestWriter
-        .write(undefined, this.#bounds[3]! - this.#bounds[0]!, decodeOnly, this.#writeOnly)
-        .catch(failOnly);
+    const settle = (size: unknown): void => {
+      if (size instanceof Promise) void size.catch(failureLine).then(settle);
+      else onReplies([size as RespReply]);
+    };
+    const { maker, routes } = client.serviceCalls;
+    maker.makeFor(settle, routes.command, this.#bounds[3]! - this.#bounds[0]!, this.#writeOnly, decodeAnswerValue);
+  }
+
+  #sendMany(client: Client, timeoutMs: number, places: readonly number[]): Promise<readonly RespReply[]> {
     const sizes = client.requestWriter.writeMany(
       places,
       { timeoutMs },
@@ -97,14 +105,6 @@ export class PushRun implements FastPath {
     if (isText) writeText(out, buffer, value, valueEnd);
     else writeBinary(out, buffer.subarray(value, valueEnd));
   };
-}
-
-function decodeOnly(status: number, bytes: Uint8Array, start: number, end: number): RespReply[] {
-  return [decodeAnswerValue(status, bytes, start, end) as RespReply];
-}
-
-function failOnly(error: unknown): RespReply[] {
-  return [failureLine(error)];
 }
 
 function writeText(out: ByteWriter, bytes: Buffer, start: number, end: number): void {

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { asBuffer } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Operation, View } from '../../../protocol/operations/operation.ts';
 import { MAX_STACK_NAME_BYTES, Stacks } from './operations.ts';
@@ -67,9 +68,10 @@ function plainRoute(path: string, operation: Operation, own: View = {}, after?: 
       const { body } = request;
       const end = operation === Stacks.push ? body.indexOf(COMMA) : body.length;
       if (end === -1) throw malformed('sPush takes NAME,VALUE: the comma is missing');
-      const name = end === body.length ? body : body.subarray(0, end);
-      if (!isUtf8(name)) throw malformed('the name of the stack is not UTF-8');
-      const fields: GivenFields = { name: utf8Of(name) };
+      const name = asBuffer(body).toString(undefined, 0, end);
+      // Invalid bytes are decoded as U+FFFD.
+      if (name.includes('\ufffd') && !isUtf8(body.subarray(0, end))) throw malformed('the name of the stack is not UTF-8');
+      const fields: GivenFields = { name };
       if (operation === Stacks.push) fields['value'] = textValue(body.subarray(end + 1));
       reader.addQuery(request.query, fields, ['format']);
       check(request, fields);

@@ -1,3 +1,4 @@
+import { Buffer } from 'node:buffer';
 import { STATUS_CODES, type ServerResponse } from 'node:http';
 import { SMALL_BYTES } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type ErrorCode, type Outcome } from '../../../protocol/errors.ts';

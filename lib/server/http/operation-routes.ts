@@ -190,7 +190,8 @@ export async function answer(
     return errorReply(operation.conflictStatus, error.code, error.message);
   }
   if (result === null) return emptyReply;
-  let reply = await replyOf(asked, result, form);
+  let reply = replyOf(asked, result, form);
+  if (reply instanceof Promise) reply = await reply;
   const { next = null } = result;
   if (next !== null) reply = { ...reply, headers: { link: `<${linkAfter(next, request)}>; rel="next"` } };
   return after?.(request, result, reply) ?? reply;
@@ -211,7 +212,7 @@ async function waitFor(request: Request, asked: OperationRequest): Promise<Resul
 }
 
 function formOf(request: Request, { view }: OperationRequest, usual: Form): Form {
-  const format = request.query.get('format');
+  const format = request.query.size === 0 ? null : request.query.get('format');
   if (format === null) return view.isJson === true ? 'json' : request.form(usual);
   if (format === 'json' || format === 'text') return format;
   throw malformed('format must be json or text');
@@ -231,7 +232,7 @@ function replyOf(asked: OperationRequest, result: Result, form: Form): Reply | P
   }
   // A name is answered exactly as it was sent, except among other columns.
   const lines = textLines(asked, result, asked.view.isJson === true ? cellOf : plainText);
-  return { status: 200, type: TEXT, body: lines.map((line) => `${line}\n`).join('') };
+  return { status: 200, type: TEXT, body: lines.reduce((text, line) => `${text}${line}\n`, '') };
 }
 
 /** Returns the JSON of a result between two texts. Large values are converted by another thread. */

@@ -70,8 +70,8 @@ export interface FastPath {
   /** Adds the parser's command, if it is such a write. */
   add(): boolean;
   clear(): void;
-  /** Sends the writes, which must be before the parser gets more bytes. Resolves to their replies. */
-  send(client: Client, timeoutMs: number): Promise<readonly RespReply[]>;
+  /** Sends the writes, which must be before the parser gets more bytes. `onReplies` must not call the client. */
+  send(client: Client, timeoutMs: number, onReplies: (replies: readonly RespReply[]) => void): void;
 }
 
 /** The commands for data that one server understands. */
@@ -216,14 +216,14 @@ function listCommand(command: Command, request: OperationRequest): Command {
   };
 }
 
-/** A connection calls the steps of `run` itself, which saves a promise and two closures for each command in progress. */
+/** Unless it waits, a connection uses `startOperation` in place of `run`, and then `replyTo` or `recover`. */
 export class OperationCommand implements Command {
   readonly right: Right;
   readonly way: PipelineWay;
   readonly mayBeLarge: boolean;
   readonly waits: boolean;
   readonly renews: boolean;
-  readonly #request: OperationRequest;
+  readonly request: OperationRequest;
   readonly #reply: RespReply | undefined;
 
   constructor(request: OperationRequest, reply: RespReply | undefined) {
@@ -233,30 +233,30 @@ export class OperationCommand implements Command {
     this.mayBeLarge = mayBeLarge;
     this.waits = this.way === 'alone' && right === 'write' && 'waitMs' in request.fields;
     this.renews = request.operation.renews === true;
-    this.#request = request;
+    this.request = request;
     this.#reply = reply;
   }
 
   run(client: Client, call: CommandCall): Promise<RespReply> {
-    return this.send(client, call).then(
+    return this.#send(client, call).then(
       (result) => this.replyTo(result),
       (error: unknown) => this.recover(error),
     );
   }
 
-  send(client: Client, call: CommandCall): Promise<Result | null> {
+  #send(client: Client, call: CommandCall): Promise<Result | null> {
     return call.waiter === undefined
-      ? runOperation(client, this.#request, call)
-      : runWhileConnected(client, this.#request, call, call.waiter);
+      ? runOperation(client, this.request, call)
+      : runWhileConnected(client, this.request, call, call.waiter);
   }
 
   replyTo(result: Result | null): RespReply {
-    return this.#reply ?? (result && replyOf(this.#request, result));
+    return this.#reply ?? (result && replyOf(this.request, result));
   }
 
   /** Returns the reply for an error that is none in RESP, and throws any other. */
   recover(error: unknown): RespReply {
-    return replyToMissing(this.#request, error);
+    return replyToMissing(this.request, error);
   }
 }
 

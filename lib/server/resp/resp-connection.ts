@@ -14,11 +14,11 @@ import type { Result } from '../../../protocol/operations/operation.ts';
 import { isRetryable } from '../../client/retry.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
 import type { Word } from '../../operations/line-words.ts';
-import { runOperation } from '../../operations/run-operation.ts';
+import { type OutcomeListener, runOperation, startOperation, tellOutcome } from '../../operations/run-operation.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
-import { mayJoin } from '../../operations/pipeline-way.ts';
+import { LARGE_REPLY_BYTES, mayJoin } from '../../operations/pipeline-way.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
@@ -101,7 +101,14 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   readonly #ahead = { owner: '', bytes: 0 };
   /** Whether a large command that is not about data has been charged, so that the next one may have to wait. */
   #isOwing = false;
+  readonly #listener: OutcomeListener<Started, unknown> = {
+    onResult: (started, result) => this.#onEnd(started, result, false),
+    onError: (started, error) => this.#onEnd(started, error, true),
+  };
   #underWay = 0;
+  /** Commands that have ended, but that the flow still counts: it may read more input, which a listener must not do. */
+  #ended = 0;
+  /** The way of the commands that may join those under way. */
   #way: Command['way'] = 'alone';
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
@@ -271,7 +278,11 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.#isScheduled = true;
     when(() => {
       this.#isScheduled = false;
+      const ended = this.#ended;
+      this.#ended = 0;
       try {
+        // A closed connection has given back its count already.
+        if (ended > 0 && this.flow.unanswered > 0) this.flow.count(-ended);
         this.#proceed();
         this.flow.weighInput();
       } catch (error) {
@@ -439,9 +450,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (refusal === null) {
       const due: Due = { replies: null, version: this.#own.version };
       this.#expect(due, 'write', count);
-      void writes
-        .send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs)
-        .then((replies) => this.#fill(due, replies));
+      writes.send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs, (replies) => this.#fill(due, replies));
     } else {
       writes.clear();
       this.#due.push({
@@ -479,10 +488,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     };
     this.#expect(started, way, 1);
     const client = this.#clients.of(this.intake.scope);
-    (command instanceof OperationCommand ? command.send(client, call) : command.run(client, call)).then(
-      (result) => this.#onEnd(started, result, false),
-      (error: unknown) => this.#onEnd(started, error, true),
-    );
+    if (isDirect(command)) startOperation(client, command.request, call, this.#listener, started);
+    else tellOutcome(command.run(client, call), this.#listener, started);
   }
 
   #waiterUntil(ending: AbortSignal): CommandCall['waiter'] {
@@ -495,7 +502,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const { command, record, ending, shrinkings } = started;
     let reply = outcome as RespReply;
     try {
-      if (command instanceof OperationCommand)
+      if (isDirect(command))
         reply = isError ? command.recover(outcome) : command.replyTo(outcome as Result | null);
       else if (isError) throw outcome;
       record?.end();
@@ -507,6 +514,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
           ? errorLine(error as ErrorBody)
           : failureLine(error);
     }
+    if (command.way === 'write' && command.mayBeLarge === true && !isSmall(reply)) this.#way = 'alone';
     this.#fill(started, [reply]);
   }
 
@@ -524,9 +532,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (this.#onLogin !== null) due.version = this.#own.version;
     this.#underWay -= replies.length;
     this.#wait = this.#onLogin = null;
-    // A closed connection has given back its count already.
-    if (this.flow.unanswered > 0) this.flow.count(-replies.length);
-    // After the microtasks in which the client settles the other commands of this turn, so that there is one write.
+    this.#ended += replies.length;
+    // After the client has settled the other commands of this turn, so that there is one write.
     this.#schedule(nextTick);
   }
 
@@ -544,4 +551,13 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.flow.send(out);
     if (wasFull) this.#schedule(setImmediate);
   }
+}
+
+function isDirect(command: Command): command is OperationCommand {
+  return command instanceof OperationCommand && !command.waits;
+}
+
+/** See `LARGE_REPLY_BYTES`. Lists and records are not measured. */
+function isSmall(reply: RespReply): boolean {
+  return reply instanceof Uint8Array ? reply.length < LARGE_REPLY_BYTES : reply === null || typeof reply !== 'object';
 }

@@ -34,6 +34,8 @@ export class RespParser {
   readonly #maxBytes: number;
   /** Start and end of each word. */
   readonly #bounds: number[] = [];
+  /** The latest strings at the first places. Commands and names repeat, and comparing is cheaper than decoding. */
+  readonly #recent = ['', '', '', ''];
   /** Where the next command begins, and how far it has been read. */
   #start = 0;
   #at = 0;
@@ -77,8 +79,20 @@ export class RespParser {
   words(): Word[] {
     if (this.#typed !== null) return this.#typed;
     const words = new Array<Word>(this.count);
-    for (let i = 0; i < this.count; i++) words[i] = wordAt(this.buffer, this.startOf(i), this.endOf(i));
+    for (let i = 0; i < this.count; i++) words[i] = this.#word(i);
     return words;
+  }
+
+  #word(index: number): Word {
+    const { buffer } = this;
+    const start = this.startOf(index);
+    const end = this.endOf(index);
+    const recent = this.#recent[index];
+    if (recent !== undefined && isText(buffer, start, end, recent)) return recent;
+    if (end - start > SHORT_WORD_BYTES || !isAscii(buffer, start, end)) return buffer.subarray(start, end);
+    const word = buffer.toString('latin1', start, end);
+    if (recent !== undefined) this.#recent[index] = word;
+    return word;
   }
 
   add(chunk: Uint8Array): void {
@@ -185,10 +199,10 @@ export class RespParser {
   }
 }
 
-function wordAt(buffer: Buffer, start: number, end: number): Word {
-  return end - start <= SHORT_WORD_BYTES && isAscii(buffer, start, end)
-    ? buffer.toString('latin1', start, end)
-    : buffer.subarray(start, end);
+function isText(bytes: Buffer, start: number, end: number, text: string): boolean {
+  if (end - start !== text.length) return false;
+  for (let i = 0; i < text.length; i++) if (bytes[start + i] !== text.charCodeAt(i)) return false;
+  return true;
 }
 
 export function isAscii(bytes: Buffer, start: number, end: number): boolean {

@@ -1,6 +1,7 @@
 // @shares-process
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { Redis } from 'ioredis';
 import t, { type Test } from '../../support/tap.ts';
 import { Client, collection, combine, defineMachine, definePart } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
@@ -171,6 +172,15 @@ t.test('a value that is taken while its client leaves goes back', async (t) => {
     if (client.text.startsWith('*2')) await local.push('g', 'v');
     t.equal(await local.size('g'), 1);
   }
+});
+
+t.test('pipelined pops keep their order when their responses fill the session', async (t) => {
+  const numbers = Array.from({ length: 48 }, (_, i) => i);
+  const redis = new Redis(port, '127.0.0.1', { enableAutoPipelining: true });
+  t.teardown(() => redis.disconnect());
+  for (const i of numbers.toReversed()) await local.push('full', Buffer.alloc(i < 12 ? 2 << 20 : 20_000, i));
+  const values = await Promise.all(numbers.map(() => redis.lpopBuffer('full')));
+  t.strictSame(values.map((value) => value![0]), numbers);
 });
 
 t.test('a server that closes ends the waits', async (t) => {

@@ -5,7 +5,7 @@ import { NEEDS_TLS } from '../../arrivals/sniff.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import { errorReply, type Reply } from '../http-reply.ts';
 import { leadToTls } from '../../ui/page-routes.ts';
-import { isHost } from './http-router.ts';
+import { isHost, rememberLast } from './http-router.ts';
 
 /**
  * The settings that decide which requests from browsers the gateway accepts. Other programs are refused only if they
@@ -43,9 +43,9 @@ export function defencePolicy(listenHost = '127.0.0.1', allowedHosts: readonly s
 export function refusalOf(headers: IncomingHttpHeaders, policy: DefencePolicy): string | null {
   const host = headers.host?.toLowerCase();
   const origin = headers.origin;
-  if (host !== undefined && host !== '') {
+  if (host !== undefined && host !== '' && !isLoopbackHost(host)) {
     const name = hostName(host);
-    const known = isLoopback(name) || policy.hosts.has(name) || (!policy.loopback && isIP(name) !== 0);
+    const known = policy.hosts.has(name) || (!policy.loopback && isIP(name) !== 0);
     if (!known && (policy.loopback || origin !== undefined))
       return 'this node does not accept the host name in the Host header; allow the name with --allow-host';
   }
@@ -73,6 +73,8 @@ function isOwnPage(origin: string, host: string, site: unknown, { named }: Defen
   if (name === page.hostname && isDefaultPort && (page.port === '' || named.has(name))) return true;
   return isLoopback(name) && !isLoopback(page.hostname) && named.has(page.hostname);
 }
+
+const isLoopbackHost = rememberLast((host) => isLoopback(hostName(host)));
 
 /** Returns the host in a `Host` header, without port and brackets. */
 function hostName(host: string): string {

@@ -33,11 +33,11 @@ export function createRouter(routes: readonly Route[]): (incoming: IncomingMessa
     return found?.[0];
   };
   // Where no part of a path is a name, a look into a map is enough.
-  const plain = new Map(
-    routes
-      .filter(({ path }) => !/[:*]/.test(path))
-      .map(({ method, path }) => [`${method} ${path}`, search(method, path)]),
-  );
+  const plain = new Map<string, Map<string, Route | Reply | undefined>>();
+  for (const { method, path } of routes) {
+    if (!plain.has(method)) plain.set(method, new Map());
+    if (!/[:*]/.test(path)) plain.get(method)!.set(path, search(method, path));
+  }
   return ({ method = '', url = '' }: IncomingMessage): Route | Reply => {
     // This request is about the whole server (RFC 9110, 9.3.7).
     if (method === 'OPTIONS' && url === '*') return { status: 204, headers: { allow: METHODS.join(', ') } };
@@ -45,7 +45,7 @@ export function createRouter(routes: readonly Route[]): (incoming: IncomingMessa
     const path = mark === -1 ? url : url.slice(0, mark);
     if (!path.startsWith('/') || path.includes('\\')) return errorReply(400, 'MALFORMED', 'invalid URL');
     const asked = method === 'HEAD' ? 'GET' : method;
-    const found = plain.get(`${asked} ${path}`) ?? search(asked, path);
+    const found = plain.get(asked)?.get(path) ?? search(asked, path);
     return found ?? errorReply(404, 'NOT_FOUND', 'no such path; GET / lists all paths');
   };
 }
@@ -77,7 +77,7 @@ export const isHost: (host: string) => boolean = rememberLast(
  * Returns `look` with a memory for its last result: most requests name the same host as the one before. Not for secrets,
  * because the time that a call takes tells whether its argument was the last one.
  */
-function rememberLast<Result>(look: (text: string) => Result): (text: string) => Result {
+export function rememberLast<Result>(look: (text: string) => Result): (text: string) => Result {
   let last: { readonly text: string; readonly result: Result } | null = null;
   return (text) => {
     if (last?.text !== text) last = { text, result: look(text) };
