@@ -11,7 +11,13 @@ import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
 import { wayOf } from '../../lib/operations/pipeline-way.ts';
-import { type OutcomeListener, type RunOptions, runWhole, startOperation, tellOutcome } from '../../lib/operations/run-operation.ts';
+import {
+  type OutcomeListener,
+  type RunOptions,
+  runWhole,
+  startOperation,
+  tellOutcome,
+} from '../../lib/operations/run-operation.ts';
 import {
   bytesOf,
   charsOf,
@@ -28,6 +34,7 @@ import { ALL_LINES, helpOn } from './line-help.ts';
 import { LineOrder, type OrderedLine } from './line-order.ts';
 import { lineReply } from './line-reply.ts';
 import { statusText } from './status-text.ts';
+import { WaitingTakes } from './waiting-takes.ts';
 
 export interface LineOptions {
   readonly timeout: number;
@@ -105,6 +112,7 @@ export class LineRunner {
     onResult: (line, result) => this.#onResult(line, result),
     onError: (line, error) => this.#onError(line, error),
   };
+  readonly #takes = new WaitingTakes();
   readonly #order = new LineOrder();
   /** Whether the output is not being read. */
   #isBlocked = false;
@@ -380,7 +388,9 @@ export class LineRunner {
   async #wait(request: OperationRequest, call: RunOptions): Promise<Result | null> {
     // After this, `run` has either found another line or asked for more input.
     await Promise.resolve();
-    if (!this.#isConversing()) return runWhole(this.#client, request, call);
+    const send = (one: OperationRequest): Promise<Result | null> => runWhole(this.#client, one, call);
+    if (request.operation.removes === undefined) return send(request);
+    if (!this.#isConversing()) return this.#takes.run(request, send);
     // A later wait would get ahead of this one at the leader, and its job would be stuck behind this line's reply.
     this.#order.waitsAdmit = 'nothing';
     const { waitMs: _, ...fields } = request.fields;
@@ -394,7 +404,7 @@ export class LineRunner {
     }
     this.#order.waitsAdmit = this.#isConversing() ? 'writes' : 'related';
     this.#wake();
-    return runWhole(this.#client, request, call);
+    return this.#takes.run(request, send);
   }
 
   /** Whether all lines so far have ended except for a last one that waits to take something, and more may follow. */

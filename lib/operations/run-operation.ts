@@ -169,10 +169,17 @@ export interface OutcomeListener<Item, Outcome = Result | null> {
  * Like `runWhole`, for pipelines. A command without options then needs no promise, which would cost about as much as
  * parsing it. The listener is called once, and not before this returns.
  */
-export function startOperation<Item>(client: Client, asked: Asked, call: RunOptions, listener: OutcomeListener<Item>, item: Item): void {
+export function startOperation<Item>(
+  client: Client,
+  asked: Asked,
+  call: RunOptions,
+  listener: OutcomeListener<Item>,
+  item: Item,
+): void {
   const { operation, fields } = asked;
   const plan = planOf(operation);
-  const option = asked.idempotencyKey ?? call.idempotencyKey ?? call.signal ?? call.onCommand ?? fields['waitMs'];
+  const option =
+    asked.idempotencyKey ?? call.idempotencyKey ?? call.signal ?? call.onCommand ?? fields['waitMs'];
   if (!plan.isOneCommand || option !== undefined || call.timeoutMs !== client.defaultTimeoutMs) {
     tellOutcome(runWhole(client, asked, call), listener, item);
     return;
@@ -191,7 +198,11 @@ export function startOperation<Item>(client: Client, asked: Asked, call: RunOpti
   }
 }
 
-export function tellOutcome<Item, Outcome>(outcome: Promise<Outcome>, listener: OutcomeListener<Item, Outcome>, item: Item): void {
+export function tellOutcome<Item, Outcome>(
+  outcome: Promise<Outcome>,
+  listener: OutcomeListener<Item, Outcome>,
+  item: Item,
+): void {
   outcome.then(
     (result) => listener.onResult(item, result),
     (error: unknown) => listener.onError(item, error),

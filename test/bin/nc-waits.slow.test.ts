@@ -3,6 +3,8 @@ import { createInterface } from 'node:readline';
 import { PassThrough } from 'node:stream';
 import t from '../support/tap.ts';
 import { converse } from '../../bin/nc/converse.ts';
+import { WaitingTakes } from '../../bin/nc/waiting-takes.ts';
+import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { Client } from '../../lib/index.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { until } from '../support/until.ts';
@@ -42,12 +44,11 @@ for (const isTogether of [true, false])
     const [nc, name] = [await startNc(), `mail-${isTogether}`];
     const queue = other.queue(name);
     const take = `take ${name} --wait 10m --lease 1h`;
-    const takes = [take, `queue ${take}`, `${take} --key ${name}`];
+    const takes = [take, `${take} --count 1`, `${take} --key ${name}`];
     for (const line of isTogether ? [takes.join('\n')] : takes) {
       nc.send(line);
       await new Promise(setImmediate);
     }
-    await until('three waits', () => nc.client.outstanding === 3);
     await queue.push('first');
     await until('the job', () => nc.replies.length === 1);
     const job = [name, ...nc.replies[0]!.split('\t').slice(0, 2)].join(' ');
@@ -97,4 +98,15 @@ t.test('waits that run together are served in their order', async (t) => {
     -1,
   );
   t.match(replies, [/^ERR EMPTY/, /^\d/, /^ERR CONFLICT/]);
+});
+
+t.test('the oldest of identical takes gets the job, whichever the leader has called', async (t) => {
+  const [takes, request] = [new WaitingTakes(), VOCABULARY.parseLine('take mail --wait 1m')!];
+  const answers: ((job: { id: number } | null) => void)[] = [];
+  const outcomes = [0, 1].map(() =>
+    takes.run(request, () => new Promise((resolve) => answers.push(resolve))),
+  );
+  answers[1]!({ id: 1 });
+  answers[0]!(null);
+  t.strictSame(await Promise.all(outcomes), [{ id: 1 }, null]);
 });

@@ -26,6 +26,11 @@ const NESTED =
   'a client call was made while the body of another call was being encoded: do ' +
   'not call the client from code that runs during encoding, such as a getter';
 
+type Settle = (outcome: unknown) => void;
+
+/** Stands for the promise of a call that `makeFor` has queued. */
+const NO_PROMISE = new Promise<never>(settleNothing);
+
 /** See `Channel.queryNow`. */
 type QueryNow = (bytes: Uint8Array, start: number, end: number) => ByteWriter | null;
 
@@ -78,6 +83,24 @@ export class CallMaker {
     return this.#makeWatched(route, bodyBytes, writeBody, decode, options, listener);
   }
 
+  /**
+   * Like `make` without options, and without a promise. `settle` is called once, as a promise's `resolve` would be: with
+   * the result, or with a promise of the outcome. It runs while answers are read, so it must not throw or make calls.
+   */
+  makeFor<T>(
+    settle: (outcome: T | Promise<T>) => void,
+    route: CallRoute,
+    bodyBytes: number,
+    writeBody: (out: ByteWriter) => void,
+    decode: Decode<T>,
+  ): void {
+    const outcome =
+      commandWatch.watcher?.listener() === undefined
+        ? this.#make(route, bodyBytes, writeBody, decode, undefined, undefined, settle as Settle)
+        : this.make(route, bodyBytes, writeBody, decode, undefined);
+    if (outcome !== NO_PROMISE) settle(outcome);
+  }
+
   /** Separate from `make`, so that other calls do not allocate the scope of a closure. */
   #makeWatched<T>(
     route: CallRoute,
@@ -97,6 +120,7 @@ export class CallMaker {
     decode: Decode<T>,
     options: CallOptions | undefined,
     listener: CommandListener | undefined,
+    settle?: Settle,
   ): Promise<T> {
     if (this.#deferred !== null) this.makeDeferred();
     const out = this.#begin(route, bodyBytes);
@@ -106,7 +130,7 @@ export class CallMaker {
       this.#cancel(route);
       return Promise.reject(unwritable(error));
     }
-    return this.#commit(route, decode, options, listener);
+    return this.#commit(route, decode, options, listener, settle);
   }
 
   /**
@@ -210,6 +234,7 @@ export class CallMaker {
     decode: Decode<T>,
     options: CallOptions | undefined,
     listener: CommandListener | undefined,
+    settle?: Settle,
   ): Promise<T> {
     this.#making = false;
     const calls = this.#calls;
@@ -226,7 +251,9 @@ export class CallMaker {
     if (answered !== null) return answered;
     if (listener !== undefined && route.kind === Kind.command)
       listener(chunk.writer.buffer, start, start + bytes);
-    const promise = new Promise<T>(this.#takeResolve);
+    let promise: Promise<T> = NO_PROMISE;
+    if (settle === undefined) promise = new Promise<T>(this.#takeResolve);
+    else this.#resolve = settle;
     // A call with options has its own signal or deadline, so it cannot join a batch.
     const mayJoin = options === undefined || (route.kind === Kind.keyedCommand && hasOnlyKey(options));
     const deadline = mayJoin ? calls.sharedDeadline() : null;

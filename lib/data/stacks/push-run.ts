@@ -71,7 +71,13 @@ export class PushRun implements FastPath {
       else onReplies([size as RespReply]);
     };
     const { maker, routes } = client.serviceCalls;
-    maker.makeFor(settle, routes.command, this.#bounds[3]! - this.#bounds[0]!, this.#writeOnly, decodeAnswerValue);
+    maker.makeFor(
+      settle,
+      routes.command,
+      this.#bounds[3]! - this.#bounds[0]!,
+      this.#writeOnly,
+      decodeAnswerValue,
+    );
   }
 
   #sendMany(client: Client, timeoutMs: number, places: readonly number[]): Promise<readonly RespReply[]> {

@@ -70,7 +70,8 @@ function plainRoute(path: string, operation: Operation, own: View = {}, after?: 
       if (end === -1) throw malformed('sPush takes NAME,VALUE: the comma is missing');
       const name = asBuffer(body).toString(undefined, 0, end);
       // Invalid bytes are decoded as U+FFFD.
-      if (name.includes('\ufffd') && !isUtf8(body.subarray(0, end))) throw malformed('the name of the stack is not UTF-8');
+      if (name.includes('\ufffd') && !isUtf8(body.subarray(0, end)))
+        throw malformed('the name of the stack is not UTF-8');
       const fields: GivenFields = { name };
       if (operation === Stacks.push) fields['value'] = textValue(body.subarray(end + 1));
       reader.addQuery(request.query, fields, ['format']);

@@ -14,7 +14,12 @@ import type { Result } from '../../../protocol/operations/operation.ts';
 import { isRetryable } from '../../client/retry.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
 import type { Word } from '../../operations/line-words.ts';
-import { type OutcomeListener, runOperation, startOperation, tellOutcome } from '../../operations/run-operation.ts';
+import {
+  type OutcomeListener,
+  runOperation,
+  startOperation,
+  tellOutcome,
+} from '../../operations/run-operation.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
@@ -450,7 +455,9 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (refusal === null) {
       const due: Due = { replies: null, version: this.#own.version };
       this.#expect(due, 'write', count);
-      writes.send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs, (replies) => this.#fill(due, replies));
+      writes.send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs, (replies) =>
+        this.#fill(due, replies),
+      );
     } else {
       writes.clear();
       this.#due.push({
@@ -559,5 +566,7 @@ function isDirect(command: Command): command is OperationCommand {
 
 /** See `LARGE_REPLY_BYTES`. Lists and records are not measured. */
 function isSmall(reply: RespReply): boolean {
-  return reply instanceof Uint8Array ? reply.length < LARGE_REPLY_BYTES : reply === null || typeof reply !== 'object';
+  return reply instanceof Uint8Array
+    ? reply.length < LARGE_REPLY_BYTES
+    : reply === null || typeof reply !== 'object';
 }

@@ -180,7 +180,10 @@ t.test('pipelined pops keep their order when their responses fill the session', 
   t.teardown(() => redis.disconnect());
   for (const i of numbers.toReversed()) await local.push('full', Buffer.alloc(i < 12 ? 2 << 20 : 20_000, i));
   const values = await Promise.all(numbers.map(() => redis.lpopBuffer('full')));
-  t.strictSame(values.map((value) => value![0]), numbers);
+  t.strictSame(
+    values.map((value) => value![0]),
+    numbers,
+  );
 });
 
 t.test('a server that closes ends the waits', async (t) => {
