@@ -155,7 +155,7 @@ export function sendOperation(
         : { timeoutMs, idempotencyKey, signal, waitMs };
     return client.requestWriter.write(options, out.position, decode, writeEncoded);
   } catch (error) {
-    return Promise.reject(error as Error);
+    return Promise.reject(error);
   }
 }
 
@@ -194,7 +194,7 @@ export function startOperation<Item>(
     const { maker, routes } = client.serviceCalls;
     maker.makeFor(settle, routes.command, out.position, writeEncoded, decoderOf(operation, plan, fields));
   } catch (error) {
-    settle(Promise.reject(error as Error));
+    settle(Promise.reject(error));
   }
 }
 
@@ -215,7 +215,7 @@ function decoderOf(operation: Operation, plan: OperationPlan, fields: Fields): D
       return resultIn(operation, plan, fields, status, bytes, start, end);
     } catch (error) {
       // The call's promise follows this one. A thrown error would be reworded, and get a second stack trace.
-      return Promise.reject(error as Error) as never;
+      return Promise.reject(error) as never;
     }
   };
 }
