@@ -164,8 +164,10 @@ for (const [number, script] of scripts.entries())
       t.equal(firstDifference(state, nc.state, STATE), undefined, `the state after ${name}`);
     }
     // The two have different formats, and RESP replies with nil or 0 to what does not exist.
-    const gist = (reply: string): string =>
-      /^\{"error":\{"code":"(?!NOT_FOUND)(\w+)/.exec(reply)?.[1] ?? reply.match(/\bv\d+/g)?.join() ?? '';
+    // Its reply to `workflow get` is only the state, without the input.
+    const gist = (reply: string, i: number): string =>
+      /^\{"error":\{"code":"(?!NOT_FOUND)(\w+)/.exec(reply)?.[1] ??
+      (script[i]!.join(' ').startsWith('workflow get ') ? '' : (reply.match(/\bv\d+/g)?.join() ?? ''));
     t.equal(
       firstDifference(resp.replies.map(gist), nc.replies.map(gist)),
       undefined,

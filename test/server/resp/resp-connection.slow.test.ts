@@ -176,10 +176,15 @@ t.test('a value that is taken while its client leaves goes back', async (t) => {
 
 t.test('pipelined pops keep their order when their responses fill the session', async (t) => {
   const numbers = Array.from({ length: 48 }, (_, i) => i);
-  const redis = new Redis(port, '127.0.0.1', { enableAutoPipelining: true });
+  const redis = new Redis(port, '127.0.0.1');
   t.teardown(() => redis.disconnect());
   for (const i of numbers.toReversed()) await local.push('full', Buffer.alloc(i < 12 ? 2 << 20 : 20_000, i));
-  const values = await Promise.all(numbers.map(() => redis.lpopBuffer('full')));
+  await redis.ping();
+  // The first pop gets a log entry of its own, so its reply makes room for a further pop before any refusal has arrived.
+  const first = redis.lpopBuffer('full');
+  await new Promise(setImmediate);
+  await new Promise(setImmediate);
+  const values = await Promise.all([first, ...numbers.slice(1).map(() => redis.lpopBuffer('full'))]);
   t.strictSame(
     values.map((value) => value![0]),
     numbers,
