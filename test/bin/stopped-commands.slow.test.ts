@@ -75,6 +75,8 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
       t.strictSame(await ended, ways[i]![0][0] === 'nc' ? [null, signal] : [0, null], ways[i]![0].join(' '));
     }
     for (const i of ways.keys()) await local.drop(`way-${i}`);
+    // On a slow machine, a lease would expire, and its job would end a wait of a later test.
+    for (const i of ways.keys()) await local.queue(`way-${i}`).drop();
   });
 }
 
