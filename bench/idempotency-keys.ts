@@ -7,7 +7,7 @@ import { Client } from '../lib/client/index.ts';
 import { MIN_KEY_RETENTION_MS } from '../lib/machine/sessions/keys/keyed-answers.ts';
 import { Cgroup } from './large-state/cgroup.ts';
 import { Arguments } from './support/arguments.ts';
-import { ClusterNode, COMMAND } from './support/cluster.ts';
+import { ClusterNode, COMMAND, statusOf } from './support/cluster.ts';
 import { usageOf } from './support/probes/process-usage.ts';
 import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
@@ -58,6 +58,7 @@ const client = await Client.connect({
   addresses: founders.map(({ address }) => address),
   timeoutMs: TIMEOUT_MS,
 });
+await client.create('s');
 const push = (idempotencyKey: string): Promise<number> => client.push('s', VALUE, { idempotencyKey });
 
 const sample: { key: string; sentMs: number; size: number }[] = [];
@@ -119,9 +120,19 @@ await step('snapshot transfer', nodes, async () => {
   await client.admin.vacuum();
   assert.ok((await client.status()).firstIndex > 1, 'the log is still complete');
   await newcomer.start();
-  await client.admin.add({ id: newcomer.id, address: peers[3]! }, { timeoutMs: TIMEOUT_MS });
+  await client.admin.add({ id: newcomer.id, address: peers[3]!, learner: true });
+  // A leader that is behind would hand over again, and another node would answer the retries.
+  const hasCaughtUp = async (): Promise<true | undefined> => {
+    assert.ok(newcomer.pid > 0, 'the new node has ended, perhaps killed for lack of memory');
+    const { commitIndex } = await client.status();
+    await sleep(200);
+    return ((await statusOf(newcomer.address))?.appliedIndex ?? 0) >= commitIndex || undefined;
+  };
+  await until(hasCaughtUp, TIMEOUT_MS, 'the new node does not catch up');
+  await client.admin.promote(newcomer.id);
   await client.admin.transferLeadershipTo(newcomer.id);
 });
+assert.equal((await client.status()).leader, newcomer.id, 'the new node has not answered the retries');
 load.isRunning = false;
 await sending;
 assert.equal(await client.size('s'), load.sent, 'a push was lost, or applied twice');
@@ -129,7 +140,15 @@ await client.close();
 await Promise.all(nodes.map((node) => node.kill()));
 
 const enforced = cgroups.includes(null) ? 'not enforced by a cgroup' : 'enforced by cgroups';
-const head = ['step', 'seconds', 'pushes', 'keys', 'retries', 'oldest retry, s', 'peak RSS, MiB'];
+const head = [
+  'step',
+  'seconds',
+  'pushes',
+  'keys',
+  'retries',
+  'oldest retry, s',
+  'peak RSS with shared files, MiB',
+];
 process.stdout.write(
   `${hardware()}\n${memoryMb} MiB for each node, ${enforced}\n\n${table(head, rows)}\n\nEach push was applied once.\n`,
 );
