@@ -2,6 +2,7 @@
 // What a node keeps in case it is the last copy must not keep the node from healing.
 import t from '../../support/tap.ts';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
+import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { failFiles } from '../mishaps/mishap.ts';
 import { asIfLarge, DamagedCluster } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';
@@ -97,9 +98,11 @@ t.test('a list of damaged files that cannot be read is not forgotten', async (t)
   leader.crash(true);
   const { disk } = leader.storage;
   failFiles(disk, new Set(['data/damaged']), 'read', 'EIO');
-  const renames = t.capture(disk, 'rename', disk.rename.bind(disk));
+  // The scrubber would find the damage again at once in so little data.
+  t.capture(DirectLogStore.prototype, 'scrub');
   leader.start();
+  await simulation.until('the start', () => leader.raft !== null, 60_000);
   await simulation.run(1000);
-  t.notOk(renames().some(({ args }) => args[0] === 'data/damaged'));
+  t.ok(leader.raft!.state.pager.bad.count > 0);
   t.equal(new SavedStates(disk.fork(), 'data').readDamaged().length, 1);
 });
