@@ -50,6 +50,9 @@ function openStack({ name, size }, rights, onNews) {
         if (page === null) throw error;
         fault = messageOf(error);
       }
+    }).then(() => {
+      // The message pushes the buttons down.
+      document.querySelector('dialog .fault + .buttons')?.scrollIntoView({ block: 'center' });
     });
   const pageView = (/** @type {Page} */ { start, values, next }) => [
     values.map((text, i) => [h('p', null, `Index ${count(start + i)}`), valueView(text)]),
