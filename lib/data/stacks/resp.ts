@@ -12,7 +12,7 @@ import {
   requestOf,
 } from '../../operations/operation-request.ts';
 import { headOf, textOf, type Word } from '../../operations/line-words.ts';
-import { itemsOf, resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
+import { itemsOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
 import { parseArguments } from '../../operations/words.ts';
 import {
   type Command,
@@ -25,6 +25,7 @@ import {
 import { NO_LIST, OK } from '../../server/resp/reply.ts';
 import { StackLevel, StackOp, Stacks, wholeRangeLimit } from './operations.ts';
 import { PushRun } from './push-run.ts';
+import { pageOf } from './runs.ts';
 
 export const fastPath: NonNullable<RespExtension['fastPath']> = {
   names: /^l?push$/i,
@@ -223,7 +224,7 @@ async function readRange(
       call,
     );
     if (answer.status === Status.notFound) break;
-    const page = resultOf(range, { name }, answer)!;
+    const page = await pageOf({ name }, answer);
     for (const value of itemsOf(range, page)) values.push(value as Uint8Array);
     bytes += answer.body.length;
     if (bytes + VALUE_OVERHEAD_BYTES * values.length > MAX_REPLY_BYTES)

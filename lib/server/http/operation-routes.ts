@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Datum, Operation, Operations, Result } from '../../../protocol/operations/operation.ts';
+import { inSlices } from '../../operations/in-slices.ts';
 import {
   malformed,
   type OperationRequest,
@@ -220,6 +221,8 @@ function formOf(request: Request, { view }: OperationRequest, usual: Form): Form
 
 function replyOf(asked: OperationRequest, result: Result, form: Form): Reply | Promise<Reply> {
   const { lists } = asked.operation;
+  if (lists !== undefined && asked.fields['whole'] === true)
+    return wholeListReply(asked, result, lists, form);
   if (form === 'json' || (form === 'bytes' && lists !== undefined))
     return jsonBytes(shownOf(asked, result), '', '\n').then((body) => ({
       status: 200,
@@ -233,6 +236,33 @@ function replyOf(asked: OperationRequest, result: Result, form: Form): Reply | P
   // A name is answered exactly as it was sent, except among other columns.
   const lines = textLines(asked, result, asked.view.isJson === true ? cellOf : plainText);
   return { status: 200, type: TEXT, body: lines.reduce((text, line) => `${text}${line}\n`, '') };
+}
+
+/** Gives the same reply as for a page, but converts the items a slice at a time. */
+async function wholeListReply(
+  asked: OperationRequest,
+  result: Result,
+  list: string,
+  form: Form,
+): Promise<Reply> {
+  const chunks: Uint8Array[] = [];
+  const slices = inSlices(result[list] as readonly Datum[]);
+  if (form === 'text') {
+    for await (const slice of slices)
+      chunks.push(Buffer.from(`${textLines(asked, { [list]: slice }, cellOf).join('\n')}\n`));
+    return { status: 200, type: TEXT, body: Buffer.concat(chunks) };
+  }
+  for await (const slice of slices) {
+    if (chunks.length > 0) chunks.push(Buffer.from(','));
+    chunks.push(Buffer.from(await jsonBytes(slice, '', '')).subarray(1, -1));
+  }
+  const outer = Buffer.from(await jsonBytes(shownOf(asked, { ...result, [list]: [] }), '', '\n'));
+  const at = outer.indexOf('[]', outer.indexOf(`"${list}"`)) + 1;
+  return {
+    status: 200,
+    type: JSON_TYPE,
+    body: Buffer.concat([outer.subarray(0, at), ...chunks, outer.subarray(at)]),
+  };
 }
 
 /** Returns the JSON of a result between two texts. Large values are converted by another thread. */

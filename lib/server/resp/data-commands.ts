@@ -15,6 +15,7 @@ import { nearName } from '../../util/text.ts';
 import { type DataType, operationsOf } from '../../operations/data-type.ts';
 import { bytesOf, headOf, type Word } from '../../operations/line-words.ts';
 import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
+import { inSlices } from '../../operations/in-slices.ts';
 import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
 import { planOf } from '../../operations/operation-plan.ts';
 import { type PipelineWay, wayOf } from '../../operations/pipeline-way.ts';
@@ -289,18 +290,19 @@ async function wholeList(client: Client, request: OperationRequest, call: RunOpt
   const pages: (readonly Datum[])[] = [];
   const scale = new ByteWriter();
   let bytes = 0;
-  for await (const page of eachPage(client, request, call)) {
-    pages.push(itemsOf(request.operation, page!));
-    writeReply(scale, pages.at(-1)!, 2);
-    bytes +=
-      scale.position + (hasCursor(request.operation) ? VALUE_OVERHEAD_BYTES * pages.at(-1)!.length : 0);
-    scale.clear();
-    if (bytes > MAX_LIST_BYTES)
-      throw new CordwoodError(
-        'TOO_LARGE',
-        `the list is larger than 16 MiB: ${hasCursor(request.operation) ? 'read it in several smaller ranges' : 'paginate with --limit and --after'}`,
-      );
-  }
+  for await (const page of eachPage(client, request, call))
+    for await (const slice of inSlices(itemsOf(request.operation, page!))) {
+      pages.push(slice);
+      writeReply(scale, pages.at(-1)!, 2);
+      bytes +=
+        scale.position + (hasCursor(request.operation) ? VALUE_OVERHEAD_BYTES * pages.at(-1)!.length : 0);
+      scale.clear();
+      if (bytes > MAX_LIST_BYTES)
+        throw new CordwoodError(
+          'TOO_LARGE',
+          `the list is larger than 16 MiB: ${hasCursor(request.operation) ? 'read it in several smaller ranges' : 'paginate with --limit and --after'}`,
+        );
+    }
   return pages.flat();
 }
 

@@ -59,6 +59,21 @@ t.test('callers that need small pages still get them', async (t) => {
   t.equal((await frugal.stack('log').range()).length, SIZE);
 });
 
+t.test('HTTP writes a whole range as it writes a page', async (t) => {
+  const stack = Client.local(node).stack('mixed');
+  await stack.pushMany(['a\n', [], { b: null }, Uint8Array.of(255), 'é'.repeat(200_000)]);
+  const textAt = async (query: string): Promise<string> =>
+    (await ask(port, `/v1/stacks/mixed/range?${query}`)).text;
+  for (const query of ['format=json', 'format=text', 'start=9', 'start=9&format=text'])
+    t.ok((await textAt(`${query}&whole=true`)) === (await textAt(query)), query);
+  const numbers = [...Array(20_001).keys()];
+  await stack.pushMany(numbers.toReversed());
+  t.ok(
+    (await textAt('stop=20000&whole=true')) === `{"size":20006,"values":[${numbers.join()}],"next":null}\n`,
+  );
+  t.equal((await ask(port, '/v1/stacks/none/range?whole=true')).status, 404);
+});
+
 t.test('a range and its limit work with a node that has only ordinary pages', async (t) => {
   const client = Client.local(node);
   const query = client.query.bind(client);
