@@ -9,6 +9,8 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Client } from '../../../lib/index.ts';
 import { KEY_RETENTION_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { engineFeature } from '../../../lib/machine/features.ts';
+import { withOwner } from '../../../lib/machine/sessions/keys/key-owners.ts';
+import { encodeReceipt } from '../../../lib/machine/sessions/receipt.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { defaultSessionLimits } from '../../../lib/machine/sessions/session-table.ts';
 import { aboutKeyRetention, keyMetricsOf } from '../../../lib/node/status/key-retention.ts';
@@ -53,6 +55,13 @@ t.test(
     t.strictSame(aboutKeyRetention(state), []);
   },
 );
+
+t.test('a digest that looks tagged by chance has the same owner before and after a snapshot', async (t) => {
+  const state = activated(fresh(LIMITS), KEY_RETENTION_LEVEL - 1);
+  const receipt = encodeReceipt(Buffer.from('r'), withOwner(new Uint8Array(32), 7), Uint8Array.of(1));
+  state.applyBatch(receipt, 0, receipt.length, { index: 2, timeMs: 0 }, []);
+  for (const replica of [state, await copyOf(state, LIMITS)]) t.equal(pushes(replica, 'abca'), '1 2 3 4');
+});
 
 t.test('at the ceiling, the oldest key goes, and a finding says so', async (t) => {
   const state = activated(fresh(LIMITS));

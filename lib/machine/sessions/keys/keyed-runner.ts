@@ -2,6 +2,7 @@ import { type ByteWriter, readU16, viewOf } from '../../../../protocol/byte-writ
 import { Limits, Status } from '../../../../protocol/constants.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { namespaceOfRequest } from '../../../bytes/namespace-reader.ts';
+import { bytesOf } from '../../../bytes/short-copy.ts';
 import { KEY_OWNER_LEVEL, KEY_RETENTION_LEVEL } from '../../engine-levels.ts';
 import type { ApplyMeta } from '../../state-machine.ts';
 import type { MachineChanges } from '../machine-changes.ts';
@@ -15,7 +16,7 @@ import {
   MAX_FINGERPRINTED_BYTES,
   sha256Of,
 } from './command-digest.ts';
-import { NO_OWNER, ownerOf, withOwner } from './key-owners.ts';
+import { NO_OWNER, ownerIn, ownerOf, withOwner } from './key-owners.ts';
 import type { KeyedAnswer, NewAnswer } from './key-record.ts';
 import { KeyedAnswers, type KeyLimits, MAX_DISPLACED_KEYS } from './keyed-answers.ts';
 import { numbered } from './numbered-keys.ts';
@@ -129,8 +130,10 @@ export class KeyedRunner {
     const { refuses, engineLevel } = this.#changes;
     // The data may come back, and a repeat with the key must run then.
     if (refuses) return;
-    const maxDisplaced = engineLevel >= KEY_RETENTION_LEVEL ? this.maxDisplacedKeys : 0;
-    this.answers.add(owner, hash, answer, this.#limits, maxDisplaced);
+    if (engineLevel >= KEY_RETENTION_LEVEL)
+      this.answers.add(owner, hash, answer, this.#limits, this.maxDisplacedKeys);
+    // Snapshots and earlier releases know only the tag, which a digest can also have by chance.
+    else this.answers.add(ownerIn(bytesOf(answer.digest, 0, DIGEST_BYTES)), hash, answer, this.#limits, 0);
   }
 }
 
