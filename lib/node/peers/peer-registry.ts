@@ -250,6 +250,7 @@ export class PeerRegistry {
     const { id, logger, memory } = this.#options;
     try {
       memory.remember(id, ANOTHER);
+      memory.resumeWrites?.();
     } catch (cause) {
       logger.error({ err: cause }, 'cannot store the record that excludes this node from the cluster');
     }

@@ -92,6 +92,7 @@ t.test('a CRDT change that only an unreadable journal has returns with that jour
   await cluster.use((client) => client.merged.counter('own').add(1), [one]);
   await restart(cluster);
   t.equal(await countAt(one), 1, 'the node serves without the journal');
+  t.ok((await cluster.use((client) => client.admin.vacuum(), [one])).done, 'a vacuum must keep the journal');
   endFault();
   // Without this file, the node would let the leader retire the replica that has made the change.
   failFiles(one.storage.disk, new Set([...unreadFilesOf(one), 'data/journal-gap']), 'read', 'EIO');

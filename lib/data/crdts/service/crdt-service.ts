@@ -175,7 +175,12 @@ class CrdtService implements NodeService {
 
   async vacuum(): Promise<void> {
     await this.#open?.compaction.vacuum();
-    for (const journal of this.#files?.unread?.list() ?? []) journal.finish();
+    for (const { path } of this.#files?.unread?.list() ?? [])
+      this.#deps.logger.warn(
+        { path, needsOperator: true },
+        `the vacuum keeps ${path}, a CRDT journal that could not be read and may have the only copy of some changes. ` +
+          'It may also contain deleted data. Restart the node to merge it, or delete the folder',
+      );
   }
 
   peerUp(peer: NodeId): void {
