@@ -118,7 +118,7 @@ export interface CommandOptions extends CallOptions {
 export interface TakeOptions extends CommandOptions {
   /**
    * How long to wait for a value to become available, in milliseconds, at most one day. Waiting clients are served
-   * in arrival order. If no value arrives, the command is not sent, and the call completes as if it had found
+   * in the order in which their waits reach the leader. If no value arrives, the command is not sent, and the call completes as if it had found
    * nothing. `timeoutMs` starts after this wait. Default: do not wait.
    *
    * `signal` aborts the wait. Once the command has been sent, the call waits for the answer even if `signal`

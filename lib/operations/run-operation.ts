@@ -85,9 +85,14 @@ export async function* eachPage(
 
 /** Like `runOperation`, but with all pages of a list in one result. */
 export function runWhole(client: Client, asked: Asked, call: RunOptions): Promise<Result | null> {
-  return asked.operation.pagedBy === undefined
-    ? runOperation(client, asked, call)
-    : joinPages(client, asked, call);
+  const { operation, fields } = asked;
+  if (operation.pagedBy === undefined) return runOperation(client, asked, call);
+  if (!hasCursor(operation)) return joinPages(client, asked, call);
+  // Pages come first, because each has its own timeout, which one large response may exceed on a slow link.
+  return joinPages(client, { operation, fields: { whole: false, ...fields } }, call).catch((error: unknown) => {
+    if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+    return joinPages(client, asked, call);
+  });
 }
 
 async function joinPages(client: Client, asked: Asked, call: RunOptions): Promise<Result> {

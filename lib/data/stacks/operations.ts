@@ -133,7 +133,7 @@ const rangeFields = [
   ),
 ];
 const whole = flag('whole', {
-  help: 'read up to 16 MiB in one request, which cannot conflict; the default except over HTTP',
+  help: 'read up to 16 MiB in one request, which cannot conflict; except over HTTP, this is automatic after a conflict',
 });
 /** The operations that can obtain values below the top. A condition on values reveals them too, to a caller who guesses. */
 const DEEP_READS = ['range', 'pop', 'popMany', 'move', 'peek'];

@@ -1,6 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
+import { readRange } from '../../../lib/data/stacks/client/read-range.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { SlabStack } from '../../../lib/data/stacks/state/slab-stack.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
@@ -21,14 +22,13 @@ let pushed = 0;
 const event = (): string => `event-${pushed++}-`.padEnd(2500, 'x');
 await log.pushMany(Array.from({ length: SIZE }, event));
 
-t.test('every interface reads a capped log in one query while it is written', async (t) => {
+t.test('every interface reads a capped log whole while it is written', async (t) => {
   const redis = new RespClient(port);
   t.teardown(() => redis.socket.destroy());
   const stop = new AbortController();
   const writing = (async () => {
     while (!stop.signal.aborted) await log.push(event(), { maxSize: SIZE, dropOldest: true });
   })();
-  const cursors = t.capture(SlabStack.prototype, 'noteCursor');
   const ways: Record<string, () => Promise<unknown>> = {
     'range()': () => log.range(),
     LRANGE: () => redis.say('LRANGE log 0 -1'),
@@ -41,10 +41,19 @@ t.test('every interface reads a capped log in one query while it is written', as
     const text = String(await read().catch(String));
     const numbers = Array.from(text.matchAll(/event-(\d+)-/g), (match) => Number(match[1]));
     const consecutive = numbers.filter((number, i) => number === numbers[0]! - i);
-    t.strictSame([consecutive.length, cursors().length], [SIZE, 0], way);
+    t.equal(consecutive.length, SIZE, way);
   }
   stop.abort();
   await writing;
+});
+
+t.test('without a writer, a range comes in pages, which have a timeout each', async (t) => {
+  const client = Client.local(node);
+  const asked = { operation: Stacks.range, fields: { name: 'log' } };
+  const cursors = t.capture(SlabStack.prototype, 'noteCursor');
+  for (const read of [() => log.range(), async () => itemsOf(Stacks.range, (await runWhole(client, asked, { timeoutMs: 60_000 }))!)]) {
+    t.strictSame([(await read()).length, cursors().length], [SIZE, 2]);
+  }
 });
 
 t.test('callers that need small pages still get them', async (t) => {
@@ -57,6 +66,7 @@ t.test('callers that need small pages still get them', async (t) => {
   const frugal = await Client.connect({ addresses: [address], maxResponseBytes: 2 << 20 });
   t.teardown(() => frugal.close());
   t.equal((await frugal.stack('log').range()).length, SIZE);
+  t.equal((await readRange(frugal.stackRequests, 'log', 0, -1, undefined, true).next()).value!.length, 418);
 });
 
 t.test('HTTP writes a whole range as it writes a page', async (t) => {
@@ -84,7 +94,7 @@ t.test('a range and its limit work with a node that has only ordinary pages', as
   for (const limit of [3, 500, SIZE]) {
     const result = await runWhole(
       client,
-      { operation: Stacks.range, fields: { name: 'log', limit } },
+      { operation: Stacks.range, fields: { name: 'log', limit, whole: true } },
       { timeoutMs: 60_000 },
     );
     t.equal(itemsOf(Stacks.range, result!).length, limit);
@@ -94,7 +104,8 @@ t.test('a range and its limit work with a node that has only ordinary pages', as
 t.test('a whole range on disk is not copied again for each slab', async (t) => {
   // From this seed on, nodes have a small cache.
   const simulation = new Simulation({ seed: 500_000_002, nodes: 1, machine: () => new StackMachine() });
-  const stack = simulation.client().stack<string>('cold');
+  const client = simulation.client();
+  const stack = client.stack<string>('cold');
   const values = Array.from({ length: SIZE }, event);
   const copies = t.capture(StackStream.prototype, 'copy', Reflect.get(StackStream.prototype, 'copy'));
   let isDone = false;
@@ -104,7 +115,7 @@ t.test('a whole range on disk is not copied again for each slab', async (t) => {
     let waitedMs = 0;
     const { device } = simulation.leader!.raft!.state.pager.files!;
     Object.defineProperty(device, 'waitedMs', { get: () => (waitedMs += 10), set: () => undefined });
-    return stack.range();
+    return (await readRange(client.stackRequests, 'cold', 0, -1, undefined, true).next()).value!;
   })().finally(() => (isDone = true));
   await simulation.until('the range', () => isDone, 120_000);
   t.ok((await reading).join() === values.toReversed().join());

@@ -10,23 +10,44 @@ import { shown } from '../../../util/check-options.ts';
 import { Stacks, wholeRangeLimit } from '../operations.ts';
 
 export interface StackRangeOptions extends QueryOptions {
-  /**
-   * Number of values to fetch per request. A request then also stops at about 1 MiB. By default, `values` fetches 10,000,
-   * and `range` up to 16 MiB.
-   */
+  /** Number of values to fetch per request. A request also stops at about 1 MiB. Default 10,000. */
   readonly pageSize?: number | undefined;
 }
 
 type Page = [size: number, values: unknown[], next: string | null];
 
-/** Yields the values of a range, page by page. With `prefersWhole` and no `pageSize`, one page has all values if possible. */
+/**
+ * Resolves to all values of a range. It tries pages first: on a slow link, one large response would exceed its timeout, and
+ * delay the client's other calls. If a writer interferes, it reads the range again in one request.
+ */
+export async function collectRange(
+  calls: Calls,
+  name: string,
+  start: number,
+  stop: number,
+  options: StackRangeOptions | undefined,
+): Promise<unknown[]> {
+  const collect = async (isWhole: boolean): Promise<unknown[]> => {
+    const pages: unknown[][] = [];
+    for await (const page of readRange(calls, name, start, stop, options, isWhole)) pages.push(page);
+    return pages.flat();
+  };
+  try {
+    return await collect(false);
+  } catch (error) {
+    if (!CordwoodError.is(error) || error.code !== 'CONFLICT' || options?.pageSize !== undefined) throw error;
+    return await collect(true);
+  }
+}
+
+/** Yields the values of a range, page by page. With `isWhole`, one page has all values if possible. */
 export async function* readRange(
   calls: Calls,
   name: string,
   start: number,
   stop: number,
   options: StackRangeOptions | undefined,
-  prefersWhole = false,
+  isWhole = false,
 ): AsyncGenerator<unknown[], void, undefined> {
   assertIndexes(start, stop);
   if (typeof options === 'number')
@@ -37,7 +58,6 @@ export async function* readRange(
     if (Reflect.get(Object(options) as object, option) !== undefined)
       throw cannotObey(option, 'use range(start, stop)');
   const limit = limitOfPages({ pageSize: options?.pageSize ?? 10_000 });
-  let isWhole = prefersWhole && options?.pageSize === undefined;
   for (let after: string | null | undefined; after !== null;) {
     const fields = { name, start, stop, limit: isWhole ? wholeRangeLimit() : limit, after };
     let page: Page;

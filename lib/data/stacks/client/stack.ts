@@ -7,7 +7,7 @@ import { call, type Calls } from '../../../client/part-calls.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { Stacks } from '../operations.ts';
-import { readRange, type StackRangeOptions } from './read-range.ts';
+import { collectRange, readRange, type StackRangeOptions } from './read-range.ts';
 import { assertSize, type StackPushOptions } from './stack-bound.ts';
 
 /** The methods of `Client` that a `Stack` uses. */
@@ -108,10 +108,7 @@ export class Stack<T = unknown> {
    * const lastTen = await history.range(0, 9);
    */
   async range(start = 0, stop = -1, options?: StackRangeOptions): Promise<T[]> {
-    const pages: unknown[][] = [];
-    for await (const page of readRange(this.#requests, this.name, start, stop, options, true))
-      pages.push(page);
-    return pages.flat() as T[];
+    return (await collectRange(this.#requests, this.name, start, stop, options)) as T[];
   }
 
   /**
