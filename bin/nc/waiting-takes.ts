@@ -4,20 +4,26 @@ import type { OperationRequest } from '../../lib/operations/operation-request.ts
 
 type Outcome = Promise<Result | null>;
 
+/** A line, and the call whose outcome it gets. Two lines may exchange their calls. */
+interface Take {
+  readonly resolve: (outcome: Outcome) => void;
+  call?: { take: Take };
+}
+
 /** Consecutive takes that are identical, so that the outcome of any is valid for each. */
 interface TakeGroup {
   /** Null for a take with an idempotency key, whose outcome belongs to that key. */
   readonly identity: string | null;
   /** Oldest first. */
-  readonly unanswered: ((outcome: Outcome) => void)[];
+  readonly unanswered: Take[];
   readonly unsent: (() => void)[];
 }
 
 /**
- * Makes the waiting pops or takes of one name end in the order of their lines. Replies keep that order, so a job that a later
+ * Serves the waiting pops or takes of one name in the order of their lines. Replies keep that order, so a job that a later
  * line got first would not reach the worker: its lease would expire, and the earlier line would get it as well.
  *
- * The leader orders only identical commands, and not across a failover. So identical takes wait together, and each outcome goes
+ * The leader orders only identical commands, and not across a failover. So identical takes wait together, and what one takes goes
  * to the oldest. A different one is sent when the earlier ones have ended, with what is left of its time.
  */
 export class WaitingTakes {
@@ -30,25 +36,37 @@ export class WaitingTakes {
     if (identity === null || identity !== this.#groups.at(-1)?.identity)
       this.#groups.push({ identity, unanswered: [], unsent: [] });
     const group = this.#groups.at(-1)!;
-    if (group === this.#groups[0]) this.#follow(send(request));
-    else {
-      const untilMs = performance.now() + (fields['waitMs'] as number);
-      group.unsent.push(() => {
-        const waitMs = Math.max(1, Math.floor(untilMs - performance.now()));
-        this.#follow(send({ ...request, fields: { ...fields, waitMs } }));
-      });
-    }
-    return new Promise((resolve) => group.unanswered.push(resolve));
+    return new Promise((resolve) => {
+      const take: Take = { resolve };
+      group.unanswered.push(take);
+      if (group === this.#groups[0]) this.#follow(take, send(request));
+      else {
+        const untilMs = performance.now() + (fields['waitMs'] as number);
+        group.unsent.push(() => {
+          const waitMs = Math.max(1, Math.floor(untilMs - performance.now()));
+          this.#follow(take, send({ ...request, fields: { ...fields, waitMs } }));
+        });
+      }
+    });
   }
 
-  #follow(outcome: Outcome): void {
-    const onEnd = (): void => {
-      const { unanswered } = this.#groups[0]!;
-      unanswered.shift()!(outcome);
-      if (unanswered.length > 0) return;
-      this.#groups.shift();
-      for (const send of this.#groups[0]?.unsent.splice(0) ?? []) send();
-    };
-    outcome.then(onEnd, onEnd);
+  #follow(take: Take, outcome: Outcome): void {
+    const call = (take.call = { take });
+    outcome.then(
+      (result) => this.#end(call.take, outcome, result !== null),
+      () => this.#end(call.take, outcome, false),
+    );
+  }
+
+  /** An empty result stays with its own line: it needs no commit, so it can arrive before the values of earlier lines. */
+  #end(own: Take, outcome: Outcome, hasTaken: boolean): void {
+    const { unanswered } = this.#groups[0]!;
+    const served = unanswered.splice(hasTaken ? 0 : unanswered.indexOf(own), 1)[0]!;
+    own.call = served.call!;
+    own.call.take = own;
+    served.resolve(outcome);
+    if (unanswered.length > 0) return;
+    this.#groups.shift();
+    for (const send of this.#groups[0]?.unsent.splice(0) ?? []) send();
   }
 }

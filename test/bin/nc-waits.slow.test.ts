@@ -103,10 +103,11 @@ t.test('waits that run together are served in their order', async (t) => {
 t.test('the oldest of identical takes gets the job, whichever the leader has called', async (t) => {
   const [takes, request] = [new WaitingTakes(), VOCABULARY.parseLine('take mail --wait 1m')!];
   const answers: ((job: { id: number } | null) => void)[] = [];
-  const outcomes = [0, 1].map(() =>
+  const outcomes = [0, 1, 2].map(() =>
     takes.run(request, () => new Promise((resolve) => answers.push(resolve))),
   );
+  answers[2]!(null);
   answers[1]!({ id: 1 });
   answers[0]!(null);
-  t.strictSame(await Promise.all(outcomes), [{ id: 1 }, null]);
+  t.strictSame(await Promise.all(outcomes), [{ id: 1 }, null, null]);
 });
