@@ -51,7 +51,8 @@ export class Resignation {
     );
     wake();
     core.stepDown(SIT_OUT * electionTimeoutMs);
-    links.announceResignation(successors);
+    // Their voters must know too, or they would refuse pre-votes for an election timeout.
+    links.announceResignation(successors.flatMap((id) => [id, ...links.of(id)!.peerStatus(nowMs)!.reaches]));
   }
 
   /** Whether `candidate` has working links to enough other voters to be elected and to write. */

@@ -28,6 +28,7 @@ const MAX_ANSWER_BYTES = MAX_PEER_BODY_BYTES;
 
 interface ForwarderDeps extends Pick<CommonDeps, 'transport' | 'replies' | 'runtime'> {
   readonly deadConnections: Pick<DeadConnectionDetector, 'sentData'>;
+  readonly links?: { readonly isCutFromLeader: boolean };
   readonly state?: { readonly engineLevel: number };
 }
 
@@ -84,7 +85,8 @@ export class Forwarder {
     const out = new ByteWriter(FORWARD_HEADER_BYTES + end - start);
     encodeForward(out, token, bytes, start, end);
     const frame = out.buffer.subarray(0, out.position);
-    if (!transport.send(leader, Lane.data, [frame])) {
+    // A run would wait on a failed link until its timeout. A refusal lets the client try another node.
+    if (this.#deps.links?.isCutFromLeader === true || !transport.send(leader, Lane.data, [frame])) {
       // The run was never sent, so it is certainly not applied.
       replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader cannot be reached');
       return;

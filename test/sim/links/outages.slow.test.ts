@@ -1,6 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { LinkRun } from './link-run.ts';
+import { kinds } from './links.soak.ts';
 import { gapUnderLossMs, outages } from './outages.ts';
 
 for (const nodes of [3, 5]) {
@@ -22,3 +23,7 @@ for (const nodes of [3, 5]) {
     t.ok(gapsMs.sort((a, b) => a - b)[1]! <= 3500, `the median of ${gapsMs.join(', ')}`);
   });
 }
+
+t.test('a node behind the same tunnel does not succeed the leader (links seed 225)', async (t) => {
+  await t.resolves(kinds['links']!.run(225, {}));
+});

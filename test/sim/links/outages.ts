@@ -51,6 +51,8 @@ export const outages: Readonly<Record<string, (run: LinkRun) => Promise<void>>> 
       assert.deepEqual(run.stalledPeers(run.leader), [sick.id]);
       assert.ok(await run.isReady(run.followers[1]!));
     }
+    // The node refuses writes, so its clients find another one.
+    await run.finish(run.clientOf(sick, 3000).push('ballast', 1));
     assert.equal(run.elections, 0);
   },
   'the data connection to a follower goes silent': (run) => silentConnection(run, Lane.data, true),
