@@ -170,6 +170,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Let node ${about} catch up before you stop another node.`,
     `If this persists, give node ${about} more CPU time or a faster disk, or reduce the write rate.`,
   ],
+  KEYS_FORGOTTEN_EARLY: () => [
+    'Until this finding clears, check the effect of a command before you retry it later than that age.',
+  ],
   LINK_STALLED: ({ about }) => [
     `Check that full-sized packets pass to and from the host of node ${about}. A tunnel or an overlay network may need a lower MTU.`,
     'Check the link for packet loss. The nodes recover automatically once it works.',
