@@ -197,11 +197,20 @@ export class QuarantineGuard {
     this.#told = 'nothing';
   }
 
+  /**
+   * Advances the core's recovery, and returns the step that is due. This is no mere query: it may raise the term, so a turn
+   * must follow. It is the only caller of `core.recover`, which must be told of all members, also of those that are down.
+   */
+  advanceRecovery(): RecoveryStep | null {
+    const { core, entryQuestions } = this.#deps;
+    return core.recover(entryQuestions.members);
+  }
+
   /** Called once in each turn. */
   turn(nowMs: number): void {
-    const { core, entryQuestions } = this.#deps;
+    const { core } = this.#deps;
     if (!core.quarantined) return;
-    const step = core.recover(entryQuestions.members);
+    const step = this.advanceRecovery();
     if (step?.kind === 'mark' && this.#reason === null) void this.#mark(step.index);
     if (this.#reason === null) return;
     if (core.leader !== 0) this.#sinceMs = nowMs;

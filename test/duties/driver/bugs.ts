@@ -154,8 +154,11 @@ export const driverBugs: readonly PlantedBug[] = [
     'members in the damaged part are not asked': ['...(log.recovery.ending?.members ?? []),', ''],
     'only voters are asked': ['...members.map(({ id }) => id)', '...registry.config.voters'],
   }),
-  ...bugsIn('members', 'node/repair/log/end-poll', {
-    'only connected members count': ['core.recover(members)', 'core.recover(peers)'],
+  ...bugsIn('members', 'node/health/quarantine-guard', {
+    'only connected members count': [
+      'core.recover(entryQuestions.members)',
+      'core.recover(entryQuestions.peers)',
+    ],
   }),
   ...bugsIn('reports', 'node/repair/log/entry-questions', {
     'an answer to an earlier process fits': ['this.#token ?? runtime.random()', 'this.#token ?? 0'],

@@ -6,7 +6,7 @@ import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
 
 export interface EndPollDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'> {
   readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
-  readonly quarantine: Pick<QuarantineGuard, 'obstacle'>;
+  readonly quarantine: Pick<QuarantineGuard, 'advanceRecovery' | 'obstacle'>;
 }
 
 /**
@@ -36,7 +36,7 @@ export class EndPoll {
     const { core, entryQuestions, options, quarantine, wake } = this.#deps;
     this.#isOver = !core.quarantined;
     const { members, peers } = entryQuestions;
-    const obstacle = obstacleOf(core.recover(members));
+    const obstacle = obstacleOf(quarantine.advanceRecovery());
     quarantine.obstacle = obstacle;
     if (now < this.#dueMs) return;
     this.#dueMs = Infinity;

@@ -15,7 +15,7 @@ export interface LogRepairDeps extends Pick<
 > {
   readonly cache: Pick<EntryCache, 'reset'>;
   readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
-  readonly quarantine: Pick<QuarantineGuard, 'ended' | 'obstacle'>;
+  readonly quarantine: Pick<QuarantineGuard, 'advanceRecovery' | 'ended' | 'obstacle'>;
 }
 
 export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
@@ -78,7 +78,7 @@ export class LogRepair {
       this.#giveUp();
       return;
     }
-    const step = core.recover(entryQuestions.members);
+    const step = quarantine.advanceRecovery();
     quarantine.obstacle = this.#obstacle(step);
     if (step?.kind === 'rebuild' && this.#end === undefined) this.#askAnew();
     if (now < this.#dueMs && entryQuestions.peers.every((peer) => this.#asked.has(peer))) return;
@@ -158,8 +158,7 @@ export class LogRepair {
   }
 
   #rebuildEnd(): EntryId | undefined {
-    const { core, entryQuestions } = this.#deps;
-    const step = core.recover(entryQuestions.members);
+    const step = this.#deps.quarantine.advanceRecovery();
     return step?.kind === 'rebuild' ? step.end : undefined;
   }
 
