@@ -10,6 +10,7 @@ import {
   type Operation,
   type Result,
 } from '../../protocol/operations/operation.ts';
+import { MAX_WHOLE_RANGE_VALUES, maxEncodedRangeBytes } from '../../protocol/operations/whole-range.ts';
 import type { Decode } from '../client/calls/call.ts';
 import type { Answer } from '../client/client-core.ts';
 import type { Client } from '../client/client.ts';
@@ -63,20 +64,43 @@ export async function* eachPage(
   asked: Asked,
   call: RunOptions,
 ): AsyncGenerator<Result | null, void, undefined> {
+  if (asked.operation.pagedBy === undefined) yield await runOperation(client, asked, call);
+  else yield* (hasCursor(asked.operation) ? rangePages : listPages)(client, asked, call);
+}
+
+/**
+ * Pages come first, because each has its own timeout, which one large response may exceed on a slow link. A writer can
+ * invalidate their cursor, so they are held back for as long as the range could be read again in one request.
+ */
+async function* rangePages(client: Client, asked: Asked, call: RunOptions): AsyncGenerator<Result> {
   const { operation, fields } = asked;
-  if (operation.pagedBy === undefined) {
-    yield await runOperation(client, asked, call);
-    return;
+  const held: Result[] = [];
+  let [count, bytes, isStreaming] = [0, 0, false];
+  try {
+    for await (const page of listPages(client, asked, call)) {
+      held.push(page);
+      const values = itemsOf(operation, page) as readonly Uint8Array[];
+      count += values.length;
+      for (const value of values) bytes += value.length;
+      isStreaming ||= count > MAX_WHOLE_RANGE_VALUES || bytes > maxEncodedRangeBytes(count);
+      if (isStreaming) yield* held.splice(0);
+    }
+    yield* held;
+  } catch (error) {
+    if (isStreaming || !CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+    held.length = 0;
+    yield* listPages(client, { operation, fields: { whole: true, ...fields } }, call);
   }
+}
+
+async function* listPages(
+  client: Client,
+  { operation, fields }: Asked,
+  call: RunOptions,
+): AsyncGenerator<Result> {
   let { after, limit = Infinity } = fields as { after?: Datum | undefined; limit?: number };
-  // A cursor can become invalid between two pages.
-  const defaults = hasCursor(operation) ? { whole: true } : {};
   while (after !== null) {
-    const page = (await runOperation(
-      client,
-      { operation, fields: { ...defaults, ...fields, after, limit } },
-      call,
-    ))!;
+    const page = (await runOperation(client, { operation, fields: { ...fields, after, limit } }, call))!;
     yield page;
     limit -= itemsOf(operation, page).length;
     after = limit > 0 ? page['next'] : null;
@@ -85,14 +109,7 @@ export async function* eachPage(
 
 /** Like `runOperation`, but with all pages of a list in one result. */
 export function runWhole(client: Client, asked: Asked, call: RunOptions): Promise<Result | null> {
-  const { operation, fields } = asked;
-  if (operation.pagedBy === undefined) return runOperation(client, asked, call);
-  if (!hasCursor(operation)) return joinPages(client, asked, call);
-  // Pages come first, because each has its own timeout, which one large response may exceed on a slow link.
-  return joinPages(client, { operation, fields: { whole: false, ...fields } }, call).catch((error: unknown) => {
-    if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
-    return joinPages(client, asked, call);
-  });
+  return (asked.operation.pagedBy === undefined ? runOperation : joinPages)(client, asked, call);
 }
 
 async function joinPages(client: Client, asked: Asked, call: RunOptions): Promise<Result> {

@@ -193,11 +193,11 @@ const limitsInCode = (): Record<string, number> => ({
   'stacks: values in one page of a range': constant('lib/data/stacks/operations.ts', 'MAX_RANGE_PAGE_VALUES'),
   'stacks: size of one page of a range': constant('lib/data/stacks/operations.ts', 'MAX_RESULT_BYTES'),
   'stacks: values of a range that is read whole': constant(
-    'lib/data/stacks/operations.ts',
+    'protocol/operations/whole-range.ts',
     'MAX_WHOLE_RANGE_VALUES',
   ),
   'stacks: size of a range that is read whole': constant(
-    'lib/data/stacks/operations.ts',
+    'protocol/operations/whole-range.ts',
     'MAX_WHOLE_RANGE_BYTES',
   ),
   'stacks: `LRANGE` reply, counting 32 more bytes for each value': constant(

@@ -57,9 +57,6 @@ export const MAX_RESULT_BYTES: number = 1 << 20;
 export const MAX_PEEKED_VALUES = 1000;
 /** Maximum number of values in one page of a range. */
 export const MAX_RANGE_PAGE_VALUES = 100_000;
-/** Maximum size and length of a range that is read whole, in one answer. The node does nothing else while it copies them. */
-export const MAX_WHOLE_RANGE_BYTES: number = 16 << 20;
-export const MAX_WHOLE_RANGE_VALUES = 1_000_000;
 
 const WHOLE_RANGE_BASE = 2 ** 52 + 2 ** 32;
 const MAX_WHOLE_RANGE_LIMIT = 2 ** 32 - 1;

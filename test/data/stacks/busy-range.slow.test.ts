@@ -6,7 +6,7 @@ import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { SlabStack } from '../../../lib/data/stacks/state/slab-stack.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { StackStream } from '../../../lib/data/stacks/state/stack-stream.ts';
-import { itemsOf, runWhole } from '../../../lib/operations/run-operation.ts';
+import { eachPage, itemsOf, runWhole } from '../../../lib/operations/run-operation.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { run } from '../../bin/support/run-command.ts';
@@ -51,9 +51,30 @@ t.test('without a writer, a range comes in pages, which have a timeout each', as
   const client = Client.local(node);
   const asked = { operation: Stacks.range, fields: { name: 'log' } };
   const cursors = t.capture(SlabStack.prototype, 'noteCursor');
-  for (const read of [() => log.range(), async () => itemsOf(Stacks.range, (await runWhole(client, asked, { timeoutMs: 60_000 }))!)]) {
+  for (const read of [
+    () => log.range(),
+    async () => itemsOf(Stacks.range, (await runWhole(client, asked, { timeoutMs: 60_000 }))!),
+  ]) {
     t.strictSame([(await read()).length, cursors().length], [SIZE, 2]);
   }
+  const { stdout } = await run(['range', 'log', '--addr', address]);
+  t.strictSame([stdout.trim().split('\n').length, cursors().length], [SIZE, 2], 'the command');
+});
+
+t.test('a range too large to be read whole is streamed, and never starts again', async (t) => {
+  const client = Client.local(node);
+  const stack = client.stack('large');
+  for (let i = 0; i < 20; i++) await stack.push('x'.repeat(1_000_000));
+  const asked = { operation: Stacks.range, fields: { name: 'large' } };
+  let count = 0;
+  const read = async (): Promise<void> => {
+    for await (const page of eachPage(client, asked, { timeoutMs: 60_000 })) {
+      if (count === 0) await stack.trim(1);
+      count += itemsOf(Stacks.range, page!).length;
+    }
+  };
+  await t.rejects(read(), { code: 'CONFLICT' });
+  t.equal(count, 17);
 });
 
 t.test('callers that need small pages still get them', async (t) => {

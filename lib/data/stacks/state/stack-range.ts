@@ -1,5 +1,10 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../../protocol/constants.ts';
+import {
+  MAX_WHOLE_RANGE_BYTES,
+  MAX_WHOLE_RANGE_VALUES,
+  maxEncodedRangeBytes,
+} from '../../../../protocol/operations/whole-range.ts';
 import { type CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import {
   msgpackEnd,
@@ -11,14 +16,7 @@ import {
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
-import {
-  depthsOf,
-  MAX_RANGE_PAGE_VALUES,
-  MAX_RESULT_BYTES,
-  MAX_WHOLE_RANGE_BYTES,
-  MAX_WHOLE_RANGE_VALUES,
-  wholeRangeCount,
-} from '../operations.ts';
+import { depthsOf, MAX_RANGE_PAGE_VALUES, MAX_RESULT_BYTES, wholeRangeCount } from '../operations.ts';
 import type { StackStream } from './stack-stream.ts';
 
 /** How much of the log a table of stacks has seen. It is not part of the state. */
@@ -43,7 +41,6 @@ export class LogProgress {
  */
 type Cursor = [id: number, index: number, size: number, left: number, position: number, checksum: number];
 
-const MAX_HEADER_BYTES = 5;
 const CURSOR = /^[0-9a-z]{1,11}(-[0-9a-z]{1,11}){5}$/;
 
 /** Answers the `range` query that `reader` has read, with `[size, values, next]`. */
@@ -97,8 +94,7 @@ function writePage(
   const wanted = Math.min(left, wholeCount ?? limit);
   const isWhole = wholeCount !== null && wanted <= MAX_WHOLE_RANGE_VALUES;
   const maxCount = isWhole ? wanted : Math.min(wanted, MAX_RANGE_PAGE_VALUES);
-  // The limit of a whole range applies to the content of its values, so there is room for their headers and that of the array.
-  const maxBytes = isWhole ? MAX_WHOLE_RANGE_BYTES + MAX_HEADER_BYTES * (wanted + 1) : MAX_RESULT_BYTES;
+  const maxBytes = isWhole ? maxEncodedRangeBytes(wanted) : MAX_RESULT_BYTES;
   if (isWhole) stream.preload(position, maxCount, MAX_WHOLE_RANGE_BYTES);
   const before = out.position;
   writeArrayHeader(out, 3);
