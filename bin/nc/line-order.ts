@@ -1,6 +1,9 @@
 import type { OperationRequest } from '../../lib/operations/operation-request.ts';
 import { LARGE_REPLY_BYTES, mayJoin, type PipelineWay } from '../../lib/operations/pipeline-way.ts';
 
+/** Half of the responses that a session keeps. See `LARGE_REPLY_BYTES`. */
+const WINDOW_REPLY_BYTES = 8 << 20;
+
 /** What decides when a line may start. */
 export interface OrderedLine {
   /** Undefined for a line that does not reach the cluster. */
@@ -26,6 +29,11 @@ export class LineOrder {
   #way: PipelineWay = 'alone';
   /** The line that started last, while it is in progress. */
   #last: OrderedLine | null = null;
+  readonly #largeReplyBytes: number;
+
+  constructor(window: number) {
+    this.#largeReplyBytes = Math.min(LARGE_REPLY_BYTES, WINDOW_REPLY_BYTES / window);
+  }
 
   mayStart({ way, request }: OrderedLine): boolean {
     if (way === undefined) return true;
@@ -49,18 +57,25 @@ export class LineOrder {
     }
   }
 
-  end(line: OrderedLine, replyBytes: number): void {
-    if (line.way === 'write' && replyBytes >= LARGE_REPLY_BYTES) this.#way = 'alone';
+  end(line: OrderedLine, reply: string): void {
+    if (line.way === 'write' && this.#isLarge(reply)) this.#way = 'alone';
     if (line === this.#last) this.#last = null;
     if (line.way === 'wait') this.#waits--;
     else if (line.way !== undefined) this.#others--;
   }
 
-  /** Whether only the last line is in progress, and it is a pop or take that waits. */
-  get hasLoneTake(): boolean {
-    if (this.#waits !== 1 || this.#others > 0 || this.#last?.way !== 'wait') return false;
-    // With a key, the empty result of a first attempt would be the final one.
-    return this.#wait!.operation.removes !== undefined && this.#wait!.idempotencyKey === undefined;
+  #isLarge(reply: string): boolean {
+    // A UTF-16 code unit takes at most three bytes, so short replies need not be measured.
+    return reply.length * 3 >= this.#largeReplyBytes && Buffer.byteLength(reply) >= this.#largeReplyBytes;
+  }
+
+  isLast(line: OrderedLine): boolean {
+    return line === this.#last;
+  }
+
+  /** Whether the only line in progress is a wait. */
+  get hasLoneWait(): boolean {
+    return this.#waits === 1 && this.#others === 0;
   }
 }
 

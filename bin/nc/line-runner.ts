@@ -113,7 +113,7 @@ export class LineRunner {
     onError: (line, error) => this.#onError(line, error),
   };
   readonly #takes = new WaitingTakes();
-  readonly #order = new LineOrder();
+  readonly #order: LineOrder;
   /** Whether the output is not being read. */
   #isBlocked = false;
   /** Whether all lines that have arrived have been started. */
@@ -142,6 +142,7 @@ export class LineRunner {
     this.#client = client;
     this.#output = output;
     this.#options = options;
+    this.#order = new LineOrder(options.window);
     this.#call = { timeoutMs: options.timeout };
     // An output that has ended takes everything, and tells the writer that it is lost.
     for (const event of ['drain', 'error', 'close'])
@@ -216,6 +217,7 @@ export class LineRunner {
   }
 
   #wake(): void {
+    this.#takes.release();
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
 
@@ -237,7 +239,7 @@ export class LineRunner {
         ? { ...this.#call, signal: this.#cancel.signal }
         : this.#call;
     if (request === undefined) tellOutcome(line.run!(call), this.#listener, line);
-    else if (way === 'wait') tellOutcome(this.#wait(request, call), this.#listener, line);
+    else if (way === 'wait') tellOutcome(this.#wait(line, request, call), this.#listener, line);
     else startOperation(this.#client, request, call, this.#listener, line);
   }
 
@@ -269,8 +271,7 @@ export class LineRunner {
 
   #settle(line: Line, reply: string): void {
     line.reply = reply;
-    this.#order.end(line, reply.length);
-    if (this.#order.waitsAdmit === 'related' && this.#isConversing()) this.#order.waitsAdmit = 'writes';
+    this.#order.end(line, reply);
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     // After the client has settled the other calls of this turn, so that there is one write.
@@ -383,14 +384,31 @@ export class LineRunner {
 
   /**
    * A pop or take that begins to wait with no line behind it does not delay the writes that arrive afterwards. A program or
-   * person that converses with `nc` may supply the awaited value that way.
+   * person that converses with `nc` may supply the awaited value that way. Such a write must not overtake a take for which
+   * there is a value already, so the take lets the earlier ones end, and then makes a first attempt without waiting.
    */
-  async #wait(request: OperationRequest, call: RunOptions): Promise<Result | null> {
+  async #wait(line: Line, request: OperationRequest, call: RunOptions): Promise<Result | null> {
     // After this, `run` has either found another line or asked for more input.
     await Promise.resolve();
-    const send = (one: OperationRequest): Promise<Result | null> => runWhole(this.#client, one, call);
-    if (request.operation.removes === undefined) return send(request);
-    if (!this.#isConversing()) return this.#takes.run(request, send);
+    if (request.operation.removes === undefined) return runWhole(this.#client, request, call);
+    const followsOthers = !this.#order.hasLoneWait;
+    return this.#takes.run(
+      request,
+      (one) =>
+        this.#isConversing(line) && call.signal?.aborted !== true
+          ? this.#attemptThenWait(line, one, call, followsOthers)
+          : runWhole(this.#client, one, call),
+      () => !this.#isBlocked && (this.#order.hasLoneWait || !this.#isConversing(line)),
+    );
+  }
+
+  /** @param followsOthers a write that arrives during the attempt is a reaction to their replies, not the rest of a script */
+  async #attemptThenWait(
+    line: Line,
+    request: OperationRequest,
+    call: RunOptions,
+    followsOthers: boolean,
+  ): Promise<Result | null> {
     // A later wait would get ahead of this one at the leader, and its job would be stuck behind this line's reply.
     this.#order.waitsAdmit = 'nothing';
     const { waitMs: _, ...fields } = request.fields;
@@ -402,14 +420,16 @@ export class LineRunner {
       // The wait repeats a refusal or outlasts it, as it does if the stack or a leader is missing.
       if (!CordwoodError.is(error) || error.outcome === 'unknown') throw error;
     }
-    this.#order.waitsAdmit = this.#isConversing() ? 'writes' : 'related';
+    this.#order.waitsAdmit = followsOthers || this.#isConversing(line) ? 'writes' : 'related';
     this.#wake();
-    return this.#takes.run(request, send);
+    return runWhole(this.#client, request, call);
   }
 
-  /** Whether all lines so far have ended except for a last one that waits to take something, and more may follow. */
-  #isConversing(): boolean {
-    return this.#awaitsInput && !this.#hasStartedAll && this.#order.hasLoneTake;
+  /** Whether a take is the last line so far, and a line that follows may supply its value. */
+  #isConversing(take: Line): boolean {
+    // With a key, the empty result of a first attempt would be the final one.
+    if (take.request!.idempotencyKey !== undefined) return false;
+    return this.#awaitsInput && !this.#hasStartedAll && this.#order.isLast(take);
   }
 
   /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */

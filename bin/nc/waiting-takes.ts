@@ -4,6 +4,9 @@ import type { OperationRequest } from '../../lib/operations/operation-request.ts
 
 type Outcome = Promise<Result | null>;
 
+/** Bounds what leaves the cluster before the reader of the replies is ready for it, and is withheld from other consumers. */
+const MAX_SENT_TAKES = 64;
+
 /** A line, and the call whose outcome it gets. Two lines may exchange their calls. */
 interface Take {
   readonly resolve: (outcome: Outcome) => void;
@@ -16,7 +19,8 @@ interface TakeGroup {
   readonly identity: string | null;
   /** Oldest first. */
   readonly unanswered: Take[];
-  readonly unsent: (() => void)[];
+  /** The newest of the unanswered takes. */
+  readonly unsent: { readonly maySend: () => boolean; readonly send: () => void }[];
 }
 
 /**
@@ -24,13 +28,17 @@ interface TakeGroup {
  * line got first would not reach the worker: its lease would expire, and the earlier line would get it as well.
  *
  * The leader orders only identical commands, and not across a failover. So identical takes wait together, and what one takes goes
- * to the oldest. A different one is sent when the earlier ones have ended, with what is left of its time.
+ * to the oldest. A different one is sent when the earlier ones have ended. Each is sent with what is left of its time.
  */
 export class WaitingTakes {
-  /** Only the takes of the first group have been sent. */
+  /** Only takes of the first group have been sent. */
   readonly #groups: TakeGroup[] = [];
 
-  run(request: OperationRequest, send: (request: OperationRequest) => Outcome): Outcome {
+  run(
+    request: OperationRequest,
+    send: (request: OperationRequest) => Outcome,
+    maySend: () => boolean,
+  ): Outcome {
     const { fields, idempotencyKey } = request;
     const identity = idempotencyKey === undefined ? JSON.stringify(fields) : null;
     if (identity === null || identity !== this.#groups.at(-1)?.identity)
@@ -39,15 +47,24 @@ export class WaitingTakes {
     return new Promise((resolve) => {
       const take: Take = { resolve };
       group.unanswered.push(take);
-      if (group === this.#groups[0]) this.#follow(take, send(request));
-      else {
-        const untilMs = performance.now() + (fields['waitMs'] as number);
-        group.unsent.push(() => {
-          const waitMs = Math.max(1, Math.floor(untilMs - performance.now()));
+      const untilMs = performance.now() + (fields['waitMs'] as number);
+      group.unsent.push({
+        maySend,
+        send: () => {
+          const waitMs = Math.max(1, Math.ceil(untilMs - performance.now()));
           this.#follow(take, send({ ...request, fields: { ...fields, waitMs } }));
-        });
-      }
+        },
+      });
+      this.release();
     });
+  }
+
+  /** Sends the takes whose turn has come. The caller does so after writing replies, when it knows whether they are read. */
+  release(): void {
+    if (this.#groups.length === 0) return;
+    const { unanswered, unsent } = this.#groups[0]!;
+    while (unanswered.length - unsent.length < MAX_SENT_TAKES && unsent[0]?.maySend() === true)
+      unsent.shift()!.send();
   }
 
   #follow(take: Take, outcome: Outcome): void {
@@ -65,8 +82,6 @@ export class WaitingTakes {
     own.call = served.call!;
     own.call.take = own;
     served.resolve(outcome);
-    if (unanswered.length > 0) return;
-    this.#groups.shift();
-    for (const send of this.#groups[0]?.unsent.splice(0) ?? []) send();
+    if (unanswered.length === 0) this.#groups.shift();
   }
 }

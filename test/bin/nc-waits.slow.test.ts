@@ -1,11 +1,14 @@
 // @shares-process
+import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { PassThrough } from 'node:stream';
+import { PassThrough, Writable } from 'node:stream';
 import t from '../support/tap.ts';
 import { converse } from '../../bin/nc/converse.ts';
 import { WaitingTakes } from '../../bin/nc/waiting-takes.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { Client } from '../../lib/index.ts';
+import { Status } from '../../protocol/constants.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { until } from '../support/until.ts';
 
@@ -16,6 +19,7 @@ t.teardown(() => other.close());
 
 interface Conversation {
   readonly client: Client;
+  readonly output: PassThrough;
   readonly replies: string[];
   send(...lines: string[]): void;
   end(): Promise<string[]>;
@@ -28,6 +32,7 @@ async function startNc(): Promise<Conversation> {
   const ended = converse(client, input, output, { timeout: 60_000, window: 4_096 }, false);
   return {
     client,
+    output,
     replies,
     send: (...lines) => void input.write(`${lines.join('\n')}\n`),
     async end() {
@@ -86,6 +91,72 @@ t.test('the last of several waits can still be sent its value', async (t) => {
   t.strictSame(await nc.end(), ['1', 'a', 'b', '1']);
 });
 
+t.test('a write that answers a reply feeds the remaining wait, but does not overtake it', async (t) => {
+  for (const wait of ['20', '21'])
+    for (const [values, write, expected] of [
+      [['x', 'y'], 'push turn z', 'x'],
+      [['x', 'y'], 'drop turn', 'x'],
+      [['y'], 'push turn z', 'z'],
+    ] as const) {
+      const nc = await startNc();
+      await other.pushMany('turn', values);
+      nc.send('pop turn --wait 20', `pop turn --wait ${wait}`);
+      await once(nc.output, 'data');
+      nc.send(write);
+      t.strictSame((await nc.end()).slice(0, 2), ['y', expected], `${values.join()}: ${wait}, ${write}`);
+      await other.stack('turn').drop();
+    }
+});
+
+t.test('waits take at most 64 values while the output is blocked', async (t) => {
+  const values = Array.from({ length: 1_000 }, (_, i) => `v${i}\n`);
+  await other.pushMany('slow', values.map((value) => value.trim()).toReversed());
+  const client = await connect();
+  t.teardown(() => client.close());
+  let text = '';
+  let resume: (() => void) | undefined;
+  const output = new Writable({
+    highWaterMark: 1,
+    write(chunk, _, done) {
+      text += String(chunk);
+      if (resume === undefined) resume = done;
+      else done();
+    },
+  });
+  const input = new PassThrough().end('pop slow --wait 10m\n'.repeat(values.length));
+  const ended = converse(client, input, output, { timeout: 60_000, window: 4_096 }, false);
+  await until('the blocked output', () => resume !== undefined && client.outstanding === 0);
+  t.equal(await other.size('slow'), values.length - 64);
+  resume!();
+  await ended;
+  t.ok(text === values.join(''), 'the others follow in order');
+});
+
+t.test('a write waits for the earlier ones after a reply that is large for the window', async (t) => {
+  for (const [window, value, expected] of [
+    [4_096, 'x'.repeat(1_500), 3],
+    [4_096, '語'.repeat(1_500), 2],
+    [32_768, 'x'.repeat(600), 2],
+  ] as const) {
+    const answers: (() => void)[] = [];
+    const answer = { status: Status.ok, body: encodeValue(value) };
+    const client = { command: () => new Promise((resolve) => answers.push(() => resolve(answer))) };
+    const [input, output] = [new PassThrough(), new PassThrough()];
+    const ended = converse(client as unknown as Client, input, output, { timeout: 60_000, window }, false);
+    input.write('send 1\nsend 2\n');
+    await until('two commands', () => answers.length === 2);
+    answers[0]!();
+    await once(output, 'data');
+    input.end('send 3\n');
+    await new Promise(setImmediate);
+    t.equal(answers.length, expected, `${value.length} of ${value[0]}, window ${window}`);
+    answers[1]!();
+    await until('the third command', () => answers.length === 3);
+    answers[2]!();
+    await ended;
+  }
+});
+
 t.test('waits that run together are served in their order', async (t) => {
   const nc = await startNc();
   const values = Array.from({ length: 5_000 }, (_, i) => `v${i}`);
@@ -104,7 +175,11 @@ t.test('the oldest of identical takes gets the job, whichever the leader has cal
   const [takes, request] = [new WaitingTakes(), VOCABULARY.parseLine('take mail --wait 1m')!];
   const answers: ((job: { id: number } | null) => void)[] = [];
   const outcomes = [0, 1, 2].map(() =>
-    takes.run(request, () => new Promise((resolve) => answers.push(resolve))),
+    takes.run(
+      request,
+      () => new Promise((resolve) => answers.push(resolve)),
+      () => true,
+    ),
   );
   answers[2]!(null);
   answers[1]!({ id: 1 });
