@@ -129,6 +129,8 @@ export function emptyText({ operation, fields }: Asked): string {
   return sentence(operation.empty ?? 'there is nothing to return', fields);
 }
 
+const rejection = (error: Error): Promise<never> => Promise.reject(error);
+
 function sentence(template: string, fields: Fields): string {
   return template.replace(/\{(\w+)\}/g, (_, name: string) => JSON.stringify(fields[name]));
 }
@@ -177,7 +179,7 @@ export function sendOperation(
         : { timeoutMs, idempotencyKey, signal, waitMs };
     return client.requestWriter.write(options, out.position, decode, writeEncoded);
   } catch (error) {
-    return Promise.reject(error);
+    return rejection(error as Error);
   }
 }
 
@@ -216,7 +218,7 @@ export function startOperation<Item>(
     const { maker, routes } = client.serviceCalls;
     maker.makeFor(settle, routes.command, out.position, writeEncoded, decoderOf(operation, plan, fields));
   } catch (error) {
-    settle(Promise.reject(error));
+    settle(rejection(error as Error));
   }
 }
 
@@ -237,7 +239,7 @@ function decoderOf(operation: Operation, plan: OperationPlan, fields: Fields): D
       return resultIn(operation, plan, fields, status, bytes, start, end);
     } catch (error) {
       // The call's promise follows this one. A thrown error would be reworded, and get a second stack trace.
-      return Promise.reject(error) as never;
+      return rejection(error as Error) as never;
     }
   };
 }
