@@ -5,6 +5,7 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { Decode } from '../calls/call.ts';
+import { rejectWithCallerStack } from '../calls/call-errors.ts';
 import { faultOfCall, warnIgnored } from '../calls/check-call.ts';
 import { endOf, type TakeCalls, takeWhenReady, waitForCall } from '../calls/keyed-steps.ts';
 import { encodeBody, writeKey } from '../calls/request-body.ts';
@@ -79,7 +80,7 @@ export class RequestWriter {
         options,
       );
     } catch (error) {
-      return Promise.reject(error);
+      return rejectWithCallerStack(error);
     }
   }
 
