@@ -4,6 +4,7 @@ import { warnProcess } from './warn-once.ts';
 const ADVICE: ReadonlyMap<string, string> = new Map([
   ['client.stack maxSize', 'pass it to each push()'],
   ['client.stack dropOldest', 'pass it to each push()'],
+  ['client.queue maxTries', 'pass it to each push()'],
   ['client.map ttlMs', 'pass it to each put()'],
   ['client.counter ttlMs', 'pass it to add()'],
   ['client.lock ttlMs', 'pass it to acquire() or run()'],

@@ -157,7 +157,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
         'the stack would exceed its maximum size of {0}, so nothing was pushed: pop values first, or use dropOldest (--drop-oldest)',
       noMaxSize: 'dropOldest (--drop-oldest) requires maxSize (--max-size), so nothing was pushed',
       stackChanged:
-        'the rest of the range is no longer available, because values were removed from the stack or the node restarted: read the range again from its start',
+        'the rest of the range is no longer available, because values were removed from the stack or the node restarted: read the range again from its start, or read at most 16 MiB as one result',
       notStackCursor: '"after" must be the "next" of the previous page of this range',
       tooManyPops: 'a transaction pops at most {0} values, and at most 1 MiB unless it is one value',
     },
