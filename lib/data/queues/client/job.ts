@@ -22,6 +22,10 @@ import { Lease, type LeaseKeeper } from './lease.ts';
 import { wholeMs } from './push-options.ts';
 import type { SharedAcks } from './shared-acks.ts';
 import { captureValue } from '../../../util/capture-value.ts';
+import { combinedWith } from '../../../util/combined-signals.ts';
+
+/** Signals that a handler has combined with the signal of a stopped job, which may therefore have stopped their jobs too. */
+const abortedInCombination = new WeakSet<AbortSignal>();
 
 /** Below the level `runs`: the delay of a job that `fail` postpones. */
 const POSTPONE_MS = 2000;
@@ -320,9 +324,13 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return this.#stopReason !== null && (this.#controller !== null || this.#wasSeenOver);
   }
 
-  /** @internal Whether the program has obtained `signal`, and the signal has not aborted. */
+  /** @internal Whether the program has obtained `signal`, and neither it nor a combination that contains it has aborted. */
   get hasUnabortedSignal(): boolean {
-    return this.#controller !== null && this.#stopReason === null;
+    return (
+      this.#controller !== null &&
+      this.#stopReason === null &&
+      !abortedInCombination.has(this.#controller.signal)
+    );
   }
 
   /** @internal Whether the program has read `signal` or `isOver`. */
@@ -412,7 +420,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   #tell(reason: CordwoodError): void {
     this.#stopReason ??= reason;
-    this.#controller?.abort(this.#stopReason);
+    if (this.#controller === null) return;
+    const { signal } = this.#controller;
+    // A close aborts every job's own signal.
+    if (reason.code !== 'CLOSED') for (const other of combinedWith(signal)) abortedInCombination.add(other);
+    this.#controller.abort(this.#stopReason);
   }
 
   /** Sends a report that the program has made itself. */

@@ -85,6 +85,23 @@ check(
 check('obtains no signal', [], nothing, () => false);
 check('obtains only the signal of another job', [], nothing, (job) => job.value === 1 && job.signal.aborted);
 
+for (const isShared of [true, false])
+  t.test(`AbortSignal.any of ${isShared ? 'all jobs' : 'one job and a deadline'}`, async (t) => {
+    const warnings = t.capture(process, 'emitWarning');
+    const { queue } = await filled(t);
+    const [repeated, deadline] = [[] as unknown[], new AbortController().signal];
+    void queue.workInBatches(async (jobs) => {
+      if (jobs.length < 3) return void repeated.push(...jobs.map(({ value }) => value));
+      const all = jobs.map(({ signal }) => signal);
+      const signals = all.map((own) => AbortSignal.any(isShared ? all : [own, deadline]));
+      await Promise.all([once(signals[1]!, 'abort'), queue.cancel(jobs[1]!.id)]);
+      return signals.map(() => ({ ok: !isShared }));
+    }, QUIET);
+    await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
+    t.strictSame(repeated, isShared ? [1, 3] : []);
+    t.match(warnings.args(), [isShared ? WARNING : { 0: /same result for an interrupted job/ }]);
+  });
+
 for (const batchSize of [1, 3])
   t.test(`a close finishes the job whose result is true, in a batch of ${batchSize}`, async (t) => {
     t.capture(process, 'emitWarning');

@@ -1,4 +1,5 @@
-import { types } from 'node:util';
+import { isDeepStrictEqual, types } from 'node:util';
+import { warnOfFault } from '../../../../util/warn-once.ts';
 import type { Job } from '../job.ts';
 import { generatorError } from './generators.ts';
 
@@ -32,9 +33,7 @@ export function withResults<Value>(
     });
   const matched = (values: readonly unknown[]): BatchResults => ({
     values,
-    finished: jobs.some((job) => job.wasToldToStop)
-      ? jobs.map((job, i) => showsFinished(values[i], job))
-      : undefined,
+    finished: jobs.some((job) => job.wasToldToStop) ? finishedAmong(jobs, values) : undefined,
   });
   const resultsOf = (returned: unknown): BatchResults => {
     refuseGenerators(
@@ -65,6 +64,24 @@ function refuseGenerators(values: Iterable<unknown>): void {
     const error = generatorError(value);
     if (error !== undefined) throw error;
   }
+}
+
+/** Returns which jobs of an interrupted batch are finished. */
+function finishedAmong(jobs: readonly Job[], values: readonly unknown[]): boolean[] {
+  const finished = jobs.map((job, i) => showsFinished(values[i], job));
+  const stopped = jobs.findIndex((job) => job.wasToldToStop);
+  // The stopped job may also have been finished, so an equal result is only a reason to warn.
+  if (
+    !finished[stopped] &&
+    values.some((value, i) => finished[i] && isDeepStrictEqual(value, values[stopped]))
+  )
+    warnOfFault(
+      'CORDWOOD_BATCH_INTERRUPTED',
+      `a batch handler of the queue ${JSON.stringify(jobs[0]!.queueName)} returned the same result for an interrupted job ` +
+        'as for other jobs, which are acknowledged. If it has skipped those too, push them again. Return undefined for a ' +
+        'skipped job, or call job.ack() or job.finish(result) for each finished one',
+    );
+  return finished;
 }
 
 /**
