@@ -18,6 +18,7 @@ export interface OperationPlan {
   readonly isPaged: boolean;
   /** What the data type has for this operation. */
   readonly run: Run | undefined;
+  /** @internal Its type is not in the published declarations. */
   readonly send: DataType['send'];
   /** Whether it may take several requests, whatever its fields are. */
   readonly isAlone: boolean;
