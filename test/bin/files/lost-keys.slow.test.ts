@@ -6,7 +6,7 @@ import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { DamagedCluster } from '../../sim/support/damaged-cluster.ts';
 import { PagedCluster, valueOf } from '../../sim/support/paged-cluster.ts';
-import { isValueOf, rot } from '../../sim/support/rot.ts';
+import { forgetReadAhead, isValueOf, rot } from '../../sim/support/rot.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { CommandHost } from '../support/run-command.ts';
@@ -47,6 +47,9 @@ function rotLeaf(nth: number): void {
     ({ height, key, span }) =>
       span === null && height === 0 && Buffer.from(key).includes('keys\0') && --nth === 0,
   );
+  // The search has loaded the page, and the backup would use that good copy.
+  damaged.leader.raft!.state.pager.maintain();
+  forgetReadAhead(damaged.leader);
 }
 rot(damaged.leader, (place) => isValueOf(place, 'same') || isValueOf(place, 'changed'));
 rotLeaf(2);
