@@ -28,7 +28,7 @@ const MAX_ANSWER_BYTES = MAX_PEER_BODY_BYTES;
 
 interface ForwarderDeps extends Pick<CommonDeps, 'transport' | 'replies' | 'runtime'> {
   readonly deadConnections: Pick<DeadConnectionDetector, 'sentData'>;
-  readonly links?: { readonly isCutFromLeader: boolean };
+  readonly links: { readonly isCutFromLeader: boolean };
   readonly state?: { readonly engineLevel: number };
 }
 
@@ -86,7 +86,7 @@ export class Forwarder {
     encodeForward(out, token, bytes, start, end);
     const frame = out.buffer.subarray(0, out.position);
     // A run would wait on a failed link until its timeout. A refusal lets the client try another node.
-    if (this.#deps.links?.isCutFromLeader === true || !transport.send(leader, Lane.data, [frame])) {
+    if (this.#deps.links.isCutFromLeader || !transport.send(leader, Lane.data, [frame])) {
       // The run was never sent, so it is certainly not applied.
       replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader cannot be reached');
       return;

@@ -38,6 +38,7 @@ function forwarded() {
     replies,
     runtime: systemRuntime,
     deadConnections: { sentData: () => undefined },
+    links: { isCutFromLeader: false },
   });
   const sink: Sink = { out: new ByteWriter(64), flush: () => undefined };
   forwarder.forward(LEADER, frames(3), 0, 60, sink, 0);

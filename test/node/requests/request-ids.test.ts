@@ -25,6 +25,7 @@ function forwarding(runtime: Runtime): { token: number; sink: Sink; forwarder: F
     replies,
     runtime,
     deadConnections: { sentData: () => undefined },
+    links: { isCutFromLeader: false },
   });
   const sink: Sink = { out: new ByteWriter(64), flush: () => undefined };
   forwarder.forward(LEADER, new Uint8Array(30), 0, 30, sink, 0);
