@@ -79,9 +79,13 @@ t.test('a line may be indented, and end with spaces that have no meaning', (t) =
     t.strictSame(parse(line), { op: 'pop', name: 'jobs' }, JSON.stringify(line));
   t.strictSame(
     parse('  push jobs  a b  '),
-    { op: 'push', name: 'jobs', value: encodeValue(' a b  ') },
+    { op: 'push', name: 'jobs', value: Buffer.from(encodeValue(' a b  ')) },
     'a value is kept whole',
   );
-  t.strictSame(parse('push jobs a\rb'), { op: 'push', name: 'jobs', value: encodeValue('a\rb') });
+  t.strictSame(parse('push jobs a\rb'), {
+    op: 'push',
+    name: 'jobs',
+    value: Buffer.from(encodeValue('a\rb')),
+  });
   t.end();
 });

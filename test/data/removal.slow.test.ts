@@ -39,8 +39,10 @@ const DELETED = [
   ...['test/server/ui/browser/mounted.slow.test.ts', 'test/cluster/usage/moving-from-redis.ts'],
   // They check the writes of every data type, and the plans of both kinds of queue.
   ...['test/client/ignored-arguments.test.ts', 'test/bin/files/plan-coverage.slow.test.ts'],
-  // It starts Redis with a helper of BullMQ's tests.
-  'test/data/stacks/against-redis.slow.test.ts',
+  // It checks the handles of every data type.
+  'test/client/handle-options.test.ts',
+  // They start Redis with a helper of BullMQ's tests.
+  ...['test/data/stacks/against-redis.slow.test.ts', 'test/bin/export/other-formats.slow.test.ts'],
 ];
 const LISTS = [
   ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map(

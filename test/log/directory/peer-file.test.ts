@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
-import { failFiles } from '../../sim/mishaps/mishap.ts';
+import { failFiles } from '../../support/fail-files.ts';
 
 function emptyDisk(): MemoryDisk {
   const disk = new MemoryDisk();

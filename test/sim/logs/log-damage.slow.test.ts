@@ -307,7 +307,8 @@ t.test('nodes that have all lost their vote files continue once the files are ba
 t.test('after a power cut that leaves old notes, damaged logs need no operator', async (t) => {
   const cluster = await filled(3);
   const staleVotes = cluster.nodes.map(keepVotes);
-  for (let i = 0; i < 3; i++) await cluster.put(1, false);
+  // With this number, all three logs are repaired before the election. A slower node would get its entries from the leader.
+  for (let i = 0; i < 4; i++) await cluster.put(1, false);
   harm(cluster, (node, values) => {
     staleVotes[node.id - 1]!();
     wipeEntry(node, values[2 * node.id]!);

@@ -1,10 +1,10 @@
 // What people and their scripts do to the files of one node, and how they put it right.
 import { posix } from 'node:path';
 import type { Random } from '../../../lib/core/random.ts';
-import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';
-import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
+import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { below } from '../../../lib/testing/scenario.ts';
+import { failFiles } from '../../support/fail-files.ts';
 
 export const FILES: Readonly<Record<string, RegExp>> = {
   identity: /^data\/identity/,
@@ -41,21 +41,6 @@ export type Copy = ReadonlyMap<string, Uint8Array>;
 
 export function copyOf(disk: MemoryDisk): Copy {
   return new Map(disk.files().map((path) => [path, disk.content(path)]));
-}
-
-/** Lets a call fail for the files in `paths`. The fault moves with a file, and spares a file that replaces it. */
-export function failFiles(disk: MemoryDisk, paths: Set<string>, call: 'open' | 'read', code: string): void {
-  disk.onCall = ({ operation, path }) => {
-    if (operation === call && paths.has(path)) throw systemError(code, `${code}: ${path}`);
-    if (operation === 'unlink') paths.delete(path);
-    return undefined;
-  };
-  disk.rename = (from, to) => {
-    MemoryDisk.prototype.rename.call(disk, from, to);
-    paths.delete(to);
-    // A node writes a spare before it reads it, and a write repairs a bad sector.
-    if (paths.delete(from) && !`${from} ${to}`.includes('.spare')) paths.add(to);
-  };
 }
 
 export class Mishap {

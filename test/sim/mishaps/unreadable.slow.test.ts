@@ -4,7 +4,8 @@ import t from '../../support/tap.ts';
 import { Random } from '../../../lib/core/random.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { caseOf, runMishap, ShopCluster } from './mishap-run.ts';
-import { failFiles, FILES } from './mishap.ts';
+import { failFiles } from '../../support/fail-files.ts';
+import { FILES } from './mishap.ts';
 
 async function busyCluster(): Promise<ShopCluster> {
   const cluster = new ShopCluster(2, 3, undefined);

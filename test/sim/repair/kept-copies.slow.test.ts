@@ -3,7 +3,7 @@
 import t from '../../support/tap.ts';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
-import { failFiles } from '../mishaps/mishap.ts';
+import { failFiles } from '../../support/fail-files.ts';
 import { asIfLarge, DamagedCluster } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../support/log-rot.ts';
