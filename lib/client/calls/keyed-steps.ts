@@ -140,7 +140,8 @@ export async function takeWhenReady<T>(
     const mayWait = step === 0 || runtime.now() < untilMs;
     const isReady =
       (step === 0 && isCalled) ||
-      (mayWait && (await waitForCall(calls, { command, sinceMs, untilMs, isNew: step === 0 }, key ?? '', ofWait)));
+      (mayWait &&
+        (await waitForCall(calls, { command, sinceMs, untilMs, isNew: step === 0 }, key ?? '', ofWait)));
     const sentMs = runtime.now();
     const taken = await takeStep(
       send,
