@@ -33,7 +33,8 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
   const stepIfDue = (): void => {
     clearTimeout(nextStep);
     if (performance.now() >= removal.dueMs) removal.step();
-    if (removal.dueMs < Infinity) nextStep = setTimeout(stepIfDue, removal.dueMs - performance.now());
+    if (removal.dueMs < Infinity)
+      nextStep = setTimeout(stepIfDue, Math.max(0, removal.dueMs - performance.now()));
   };
   const answer = (id: number, call: SnapshotCall): void => {
     let outcome: CallOutcome;
