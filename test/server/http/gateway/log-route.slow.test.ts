@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import t from '../../../support/tap.ts';
 import { LogChanges, type SkippedEntries } from '../../../../bin/log/log-changes.ts';
+import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { createDashboard, startServer } from '../../../../lib/server/index.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
@@ -113,7 +114,8 @@ t.test('watching adds no entries, and --follow --json accounts for every entry',
 });
 
 t.test('log summarizes a batch, and --commands lists its commands', async (t) => {
-  const single = await MemoryCluster.start(t, 1);
+  // With any other machine, the leader splits a batch if earlier commands were slow, as they are on a busy host.
+  const single = await MemoryCluster.start(t, 1, { machineOf: () => builtInMachine() });
   const leader = await single.leader();
   await using open = await startServer({ node: leader, listen: { port: 0 } });
   await using client = Client.local(leader);
