@@ -95,11 +95,11 @@ for (const isShared of [true, false])
       const all = jobs.map(({ signal }) => signal);
       const signals = all.map((own) => AbortSignal.any(isShared ? all : [own, deadline]));
       await Promise.all([once(signals[1]!, 'abort'), queue.cancel(jobs[1]!.id)]);
-      return signals.map(() => ({ ok: !isShared }));
+      return jobs.map(({ id }) => ({ id, ok: !isShared }));
     }, QUIET);
     await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
     t.strictSame(repeated, isShared ? [1, 3] : []);
-    t.match(warnings.args(), [isShared ? WARNING : { 0: /same result for an interrupted job/ }]);
+    t.match(warnings.args(), [isShared ? WARNING : { 0: /returned a result for an interrupted job/ }]);
   });
 
 for (const batchSize of [1, 3])

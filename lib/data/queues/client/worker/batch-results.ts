@@ -1,4 +1,4 @@
-import { isDeepStrictEqual, types } from 'node:util';
+import { types } from 'node:util';
 import { warnOfFault } from '../../../../util/warn-once.ts';
 import type { Job } from '../job.ts';
 import { generatorError } from './generators.ts';
@@ -66,37 +66,36 @@ function refuseGenerators(values: Iterable<unknown>): void {
   }
 }
 
-/** Returns which jobs of an interrupted batch are finished. */
+/**
+ * Returns which jobs of an interrupted batch are finished.
+ *
+ * A value such as `{ ok: false }` or 0 may report that the job was skipped. So any result but `true` counts only if the
+ * handler had that job's own signal, and the signal gave it no reason to skip the job.
+ */
 function finishedAmong(jobs: readonly Job[], values: readonly unknown[]): boolean[] {
-  const finished = jobs.map((job, i) => showsFinished(values[i], job));
-  const stopped = jobs.findIndex((job) => job.wasToldToStop);
-  // The stopped job may also have been finished, so an equal result is only a reason to warn.
-  if (
-    !finished[stopped] &&
-    values.some((value, i) => finished[i] && isDeepStrictEqual(value, values[stopped]))
-  )
+  const results = values.map(unwrapSettled);
+  const isAmbiguous = (i: number): boolean => results[i] !== true && isResult(results[i]);
+  const isTrusted = (job: Job, i: number): boolean => job.hasUnabortedSignal && isAmbiguous(i);
+  // Such a handler may have a result for every job that it skips. It may also have finished them all, so this only warns.
+  if (jobs.some((job, i) => job.wasToldToStop && isAmbiguous(i)) && jobs.some(isTrusted))
     warnOfFault(
       'CORDWOOD_BATCH_INTERRUPTED',
-      `a batch handler of the queue ${JSON.stringify(jobs[0]!.queueName)} returned the same result for an interrupted job ` +
-        'as for other jobs, which are acknowledged. If it has skipped those too, push them again. Return undefined for a ' +
+      `a batch handler of the queue ${JSON.stringify(jobs[0]!.queueName)} returned a result for an interrupted job, and ` +
+        'for other jobs, which are acknowledged. If it has skipped those too, push them again. Return undefined for a ' +
         'skipped job, or call job.ack() or job.finish(result) for each finished one',
     );
-  return finished;
+  return jobs.map((job, i) => results[i] === true || isTrusted(job, i));
 }
 
-/**
- * Whether the value that an interrupted handler has returned for a job shows that the job is finished.
- *
- * A value such as `{ ok: false }` or 0 may report that the job was skipped. So any value but `true` counts only if the
- * handler had that job's own signal, and the signal gave it no reason to skip the job. The values that `catch`,
- * `Promise.allSettled` and a missing `await` leave for an unfinished job never count.
- */
-function showsFinished(element: unknown, job: Job): boolean {
+/** Returns the value in an entry of `Promise.allSettled`, if any. Other elements are returned unchanged. */
+function unwrapSettled(element: unknown): unknown {
   const { status, value } = Object(element) as { status?: unknown; value?: unknown };
-  if (status === 'rejected' && 'reason' in (element as object)) return false;
-  const result = status === 'fulfilled' && 'value' in (element as object) ? value : element;
-  if (result === true) return true;
-  if (!job.hasUnabortedSignal) return false;
+  if (status === 'rejected' && 'reason' in (element as object)) return undefined;
+  return status === 'fulfilled' && 'value' in (element as object) ? value : element;
+}
+
+/** False for the values that `catch` and a missing `await` leave for an unfinished job. */
+function isResult(result: unknown): boolean {
   if (result === undefined || result === null || result === false) return false;
   // An error from another realm, as under Jest, is not an instance of this realm's `Error`.
   const isError = result instanceof Error || ERROR_TAGS.has(Object.prototype.toString.call(result));
