@@ -148,6 +148,7 @@ export class LineRunner {
     for (const event of ['drain', 'error', 'close'])
       output.on(event, () => {
         this.#isBlocked = false;
+        this.#takes.restartTimes();
         this.#wake();
       });
   }

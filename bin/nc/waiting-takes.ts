@@ -33,6 +33,7 @@ interface TakeGroup {
 export class WaitingTakes {
   /** Only takes of the first group have been sent. */
   readonly #groups: TakeGroup[] = [];
+  #restartedMs = 0;
 
   run(
     request: OperationRequest,
@@ -47,16 +48,22 @@ export class WaitingTakes {
     return new Promise((resolve) => {
       const take: Take = { resolve };
       group.unanswered.push(take);
-      const untilMs = performance.now() + (fields['waitMs'] as number);
+      const startMs = performance.now();
       group.unsent.push({
         maySend,
         send: () => {
+          const untilMs = Math.max(startMs, this.#restartedMs) + (fields['waitMs'] as number);
           const waitMs = Math.max(1, Math.ceil(untilMs - performance.now()));
           this.#follow(take, send({ ...request, fields: { ...fields, waitMs } }));
         },
       });
       this.release();
     });
+  }
+
+  /** Gives the unsent takes their whole time again. A slow reader of the replies must not make them come back empty. */
+  restartTimes(): void {
+    this.#restartedMs = performance.now();
   }
 
   /** Sends the takes whose turn has come. The caller does so after writing replies, when it knows whether they are read. */

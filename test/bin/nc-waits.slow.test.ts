@@ -186,3 +186,20 @@ t.test('the oldest of identical takes gets the job, whichever the leader has cal
   answers[0]!(null);
   t.strictSame(await Promise.all(outcomes), [{ id: 1 }, null, null]);
 });
+
+t.test('a take does not use up its time while the output is blocked', async (t) => {
+  const [takes, request] = [new WaitingTakes(), VOCABULARY.parseLine('pop s --wait 5s')!];
+  let [nowMs, isBlocked] = [0, true];
+  const clock = t.capture(performance, 'now', () => nowMs);
+  const outcome = takes.run(
+    request,
+    async ({ fields }) => ({ waitMs: fields['waitMs'] as number }),
+    () => !isBlocked,
+  );
+  [nowMs, isBlocked] = [60_000, false];
+  takes.restartTimes();
+  nowMs += 1000;
+  takes.release();
+  clock.restore();
+  t.strictSame(await outcome, { waitMs: 4000 });
+});
