@@ -3,6 +3,8 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Ending } from './ending.ts';
 
 const TICK_MS = 10;
+/** A late tick makes up for at most this much time, so that a busy host does not narrow the link further. */
+const MAX_TICK_MS = 250;
 
 /** One direction of the link. Its connections share the bandwidth equally. */
 class Direction {
@@ -48,8 +50,11 @@ export async function narrowLink(t: Ending, target: number, bytesPerSecond: numb
         .on('close', () => pairs.delete(from));
     }
   }).listen(0, '127.0.0.1');
+  let lastMs = performance.now();
   const timer = setInterval(() => {
-    for (const direction of [up, down]) direction.pass((bytesPerSecond * TICK_MS) / 1000);
+    const elapsedMs = Math.min(performance.now() - lastMs, MAX_TICK_MS);
+    lastMs = performance.now();
+    for (const direction of [up, down]) direction.pass((bytesPerSecond * elapsedMs) / 1000);
   }, TICK_MS);
   t.teardown(() => {
     clearInterval(timer);

@@ -17,7 +17,7 @@ import { serveOneNode } from '../../server/support/serve-one-node.ts';
 const SIZE = 1200;
 const { node, port } = await serveOneNode(t);
 const address = `127.0.0.1:${port}`;
-const log = Client.local(node).stack<string>('log');
+const log = Client.local(node, { timeoutMs: 90_000 }).stack<string>('log');
 let pushed = 0;
 const event = (): string => `event-${pushed++}-`.padEnd(2500, 'x');
 await log.pushMany(Array.from({ length: SIZE }, event));

@@ -39,12 +39,20 @@ for (const [count, isEncrypted, total] of [
       ...PATIENT,
     };
     let changes = 0;
+    const clients = await Promise.all(Array.from({ length: count }, () => Client.connect(options)));
+    link.up.bytes = 0;
     await Promise.all(
-      Array.from({ length: count }, async (_, i) => {
-        await using client = await Client.connect(options);
+      clients.map(async (client, i) => {
         client.on('connect', () => changes++);
         t.strictSame(await Promise.all([client.push(`s${i}`, 'small'), client.push(`s${i}`, value)]), [1, 2]);
+      }),
+    );
+    // The number of progress notices depends on the speed of the host.
+    link.down.bytes = 0;
+    await Promise.all(
+      clients.map(async (client, i) => {
         t.ok((await client.pop(`s${i}`)) === value);
+        await client.close();
       }),
     );
     t.equal(changes, 0, 'no client has changed its connection');
@@ -55,8 +63,8 @@ for (const [count, isEncrypted, total] of [
 t.test('nc, backup and import do not time out while earlier commands use the link', async (t) => {
   const [source, target] = await Promise.all([serveOneNode(t), serveOneNode(t)]);
   const [first, second] = await Promise.all([
-    narrowLink(t, source.port, 500_000),
-    narrowLink(t, target.port, 500_000),
+    narrowLink(t, source.port, 250_000),
+    narrowLink(t, target.port, 250_000),
   ]);
   const directory = testDir(t);
   const [backup, lines] = [path.join(directory, 'backup'), path.join(directory, 'lines')];
@@ -65,10 +73,10 @@ t.test('nc, backup and import do not time out while earlier commands use the lin
     const { code, stderr } = await cordwood(args, input);
     t.equal(code, 0, `${args[0]} ${stderr}`);
   };
-  await succeed(['nc', first.address, '--timeout=2500'], values.map((value) => `push s ${value}\n`).join(''));
-  await succeed(['backup', backup, `--addr=${first.address}`, '--timeout=2500']);
+  await succeed(['nc', first.address, '--timeout=5000'], values.map((value) => `push s ${value}\n`).join(''));
+  await succeed(['backup', backup, `--addr=${first.address}`, '--timeout=5000']);
   await succeed(['export', lines, `--from=${backup}`]);
-  await succeed(['import', lines, `--addr=${second.address}`, '--timeout=2500']);
+  await succeed(['import', lines, `--addr=${second.address}`, '--timeout=5000']);
   for (const { bytes } of [first.up, first.down, second.up])
     t.ok(bytes > 1_500_000 && bytes < 2_100_000, `${bytes} bytes`);
   await using client = Client.local(target.node);

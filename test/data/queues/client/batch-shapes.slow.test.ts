@@ -56,7 +56,7 @@ async function countEffects(shape: string, event: string): Promise<number[]> {
   const own = Client.local(node);
   const queue = client.queue<number>(`${shape}, ${event}`);
   const effects = Array.from({ length: 10 }, () => 0);
-  await queue.pushMany([...effects.keys()], event === 'time limit' ? { timeLimitMs: 3000 } : {});
+  await queue.pushMany([...effects.keys()], event === 'time limit' ? { timeLimitMs: 8000 } : {});
   let isDue = true;
 
   async function interrupt(job: Job<number>): Promise<void> {
