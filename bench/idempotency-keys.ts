@@ -1,6 +1,7 @@
 /** `npm run bench -- keys`: whether small nodes retain five minutes of idempotency keys, through a restart and a transfer. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { freePorts } from '../bin/bench/free-ports.ts';
 import { Client } from '../lib/client/index.ts';
@@ -132,7 +133,11 @@ await step('snapshot transfer', nodes, async () => {
   await client.admin.promote(newcomer.id);
   await client.admin.transferLeadershipTo(newcomer.id);
 });
-assert.equal((await client.status()).leader, newcomer.id, 'the new node has not answered the retries');
+assert.equal(
+  (await client.status()).leader,
+  newcomer.id,
+  `the new node has not answered the retries. Its log:\n${readFileSync(`${directory}/node-${newcomer.id}.log`, 'utf8')}`,
+);
 load.isRunning = false;
 await sending;
 assert.equal(await client.size('s'), load.sent, 'a push was lost, or applied twice');
