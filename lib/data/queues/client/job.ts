@@ -329,6 +329,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return (
       this.#controller !== null &&
       this.#stopReason === null &&
+      // After a pause, each signal has its own overdue timer, and a handler may return when the first one fires.
+      !this.lease.hasLapsed(performance.now()) &&
       !abortedInCombination.has(this.#controller.signal)
     );
   }

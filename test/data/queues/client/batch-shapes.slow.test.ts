@@ -105,3 +105,26 @@ t.test('no job is lost, and only the documented shapes repeat a job', async (t) 
     ),
   );
 });
+
+t.test(
+  'after a pause that outlasts all leases, a handler that stops at the first abort loses no job',
+  async (t) => {
+    t.capture(process, 'emitWarning');
+    const [queue, effects] = [client.queue<number>('pause'), new Set<number>()];
+    await queue.pushMany([0, 1, 2]);
+    let isDue = true;
+    const handler = async (jobs: Job<number>[]): Promise<unknown> => {
+      if (!isDue) return jobs.map(({ value }) => effects.add(value).has(value));
+      isDue = false;
+      const aborted = Promise.race(
+        jobs.map(({ signal }) => (signal.aborted ? Promise.resolve() : once(signal, 'abort'))),
+      );
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+      await aborted;
+      return jobs.map(() => ({ ok: false }));
+    };
+    void queue.workInBatches(handler, { leaseMs: 2000, onError() {} });
+    await until('all jobs are done', async () => (await queue.stats())!.totals.done === 3);
+    t.strictSame(effects, new Set([0, 1, 2]));
+  },
+);
