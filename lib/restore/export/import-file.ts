@@ -133,7 +133,9 @@ async function readPlan(
       throw malformed(`a cluster has at most ${MAX_NAMESPACES} namespaces`);
   };
   await readLines(chunks(), visit, { file, onExport: ids.add.bind(ids) }).finally(() => progress.end());
-  if (missing.size > 0 || (plan.lines === 0 && skipped.lines > 0)) {
+  // A namespace that has no data left still has job IDs to continue.
+  const hasOnlyOthers = plan.lines === 0 && skipped.lines > 0 && !ids.namespaces.has(only!);
+  if (missing.size > 0 || hasOnlyOthers) {
     const what = `${[...missing].join(', ') || 'data'}${only === undefined ? '' : ` in the namespace ${only}`}`;
     const advice =
       missing.size > 0

@@ -49,6 +49,9 @@ t.test('new numbers are higher, also in a namespace that has no data left', asyn
   t.match(await copy.queue('kept').job(1), { value: 'waiting', pushedMs: Number });
   t.strictSame([await nextId('shop'), await nextId('emptied'), await nextId('default')], [101, 101, 1]);
   t.ok((await copy.queue('next').take())!.token > revision);
+  t.match(await cli(target, 'import', file, '--namespace', 'emptied', '--as', 'chosen'), { code: 0 });
+  t.equal(await nextId('chosen'), 101);
+  t.match(await cli(target, 'import', file, '--namespace', 'misspelt'), { stderr: /NOT_FOUND/ });
   await cli(source, 'export', file, '--force', '--namespace', 'shop', '--map', 'm');
   await cli(target, 'import', file, '--namespace', 'shop', '--as', 'staging');
   t.equal(await nextId('staging'), 101);
