@@ -123,3 +123,18 @@ t.test('a consumer that leaves a complete frame unprocessed causes an error', as
   const splitter = new FrameSplitter(MAX);
   t.throws(() => splitter.pushRuns(frameOf(1, 1), (_bytes, start) => start), { code: 'PROTOCOL_ERROR' });
 });
+
+t.test('a frame that is too large for the kept buffer is intact while it is consumed', async (t) => {
+  for (const trusted of [false, true]) {
+    const large = Buffer.alloc(5 << 20, 'content');
+    large.writeUInt32LE(large.length - 4);
+    const splitter = new FrameSplitter(large.length, { trusted });
+    splitter.push(large.subarray(0, 100_000), () => t.fail('the frame is incomplete'));
+    const intact: boolean[] = [];
+    splitter.pushRuns(large.subarray(100_000), (bytes, start, end) => {
+      intact.push(large.equals(bytes.subarray(start, end)));
+      return end;
+    });
+    t.strictSame(intact, [true]);
+  }
+});

@@ -1,5 +1,10 @@
 // @shares-process
+import { Writable } from 'node:stream';
 import t from '../../support/tap.ts';
+import { Budget, OutputBudget } from '../../../lib/server/connections/budget.ts';
+import { Flow, type FlowConnection } from '../../../lib/server/connections/flow.ts';
+import type { ServerState } from '../../../lib/server/connections/server-state.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { ask } from '../support/http.ts';
@@ -46,4 +51,41 @@ t.test('a preamble that arrived while the process was stalled is in time', async
   client.socket.write(preamble.subarray(5));
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * handshakeTimeoutMs);
   t.match(await client.frame(1), { value: { version: 1 } });
+});
+
+t.test('output stays intact until the socket has sent it', async (t) => {
+  const server = {
+    limits: { pauseOutputBytes: Infinity, maxOutputBytes: Infinity },
+    input: new Budget(Infinity, 'requests'),
+    output: new OutputBudget({ stallTimeoutMs: 90_000, maxTotalOutputBytes: Infinity }),
+  } as unknown as ServerState;
+  for (const kind of ['free', 'blocked', 'blocked TLS'])
+    for (const bytes of [100, 20_000, 300_000]) {
+      const sent: Buffer[] = [];
+      const socket = new Writable({
+        write(chunk: Buffer, _encoding, done) {
+          const read = (): void => {
+            sent.push(Buffer.from(chunk));
+            done();
+          };
+          // A socket whose kernel buffer is full reads the chunk after `write` has returned.
+          if (kind === 'free') read();
+          else setImmediate(read);
+        },
+      });
+      const flow = new Flow(server, {
+        socket,
+        isEncrypted: kind === 'blocked TLS',
+      } as unknown as FlowConnection);
+      const out = new ByteWriter();
+      const responses = [1, 2, 3].map((n) => Buffer.alloc(bytes, n));
+      for (const response of responses) {
+        out.bytes(response);
+        // The previous write ends while this response waits in `out`.
+        await new Promise(setImmediate);
+        flow.send(out);
+      }
+      await new Promise((resolve) => socket.end(resolve));
+      t.ok(Buffer.concat(sent).equals(Buffer.concat(responses)), `${bytes} bytes, ${kind} socket`);
+    }
 });
