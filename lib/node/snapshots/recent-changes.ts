@@ -31,6 +31,8 @@ export class RecentChanges {
   /** The running write, which never rejects. There is at most one, because a node takes one snapshot at a time. */
   #writing: Promise<void> | null = null;
   #isFailing = false;
+  /** The index of the restored snapshot, if the disk could not read the file at startup. */
+  #unreadIndex: number | null = null;
 
   constructor(file: RecentFile, snapshots: SnapshotStore, logger: CommonDeps['logger']) {
     this.#file = file;
@@ -43,7 +45,8 @@ export class RecentChanges {
     const { latest } = this.#snapshots;
     const sections = latest && this.#file.read(latest);
     if (sections === null) {
-      if (!this.#file.isUnread) attempt(() => this.#file.remove());
+      if (latest !== null && this.#file.isUnread) this.#unreadIndex = latest.meta.index;
+      else attempt(() => this.#file.remove());
       return;
     }
     for (const part of holdersOf(machine, RECENT)) {
@@ -89,6 +92,8 @@ export class RecentChanges {
   save(state: ReplicatedState): void {
     const { latest } = this.#snapshots;
     if (latest === null || latest.meta.index > state.appliedIndex) return;
+    // Only the unread file has the changes up to this snapshot, and replay rebuilds the later ones.
+    if (latest.meta.index === this.#unreadIndex) return;
     try {
       const sections = this.#sectionsOf(state);
       if (sections.size > 0) this.#file.writeWhole(latest, sections);

@@ -3,6 +3,8 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import t, { type Test } from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
+import { systemError } from '../../../lib/log/disk/disk-error.ts';
+import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 
 const COMPACTED = { code: 'COMPACTED' };
 
@@ -87,6 +89,31 @@ t.test('a damaged, truncated or outdated file is removed, and the watch fails', 
     await t.rejects(one.changes(after), COMPACTED);
     t.notOk(fs.existsSync(one.file));
   }
+});
+
+t.test('an unreadable file is kept until the next snapshot, and each start tries it again', async (t) => {
+  const one = await startNode(t);
+  let isFailing = false;
+  const open = Reflect.get(NodeDisk.prototype, 'open');
+  t.capture(NodeDisk.prototype, 'open', function (this: NodeDisk, ...args: Parameters<typeof open>) {
+    if (isFailing && args[0].endsWith('/recent')) throw systemError('EIO', 'EIO: i/o error');
+    return open.apply(this, args);
+  });
+  await one.map().put('a', 'first');
+  await one.snapshot();
+  await one.restart(() => (isFailing = true));
+  await one.restart();
+  t.ok(fs.existsSync(one.file), 'a shutdown without changes keeps it');
+  await t.rejects(one.changes(0), COMPACTED);
+  const after = await one.map().put('a', 'second');
+  await one.restart(() => (isFailing = false));
+  t.strictSame(await one.changes(0), ['first', 'second'], 'so does a shutdown with changes');
+
+  await one.restart(() => (isFailing = true));
+  await one.map().put('a', 'third');
+  await one.snapshot();
+  await one.restart(() => (isFailing = false));
+  t.strictSame(await one.changes(after), ['third'], 'a snapshot replaces it');
 });
 
 t.test('a vacuum removes the file, and deleted values are not saved again', async (t) => {
