@@ -52,6 +52,7 @@ export class PeerEvents implements TransportEvents {
     const { loop, deadConnections, links } = this.#driver;
     if (loop.stopped) return;
     links.of(peer)?.heard(lane);
+    if (lane === Lane.bulk) this.#driver.receiver.heardBulk(peer);
     // A peer keeps asking about its own link even if nothing from this node reaches it.
     if (peerFrameKind(bytes, start) !== PeerKind.linkStatus) deadConnections.heard(peer, lane);
     try {

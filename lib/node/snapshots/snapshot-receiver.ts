@@ -46,6 +46,10 @@ interface Staging {
   writer: SnapshotWriter;
   /** Content up to this offset has arrived. */
   offset: number;
+  /** How many sweeps have found that more of an incomplete chunk had arrived. */
+  advances: number;
+  /** The bytes received on the sender's bulk lane, as of its last whole frame or the last sweep. */
+  laneBytes: number;
 }
 
 /**
@@ -99,8 +103,13 @@ export class SnapshotReceiver {
   get progress(): Progress | null {
     const staging = this.#finishing ?? this.#staging;
     if (staging?.manifest.pageList === undefined) return null;
-    const { from, manifest, offset } = staging;
-    return { from, index: manifest.meta.index, offset: staging === this.#finishing ? Infinity : offset };
+    const { advances, from, manifest, offset } = staging;
+    return {
+      advances,
+      from,
+      index: manifest.meta.index,
+      offset: staging === this.#finishing ? Infinity : offset,
+    };
   }
 
   begin(from: NodeId, manifest: SnapshotManifest): void {
@@ -132,8 +141,14 @@ export class SnapshotReceiver {
     });
   }
 
+  /** Called for each whole frame on a bulk lane. Frames of other kinds must not keep a stuck transfer alive. */
+  heardBulk(from: NodeId): void {
+    if (this.#staging?.from === from)
+      this.#staging.laneBytes = this.#deps.transport.receivedBytes(from, Lane.bulk);
+  }
+
   /**
-   * Called periodically. Tells the leader that a large snapshot which is being installed is not stuck. Drops an
+   * Called periodically. Tells the leader that a slow chunk, or the installation of a large snapshot, is not stuck. Drops an
    * interrupted transfer once the log has everything that is in it, because the snapshot would add nothing.
    */
   sweep(): void {
@@ -143,6 +158,7 @@ export class SnapshotReceiver {
       this.#ack(finishing.from, finishing.manifest.meta, finishing.offset, SnapshotStatus.more);
     }
     const staging = this.#staging;
+    if (staging !== null) this.#ackSlowChunk(staging);
     // The log of a node in quarantine may lack entries that the node knows to be committed.
     if (staging === null || core.quarantined || staging.manifest.meta.index > core.commitIndex) return;
     const { index } = staging.manifest.meta;
@@ -166,6 +182,15 @@ export class SnapshotReceiver {
     await this.#chain;
     // If the disk does not delete the file now, the next start will.
     await this.#drop().catch(() => undefined);
+  }
+
+  /** On a narrow link, one chunk can take longer than its sender waits for an ack. */
+  #ackSlowChunk(staging: Staging): void {
+    const bytes = this.#deps.transport.receivedBytes(staging.from, Lane.bulk);
+    if (bytes <= staging.laneBytes) return;
+    staging.laneBytes = bytes;
+    staging.advances++;
+    this.#ack(staging.from, staging.manifest.meta, staging.offset, SnapshotStatus.more);
   }
 
   #isFromLeader(from: NodeId, leaderTerm: Term): boolean {
@@ -201,6 +226,7 @@ export class SnapshotReceiver {
     if (!this.#isStaged(manifest)) await this.#drop();
     const staging = (this.#staging ??= await this.#create(from, manifest));
     staging.from = from;
+    this.heardBulk(from);
     this.#ack(from, meta, staging.offset, SnapshotStatus.more);
     if (staging.totalBytes === staging.offset) await this.#commit(staging);
   }
@@ -270,7 +296,7 @@ export class SnapshotReceiver {
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });
       this.#record('began to receive', { from, manifest });
-      return { manifest, totalBytes, from, writer, offset: 0 };
+      return { manifest, totalBytes, from, writer, offset: 0, advances: 0, laneBytes: Infinity };
     } catch (error) {
       // Without an answer, the leader would wait until its timeout.
       this.#ack(from, meta, 0, SnapshotStatus.busy);

@@ -21,6 +21,8 @@ export interface Progress {
   readonly index: Index;
   /** `Infinity` while it is being installed. */
   readonly offset: number;
+  /** Grows while the bytes of a slow chunk arrive. */
+  readonly advances: number;
 }
 
 /**
@@ -30,7 +32,7 @@ export interface Progress {
 export class TransferNotices {
   readonly #deps: TransferNoticesDeps;
   readonly #heard = new Map<NodeId, { readonly index: Index; readonly untilMs: number }>();
-  #own: { readonly offset: number; readonly untilMs: number } | null = null;
+  #own: (Progress & { readonly untilMs: number }) | null = null;
   #toldIndex: Index = 0;
 
   constructor(deps: TransferNoticesDeps) {
@@ -61,8 +63,12 @@ export class TransferNotices {
     for (const [peer, { untilMs }] of this.#heard) if (now >= untilMs) this.#heard.delete(peer);
     const { progress } = receiver;
     if (progress === null) this.#own = null;
-    else if (progress.offset !== this.#own?.offset || progress.offset === Infinity)
-      this.#own = { offset: progress.offset, untilMs: now + ALIVE * options.electionTimeoutMs };
+    else if (
+      progress.offset !== this.#own?.offset ||
+      progress.advances !== this.#own.advances ||
+      progress.offset === Infinity
+    )
+      this.#own = { ...progress, untilMs: now + ALIVE * options.electionTimeoutMs };
     const isAlive = progress !== null && now < this.#own!.untilMs && connected.has(progress.from);
     const index = isAlive ? progress.index : 0;
     if (index === 0 && this.#toldIndex === 0) return;

@@ -36,15 +36,17 @@ async function digestOf(content: Uint8Array): Promise<string> {
 /** A follower's receiver; what it was sent has installed so many snapshots, and it says so and so. */
 function receiving() {
   const acks: SnapshotAck[] = [];
+  const lane = { bytes: 0 };
   const transport = {
     send: (_to: number, _lane: number, [frame]: readonly Uint8Array[]) =>
       acks.push(decodeSnapshotAck(frame!, 0, frame!.length)) > 0,
     flush: () => undefined,
+    receivedBytes: () => lane.bytes,
   } as unknown as Transport;
   let installed = 0;
   const received = (): Promise<boolean> => Promise.resolve(++installed > 0);
   const disk = new MemoryDisk();
-  const core = { term: 3, snapshotTraffic: () => undefined };
+  const core = { term: 3, commitIndex: 0, snapshotTraffic: () => undefined };
   const receiver = new SnapshotReceiver(
     {
       ...withoutFaults(),
@@ -75,7 +77,7 @@ function receiving() {
     await settle();
     return acks.at(-1)!;
   };
-  return { begin, chunk, disk, receiver, installed: () => installed };
+  return { acks, begin, chunk, disk, lane, receiver, installed: () => installed };
 }
 
 t.test('content that does not match the announced snapshot is not installed', async (t) => {
@@ -84,6 +86,23 @@ t.test('content that does not match the announced snapshot is not installed', as
   const ack = await chunk(0, CONTENT.toReversed());
   t.equal(ack.status, SnapshotStatus.damaged);
   t.equal(installed(), 0);
+});
+
+t.test('the last ack is repeated only while the bytes of an incomplete frame arrive', async (t) => {
+  const { acks, begin, chunk, lane, receiver } = receiving();
+  await begin(await digestOf(CONTENT));
+  const last = await chunk(0, CONTENT.subarray(0, 400));
+  const sweep = (): SnapshotAck[] => {
+    acks.length = 0;
+    receiver.sweep();
+    return acks;
+  };
+  lane.bytes += 100;
+  t.strictSame(sweep(), [last]);
+  t.strictSame(sweep(), []);
+  lane.bytes += 100;
+  receiver.heardBulk(LEADER);
+  t.strictSame(sweep(), [], 'a frame of another kind is no progress');
 });
 
 t.test('repeated chunks and chunks in the wrong order do no harm', async (t) => {

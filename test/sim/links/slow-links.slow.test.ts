@@ -90,16 +90,89 @@ for (const [name, begin] of Object.entries(harmless))
     t.strictSame([run.elections, ended()], [0, 0]);
   });
 
-t.test('a snapshot crosses a narrow link once, without an election', async (t) => {
+/** Each lets 16 clients offer more than the cluster can take. */
+const overloads: Record<string, { bytes: number; begin: (run: LinkRun) => void }> = {
+  'of the links': {
+    bytes: 100_000,
+    begin: (run) => {
+      for (const node of run.simulation.nodes) run.impair([node], run.simulation.nodes, { bytesPerMs: 400 });
+    },
+  },
+  'of the processors': {
+    bytes: 100,
+    begin: ({ simulation }) => {
+      // The schedule draws no random numbers, so it is the same with and without the checks.
+      for (const node of simulation.nodes)
+        for (let ms = 0, turn = node.id; ms < 12_000; turn++) {
+          const busyMs = 150 + ((turn * node.id * 137) % 500);
+          simulation.events.after(ms, () => node.run(() => node.spend(busyMs)));
+          ms += busyMs + 10;
+        }
+    },
+  },
+};
+for (const [name, { bytes, begin }] of Object.entries(overloads))
+  for (const nodes of [3, 5])
+    t.test(`${nodes} nodes: overload ${name} causes no more elections than without the checks`, async (t) => {
+      const measure = async (checksLinks: boolean): Promise<{ elections: number; ended: number }> => {
+        const run = await LinkRun.start({ seed: 1, nodes, checksLinks });
+        const { simulation } = run;
+        const ended = watchConnections(run);
+        const latenciesMs: number[] = [];
+        begin(run);
+        for (let i = 0; i < 16; i++) {
+          const client = run.clientOf(simulation.nodes[i % nodes]!, 60_000);
+          const push = async (): Promise<void> => {
+            const sinceMs = simulation.nowMs;
+            await client.push('load', new Uint8Array(bytes));
+            latenciesMs.push(simulation.nowMs - sinceMs);
+            void push();
+          };
+          void push();
+        }
+        await simulation.run(12_000);
+        t.ok(Math.max(...latenciesMs) > 1000, 'writes succeed, but wait for more than an election timeout');
+        return { elections: run.elections, ended: ended() };
+      };
+      const [plain, checked] = [await measure(false), await measure(true)];
+      t.ok(checked.elections <= plain.elections, `${checked.elections} and ${plain.elections} elections`);
+      t.ok(checked.ended <= plain.ended, `${checked.ended} and ${plain.ended} reconnections`);
+    });
+
+/** Returns a cluster whose first follower is down, and will need a snapshot of `VALUE_BYTES`. */
+async function withMissedSnapshot(): Promise<LinkRun> {
   const run = await LinkRun.start({ seed: 1, nodes: 3, options: { snapshotLogBytes: 16 << 10 } });
   const { leader, simulation } = run;
-  const follower = run.followers[0]!;
-  follower.crash(false);
+  run.followers[0]!.crash(false);
   const client = run.clientOf(leader);
   const value = (): Uint8Array =>
     Uint8Array.from({ length: VALUE_BYTES / 20 }, () => 256 * simulation.random.next());
   for (let i = 0; i < 20; i++) await run.finish(client.push('large', value()));
   await simulation.run(3000);
+  return run;
+}
+
+t.test('a snapshot whose chunks take 13 s is interrupted only when its bytes stop', async (t) => {
+  const run = await withMissedSnapshot();
+  const { leader, simulation } = run;
+  const follower = run.followers[0]!;
+  run.surround([follower], { bytesPerMs: 20 });
+  follower.start();
+  await simulation.run(3000);
+  const ended = watchConnections(run);
+  await simulation.run(30_000);
+  t.ok(follower.listening!.receivedBytes(leader.id, Lane.bulk) > 512 << 10, 'two chunks have arrived');
+  t.strictSame([run.elections, ended()], [0, 0]);
+  leader.listening!.silence(follower.id, Lane.bulk);
+  await simulation.run(8000);
+  t.ok(ended() > 0, 'the silent connection is replaced');
+  await run.heal();
+});
+
+t.test('a snapshot crosses a narrow link once, without an election', async (t) => {
+  const run = await withMissedSnapshot();
+  const { leader } = run;
+  const follower = run.followers[0]!;
   run.surround([leader], { bytesPerMs: 300 });
   follower.start();
   t.ok((await run.serve(run.followers[1]!, 10_000)).writeMs < 1000);
@@ -111,7 +184,7 @@ t.test('a snapshot crosses a narrow link once, without an election', async (t) =
 t.test('the checks end when a cluster becomes idle, also after a fault', async (t) => {
   let frames = 0;
   const trace = (line: string): void => void (frames += Number(/link(Mark|Status)/.test(line)));
-  const run = await LinkRun.start({ seed: 1, nodes: 3, trace });
+  const run = await LinkRun.start({ seed: 1, nodes: 3, trace, options: { restMs: 5000 } });
   run.surround([run.leader], WRONG_MTU);
   run.pushLarge(run.leader);
   await run.simulation.run(6000);
@@ -121,6 +194,7 @@ t.test('the checks end when a cluster becomes idle, also after a fault', async (
   frames = 0;
   await run.simulation.run(10_000);
   t.equal(frames, 0);
+  t.ok(run.simulation.nodes.every(({ core }) => core.quiescent));
 });
 
 t.test(
