@@ -127,6 +127,8 @@ export const RightsOfKind: {
 
 /** The flag of a `ping` with which a client asks for `position` frames. */
 export const WANTS_POSITIONS = 0x40;
+/** The flag of a `ping` from a client whose writes are waiting. It ends idle mode. */
+export const AWAITS_COMMIT = 0x20;
 
 /** Consistency levels of a query, sent in its `flags`. */
 export const ReadLevel = { linearizable: 0, lease: 1, bounded: 2, local: 3 } as const;

@@ -55,6 +55,8 @@ export interface Welcome {
   readonly positions?: true | undefined;
   /** Set if the node reports the progress of uploads to a client that asks for it, with the same ping. */
   readonly progress?: true | undefined;
+  /** Set if the node accepts a ping that ends its idle mode. */
+  readonly wakes?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
   readonly messages?: true | undefined;
 }
@@ -108,6 +110,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('limited') ? { limited: true } : {}),
     ...(fields.flag('positions') ? { positions: true } : {}),
     ...(fields.flag('progress') ? { progress: true } : {}),
+    ...(fields.flag('wakes') ? { wakes: true } : {}),
     ...(fields.flag('messages') ? { messages: true } : {}),
   };
 }

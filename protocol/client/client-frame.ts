@@ -1,5 +1,6 @@
 import { type ByteWriter, readU16, readU32, readU64, setU64 } from '../byte-writer.ts';
 import {
+  AWAITS_COMMIT,
   DEFERRABLE,
   FRAME_HEADER_BYTES,
   Kind,
@@ -157,7 +158,7 @@ export function readMistake(bytes: Uint8Array, start: number, end: number): Head
     return malformed('the reserved bytes must be 0, except in a query with consistency level 2');
   if (kind === Kind.query) return flags <= ReadLevel.local ? null : unsupported(`consistency level ${flags}`);
   if (!isReadKind(kind)) return unsupported(`request of kind 0x${kind.toString(16)}`);
-  return flags === 0 || (kind === Kind.ping && flags === WANTS_POSITIONS)
+  return flags === 0 || (kind === Kind.ping && (flags === WANTS_POSITIONS || flags === AWAITS_COMMIT))
     ? null
     : malformed('the flags field of the frame header must be 0');
 }

@@ -105,15 +105,36 @@ t.test(
   },
 );
 
-t.test('a client wakes the idle followers of a partitioned leader', async (t) => {
-  for (const seed of SEEDS) {
-    const rig = new Rig(3, seed);
-    const client = await rig.connect();
-    await rig.run(12_000 + 600 * seed);
-    rig.partition(rig.leader!.id);
-    const ms = await rig.time(client.push('s', 1));
-    t.ok(ms <= 3500, `seed ${seed}: ${ms} ms`);
-  }
+t.test('a client wakes the idle followers of a partitioned leader, and writes within 2 s', async (t) => {
+  for (const nodes of [3, 5])
+    for (const seed of SEEDS) {
+      const rig = new Rig(nodes, seed);
+      const withSession = await rig.connect();
+      const client = seed % 4 === 0 ? rig.client() : withSession;
+      await rig.run(12_000 + 600 * seed);
+      t.ok(rig.leader!.core.quiescent);
+      rig.partition(rig.leader!.id);
+      const ms = await rig.time(client.push('s', 1));
+      t.ok(ms <= 2000, `${nodes} nodes, seed ${seed}: ${ms} ms`);
+    }
+});
+
+t.test('a waiting client lets a cluster stay idle, and a slow commit opens no connection', async (t) => {
+  const rig = new Rig(3);
+  const client = await rig.connect();
+  await rig.time(client.pop('first'));
+  const popped = client.pop('first', { waitMs: 50_000 });
+  await rig.run(12_000);
+  t.ok(rig.nodes.every(({ core }) => core.quiescent));
+  for (const { id } of rig.nodes) rig.slowDisks.set(id, 3000);
+  let connections = 0;
+  for (let ms = 0; ms < 3000; ms += 20)
+    rig.events.after(ms, () => {
+      connections = Math.max(connections, rig.network.pipes.filter(({ near }) => isClient(near)).length);
+    });
+  t.ok((await rig.time(client.push('first', 2))) > 500);
+  await rig.time(popped);
+  t.equal(connections, 1);
 });
 
 t.test('a large request does not delay the change from a frozen leader', async (t) => {

@@ -148,7 +148,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (active.quietSince - active.activeSince > SETTLED_MS && active.refusesSince === Infinity)
       this.#backoff = 1;
     if (!this.#isInDoubt(active, now)) this.lookout.end();
-    else if (this.lookout.isDue(now)) this.#dialler.scout(0);
+    else if (this.lookout.isDue(now, active.awaitsQuorum)) this.#dialler.scout(0);
   }
 
   #maxSilenceMs(connection: NodeConnection): number {
@@ -169,6 +169,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (active.stalled || active.leaving || active.channel.isLocal === true) return false;
     return (
       this.#isSilent(active, now) ||
+      (active.awaitsQuorum && active.awaitsCommit) ||
       ((this.leader === null || this.deposedId !== 0) &&
         active.requests.some(({ queue, kind }) => queue.needsLeader || kind === Kind.openSession))
     );
@@ -240,8 +241,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
       // If two nodes each take the other for the leader, a client would switch between them forever.
       if (welcome.nodeId === this.leader?.id && welcome.leader?.id !== welcome.nodeId)
         this.book.wasDetour(connection.address, this.#runtime.now());
-      if (this.lookout.isWanted && welcome.nodeId !== this.leader?.id) this.lookout.keep(connection);
-      else connection.close();
+      if (this.lookout.isWanted && welcome.nodeId !== this.leader?.id) {
+        this.lookout.keep(connection);
+        if (this.active?.awaitsQuorum === true) connection.ping(this.active);
+      } else connection.close();
     }
     this.pump();
   }
@@ -254,6 +257,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       if (!connection.proven) this.#prove(connection);
       if (call.queue.needsLeader) {
         connection.refusesSince = Infinity;
+        connection.awaitsQuorum = false;
         this.deposedId = 0;
       }
       // A read or a keep-alive may succeed on every connection, before the same large command stalls again.

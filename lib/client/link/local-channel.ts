@@ -252,6 +252,7 @@ export function welcomeOf(node: Requests, version: number): Welcome {
     leader: node.leader,
     ...announce(holdingsOf(node)),
     levels: node.levels,
+    wakes: true,
     ...((node.whole ?? node).service?.('messages') === undefined ? {} : { messages: true }),
   };
 }

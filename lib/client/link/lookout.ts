@@ -31,9 +31,13 @@ export class Lookout {
     return this.#pauses > 0;
   }
 
-  /** Called periodically while the active node is in doubt. Returns whether to dial another node now. */
-  isDue(nowMs: number): boolean {
-    if (this.#dueMs === Infinity) this.#dueMs = nowMs + DELAY_MS;
+  /**
+   * Called periodically while the active node is in doubt. Returns whether to dial another node now.
+   *
+   * @param mustWake the other nodes may be idle, so that there is no election to wait for
+   */
+  isDue(nowMs: number, mustWake = false): boolean {
+    if (this.#dueMs === Infinity) this.#dueMs = nowMs + (mustWake ? 0 : DELAY_MS);
     if (nowMs < this.#dueMs) return false;
     const pauseMs = Math.min(this.#spreadMs * 2 ** this.#pauses, MAX_PAUSE_MS);
     const isFirst = this.#pauses++ === 0;

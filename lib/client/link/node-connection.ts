@@ -7,7 +7,6 @@ import {
   decodeNotice,
   decodeWelcome,
   encodeLogin,
-  encodePing,
   frameFlags,
   frameKind,
   frameRequestId,
@@ -16,8 +15,9 @@ import {
   setSession,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
+import { beginFrame, endFrame } from '../../../protocol/client/client-frame.ts';
 import { decodePositions, encodePositionRequest, type Position } from '../../../protocol/client/position.ts';
-import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
+import { AWAITS_COMMIT, FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { FrameSplitter, nextFrameEnd } from '../../../protocol/frame-splitter.ts';
 import type { Call } from '../calls/call.ts';
@@ -102,6 +102,8 @@ export class NodeConnection {
   quietSince = 0;
   /** A ping has been sent, and nothing has arrived since. */
   pinged = false;
+  /** According to its last answer to a ping, the node is a leader that has not reached a quorum since it was idle. */
+  awaitsQuorum = false;
 
   readonly #events: ConnectionEvents;
   readonly #settings: ConnectionSettings;
@@ -213,12 +215,21 @@ export class NodeConnection {
     this.stalled = false;
   }
 
-  /** Checks whether the connection is alive. Any bytes that come back prove it. */
-  ping(): void {
+  /** Whether a request is waiting for a commit. It may look at all calls. */
+  get awaitsCommit(): boolean {
+    return this.requests.commands > 0 || this.requests.some(({ kind }) => kind === Kind.openSession);
+  }
+
+  /**
+   * Checks whether the connection is alive. Any bytes that come back prove it. If writes are waiting on `carrier`, the ping
+   * also ends the node's idle mode.
+   */
+  ping(carrier: NodeConnection = this): void {
     if (this.pinged) return;
     this.pinged = true;
     const out = new ByteWriter(FRAME_HEADER_BYTES);
-    encodePing(out, 0);
+    const flags = this.welcome?.wakes === true && carrier.awaitsCommit ? AWAITS_COMMIT : 0;
+    endFrame(out, beginFrame(out, Kind.ping, flags, 0));
     this.writeNow(out.take());
   }
 
@@ -301,7 +312,8 @@ export class NodeConnection {
             next,
             place,
           );
-        }
+        } else if (readU32(bytes, at + 8) === 0)
+          this.awaitsQuorum = frameFlags(bytes, at) === Status.ok && next - at > FRAME_HEADER_BYTES;
       } else {
         this.#readOther(bytes, at, next);
       }

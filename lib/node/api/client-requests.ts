@@ -4,7 +4,7 @@ import {
   frameKind,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
-import { Kind, ReadLevel, Status } from '../../../protocol/constants.ts';
+import { AWAITS_COMMIT, Kind, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
@@ -66,7 +66,7 @@ export class ClientRequests {
     const kind = frameKind(bytes, start);
     switch (kind) {
       case Kind.ping:
-        encodeResponse(sink.out, requestId, Status.ok);
+        encodeResponse(sink.out, requestId, Status.ok, this.#answerPing(frameFlags(bytes, start)));
         replies.touch(sink);
         break;
       case Kind.status:
@@ -102,6 +102,17 @@ export class ClientRequests {
     }
     loop.wake();
     if (this.#closing) replies.flush();
+  }
+
+  /**
+   * The followers of an idle leader do not miss it, and a partitioned leader cannot wake them. Its clients can, so it asks
+   * them to. Otherwise the followers' election timeout would begin only after the leader's own had expired.
+   */
+  #answerPing(flags: number): Uint8Array | undefined {
+    if (flags !== AWAITS_COMMIT) return undefined;
+    const { quiescence } = this.#deps;
+    quiescence.end();
+    return quiescence.awaitsQuorum ? encodeValue(true) : undefined;
   }
 
   #read(bytes: Uint8Array, start: number, end: number, sink: Sink): void {

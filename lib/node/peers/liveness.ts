@@ -1,3 +1,4 @@
+import { canWrite } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Runtime } from '../../util/runtime.ts';
@@ -93,6 +94,16 @@ export class Quiescence {
     if (!core.quiescent) return;
     loop.wake();
     core.wakeLeader();
+  }
+
+  /** Whether this node leads, and no quorum has answered since its pause. */
+  get awaitsQuorum(): boolean {
+    const { core } = this.#deps;
+    const hasAnswered = (id: NodeId): boolean => {
+      const progress = core.progressOf(id);
+      return progress === undefined || progress.lastActiveMs >= progress.excusedMs;
+    };
+    return core.role === 'leader' && !canWrite(core.config, hasAnswered);
   }
 
   /**
