@@ -114,7 +114,7 @@ t.test('silent and slow clients are disconnected', async (t) => {
     raw(port, 'GET / HTTP/1.1\r\nHost: localhost\r\nX-Slow: '),
     raw(port, 'POST /sPush HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n1,'),
   ]);
-  t.equal(nothing, '', 'a client whose request was lost could not parse an explanation');
+  t.match(nothing, /^cordwood: /);
   t.match(half, /in time/);
   t.match(preamble, /PROTOCOL_ERROR/);
   t.match(headers, /^HTTP\/1\.1 408 /);
@@ -134,7 +134,7 @@ t.test('a client that says nothing is no reason for a warning', async (t) => {
   const limits = { handshakeTimeoutMs: 60 };
   const server = await startServer({ node: new FakeNode(), listen: { port: 0 }, limits, logger });
   t.teardown(() => server.close());
-  t.equal(await raw(server.port, ''), '');
+  t.match(await raw(server.port, ''), /^cordwood: /);
   t.strictSame(warnings, []);
   t.match(await raw(server.port, 'GE'), /in time/);
   t.match(warnings, [{ protocol: 'more' }]);

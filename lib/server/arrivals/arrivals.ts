@@ -178,9 +178,7 @@ export class Arrivals {
     // Browsers open connections ahead of time, and never use some of them.
     if (hasSent) log.warn('refuse', { remote: remoteOf(socket).address, protocol }, why);
     socket.on('end', () => socket.destroy());
-    // The first packet of a silent client may only be lost or late. That client would parse any text as its own protocol.
-    if (hasSent) socket.write(refusal(protocol, { needsTls, isEncrypted: isEncrypted(socket) }));
-    socket.end();
+    socket.end(refusal(protocol, { needsTls, isEncrypted: isEncrypted(socket) }));
     const timer = setTimeout(() => socket.destroy(), limits.closeGraceMs);
     socket.once('close', () => clearTimeout(timer));
     discardInput(socket, discarding);
