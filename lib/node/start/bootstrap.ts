@@ -322,7 +322,11 @@ async function forgotten(
   const namesVoters = (config: Config): boolean =>
     config.members.every((m) => m.id === id || m.incarnation !== undefined || !isVoter(config, m.id));
   const reason = memory.damage ?? null;
-  if (reason === null || possible.every(namesVoters)) return null;
+  if (reason === null) return null;
+  // A node that has always been alone has met no member, so its file may hold its own exclusion: it has lost the directory
+  // with which it founded a cluster. It would now acknowledge writes as a second cluster.
+  const mayBeExcluded = snapshot === null && possible.every(({ members }) => members.length === 1);
+  if (possible.every(namesVoters)) return mayBeExcluded && memory.suspendWrites?.() === true ? reason : null;
   // A file that could not be read needs no mark: it stays in place, and the quarantine ends if a start can read it.
   if (memory.suspendWrites?.() === true) return reason;
   // A damaged file is written again when the first peer is met, and a crash after that must not end the quarantine.
