@@ -14,7 +14,7 @@ t.test(
     const program = modulePath('test/log/support/greedy-program.ts');
     const [port] = await freePorts(1);
     const command = ['-c', 'ulimit -n 1024 && exec "$0" "$@"', process.execPath, program];
-    const { stdout } = await promisify(execFile)('sh', [...command, testDir(t), `${port}`]);
-    t.strictSame(JSON.parse(stdout), { done: true, isRead: true, failed: 0, isPaged: true });
+    const { stdout, stderr } = await promisify(execFile)('sh', [...command, testDir(t), `${port}`]);
+    t.strictSame(JSON.parse(stdout), { done: true, isRead: true, failed: 0, isPaged: true }, stderr || undefined);
   },
 );

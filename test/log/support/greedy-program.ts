@@ -27,10 +27,11 @@ const holdAll = (): unknown =>
 holdAll();
 const timer = setInterval(holdAll, 1);
 for (let i = 0; i < 48; i++) await map.put(`k${i}`, Buffer.alloc(900_000, i), { timeoutMs: 60_000 });
-const { done } = await node.vacuum();
+const { done, ...details } = await node.vacuum();
 const isRead = Buffer.alloc(900_000, 1).equals((await map.get('k1')) as Buffer);
 const { failed } = node.metrics().snapshots;
 clearInterval(timer);
 for (const fd of held) fs.closeSync(fd);
 await node.close();
+if (!done) process.stderr.write(JSON.stringify(details));
 process.stdout.write(JSON.stringify({ done, isRead, failed, isPaged: fs.existsSync(`${dataDir}/pages`) }));
