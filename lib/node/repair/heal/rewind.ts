@@ -1,10 +1,12 @@
 import { poolsOf } from '../../../bytes/slab-pool.ts';
-import type { Index } from '../../../core/types.ts';
+import type { Index, Term } from '../../../core/types.ts';
 import type { StoredSnapshot } from '../../../log/log-store.ts';
+import type { LinkChecks } from '../../links/link-checks.ts';
 import { KeptState, type KeptStateDeps } from './kept-state.ts';
 import { UnchangedSlabs } from './unchanged-slabs.ts';
 
 export interface RewindDeps extends KeptStateDeps {
+  readonly links: Pick<LinkChecks, 'announceResignation'>;
   /** Replaces the state with that of a snapshot, even if it is older. */
   readonly reinstall: (snapshot: StoredSnapshot) => Promise<unknown>;
 }
@@ -22,6 +24,7 @@ export class Rewind {
   #keepsState = true;
   #retryMs = 0;
   #isRunning = false;
+  #resignedTerm: Term | null = null;
 
   constructor(deps: RewindDeps) {
     this.#deps = deps;
@@ -82,6 +85,8 @@ export class Rewind {
       const patienceMs = core.transferring ? options.electionTimeoutMs : options.heartbeatMs;
       if (hasSuccessor && now - this.#wantedSinceMs < patienceMs) return;
       core.stepDown();
+      this.#resignedTerm = core.term;
+      this.#announceResignation();
       wake();
     } else {
       this.#isRunning = true;
@@ -99,9 +104,18 @@ export class Rewind {
           this.#isRunning = false;
           // A leader's snapshot may have ended the repair meanwhile. No further turn would then release the files.
           this.kept.turn(this.isWanted);
+          // The first announcement may have overtaken an append, which makes a follower trust its leader again.
+          this.#announceResignation();
           core.campaignSoon();
           wake();
         });
     }
+  }
+
+  /** The followers would otherwise refuse pre-votes for an election timeout, and one repair may need many rewinds. */
+  #announceResignation(): void {
+    const { core, links, loop } = this.#deps;
+    if (core.term === this.#resignedTerm && !loop.stopped)
+      links.announceResignation(core.config.members.map(({ id }) => id));
   }
 }
