@@ -11,6 +11,7 @@ import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { parseAddress } from '../../../protocol/address.ts';
 import type { MemoryStore } from '../../backup/support/memory-store.ts';
 import { AuthFile } from './host/auth-file.ts';
+import { freezeKeyCache } from './host/key-cache.ts';
 import { Replacements } from './host/replacements.ts';
 import { type Endpoint, VirtualSockets } from './host/virtual-sockets.ts';
 import { drainCallbacks, useVirtualTime } from './host/virtual-time.ts';
@@ -44,6 +45,8 @@ export interface DeploymentOptions {
   /** See `Workload.snapshotMs`. */
   readonly snapshotMs?: number | undefined;
   readonly refuseWhileDiverged?: boolean | undefined;
+  /** See `SimulationOptions.checksLinks`. */
+  readonly checksLinks?: boolean | undefined;
   readonly timeouts?: { readonly heartbeatMs: number; readonly electionTimeoutMs: number };
 }
 
@@ -98,6 +101,7 @@ export class Deployment {
         refuseWhileDiverged: options.refuseWhileDiverged,
         backupTo: backupStore && { store: backupStore },
       },
+      checksLinks: options.checksLinks,
       memoryBytes: MEMORY_BYTES,
       settle: drainCallbacks,
     });
@@ -105,6 +109,8 @@ export class Deployment {
     this.#operator = this.newProcess();
     const current = (): SimRuntime => SimRuntime.current ?? this.#operator.runtime;
     useVirtualTime(this.#replacements, current, new Random(seed ^ 0x2f6b9c31));
+    // Like link checks, this would change the runs of recorded seeds.
+    if (options.checksLinks === true) freezeKeyCache(this.#replacements);
     this.sockets = new VirtualSockets(this.#replacements, simulation.network, () => ({
       runtime: current(),
       place: this.#places.get(current())!,

@@ -6,7 +6,7 @@ import { touchEveryApi } from './apis.ts';
 import { isNodeFailure } from './node-failure.ts';
 import { defaultSessionLimits } from '../../../lib/machine/sessions/session-table.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
-import { Deployment } from './deployment.ts';
+import { Deployment, type DeploymentOptions } from './deployment.ts';
 import { type Costs, Program, type ProgramDeps } from './program.ts';
 import { isBefore } from './releases.ts';
 import type { Workload, WorkloadRun } from './workload.ts';
@@ -176,7 +176,7 @@ function snapshotBytes(machine: StateMachine): number {
 export async function runPair(
   { workload, event }: Pair,
   seed: number,
-  trace?: (line: string) => void,
+  { trace, checksLinks }: Pick<DeploymentOptions, 'trace' | 'checksLinks'> = {},
 ): Promise<number> {
   await (loaded ??= loadServer());
   const usualLimits = { ...defaultSessionLimits };
@@ -184,6 +184,7 @@ export async function runPair(
   const deployment = new Deployment({
     seed,
     trace,
+    checksLinks,
     machine: workload.machine,
     features: event.release?.features,
     hasAuth: event.hasAuth,

@@ -17,13 +17,18 @@ export interface PairFilter {
   readonly event?: string | undefined;
 }
 
+interface PairOptions extends PairFilter {
+  /** False repeats a run of the sample. */
+  readonly checksLinks?: boolean | undefined;
+}
+
 export interface KindOfRun {
   /** Seeds given to a worker at a time: about as much work of each kind. */
   readonly chunk: number;
   /** Whether a run can be repeated with only some of its faults. */
   readonly shrinks?: boolean;
   /** Runs a seed, and resolves to the virtual time that it took. */
-  run(seed: number, options: ScenarioOptions & PairFilter): Promise<number>;
+  run(seed: number, options: ScenarioOptions & PairOptions): Promise<number>;
 }
 
 type Kinds = Readonly<Record<string, KindOfRun>>;
@@ -70,7 +75,8 @@ export const kinds: Kinds = {
     chunk: 4,
     async run(seed, options) {
       const pair = await pairOf(seed, options);
-      return (await import('../pairs/pair-run.ts')).runPair(pair, seed, options.trace);
+      const { runPair } = await import('../pairs/pair-run.ts');
+      return runPair(pair, seed, { trace: options.trace, checksLinks: options.checksLinks ?? true });
     },
   },
 };
