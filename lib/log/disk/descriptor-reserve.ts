@@ -12,9 +12,14 @@ import { attempt, isOutOfFiles } from './disk-error.ts';
 
 /** A new thread's event loop takes this many descriptors on Linux. */
 const LOOP_FILES = 5;
+/** A thread that starts during a shortage gets at most this many of its places. */
+const FIRST_PLACES = 8;
 
-/** How many places each thread keeps. The node's own thread needs most of its places to start another thread. */
-const PLACES = { log: 6, snapshots: 8, pages: 3, node: 16 } as const;
+/**
+ * How many places each thread keeps. On an overloaded host, a program that keeps opening files takes a place at about one
+ * in fifty opens. The node's own thread needs most of its places to start another thread.
+ */
+const PLACES = { log: 10, snapshots: 26, pages: 8, node: 16 } as const;
 export type ReserveUser = keyof typeof PLACES;
 
 const held: number[] = [];
@@ -56,7 +61,7 @@ export function withReserve<T>(open: () => T): T {
  * whether it did. Then the program's code must not run before that thread has taken them.
  */
 export function makeRoomForThread(user: ReserveUser): boolean {
-  const needed = LOOP_FILES + PLACES[user];
+  const needed = LOOP_FILES + Math.min(PLACES[user], FIRST_PLACES);
   let free = 0;
   while (free < needed && takeOne()) free++;
   // Too few would only be lost to the program.
