@@ -8,6 +8,7 @@
  */
 import fs from 'node:fs';
 import { devNull } from 'node:os';
+import { maxOpenFiles } from '../../util/open-files.ts';
 import { attempt, isOutOfFiles } from './disk-error.ts';
 
 /** A new thread's event loop takes this many descriptors on Linux. */
@@ -21,14 +22,19 @@ const FIRST_PLACES = 8;
  */
 const PLACES = { log: 10, snapshots: 26, pages: 8, node: 16 } as const;
 export type ReserveUser = keyof typeof PLACES;
+/** Below the usual limit on open files, such reserves would leave too few for the node's connections. */
+const USUAL_LIMIT = 1024;
+const FEW_PLACES = { log: 6, snapshots: 8, pages: 3, node: 16 } as const;
 
 const held: number[] = [];
 /** The sum for all users: several nodes may share a thread, and each starts threads of its own. */
 let wanted = 0;
+/** Read only once, because reading it needs a descriptor. */
+let limit: number | undefined;
 
 /** Keeps a reserve in this thread until the returned function is called. */
 export function keepDescriptors(user: ReserveUser): () => void {
-  let places: number = PLACES[user];
+  let places = placesOf(user);
   wanted += places;
   refillReserve();
   return () => {
@@ -61,13 +67,18 @@ export function withReserve<T>(open: () => T): T {
  * whether it did. Then the program's code must not run before that thread has taken them.
  */
 export function makeRoomForThread(user: ReserveUser): boolean {
-  const needed = LOOP_FILES + Math.min(PLACES[user], FIRST_PLACES);
+  const needed = LOOP_FILES + Math.min(placesOf(user), FIRST_PLACES);
   let free = 0;
   while (free < needed && takeOne()) free++;
   // Too few would only be lost to the program.
   const handsOver = free < needed && held.length >= needed;
   giveUp(handsOver ? needed : free);
   return handsOver;
+}
+
+function placesOf(user: ReserveUser): number {
+  limit ??= maxOpenFiles();
+  return (limit < USUAL_LIMIT ? FEW_PLACES : PLACES)[user];
 }
 
 function takeOne(): boolean {

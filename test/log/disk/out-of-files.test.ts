@@ -24,3 +24,12 @@ t.test(
     t.strictSame(failures, []);
   },
 );
+
+t.test('the reserves stay small under a low limit', { skip: process.platform !== 'linux' }, async (t) => {
+  const reservedUnder = async (limit: number) => {
+    const program = modulePath('test/log/support/count-reserve.ts');
+    const command = ['-c', `ulimit -n ${limit} && exec "$0" "$1"`, process.execPath, program];
+    return Number((await promisify(execFile)('sh', command)).stdout);
+  };
+  t.strictSame([await reservedUnder(100), await reservedUnder(1024)], [33, 60]);
+});
