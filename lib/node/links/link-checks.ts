@@ -99,8 +99,10 @@ export class LinkChecks {
 
   /** Tells `successors` that this node has stepped down, so that they need not wait for an election timeout. */
   announceResignation(successors: readonly NodeId[]): void {
+    const { core, registry } = this.#deps;
     for (const link of this.#links.values())
-      if (successors.includes(link.peer)) this.#send(link, 0, false, this.#deps.core.term);
+      if (successors.includes(link.peer) && registry.supports(link.peer, PeerFeature.links))
+        this.#send(link, 0, false, core.term);
   }
 
   peerUp(peer: NodeId): void {
