@@ -20,9 +20,9 @@ const FIRST_PLACES = 8;
  * How many places each thread keeps. On an overloaded host, a program that keeps opening files takes a place at about one
  * in fifty opens. The node's own thread needs most of its places to start another thread.
  */
-const PLACES = { log: 10, snapshots: 26, pages: 8, node: 16 } as const;
+const PLACES = { log: 10, snapshots: 26, pages: 8, node: 21 } as const;
 export type ReserveUser = keyof typeof PLACES;
-/** Below the usual limit on open files, such reserves would leave too few for the node's connections. */
+/** If the limit on open files is lower or unknown, such reserves might leave too few for the node's connections. */
 const USUAL_LIMIT = 1024;
 const FEW_PLACES = { log: 6, snapshots: 8, pages: 3, node: 16 } as const;
 
@@ -78,7 +78,7 @@ export function makeRoomForThread(user: ReserveUser): boolean {
 
 function placesOf(user: ReserveUser): number {
   limit ??= maxOpenFiles();
-  return (limit < USUAL_LIMIT ? FEW_PLACES : PLACES)[user];
+  return (Number.isFinite(limit) && limit >= USUAL_LIMIT ? PLACES : FEW_PLACES)[user];
 }
 
 function takeOne(): boolean {

@@ -31,5 +31,5 @@ t.test('the reserves stay small under a low limit', { skip: process.platform !==
     const command = ['-c', `ulimit -n ${limit} && exec "$0" "$1"`, process.execPath, program];
     return Number((await promisify(execFile)('sh', command)).stdout);
   };
-  t.strictSame([await reservedUnder(100), await reservedUnder(1024)], [33, 60]);
+  t.strictSame([await reservedUnder(100), await reservedUnder(1024)], [33, 65]);
 });
