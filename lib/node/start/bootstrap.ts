@@ -325,8 +325,16 @@ async function forgotten(
   if (reason === null) return null;
   // A node that has always been alone has met no member, so its file may hold its own exclusion: it has lost the directory
   // with which it founded a cluster. It would now acknowledge writes as a second cluster.
-  const mayBeExcluded = snapshot === null && possible.every(({ members }) => members.length === 1);
-  if (possible.every(namesVoters)) return mayBeExcluded && memory.suspendWrites?.() === true ? reason : null;
+  const wasAlwaysAlone = ({ members, retired = [] }: Config): boolean =>
+    members.length === 1 && members[0]!.id === id && retired.length === 0;
+  if (possible.every(wasAlwaysAlone)) {
+    memory.suspendWrites?.();
+    return (
+      `${reason}. The file may record that this node is excluded from its cluster: restart the node when the file is ` +
+      'readable again. Only if the cluster never had a second member, move the files peers* away instead, and restart'
+    );
+  }
+  if (possible.every(namesVoters)) return null;
   // A file that could not be read needs no mark: it stays in place, and the quarantine ends if a start can read it.
   if (memory.suspendWrites?.() === true) return reason;
   // A damaged file is written again when the first peer is met, and a crash after that must not end the quarantine.
