@@ -94,7 +94,7 @@ function otherLine(
 /**
  * Executes many lines at a time and writes their replies in the order of the lines.
  *
- * Lines also take effect in their order, which `LineOrder` ensures.
+ * Lines also take effect in their order, which `LineOrder` ensures while the leader stays the same.
  */
 export class LineRunner {
   /** The highest exit status of any line. */
