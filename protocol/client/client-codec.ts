@@ -115,8 +115,9 @@ export function queryStalenessMs(bytes: Uint8Array, at: number): number {
   return given === 0 ? DEFAULT_STALENESS_MS : given;
 }
 
-export function encodePing(out: ByteWriter, requestId: number): void {
-  endFrame(out, beginFrame(out, Kind.ping, 0, requestId));
+/** Writes a ping. `flags` is 0, or `AWAITS_COMMIT` if the node's welcome has `wakes`. */
+export function encodePing(out: ByteWriter, requestId: number, flags = 0): void {
+  endFrame(out, beginFrame(out, Kind.ping, flags, requestId));
 }
 
 /** Writes a request about the cluster itself: a map with `op`, see protocol/admin.md. */

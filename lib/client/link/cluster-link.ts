@@ -127,17 +127,19 @@ export class ClusterLink implements ConnectionEvents, DialState {
     return now - this.#refusedSince >= graceMs && this.book.refusal === 'UNAUTHENTICATED';
   }
 
-  /** Finds connections that are silent although requests wait on them. Called periodically. */
+  /** Finds connections that are silent after a request. Called periodically, and once after the last call has ended. */
   watch(now: number): void {
     const stallMs = this.#settings.stallMs;
     for (const connection of this.connections()) {
       // Only a revoked connection can bring the answers to its commands, as long as there is no other.
-      if (connection.requests.size === 0 || connection.revoked) continue;
+      if (!connection.expectsInput || connection.revoked) continue;
       connection.pollInput(now);
       const quietMs = now - connection.quietSince;
       // New commands wait for those on a retiring connection. A ping might be answered there although these commands
       // were lost between that node and the leader, so only their answers count.
       if (quietMs > stallMs / 2 && !connection.retiring) connection.ping();
+      // A healthy node may not answer an aborted wait for hours, and this may be the last check before the next call.
+      else if (connection.requests.size === 0) connection.ping();
       if (quietMs <= stallMs || connection.stalled || quietMs <= this.#maxSilenceMs(connection)) continue;
       connection.stalled = true;
       if (connection.retiring) this.#events.onAbandoned(connection);
