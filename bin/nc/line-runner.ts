@@ -33,6 +33,7 @@ import { printError, rescue, type Taken, visibleText } from '../../lib/command-l
 import { ALL_LINES, helpOn } from './line-help.ts';
 import { LineOrder, type OrderedLine } from './line-order.ts';
 import { lineReply } from './line-reply.ts';
+import { OtherWaits } from './other-waits.ts';
 import { statusText } from './status-text.ts';
 import { WaitingTakes } from './waiting-takes.ts';
 
@@ -113,6 +114,7 @@ export class LineRunner {
     onError: (line, error) => this.#onError(line, error),
   };
   readonly #takes = new WaitingTakes();
+  readonly #otherWaits = new OtherWaits();
   readonly #order: LineOrder;
   /** Whether the output is not being read. */
   #isBlocked = false;
@@ -391,7 +393,8 @@ export class LineRunner {
   async #wait(line: Line, request: OperationRequest, call: RunOptions): Promise<Result | null> {
     // After this, `run` has either found another line or asked for more input.
     await Promise.resolve();
-    if (request.operation.removes === undefined) return runWhole(this.#client, request, call);
+    if (request.operation.removes === undefined)
+      return this.#otherWaits.run(request, (one) => runWhole(this.#client, one, call));
     const followsOthers = !this.#order.hasLoneWait;
     return this.#takes.run(
       request,

@@ -184,6 +184,8 @@ t.test('the oldest of identical takes gets the job, whichever the leader has cal
   answers[2]!(null);
   answers[1]!({ id: 1 });
   answers[0]!(null);
+  await until('the other two wait again', () => answers.length === 5);
+  for (const answer of answers.slice(3)) answer(null);
   t.strictSame(await Promise.all(outcomes), [{ id: 1 }, null, null]);
 });
 
