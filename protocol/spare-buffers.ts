@@ -29,9 +29,14 @@ export function takeBuffer(bytes: number): Buffer {
   return spare;
 }
 
+/** Called for memory that may be reused from now on. See `OVERWRITES_RELEASED`. */
+export function overwriteInTests(buffer: Buffer): void {
+  if (OVERWRITES_RELEASED in globalThis) buffer.fill(0xc1);
+}
+
 /** Offers a buffer for reuse. The caller must be its only owner: nothing may read it any more, not even a socket. */
 export function releaseBuffer(buffer: Buffer): void {
-  if (OVERWRITES_RELEASED in globalThis) buffer.fill(0xc1);
+  overwriteInTests(buffer);
   const size = buffer.length;
   if (size < MIN_SPARE_BYTES || size > MAX_TOTAL_BYTES / 2 || (size & (size - 1)) !== 0) return;
   let spares = kept?.deref();

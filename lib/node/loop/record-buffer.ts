@@ -9,7 +9,7 @@ import type { ClusterClock } from '../clock/cluster-clock.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Batch } from './batcher.ts';
 import { EntryCache } from './entry-cache.ts';
-import { SlabArena } from './slab-arena.ts';
+import { FIRST_SEND_EPOCH, SlabArena } from './slab-arena.ts';
 
 /** Room for two full batches with their headers. */
 const SLAB_BYTES = (2 << 20) + 4096;
@@ -192,7 +192,7 @@ export class SendEpochs {
   readonly #transport: Pick<Transport, 'queuedBytes' | 'totalBytes'>;
   /** The number of bytes queued for each node by the end of the previous epoch. */
   readonly #ends = new Map<NodeId, number>();
-  #current = 1;
+  #current = FIRST_SEND_EPOCH;
 
   constructor(transport: Pick<Transport, 'queuedBytes' | 'totalBytes'>) {
     this.#transport = transport;

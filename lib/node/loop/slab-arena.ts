@@ -1,3 +1,8 @@
+import { overwriteInTests } from '../../../protocol/spare-buffers.ts';
+
+/** Arenas and `SendEpochs` must begin in the same epoch. Otherwise the first released slabs would not wait for any socket. */
+export const FIRST_SEND_EPOCH = 0;
+
 /**
  * A block of shared memory for records, one after the other. It is shared so that the log thread can write the same
  * bytes that go to the followers.
@@ -47,7 +52,7 @@ export class SlabArena {
   #spare = 0;
   #limbo: Released[] = [];
   #ticket = 0;
-  #epoch = 0;
+  #epoch = FIRST_SEND_EPOCH;
 
   constructor(slabBytes: number) {
     this.#slabBytes = slabBytes;
@@ -97,7 +102,10 @@ export class SlabArena {
     const stay: Released[] = [];
     for (const released of this.#limbo) {
       if (released.ticket > ticket || released.epoch > epoch) stay.push(released);
-      else this.#pool.push(released.slab);
+      else {
+        overwriteInTests(released.slab.bytes);
+        this.#pool.push(released.slab);
+      }
     }
     this.#limbo = stay;
   }

@@ -1,6 +1,10 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { SendEpochs } from '../../../lib/node/loop/record-buffer.ts';
+import type { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
+import { RecordBuffer, SendEpochs } from '../../../lib/node/loop/record-buffer.ts';
+import type { Batch } from '../../../lib/node/loop/batcher.ts';
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { recordBytes } from '../../../protocol/record.ts';
 
 const members = [1, 2, 3].map((id) => ({ id, peerAddress: `127.0.0.1:${id}` }));
 
@@ -34,6 +38,38 @@ t.test('an epoch passes under constant load when each socket has taken its data'
   [total[3], queued[3]] = [300, 200];
   t.equal(advance(), epoch);
   t.end();
+});
+
+t.test('records keep their bytes while a socket holds them, from the first epoch on', async (t) => {
+  const { queued, total, epochs } = setUp();
+  const records = new RecordBuffer(1, { stamp: () => 0 } as ClusterClock);
+  const bodyBytes = 1_500_000;
+  let index = 0;
+  const send = (): Buffer => {
+    const slab = records.batchArena.reserve(recordBytes(bodyBytes));
+    const offset = slab.used;
+    slab.used += recordBytes(bodyBytes);
+    const body = slab.bytes
+      .subarray(offset + RECORD_HEADER_BYTES)
+      .subarray(0, bodyBytes)
+      .fill(++index);
+    records.seal({ slab, offset, bodyBytes } as Batch, index, 1);
+    queued[2]! += bodyBytes;
+    total[2]! += bodyBytes;
+    records.evict(index);
+    records.recycle(epochs, members, 1);
+    return body;
+  };
+  for (const first of [1, 7]) {
+    const inSocket = Array.from({ length: 6 }, send);
+    t.strictSame(
+      inSocket.map((body) => body[0]! - first),
+      [0, 1, 2, 3, 4, 5],
+    );
+    queued[2] = 0;
+    records.recycle(epochs, members, 1);
+    t.equal(inSocket[0]![0], 0xc1, 'the memory is released once the socket has sent it');
+  }
 });
 
 t.test('the count of a node that was removed and added again starts anew', (t) => {
