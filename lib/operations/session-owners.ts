@@ -1,9 +1,13 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
-import { encodeOpenSession, frameFlags, frameRequestId } from '../../protocol/client/client-codec.ts';
+import {
+  decodeOpenedSession,
+  encodeOpenSession,
+  frameFlags,
+  frameRequestId,
+} from '../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { decodeFields, encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { readUint } from '../bytes/msgpack-in-place.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
 
@@ -55,8 +59,9 @@ export class SessionOwners implements Sink {
     const given = fields?.has('nonce') === true ? encodeValue(fields.get('nonce')) : randomBytes(16);
     const nonce = Buffer.concat([this.tag, createHash('sha256').update(given).digest()]);
     const ttlMs = fields?.has('ttlMs') === true ? fields.integer('ttlMs') : undefined;
+    const withLevel = fields?.has('withLevel') === true && fields.get('withLevel') === true;
     const frame = new ByteWriter(128);
-    encodeOpenSession(frame, frameRequestId(bytes, start), { ttlMs, nonce });
+    encodeOpenSession(frame, frameRequestId(bytes, start), { ttlMs, nonce, ...(withLevel && { withLevel }) });
     this.#node.submit(frame.buffer, 0, frame.position, this);
   }
 
@@ -65,7 +70,7 @@ export class SessionOwners implements Sink {
     for (let at = 0, end: number; at < position; at = end) {
       end = at + 4 + readU32(buffer, at);
       if (frameFlags(buffer, at) === Status.ok)
-        this.#remember(readUint(buffer, at + FRAME_HEADER_BYTES, end));
+        this.#remember(decodeOpenedSession(buffer, at + FRAME_HEADER_BYTES, end).id);
     }
     this.#client.out.bytes(buffer, 0, position);
     this.out.clear();

@@ -17,11 +17,14 @@ export class SharedClients {
   readonly unconfined: Client;
   readonly #node: Requests;
   readonly #clients = new Map<Scope, { readonly client: Client; usedMs: number }>();
+  readonly #writes: 'ordered' | 'unrelated';
   #isClosed = false;
 
-  constructor(node: Requests) {
+  /** @param writes `unrelated` if no connection has more than one request in progress, so that there is no order to keep */
+  constructor(node: Requests, writes: 'ordered' | 'unrelated' = 'ordered') {
+    this.#writes = writes;
     this.#node = node;
-    this.unconfined = clientOf(node);
+    this.unconfined = this.#clientOf(node);
   }
 
   /** Ask for each request, because a client that nobody uses is closed. */
@@ -30,7 +33,10 @@ export class SharedClients {
     let shared = this.#clients.get(scope);
     if (shared === undefined) {
       this.#closeIdle();
-      this.#clients.set(scope, (shared = { client: clientOf(nodeWithin(this.#node, scope)), usedMs: 0 }));
+      this.#clients.set(
+        scope,
+        (shared = { client: this.#clientOf(nodeWithin(this.#node, scope)), usedMs: 0 }),
+      );
       if (this.#isClosed) void shared.client.close();
     }
     shared.usedMs = performance.now();
@@ -56,10 +62,11 @@ export class SharedClients {
       }
     }
   }
-}
 
-function clientOf(node: Requests): Client {
-  const client = Client.local(node);
-  client.warnsOfDropped = false;
-  return client;
+  #clientOf(node: Requests): Client {
+    const client = Client.local(node);
+    client.warnsOfDropped = false;
+    if (this.#writes === 'unrelated') client.serveUnrelatedCallers();
+    return client;
+  }
 }

@@ -1,7 +1,8 @@
 import { type ByteWriter, readU16 } from '../byte-writer.ts';
 import { beginFrame, beginWrite, endFrame } from './client-frame.ts';
 import { Kind, Limits, ReadLevel, type Status } from '../constants.ts';
-import { writeValue } from '../msgpack/msgpack.ts';
+import { CordwoodError } from '../errors.ts';
+import { decodeValue, writeValue } from '../msgpack/msgpack.ts';
 import { encodeValueFrame } from './client-control.ts';
 
 export * from './client-control.ts';
@@ -52,6 +53,8 @@ export interface OpenSessionOptions {
   readonly ttlMs?: number | undefined;
   /** A random value: repeating it within the session's life returns the same session. At most 64 bytes encoded. */
   readonly nonce?: number | string | Uint8Array | undefined;
+  /** From engine level 7 on, the response is then `[session, engineLevel]` instead of the session ID alone. */
+  readonly withLevel?: boolean | undefined;
 }
 
 export function encodeOpenSession(
@@ -62,6 +65,25 @@ export function encodeOpenSession(
   const frame = beginWrite(out, Kind.openSession, requestId);
   writeValue(out, options);
   endFrame(out, frame);
+}
+
+export interface OpenedSession {
+  readonly id: number;
+  /** 0 if the response does not name it. */
+  readonly engineLevel: number;
+}
+
+/**
+ * Reads the body of a successful response to `openSession`.
+ *
+ * @throws CordwoodError `PROTOCOL_ERROR`
+ */
+export function decodeOpenedSession(bytes: Uint8Array, start: number, end: number): OpenedSession {
+  const body = decodeValue(bytes, start, end);
+  const [id, engineLevel] = Array.isArray(body) ? (body as unknown[]) : [body, 0];
+  if (typeof id !== 'number' || !Number.isSafeInteger(id) || id < 1 || typeof engineLevel !== 'number')
+    throw new CordwoodError('PROTOCOL_ERROR', 'the response to openSession contains no valid session ID');
+  return { id, engineLevel };
 }
 
 export function encodeCloseSession(out: ByteWriter, requestId: number, session: number): void {

@@ -57,6 +57,8 @@ export interface Welcome {
   readonly progress?: true | undefined;
   /** Set if the node accepts a ping that ends its idle mode. */
   readonly wakes?: true | undefined;
+  /** Set if the node can read ordered commands. They also need engine level 7. */
+  readonly ordered?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
   readonly messages?: true | undefined;
 }
@@ -111,6 +113,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('positions') ? { positions: true } : {}),
     ...(fields.flag('progress') ? { progress: true } : {}),
     ...(fields.flag('wakes') ? { wakes: true } : {}),
+    ...(fields.flag('ordered') ? { ordered: true } : {}),
     ...(fields.flag('messages') ? { messages: true } : {}),
   };
 }

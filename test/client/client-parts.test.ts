@@ -5,7 +5,7 @@ import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';
 import { CallQueue, Chunk, FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { checkedAddress } from '../../lib/client/options.ts';
-import { RequestRing } from '../../lib/client/link/node-connection.ts';
+import { RequestRing } from '../../lib/client/link/request-ring.ts';
 import { ClientSession } from '../../lib/client/calls/client-session.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 import fc from '../support/fast-check.ts';
@@ -17,6 +17,8 @@ const route: CallRoute = {
   retry: Retry.always,
   isWrite: true,
   numbered: false,
+  isOrdered: false,
+  overtakes: false,
 };
 const nothing = (): void => {};
 const makeCall = (order: number): Call => new Call(route, order, nothing, nothing, new Chunk(), 0, 0);

@@ -16,6 +16,7 @@ interface QueueRules {
 export interface Queued<Item> {
   /** Calls are sent in the order they were made: `order` counts them. */
   readonly order: number;
+  readonly overtakes?: boolean;
   queued: boolean;
   queuePrevious: Item | null;
   queueNext: Item | null;
@@ -43,6 +44,8 @@ export class CallQueue<Item extends Queued<Item>> {
    */
   readonly weight: 0 | 1;
   length = 0;
+  /** How many of the calls have `overtakes`, so that a long queue need not be searched for them. */
+  overtakers = 0;
   head: Item | null = null;
   #tail: Item | null = null;
   /** The call that returned last. The calls of a lost connection return in order, so the next one belongs after it. */
@@ -101,6 +104,7 @@ export class CallQueue<Item extends Queued<Item>> {
     call.queuePrevious = call.queueNext = null;
     call.queued = false;
     this.length--;
+    if (call.overtakes === true) this.overtakers--;
   }
 
   /** A call was refused: the queue waits before the next attempt. The refusals of one batch count as one. */
@@ -141,6 +145,7 @@ export class CallQueue<Item extends Queued<Item>> {
     else next.queuePrevious = call;
     call.queued = true;
     this.length++;
+    if (call.overtakes === true) this.overtakers++;
   }
 }
 

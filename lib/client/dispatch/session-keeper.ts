@@ -1,8 +1,14 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeCloseSession, setSession } from '../../../protocol/client/client-codec.ts';
+import {
+  decodeOpenedSession,
+  encodeCloseSession,
+  type OpenedSession,
+  setSession,
+} from '../../../protocol/client/client-codec.ts';
 import { Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
-import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { ORDER_LEVEL } from '../../machine/engine-levels.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { CallMaker } from '../calls/call-maker.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
@@ -42,6 +48,8 @@ export interface CommandQueue {
   readonly maker: CallMaker;
   readonly link: ClusterLink;
   readonly routes: Routes;
+  /** See `ClientCore.serveUnrelatedCallers`. */
+  readonly hasUnrelatedCallers: boolean;
   /** A session is open, or another attempt to open one is due: the sender checks the waiting commands again. */
   sessionReady(): void;
   /** No session can be opened: commands that wait for one fail. */
@@ -60,6 +68,8 @@ export class SessionKeeper {
   /** The same in every attempt to open one session, so that the cluster opens only one. */
   #nonce = '';
   #lastUsedMs = 0;
+  /** As the connected node has last reported it. */
+  #engineLevel = 0;
   #cancelTimer: (() => void) | null = null;
 
   constructor(queue: CommandQueue) {
@@ -90,6 +100,14 @@ export class SessionKeeper {
     void this.#keepAlive(this.#session, MIN_OPEN_MS).then(() => (this.#isHurrying = false));
   }
 
+  /** An activation applies to the open session too. A node that lags may report a lower level, which changes nothing. */
+  hearLevel(engineLevel: number): void {
+    this.#engineLevel = engineLevel;
+    if (this.#session === null || engineLevel < ORDER_LEVEL) return;
+    if (this.#queue.hasUnrelatedCallers) this.#session.isIndependent = true;
+    else this.#session.enforcesOrder = true;
+  }
+
   ended(session: ClientSession): void {
     if (this.#session !== session) return;
     this.#session = null;
@@ -116,18 +134,18 @@ export class SessionKeeper {
     // share a session, and each would get answers to the other's commands.
     if (this.#nonce === '')
       this.#nonce = [runtime.random(), runtime.random(), runtime.wallNow(), runtime.now()].join(' ');
-    const request = { ttlMs: this.#ttlMs, nonce: this.#nonce };
+    const request = { ttlMs: this.#ttlMs, nonce: this.#nonce, withLevel: true };
     const writeBody = (out: ByteWriter): void => {
       writeValue(out, request);
     };
     const options = { timeoutMs: Math.max(settings.timeoutMs, MIN_OPEN_MS) };
-    const id = maker.make(routes.openSession, 64, writeBody, decodeSessionNumber, options);
-    id.then(
-      (number) => {
+    maker.make(routes.openSession, 64, writeBody, decodeSession, options).then(
+      ({ id, engineLevel }) => {
         if (calls.closed) return;
         this.#opening = false;
         this.#nonce = '';
-        this.#session = new ClientSession(number);
+        this.#session = new ClientSession(id);
+        this.hearLevel(Math.max(engineLevel, this.#engineLevel));
         this.#lastUsedMs = runtime.now();
         this.#keepAliveLater();
         queue.sessionReady();
@@ -173,19 +191,14 @@ export class SessionKeeper {
   }
 }
 
-/** Decodes the answer to openSession: the session's number. */
-function decodeSessionNumber(status: number, bytes: Uint8Array, start: number, end: number): number {
+function decodeSession(status: number, bytes: Uint8Array, start: number, end: number): OpenedSession {
   if (status !== Status.ok) {
     throw new CordwoodError(
       errorCodeOfStatus(status) ?? 'PROTOCOL_ERROR',
       `the cluster refused to open a session (status ${status})`,
     );
   }
-  const id = decodeValue(bytes, start, end);
-  if (typeof id !== 'number' || !Number.isSafeInteger(id) || id < 1) {
-    throw new CordwoodError('PROTOCOL_ERROR', 'the response to openSession contains no valid session ID');
-  }
-  return id;
+  return decodeOpenedSession(bytes, start, end);
 }
 
 function decodeNothing(): void {}

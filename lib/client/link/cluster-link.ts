@@ -315,7 +315,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     connection.revoked = true;
     this.lookout.end();
     if (connection !== this.active) {
-      if (this.active !== null) this.#events.onAbandoned(connection);
+      if (this.active !== null && connection.retiring) this.#events.onAbandoned(connection);
       return;
     }
     const error = new CordwoodError(
@@ -324,7 +324,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     );
     this.active = null;
     this.#revokedSince = this.#runtime.now();
-    connection.retiring = true;
+    connection.retire();
     this.#retiring.add(connection);
     this.book.failed(connection.address, this.#runtime.now(), error.message);
     this.#dialler.hurry();
@@ -412,10 +412,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   #promote(connection: NodeConnection, welcome: Welcome): void {
     const old = this.active;
+    connection.activate();
     this.active = connection;
     this.#revokedSince = this.#refusedSince = Infinity;
     for (const other of this.#retiring) if (other.revoked) this.#events.onAbandoned(other);
-    connection.quietSince = connection.activeSince = this.#runtime.now();
     this.#dialler.giveUpOthers(welcome.leader === null ? null : this.book.addressOf(welcome.leader.id));
     if (old !== null) this.#retire(old, welcome.leader?.id !== this.leader?.id);
     this.lookout.end();
@@ -428,7 +428,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   #retire(old: NodeConnection, hasNewLeader: boolean): void {
     const now = this.#runtime.now();
-    old.retiring = true;
+    old.retire();
     this.#retiring.add(old);
     if (old.stalled || (!hasNewLeader && old.refusesSince !== Infinity))
       this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF);

@@ -1,9 +1,11 @@
 import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
-import { encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
+import { declaresOrder, encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { invariant, InvariantError } from '../../core/invariant.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
+import { ORDER_LEVEL } from '../../machine/engine-levels.ts';
+import { engineFeature, engineLevelIn } from '../../machine/features.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
@@ -22,6 +24,9 @@ import type { PendingReads } from './pending-reads.ts';
 import type { Waiters } from './waiters.ts';
 
 const NO_LEADER = 'no leader is known';
+const NO_ORDER =
+  `no leader with engine level ${ORDER_LEVEL} is known, so the command did not run: ` +
+  'send ordered commands only after that level has been activated';
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
 const LEADER_WAIT_TIMEOUTS = 2;
@@ -44,6 +49,7 @@ export interface AdmissionDeps extends Pick<
   | 'state'
   | 'options'
   | 'connected'
+  | 'registry'
 > {
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
@@ -119,8 +125,22 @@ export class Admission {
 
   /** Takes a run of write frames if this node leads, or passes it on. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    this.deferred.submit(bytes, start, end, sink);
-    this.#deps.loop.wake();
+    const { loop, replies, state } = this.#deps;
+    if (state.engineLevel < ORDER_LEVEL && needsOrderLevel(bytes, start, end) && this.#lacksOrderLevel())
+      replies.refuseRun(bytes, start, end, sink, Status.noLeader, NO_ORDER);
+    else this.deferred.submit(bytes, start, end, sink);
+    loop.wake();
+  }
+
+  /**
+   * Whether the leader is known to be below `ORDER_LEVEL`. A client that has seen that level has then reached a deposed leader,
+   * and should look for the current one. A follower may merely be catching up, so it leaves the decision to any leader that can
+   * read the frames. An older leader would drop the connection.
+   */
+  #lacksOrderLevel(): boolean {
+    const { core, registry } = this.#deps;
+    if (core.role === 'leader') return engineLevelIn(core.config.features) < ORDER_LEVEL;
+    return core.leader !== 0 && !registry.supports(core.leader, engineFeature(ORDER_LEVEL));
   }
 
   #admit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
@@ -156,7 +176,7 @@ export class Admission {
 
   #dispatch(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, holds, loop, forwarder, quiescence, replies } = this.#deps;
-    // Earlier writes that are still held go first.
+    // Earlier writes that are still held go first. Below `ORDER_LEVEL`, and for older clients, nothing else keeps their order.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
     const refusal = holds.writeRefusal;
     if (loop.stopped) {
@@ -285,6 +305,11 @@ export class Admission {
     }
     return true;
   }
+}
+
+function needsOrderLevel(bytes: Uint8Array, start: number, end: number): boolean {
+  for (let at = start; at < end; at += 4 + readU32(bytes, at)) if (declaresOrder(bytes, at)) return true;
+  return false;
 }
 
 function isGiveBack(bytes: Uint8Array, at: number): boolean {

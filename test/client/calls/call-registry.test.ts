@@ -49,6 +49,8 @@ class Setup {
       retry: Retry.always,
       isWrite: true,
       numbered: false,
+      isOrdered: false,
+      overtakes: false,
     };
     const write = (out: { bytes(body: Uint8Array): void }): void => {
       out.bytes(new Uint8Array(bodyBytes));

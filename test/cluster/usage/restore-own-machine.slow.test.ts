@@ -91,7 +91,7 @@ t.test('features stay active in a cluster made from a backup, and revisions go o
     'release-2',
     'quorums',
     'merged-data',
-    'engine-level:6',
+    'engine-level:7',
   ]);
   t.ok((await again.send<number>([NoteOp.put, 'b', 'text', 1e9])) > before);
   await again.close();

@@ -75,7 +75,7 @@ t.test('the first command for a new part activates it once all nodes support it'
     t.strictSame(node.members().features, [
       'quorums',
       'merged-data',
-      'engine-level:6',
+      'engine-level:7',
       'revisions',
       'timers',
       'notes',
@@ -124,7 +124,7 @@ t.test('all features of a machine that does not assign them to commands are acti
     Object.assign(new StackMachine(), { features: ['counted'], featureOf: undefined });
   const node = await cluster.boot(1);
   await until('the activation', () => node.state.features.includes('counted'));
-  t.strictSame(node.state.features, ['quorums', 'merged-data', 'engine-level:6', 'revisions', 'counted']);
+  t.strictSame(node.state.features, ['quorums', 'merged-data', 'engine-level:7', 'revisions', 'counted']);
   await command(cluster, StackOp.push, 's', 1);
   t.equal(node.state.revision, 1);
 });
@@ -137,7 +137,7 @@ const ALL = [
   'level:4',
   'quorums',
   'merged-data',
-  'engine-level:6',
+  'engine-level:7',
 ];
 const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ code }) => code);
 
