@@ -2,6 +2,7 @@
 import asyncHooks from 'node:async_hooks';
 import { url as inspectorUrl } from 'node:inspector';
 import { syncBuiltinESMExports } from 'node:module';
+import './test-switches.ts';
 
 const { env } = process;
 
@@ -13,8 +14,6 @@ delete env['FORCE_COLOR'];
 for (const name of Object.keys(env)) if (name.startsWith('AWS_')) Reflect.deleteProperty(env, name);
 env['AWS_EC2_METADATA_DISABLED'] = 'true';
 env['AWS_CONFIG_FILE'] = env['AWS_SHARED_CREDENTIALS_FILE'] = 'no-such-file';
-// See protocol/spare-buffers.ts.
-Reflect.set(globalThis, Symbol.for('cordwood.overwritesReleasedBuffers'), true);
 
 // tap tracks every promise with an async hook, to attribute an uncaught error to a subtest. That doubles the run time of
 // the simulator, which creates millions of promises. Without the hook, an uncaught error still fails the file.

@@ -37,7 +37,10 @@ export interface SimulationOptions extends WorldOptions {
   readonly memoryBytes?: number | undefined;
   /** @internal Whether directories have an identity, and nodes watch their files. Those calls would shift the faults of older seeds. */
   readonly hasWholeDirectories?: boolean | undefined;
-  /** @internal Whether nodes announce the feature `links`, as real ones do. Its frames would shift the faults of older seeds. */
+  /**
+   * @internal Whether nodes announce the feature `links`, as real ones do. The default is true in Cordwood's own tests.
+   * Elsewhere it is false, because the additional frames would shift the faults of seeds that users have recorded.
+   */
   readonly checksLinks?: boolean | undefined;
   /** @internal Awaited after each event; it must let the real event loop turn. Default: until short chains of promises have run. */
   readonly settle?: (() => Promise<void>) | undefined;
@@ -51,6 +54,8 @@ export interface SimClientOptions {
   readonly preferLeader?: boolean | undefined;
 }
 
+/** Set by test/support/test-switches.ts. */
+const CHECKS_LINKS_BY_DEFAULT = Symbol.for('cordwood.simulatesLinkChecks');
 const DISK_BYTES_PER_MS = 100_000;
 /** How many links of a promise chain are followed after each event. */
 const HOPS = 10;
@@ -259,7 +264,7 @@ export class Simulation extends World<SimNode> {
 
   /** @internal */
   get checksLinks(): boolean {
-    return this.#options.checksLinks === true;
+    return this.#options.checksLinks ?? CHECKS_LINKS_BY_DEFAULT in globalThis;
   }
 
   /** @internal */

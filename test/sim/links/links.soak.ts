@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import type { KindOfRun } from '../soak/kinds.ts';
 import { LinkRun } from './link-run.ts';
 import { gapUnderLossMs, outages } from './outages.ts';
@@ -29,10 +28,5 @@ export const kinds: Readonly<Record<string, KindOfRun>> = {
       }
       return run.simulation.nowMs;
     },
-  },
-  'link-checks': {
-    chunk: 4,
-    shrinks: true,
-    run: async (seed, options) => (await stackChaos(seed, { ...options, checksLinks: true })).virtualMs,
   },
 };

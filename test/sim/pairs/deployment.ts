@@ -109,8 +109,7 @@ export class Deployment {
     this.#operator = this.newProcess();
     const current = (): SimRuntime => SimRuntime.current ?? this.#operator.runtime;
     useVirtualTime(this.#replacements, current, new Random(seed ^ 0x2f6b9c31));
-    // Like link checks, this would change the runs of recorded seeds.
-    if (options.checksLinks === true) freezeKeyCache(this.#replacements);
+    freezeKeyCache(this.#replacements);
     this.sockets = new VirtualSockets(this.#replacements, simulation.network, () => ({
       runtime: current(),
       place: this.#places.get(current())!,

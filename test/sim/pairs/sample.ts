@@ -25,6 +25,6 @@ export function testHalf(t: Test, half: 'first' | 'second'): void {
   for (const pair of half === 'first' ? sample.slice(0, middle) : sample.slice(middle))
     t.test(nameOf(pair), async (t) => {
       const again = `--workload "${pair.workload.name}" --event "${pair.event.name}" --seed ${seed}`;
-      await t.resolves(runPair(pair, seed), `npm run soak -- --kind pairs ${again} --without-link-checks`);
+      await t.resolves(runPair(pair, seed), `npm run soak -- --kind pairs ${again}`);
     });
 }

@@ -1,3 +1,4 @@
+import '../../support/test-switches.ts';
 import { coreChaos, coreRepairChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
@@ -18,7 +19,7 @@ export interface PairFilter {
 }
 
 interface PairOptions extends PairFilter {
-  /** False repeats a run of the sample. */
+  /** False shows whether a failure depends on the link checks. */
   readonly checksLinks?: boolean | undefined;
 }
 
@@ -76,7 +77,7 @@ export const kinds: Kinds = {
     async run(seed, options) {
       const pair = await pairOf(seed, options);
       const { runPair } = await import('../pairs/pair-run.ts');
-      return runPair(pair, seed, { trace: options.trace, checksLinks: options.checksLinks ?? true });
+      return runPair(pair, seed, { trace: options.trace, checksLinks: options.checksLinks });
     },
   },
 };

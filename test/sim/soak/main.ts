@@ -62,7 +62,9 @@ function number(name: string, text: string): number {
     : fail(`--${name}: not a number: ${text}`);
 }
 
-const wanted = names.filter((kind) => values.kind === undefined || values.kind === kind);
+// `link-checks` is a former name: all clusters now check their links.
+const wantedKind = values.kind === 'link-checks' ? 'cluster' : values.kind;
+const wanted = names.filter((kind) => wantedKind === undefined || wantedKind === kind);
 if (wanted.length === 0) fail(`--kind: ${names.join(' or ')}`);
 const filter = { workload: values.workload, event: values.event };
 if ((filter.workload ?? filter.event) !== undefined) {

@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
 import t from '../../support/tap.ts';
 import { modulePath } from '../../support/module-path.ts';
+import { traceOf } from '../support/trace-of.ts';
 
 const MAIN = modulePath('test/sim/soak/main.ts');
 
@@ -41,6 +42,12 @@ t.test('one seed again, with everything that happens in it', async (t) => {
   );
 });
 
+t.test('a seed runs alone exactly as it does in a test', async (t) => {
+  const { out } = await soak('--kind', 'link-checks', '--seed', '7', '--trace');
+  const withoutResult = (trace: string): string => trace.slice(0, trace.trimEnd().lastIndexOf('\n'));
+  t.ok(withoutResult(out) === withoutResult(await traceOf('cluster', 7)));
+});
+
 t.test('without --minutes, each selected pair runs once', async (t) => {
   const pair = ['--workload', 'rate limiter', '--event', 'member replaced'];
   const { code, out } = await soak('--kind', 'pairs', ...pair, '--from', '1', '--jobs', '1');
@@ -52,7 +59,7 @@ t.test('an option that makes no sense is said in one line', async (t) => {
   t.strictSame(await soak('--kind', 'nonsense'), {
     code: 2,
     out: '',
-    err: 'soak: --kind: core or core-repair or cluster or slow or histories or maps or queues or locks or merged or links or link-checks or mishaps or time or waits or rot or full-disk or loss or pairs\n',
+    err: 'soak: --kind: core or core-repair or cluster or slow or histories or maps or queues or locks or merged or links or mishaps or time or waits or rot or full-disk or loss or pairs\n',
   });
   t.match(await soak('--seed', 'x'), { code: 2, err: 'soak: --seed: not a number: x\n' });
 });
