@@ -4,7 +4,7 @@ import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { KEY_RETENTION_LEVEL } from '../engine-levels.ts';
-import { engineLevelIn } from '../features.ts';
+import { ENGINE_LEVEL, engineFeature, engineLevelIn } from '../features.ts';
 import type { KeyedAnswers, KeysView } from './keys/keyed-answers.ts';
 import { readKeys, writeKeys } from './keys/keys-snapshot.ts';
 import { readNumberedKeys, writeNumberedKeys } from './keys/numbered-keys.ts';
@@ -238,7 +238,17 @@ async function restoreMachine(
   }
 }
 
+function fromLaterVersion(what: string): CordwoodError {
+  return new CordwoodError(
+    'INCOMPATIBLE_VERSION',
+    `The snapshot uses ${what}, which needs a later version of Cordwood. Upgrade this program to the version that wrote it.`,
+  );
+}
+
+/** Called before any content is read, because the content of a later version would look damaged. */
 function mustFit(head: StateHead, { name, version, oldestVersion = version }: StateMachine): void {
+  const level = engineLevelIn(head.features);
+  if (level > ENGINE_LEVEL) throw fromLaterVersion(engineFeature(level));
   if (head.machine === name && head.version <= version && head.version >= oldestVersion) return;
   const known = oldestVersion === version ? `version ${version}` : `versions ${oldestVersion} to ${version}`;
   throw new CordwoodError(
@@ -285,12 +295,14 @@ async function readFields(reader: ChunkReader, maxBytes: number): Promise<FieldR
   return new FieldReader(reader.buffer, start, end);
 }
 
-/** @throws CordwoodError `SNAPSHOT_DAMAGED` */
+/** @throws CordwoodError `SNAPSHOT_DAMAGED`, `INCOMPATIBLE_VERSION` */
 async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not begin with a snapshot header');
   const format = fields.u32();
-  if (format < FORMAT || format > FORMAT_AGES) throw damaged(`format ${format} is unknown`);
+  // The checksum of the head has been verified.
+  if (format > FORMAT_AGES) throw fromLaterVersion(`format ${format}`);
+  if (format < FORMAT) throw damaged(`format ${format} is unknown`);
   const numbers = {
     appliedIndex: fields.u64(),
     timeMs: fields.u64(),

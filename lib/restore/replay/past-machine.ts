@@ -8,14 +8,14 @@ import { UsageError } from '../../command-line/exit-codes.ts';
 import type { AnswerRecord } from '../../log/directory/answer-files.ts';
 import { WORK } from '../../machine/abilities.ts';
 import type { MachinePart } from '../../machine/combined/combine.ts';
-import { CLUSTER_FEATURES, covers, supportedFeatures } from '../../machine/features.ts';
+import { CLUSTER_FEATURES, covers, isLevel, supportedFeatures } from '../../machine/features.ts';
 import { endsOf } from '../../machine/router.ts';
 import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { VERSION } from '../../version.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 /** The ops of `definePart`. */
@@ -71,6 +71,26 @@ export function furtherMachines(
 export function ownPartsIn(features: readonly string[]): string[] {
   const known = knownFeatures(builtInMachine());
   return features.filter((feature) => !/[.:]/.test(feature) && !covers(known, feature));
+}
+
+/**
+ * Refuses a backup that has a higher level of the engine or of a built-in part than this version. Its content may have
+ * another format, which would look like damage.
+ *
+ * @throws CordwoodError `INCOMPATIBLE_VERSION`
+ */
+export function refuseLaterLevels(features: readonly string[], known: readonly string[]): void {
+  const own = ownPartsIn(features);
+  const supported = [...known, ...knownFeatures(builtInMachine())];
+  const later = features.filter(
+    (feature) => isLevel(feature) && !covers(supported, feature) && !own.includes(feature.split('.')[0]!),
+  );
+  if (later.length === 0) return;
+  throw new CordwoodError(
+    'INCOMPATIBLE_VERSION',
+    `the backup uses ${later.join(', ')}, which needs a later version of Cordwood than ${VERSION}. Nothing was changed. ` +
+      'Upgrade this command to the version that the cluster runs',
+  );
 }
 
 /** Returns the built-in machine, with a part for each name that passes over its data and refuses its commands. */

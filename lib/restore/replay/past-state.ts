@@ -19,7 +19,14 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE, namespacePrefix } from '../../../protocol/namespaces.ts';
-import { AnswerComparison, GIVE_MACHINE, knownFeatures, ownPartsIn, withStandIns } from './past-machine.ts';
+import {
+  AnswerComparison,
+  GIVE_MACHINE,
+  knownFeatures,
+  ownPartsIn,
+  refuseLaterLevels,
+  withStandIns,
+} from './past-machine.ts';
 import { StepProgress } from '../source/progress-disk.ts';
 import type { Answer } from '../../client/client-core.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -167,6 +174,8 @@ export class PastState {
       new CordwoodError('INCOMPATIBLE_VERSION', `${fault}. Nothing was changed. ${advice}`);
     if (backup.machine !== state.machine.name)
       throw unfit(`the backup was written by the state machine "${backup.machine}"`);
+    const known = knownFeatures(state.machine);
+    refuseLaterLevels(backup.features, known);
     const { effects } = state;
     const comparison = new AnswerComparison(hasStandIns);
     if (effects !== null) state.observe(comparison);
@@ -218,7 +227,7 @@ export class PastState {
         `the backup lacks the recorded results of ${comparison.unchecked} ` +
           'of its entries, so the replay of those entries was not verified',
       );
-    const known = knownFeatures(state.machine);
+    refuseLaterLevels(state.features, known);
     const leftOut = hasStandIns ? ownPartsIn(state.features) : [];
     const unknown = state.features.find(
       (feature) => !covers(known, feature) && !leftOut.includes(feature.split('.')[0]!),
