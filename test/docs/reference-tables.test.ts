@@ -87,7 +87,7 @@ const limitsInCode = (): Record<string, number> => ({
     'maxSessionBytes',
   ),
   'idempotency keys: length': constant('protocol/constants.ts', 'maxIdempotencyKeyBytes'),
-  'idempotency keys: guaranteed retention': constant(
+  'idempotency keys: delay of a retry that is guaranteed to be recognized': constant(
     'lib/machine/sessions/keys/keyed-answers.ts',
     'MIN_KEY_RETENTION_MS',
   ),

@@ -22,8 +22,10 @@ export function aboutKeyRetention(state: ReplicatedState): Finding[] {
 function adviceFor({ engineLevel, keys, limits }: ReplicatedState): string {
   if (engineLevel < KEY_RETENTION_LEVEL)
     return 'Keys are retained for five minutes only after the upgrade is finalized: run `cordwood activate` when all nodes are upgraded';
-  if (keys.answers.forgottenEarly.lackedSpace)
-    return 'There was no room for more keys: free space on the disks';
+  const { cause } = keys.answers.forgottenEarly;
+  if (cause === 'notActivated')
+    return 'That happened before the activation of the upgrade. Keys are now retained for five minutes, and this finding clears within that time';
+  if (cause === 'space') return 'There was no room for more keys: free space on the disks';
   const ceiling = (limits.maxKeys + keys.maxDisplacedKeys).toLocaleString('en-US');
   return `The cluster retains at most ${ceiling} keys: send fewer commands with keys, for example by pushing several values at once`;
 }

@@ -56,6 +56,15 @@ t.test(
   },
 );
 
+t.test('the ceiling is not blamed for a key that was forgotten before the activation', async (t) => {
+  const state = activated(fresh(LIMITS), KEY_RETENTION_LEVEL - 1);
+  pushes(state, 'abcd');
+  t.match(aboutKeyRetention(activated(state)), [{ message: /again\. That happened before the activation/ }]);
+  state.keys.maxDisplacedKeys = 1;
+  pushes(state, 'ef');
+  t.match(aboutKeyRetention(state), [{ message: /at most 4 keys/ }]);
+});
+
 t.test('a digest that looks tagged by chance has the same owner before and after a snapshot', async (t) => {
   const state = activated(fresh(LIMITS), KEY_RETENTION_LEVEL - 1);
   const receipt = encodeReceipt(Buffer.from('r'), withOwner(new Uint8Array(32), 7), Uint8Array.of(1));
@@ -149,4 +158,27 @@ t.test('every interface says that the command of a dropped response was applied'
   t.match(await text(output.end()), line);
   t.equal(await client.size('s'), 1);
   t.match((await ask(port, '/metrics')).text, /^cordwood_idempotency_key_oldest_age_seconds\S* [\d.]*[1-9]/m);
+});
+
+t.test('a repeated start of a workflow run with its own ID needs no response', async (t) => {
+  const defaults = { ...defaultSessionLimits };
+  Object.assign(defaultSessionLimits, LIMITS);
+  const { server } = await serveOneNode(t).finally(() => Object.assign(defaultSessionLimits, defaults));
+  await using client = await Client.connect({ addresses: [server.address] });
+  const flow = client.workflow('order', () => null);
+  const own = { id: 'order-7'.padEnd(70, '.'), idempotencyKey: 'own' };
+  await flow.start(null, own);
+  await flow.start(null, { idempotencyKey: 'generated' });
+  await client.stack('s').pushMany(['1', '2', '3'].map((digit) => digit.repeat(6000)));
+  for (const idempotencyKey of 'abc') await client.pop('s', { idempotencyKey });
+
+  t.equal(await flow.start(null, own), own.id);
+  t.strictSame(await flow.tryStart(null, { ...own, reuseId: true }), { id: own.id, started: false });
+  const dropped = { code: 'RESPONSE_DROPPED' };
+  await t.rejects(flow.start(null, { idempotencyKey: 'generated' }), dropped);
+  await t.rejects(
+    flow.start(null, { ...own, id: 'never started' }),
+    dropped,
+    'the key belongs to another run',
+  );
 });

@@ -38,7 +38,28 @@ export async function startRun(
   options: RunStartOptions & RunReuseOptions & NewRun,
   call: TransactionOptions,
 ): Promise<{ id: string; started: boolean }> {
-  const { id = randomUUID() } = options;
+  const { id } = options;
+  try {
+    return await startWithId(store, id ?? randomUUID(), input, options, call);
+  } catch (error) {
+    if (id === undefined || !hasCode(error, 'RESPONSE_DROPPED')) throw error;
+    // The fingerprint was dropped with the response, so only the run itself shows that the key was not used for another.
+    const { head } = await store
+      .head(id, new RunKeys(id), { signal: call.signal, timeoutMs: call.timeoutMs })
+      // The error of a read would claim that nothing was applied.
+      .catch(() => ({ head: undefined }));
+    if (head === undefined) throw error;
+    return { id, started: false };
+  }
+}
+
+async function startWithId(
+  store: RunStore,
+  id: string,
+  input: unknown,
+  options: RunStartOptions & RunReuseOptions & NewRun,
+  call: TransactionOptions,
+): Promise<{ id: string; started: boolean }> {
   try {
     // Most ids are free, so the first try saves the read.
     return await store.edit(

@@ -26,6 +26,9 @@ export interface KeysView {
   release(): void;
 }
 
+/** Why a key was forgotten before its guaranteed time. Before the activation, no displaced key is retained. */
+type EarlyCause = 'notActivated' | 'ceiling' | 'space';
+
 /**
  * Idempotency keys and the outcomes of their commands. The content depends only on the log, and is paged like data.
  *
@@ -41,10 +44,10 @@ export class KeyedAnswers {
   /** The next key's position in the order of execution. */
   nextId = 1;
   /** When this process last forgot a key before its guaranteed time, and how old that key was. It is in no snapshot. */
-  readonly forgottenEarly: { timeMs: number; ageMs: number; lackedSpace: boolean } = {
+  readonly forgottenEarly: { timeMs: number; ageMs: number; cause: EarlyCause } = {
     timeMs: -Infinity,
     ageMs: 0,
-    lackedSpace: false,
+    cause: 'ceiling',
   };
   readonly #index = new KeyIndex<KeyGroup>();
   readonly #hash = new NameHash(Limits.maxIdempotencyKeyBytes);
@@ -118,7 +121,8 @@ export class KeyedAnswers {
         this.#largestBy(this.#regular >= maxKeys ? regularOf : regularBytesOf),
         answer.timeMs,
       );
-    while (this.#displaced > maxDisplaced) this.#forgetEarly(answer.timeMs, false);
+    while (this.#displaced > maxDisplaced)
+      this.#forgetEarly(answer.timeMs, maxDisplaced === 0 ? 'notActivated' : 'ceiling');
     this.nextId++;
     this.insert(owner, hash, answer);
     if (this.#responseBytes > maxKeyBytes) this.#dropResponses(this.#responseBytes - maxKeyBytes);
@@ -127,7 +131,7 @@ export class KeyedAnswers {
   /** Reduces `displacedBytes`. All long responses go before the first key. */
   trim(maxBytes: number, nowMs: number): void {
     this.#dropResponses(this.#displacedBytes - maxBytes);
-    while (this.#displacedBytes > maxBytes) this.#forgetEarly(nowMs, true);
+    while (this.#displacedBytes > maxBytes) this.#forgetEarly(nowMs, 'space');
   }
 
   /** Like `add`, regardless of the limits. */
@@ -235,9 +239,9 @@ export class KeyedAnswers {
     }
   }
 
-  #forgetEarly(nowMs: number, lackedSpace: boolean): void {
+  #forgetEarly(nowMs: number, cause: EarlyCause): void {
     const log = this.#largestBy(displacedOf);
-    this.forgottenEarly.lackedSpace = lackedSpace;
+    this.forgottenEarly.cause = cause;
     this.forgottenEarly.timeMs = nowMs;
     this.forgottenEarly.ageMs = nowMs - log.oldestMs;
     this.#beginChange(log);
