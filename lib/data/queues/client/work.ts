@@ -2,7 +2,7 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
-import { type BatchResults, withResults } from './worker/batch-results.ts';
+import { AmbiguityWarning, type BatchResults, withResults } from './worker/batch-results.ts';
 import { FailedJobs, type OnFailed } from './worker/failed-jobs.ts';
 import { describeFailure } from './failure.ts';
 import { refuseGeneratorFunction } from './worker/generators.ts';
@@ -48,9 +48,10 @@ export async function workInBatches<Value>(
   checkArguments(handler, options);
   const { batchSize = 100, ...others } = options;
   checkWhole('batchSize', batchSize, 1, MAX_JOBS_AT_ONCE);
+  const warning = new AmbiguityWarning();
   await run(source, others, {
     batchSize,
-    handle: (jobs) => withResults(jobs, handler),
+    handle: (jobs) => withResults(jobs, handler, warning),
     resultOf: (results, index) => (results as BatchResults).values[index],
     isFinished: (results, index) => (results as BatchResults).finished?.[index] === true,
   });

@@ -10,6 +10,11 @@ import { until } from '../../../support/until.ts';
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
 const QUIET = { onError: (): void => undefined };
 const WARNING = [/job\.ack\(\).*job\.finish\(result\).*Map/, { code: 'CORDWOOD_BATCH_INTERRUPTED' }];
+const AMBIGUOUS = 'CORDWOOD_BATCH_RESULT_AMBIGUOUS';
+
+function ofInterruptions(warnings: unknown[][]): unknown[][] {
+  return warnings.filter(([, options]) => (options as { code?: string }).code !== AMBIGUOUS);
+}
 
 async function filled(t: Test): Promise<{ own: Client; queue: JobQueue }> {
   const own = Client.local(node);
@@ -40,7 +45,7 @@ function check(
     }, QUIET);
     await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
     t.strictSame([repeated, (await queue.stats())!.totals.failedTries], [expected, 0]);
-    t.match(warnings.args(), expected.length > 0 ? [WARNING] : []);
+    t.match(ofInterruptions(warnings.args()), expected.length > 0 ? [WARNING] : []);
   });
 }
 
@@ -99,7 +104,9 @@ for (const isShared of [true, false])
     }, QUIET);
     await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
     t.strictSame(repeated, isShared ? [1, 3] : []);
-    t.match(warnings.args(), [isShared ? WARNING : { 0: /returned a result for an interrupted job/ }]);
+    t.match(ofInterruptions(warnings.args()), [
+      isShared ? WARNING : { 0: /returned a result for an interrupted job/ },
+    ]);
   });
 
 for (const batchSize of [1, 3])
@@ -117,6 +124,33 @@ for (const batchSize of [1, 3])
     await own.close();
     t.hasStrict(await client.queue(t.name).stats(), { waiting: 2, totals: { done: 1 } });
   });
+
+const receipt = ({ signal }: Job): string | null => (signal.aborted ? null : 'receipt');
+for (const [name, warns, handler] of [
+  ['returns receipts in an array', true, (jobs) => jobs.map(receipt)],
+  ['returns receipts in a Map', true, (jobs) => new Map(jobs.map((job) => [job, receipt(job)]))],
+  ['returns settled receipts', true, (jobs) => Promise.allSettled(jobs.map(async (job) => receipt(job)))],
+  ['uses the signal of another job', true, ([first, second]) => new Map([[second, receipt(first!)]])],
+  ['obtains no signal', false, (jobs) => jobs.map(() => 'receipt')],
+  ['returns true', false, (jobs) => jobs.map(({ signal }) => !signal.aborted)],
+  ['returns no results', false, (jobs) => Promise.allSettled(jobs.map(async (job) => void receipt(job)))],
+  [
+    'finishes its jobs',
+    false,
+    (jobs) => Promise.all(jobs.map((job) => job.finish(receipt(job)).then(() => 1))),
+  ],
+] as [string, boolean, (jobs: Job[]) => unknown][])
+  t.test(
+    `without an interruption, a worker that ${name} is ${warns ? 'warned once' : 'not warned'}`,
+    async (t) => {
+      const warnings = t.capture(process, 'emitWarning');
+      const { queue } = await filled(t);
+      await queue.pushMany([4, 5, 6]);
+      void queue.workInBatches(handler, { batchSize: 2 });
+      await until('all jobs are done', async () => (await queue.stats())!.totals.done === 6);
+      t.match(warnings.args(), warns ? [[/job\.finish\(result\)/, { code: AMBIGUOUS }]] : []);
+    },
+  );
 
 t.test('a generator function is refused as a handler', async (t) => {
   const { own, queue } = await filled(t);

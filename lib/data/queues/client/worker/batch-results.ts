@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import { warnOfFault } from '../../../../util/warn-once.ts';
+import { warnOfFault, warnProcess } from '../../../../util/warn-once.ts';
 import type { Job } from '../job.ts';
 import { generatorError } from './generators.ts';
 
@@ -14,10 +14,29 @@ const NONE: BatchResults = { values: [] };
 const ERROR_TAGS: ReadonlySet<string> = new Set(['[object Error]', '[object DOMException]']);
 const REORDERING = ['sort', 'reverse', 'pop'] as const;
 
+/** Warns a worker once, before any interruption, that its results would not show which jobs are finished. */
+export class AmbiguityWarning {
+  #hasWarned = false;
+
+  check(jobs: readonly Job[], values: readonly unknown[]): void {
+    if (this.#hasWarned || !jobs.some((job) => job.hasSignal)) return;
+    if (!jobs.some((job, i) => job.end !== 'settled' && isAmbiguous(unwrapSettled(values[i])))) return;
+    this.#hasWarned = true;
+    warnProcess(
+      'CORDWOOD_BATCH_RESULT_AMBIGUOUS',
+      `a batch handler of the queue ${JSON.stringify(jobs[0]!.queueName)} uses job.signal, and returned a result other than ` +
+        'true for a job that it has not settled. If a batch is interrupted, such a result does not show whether the job ' +
+        'was finished: a finished job may run again, or a skipped job may be acknowledged. ' +
+        'Call await job.finish(result) as soon as each job is finished, and return nothing',
+    );
+  }
+}
+
 /** Calls the handler of a batch. Returns one result for each of `jobs`, or a promise of that. */
 export function withResults<Value>(
   jobs: readonly Job<Value>[],
   handler: (jobs: Job<Value>[]) => unknown,
+  warning: AmbiguityWarning,
 ): BatchResults | Promise<BatchResults> {
   const given = [...jobs];
   let isReordered = false;
@@ -31,10 +50,13 @@ export function withResults<Value>(
         return Reflect.apply(Array.prototype[name], this, inputs);
       },
     });
-  const matched = (values: readonly unknown[]): BatchResults => ({
-    values,
-    finished: jobs.some((job) => job.wasToldToStop) ? finishedAmong(jobs, values) : undefined,
-  });
+  const matched = (values: readonly unknown[]): BatchResults => {
+    warning.check(jobs, values);
+    return {
+      values,
+      finished: jobs.some((job) => job.wasToldToStop) ? finishedAmong(jobs, values) : undefined,
+    };
+  };
   const resultsOf = (returned: unknown): BatchResults => {
     refuseGenerators(
       types.isMap(returned) ? returned.values() : Array.isArray(returned) ? returned : [returned],
@@ -74,10 +96,9 @@ function refuseGenerators(values: Iterable<unknown>): void {
  */
 function finishedAmong(jobs: readonly Job[], values: readonly unknown[]): boolean[] {
   const results = values.map(unwrapSettled);
-  const isAmbiguous = (i: number): boolean => results[i] !== true && isResult(results[i]);
-  const isTrusted = (job: Job, i: number): boolean => job.hasUnabortedSignal && isAmbiguous(i);
+  const isTrusted = (job: Job, i: number): boolean => job.hasUnabortedSignal && isAmbiguous(results[i]);
   // Such a handler may have a result for every job that it skips. It may also have finished them all, so this only warns.
-  if (jobs.some((job, i) => job.wasToldToStop && isAmbiguous(i)) && jobs.some(isTrusted))
+  if (jobs.some((job, i) => job.wasToldToStop && isAmbiguous(results[i])) && jobs.some(isTrusted))
     warnOfFault(
       'CORDWOOD_BATCH_INTERRUPTED',
       `a batch handler of the queue ${JSON.stringify(jobs[0]!.queueName)} returned a result for an interrupted job, and ` +
@@ -92,6 +113,10 @@ function unwrapSettled(element: unknown): unknown {
   const { status, value } = Object(element) as { status?: unknown; value?: unknown };
   if (status === 'rejected' && 'reason' in (element as object)) return undefined;
   return status === 'fulfilled' && 'value' in (element as object) ? value : element;
+}
+
+function isAmbiguous(result: unknown): boolean {
+  return result !== true && isResult(result);
 }
 
 /** False for the values that `catch` and a missing `await` leave for an unfinished job. */
