@@ -144,6 +144,8 @@ export interface MachineContext {
   readonly idFloor: number;
   /** @internal Changes before this revision may have been lost in a restore. 0 if there was none. */
   readonly restoredRevision: number;
+  /** @internal The revisions that imports have skipped. Replicas may differ in this, so only queries may use it. */
+  readonly skippedRevisions?: { has(revision: number): boolean };
   /** @internal Whether the entry that is being applied should do without values that cannot be read. Its effects must be the same. */
   readonly skipsLostValues?: boolean;
   /** @internal Then called by a command whose answer might have such a value. Its client gets `DATA_LOST` instead. */

@@ -3,7 +3,12 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
-import { PAUSE_NOTES_LEVEL, REFUSALS_LEVEL, UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
+import {
+  PAUSE_NOTES_LEVEL,
+  REFUSALS_LEVEL,
+  SKIPPED_REVISIONS_LEVEL,
+  UNORDERED_DIGESTS_LEVEL,
+} from '../engine-levels.ts';
 import { attach } from '../questions.ts';
 import { IDS, PAUSE_COMMANDS, LOSS } from '../abilities.ts';
 import { Effects } from '../effects.ts';
@@ -29,6 +34,7 @@ import { endsOf, route } from '../router.ts';
 import { TimerPauses } from '../timer-pauses.ts';
 import { Topics } from '../topics.ts';
 import { importLimits, NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
+import { SkippedRevisions } from './skipped-revisions.ts';
 import { WriteHolds } from '../write-holds.ts';
 import {
   checksumOf,
@@ -75,6 +81,7 @@ export class MachineChanges implements MachineContext {
   readonly pauses: TimerPauses;
   idFloor = 0;
   restoredRevision = 0;
+  readonly skippedRevisions: SkippedRevisions = new SkippedRevisions();
   /** See `Restored.pending`. */
   pendingRestoration = 0;
   observer: ChangeObserver | null = null;
@@ -212,7 +219,14 @@ export class MachineChanges implements MachineContext {
     const limits = importLimits(timeMs);
     if (revision > Math.max(this.revision, limits.revision) || (behind.length > 0 && id > limits.id))
       return false;
-    this.revision = Math.max(this.revision, revision);
+    if (revision > this.revision) {
+      // No client learns this command's own revision, so the range includes it.
+      const range = { first: this.revision, end: revision };
+      this.skippedRevisions.add(range, this.engineLevel >= SKIPPED_REVISIONS_LEVEL);
+      this.revision = revision;
+      // A watch from such a revision may already be waiting at a node that was behind.
+      this.topics.touchAll();
+    }
     for (const ids of behind) ids.advance!(id, timeMs);
     return true;
   }

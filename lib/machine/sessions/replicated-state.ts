@@ -176,6 +176,11 @@ export class ReplicatedState {
     return this.#changes.revision;
   }
 
+  /** @internal */
+  get skippedRevisions(): MachineChanges['skippedRevisions'] {
+    return this.#changes.skippedRevisions;
+  }
+
   /** Features that were active at the last entry applied. */
   get features(): readonly string[] {
     return this.#changes.features;
@@ -478,6 +483,7 @@ export class ReplicatedState {
         revision: this.revision,
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
+        skippedRevisions: this.skippedRevisions.replicated,
         pauses: this.#changes.pauses.list,
         refusals: this.refusals.recorded,
         ages,
@@ -521,6 +527,7 @@ export class ReplicatedState {
     this.#batches.answersHash = head.answersHash;
     this.refusals.recorded = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);
+    this.skippedRevisions.restore(head.revision, head.skippedRevisions ?? []);
     this.#changes.pauses.set(head.pauses ?? []);
     // Only data in page files can be lost.
     if (isSkipped && pages.length > 0 && this.engineLevel < REFUSALS_LEVEL)

@@ -3,7 +3,7 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
-import { KEY_RETENTION_LEVEL } from '../engine-levels.ts';
+import { KEY_RETENTION_LEVEL, SKIPPED_REVISIONS_LEVEL } from '../engine-levels.ts';
 import { ENGINE_LEVEL, engineFeature, engineLevelIn } from '../features.ts';
 import type { KeyedAnswers, KeysView } from './keys/keyed-answers.ts';
 import { readKeys, writeKeys } from './keys/keys-snapshot.ts';
@@ -15,6 +15,7 @@ import { NEVER_RESTORED, type Restored } from './restoration.ts';
 import { FieldReader, readSession } from './session-codec.ts';
 import { SessionTable } from './session-table.ts';
 import type { Session } from './session.ts';
+import { encodeRevisionRanges, readRevisionRanges, type RevisionRange } from './skipped-revisions.ts';
 import { blocksOf, readBlocks, readRecord, writeBlocks } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
 import type { TimerPause } from '../timer-pauses.ts';
@@ -23,7 +24,7 @@ import { borrowChunks } from '../shared/snapshot-chunks.ts';
 /**
  * A whole snapshot, which is divided into the blocks described in `snapshot-stream.ts`:
  * ```
- * | record: head | record: session … | idempotency keys … | the machine's own bytes … |
+ * | record: head | record: skipped revisions | record: session … | idempotency keys … | the machine's own bytes … |
  * record: | bytes u32 | … |
  * head:   | "CWST" | format u32 | appliedIndex u64 | timeMs u64 | sessions u64 | nextSession u64 | useOrder u64 |
  *         | keyed u64 | nextKeyed u64 | answersHash u32 | machine version u32 | nameBytes u8 | machine name … |
@@ -38,6 +39,8 @@ import { borrowChunks } from '../shared/snapshot-chunks.ts';
  * `| bytes u32 | … |` for `RecordAges`.
  *
  * The engine's level among the features decides the format of the keys: `keys/keys-snapshot.ts` or `keys/numbered-keys.ts`.
+ * It also decides whether the record of `skipped-revisions.ts` exists. That is not in the head, so that the `backup` command of
+ * earlier releases, which reads only the head, still works.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
@@ -62,6 +65,7 @@ export interface StateHead {
   readonly revision: number;
   readonly features: readonly string[];
   readonly restored?: Restored;
+  readonly skippedRevisions?: readonly RevisionRange[];
   readonly pauses?: readonly TimerPause[];
   readonly refusals?: Refusals;
   readonly ages?: Uint8Array | undefined;
@@ -78,6 +82,7 @@ interface StoredHead extends StateHead {
 
 export class StateSnapshot implements SnapshotView {
   readonly #head: Uint8Array;
+  readonly #skippedRevisions: Uint8Array | null;
   readonly #sessions: LiveView<Session, Uint8Array>;
   readonly #keyed: KeysView;
   readonly #writeKeys: typeof writeKeys;
@@ -92,6 +97,9 @@ export class StateSnapshot implements SnapshotView {
       keyed: keyed.count,
       nextKeyed: keyed.nextId,
     });
+    this.#skippedRevisions = listsSkippedRevisions(head)
+      ? encodeRevisionRanges(head.skippedRevisions ?? [])
+      : null;
     this.#sessions = sessions.view();
     this.#keyed = keyed.view();
     this.#writeKeys = hasNumberedKeys(head) ? writeNumberedKeys : writeKeys;
@@ -113,6 +121,7 @@ export class StateSnapshot implements SnapshotView {
   *#pieces(): Generator<Uint8Array, void, undefined> {
     yield this.#head;
     const out = new ByteWriter(PIECE_BYTES);
+    if (this.#skippedRevisions !== null) out.u32(this.#skippedRevisions.length).bytes(this.#skippedRevisions);
     for (const session of this.#sessions.read()) {
       out.u32(session.length).bytes(session);
       if (out.position >= PIECE_BYTES) yield flush(out);
@@ -200,12 +209,15 @@ export async function readState(
   try {
     const head = await readHead(reader);
     mustFit(head, machine);
+    const skippedRevisions = listsSkippedRevisions(head)
+      ? readRevisionRanges(await readFields(reader, MAX_HEAD_BYTES))
+      : [];
     const sessions = await readSessions(reader, head, pager);
     const keyed = await readKeyed(reader, head, pager);
     onMachine();
     await restoreMachine(machine, ownedChunks(rest(reader)), head);
     if (!(await reader.atEnd())) throw damaged("the state machine's restore() left bytes unread");
-    return { head, sessions, keyed };
+    return { head: { ...head, skippedRevisions }, sessions, keyed };
   } catch (error) {
     if (CordwoodError.is(error)) throw error;
     const reason = messageOf(error);
@@ -382,6 +394,10 @@ async function readKeyed(reader: ChunkReader, head: StoredHead, pager: Pager | n
     : readKeys(reader, count, pager));
   keyed.nextId = nextId;
   return keyed;
+}
+
+function listsSkippedRevisions({ features }: StateHead): boolean {
+  return engineLevelIn(features) >= SKIPPED_REVISIONS_LEVEL;
 }
 
 function hasNumberedKeys({ features }: StateHead): boolean {

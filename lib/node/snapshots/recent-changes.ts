@@ -5,10 +5,14 @@ import type { SnapshotStore } from '../../log/log-store.ts';
 import { RECENT } from '../../machine/abilities.ts';
 import { type Child, holdersOf } from '../../machine/router.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import { FieldReader } from '../../machine/sessions/session-codec.ts';
+import { encodeRevisionRanges, readRevisionRanges } from '../../machine/sessions/skipped-revisions.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** The file is rewritten when it would exceed twice the size of the histories by this much. */
 const SLACK_BYTES = 64 << 10;
+/** The section for `SkippedRevisions.local`. Each record has the whole list. The sections of parts have a slash in their names. */
+const SKIPPED_SECTION = 'skipped-revisions';
 
 /** What the file contains, if the next record can continue it. */
 interface Appendable {
@@ -41,7 +45,7 @@ export class RecentChanges {
   }
 
   /** Called at startup, after the latest snapshot has been restored and before any entry is applied. */
-  load({ machine }: ReplicatedState): void {
+  load({ machine, revision, skippedRevisions }: ReplicatedState): void {
     const { latest } = this.#snapshots;
     const sections = latest && this.#file.read(latest);
     if (sections === null) {
@@ -53,6 +57,10 @@ export class RecentChanges {
       const saved = sections.get(nameOf(part));
       if (saved !== undefined) part.machine[RECENT].load(saved);
     }
+    const skipped = sections.get(SKIPPED_SECTION)?.at(-1);
+    if (skipped === undefined) return;
+    const ranges = readRevisionRanges(new FieldReader(skipped, 0, skipped.length));
+    skippedRevisions.restore(revision, skippedRevisions.replicated, ranges);
   }
 
   /**
@@ -111,12 +119,13 @@ export class RecentChanges {
     this.#file.remove();
   }
 
-  #sectionsOf({ machine }: ReplicatedState, savedRevision?: number): Sections {
+  #sectionsOf({ machine, skippedRevisions: { local } }: ReplicatedState, savedRevision?: number): Sections {
     const sections = new Map<string, readonly Uint8Array[]>();
     for (const part of holdersOf(machine, RECENT)) {
       const pieces = part.machine[RECENT].save(this.#vacuumedRevision, savedRevision);
       if (pieces.length > 0) sections.set(nameOf(part), pieces);
     }
+    if (local.length > 0) sections.set(SKIPPED_SECTION, [encodeRevisionRanges(local)]);
     return sections;
   }
 

@@ -40,7 +40,9 @@ export class ExportedIds {
     const reasons = new Set<string>();
     if (this.#hasOldExport)
       reasons.add('this file does not record them: export the data again with this release');
-    const fields = { name: counter, revision: this.#revision, jobId: this.#lastJobId };
+    // The cluster reports this revision until its next change, so it must not be the position of an exported cluster's watch.
+    const revision = Math.min(this.#revision + 1, Number.MAX_SAFE_INTEGER);
+    const fields = { name: counter, revision, jobId: this.#lastJobId };
     for (const namespace of this.isEmpty ? [] : targets)
       await inNamespace(namespace, async (client) => {
         // The command must not finalize an upgrade. Level 0 is that of a new cluster, whose features any import activates.

@@ -46,6 +46,8 @@ t.test('new numbers are higher, also in a namespace that has no data left', asyn
   t.match(await cli(target, 'import', file), { code: 0, stderr: /^$/ });
   const copy = await target.client({ namespace: 'shop' });
   t.ok((await copy.map('m').entry('k'))!.revision > revision);
+  for (const after of [revision - 50, revision])
+    await t.rejects(copy.map('m').watch('', { after }).next(), { code: 'COMPACTED', message: /import/ });
   t.match(await copy.queue('kept').job(1), { value: 'waiting', pushedMs: Number });
   t.strictSame([await nextId('shop'), await nextId('emptied'), await nextId('default')], [101, 101, 1]);
   t.ok((await copy.queue('next').take())!.token > revision);

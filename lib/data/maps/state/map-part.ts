@@ -181,6 +181,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return Math.max(this.#changes.since, this.#context?.restoredRevision ?? 0);
   }
 
+  /** Whether the watch that was read resumes from a revision of another cluster, whose data was imported. */
+  get #isPositionSkipped(): boolean {
+    const { isGiven, number } = this.#command.position;
+    return isGiven && this.#context?.skippedRevisions?.has(number) === true;
+  }
+
   override activate(feature: string): void {
     super.activate(feature);
     if (feature === IF_LOCK) this.#takesLock = true;
@@ -344,7 +350,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
     if (bytes[start + 1] === MapOp.get || this.#command.reader.query(bytes, start, end) !== MapOp.changes)
       return 0;
     const { isGiven, number: position } = this.#command.position;
-    if (!isGiven || position < this.#since || this.#changes.isOld(position)) return 0;
+    if (!isGiven || position < this.#since || this.#isPositionSkipped || this.#changes.isOld(position))
+      return 0;
     if (
       !this.#command.completeKey(this.#command.prefix) ||
       this.#changes.hasNews(this.#command.key, Math.max(position, checked))
@@ -443,6 +450,14 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   #listChanges(out: ByteWriter, { revision, checked = 0 }: QueryMeta): number {
+    if (this.#isPositionSkipped) {
+      writeText(
+        out,
+        `An import skipped revision ${this.#command.position.number}, so this cluster does not have the changes after it: ` +
+          `list the map, and continue from the revision of the list (${revision} now).`,
+      );
+      return Status.compacted;
+    }
     const after = this.#command.position.isGiven
       ? Math.max(this.#command.position.number, checked)
       : revision;
