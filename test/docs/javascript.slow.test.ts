@@ -9,6 +9,21 @@ import { Workplace } from './support/workplace.ts';
 /** Parts of programs: what stands around them in a whole one, and what that prints. They need a running cluster. */
 const FRAGMENTS = new Map([
   [
+    'docs/job-outcomes.md: const working = payments.workInBatches(async (jobs) => {',
+    {
+      before: `
+        import { Client } from 'cordwood/client';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
+        const payments = client.queue('batched-payments');
+        const charge = (amount) => 'charged ' + amount;`,
+      after: `
+        console.log(await payments.result(await payments.push(70, { keepResultMs: 60_000 })));
+        await client.close();
+        await working;`,
+      prints: ['charged 70'],
+    },
+  ],
+  [
     "docs/workflows.md: const { name, value } = await run.race('offer', {",
     {
       before: `
