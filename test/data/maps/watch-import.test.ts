@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CounterOp, IMPORT_PREFIX } from '../../../lib/data/counters/operations.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
+import type { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { RecentFile } from '../../../lib/log/directory/recent-file.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import type { SnapshotStore } from '../../../lib/log/log-store.ts';
@@ -38,7 +39,7 @@ function refused({ machine, revision }: ReplicatedState, last = revision): numbe
   return Array.from({ length: last }, (_, n) => n + 1).filter((position) => {
     const query = encodeValue([MapOp.changes, 'm', '', position, 1000]);
     const meta = { index: 0, timeMs: 0, revision };
-    const status = machine.query(query, 0, query.length, new ByteWriter(), meta);
+    const status = (machine as unknown as MapPart).query(query, 0, query.length, new ByteWriter(), meta);
     return status === Status.compacted && machine.waitMs!(query, 0, query.length, 0) === 0;
   });
 }
