@@ -24,6 +24,7 @@ import type { LogSlice } from '../log-store.ts';
 import { bytesOfCopy, EntryCopies, type EntryCopy } from '../repair/entry-copies.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { salvageEntries } from '../repair/salvage-entries.ts';
+import { OrderBridge } from '../repair/order-bridge.ts';
 import { type LostEntries, type StandIn, standInsOf } from '../repair/stand-ins.ts';
 import { contentOfFile } from '../snapshots/snapshot-file.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
@@ -288,13 +289,19 @@ function* slicesOfCopies(
   standIns: ReadonlyMap<Index, StandIn>,
 ): Generator<LogSlice> {
   let [records, bytes, lastMs] = [[] as Uint8Array[], 0, 0];
-  for (const entry of entries) {
+  let bridge: OrderBridge | undefined;
+  for (const [i, entry] of entries.entries()) {
     const { index, term, isWhole } = entry;
     // The byte 1 in entry 1 says that sessions are numbered by the clock.
     const empty = { kind: EntryKind.noop, timeMs: lastMs, body: new Uint8Array(index === 1 ? [1] : []) };
     const { kind, timeMs, body } = standIns.get(index) ?? empty;
-    const record = isWhole ? Buffer.from(bytesOfCopy(entry)) : encodeRecord(kind, term, index, timeMs, body);
+    let record = isWhole ? Buffer.from(bytesOfCopy(entry)) : encodeRecord(kind, term, index, timeMs, body);
     lastMs = recordTimeMs(record, 0);
+    if (!isWhole) (bridge ??= new OrderBridge(recordsOf(entries.slice(i)))).noteLoss();
+    else if (bridge?.repair(record) === true) {
+      const frames = record.subarray(RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + recordBodyBytes(record, 0));
+      record = encodeRecord(EntryKind.batch, term, index, lastMs, frames);
+    }
     records.push(record);
     bytes += record.length;
     if (bytes < READ_BYTES && entry !== entries.at(-1)) continue;

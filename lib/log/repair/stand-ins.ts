@@ -55,12 +55,7 @@ export function standInsOf(
 /** The numbers of all sessions that the remaining entries use, in ascending order. Each is the time of its opening. */
 function usedSessions(records: Iterable<Uint8Array>): number[] {
   const ids = new Set<number>();
-  for (const record of records) {
-    if (recordKind(record, 0) !== EntryKind.batch) continue;
-    const end = RECORD_HEADER_BYTES + recordBodyBytes(record, 0);
-    for (let at = RECORD_HEADER_BYTES; at + WRITE_HEADER_BYTES <= end; at += 4 + readU32(record, at))
-      ids.add(readU64(record, at + 16));
-  }
+  for (const record of records) for (const at of frameStarts(record)) ids.add(readU64(record, at + 16));
   ids.delete(0);
   return [...ids].sort((a, b) => a - b);
 }
@@ -83,4 +78,11 @@ function openingFrames(count: number): Uint8Array {
   frame.writeUInt32LE(frame.length - 4);
   frame[4] = Kind.openSession;
   return Buffer.concat(Array.from({ length: count }, () => frame));
+}
+
+/** Yields the offsets of the write frames in a record. */
+export function* frameStarts(record: Uint8Array): Generator<number> {
+  if (recordKind(record, 0) !== EntryKind.batch) return;
+  const end = RECORD_HEADER_BYTES + recordBodyBytes(record, 0);
+  for (let at = RECORD_HEADER_BYTES; at + WRITE_HEADER_BYTES <= end; at += 4 + readU32(record, at)) yield at;
 }

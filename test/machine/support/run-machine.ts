@@ -18,6 +18,7 @@ export interface Write {
   readonly session?: number;
   readonly seq?: number;
   readonly window?: number;
+  readonly distance?: number;
   readonly requestId?: number;
   /** msgpack of it is the body; bytes are the body themselves. */
   readonly body?: unknown;
@@ -31,7 +32,7 @@ export function frame(write: Write): Buffer {
     .u32(WRITE_HEADER_BYTES - 4 + body.length)
     .u8(write.kind ?? Kind.command)
     .u8(0)
-    .u16(0);
+    .u16(write.distance ?? 0);
   out
     .u32(write.requestId ?? 7)
     .u32(write.window ?? Math.max(0, seq - 1))
