@@ -288,7 +288,7 @@ function print(
       printLine(`            the deletion continues, or is repeated, at ${repeats.join(', ')}`);
     if (duplicates !== undefined)
       printLine(
-        `            the client sent the command again at ${duplicates.join(', ')}, which deleted nothing`,
+        `            the client sent the command again at ${duplicates.join(', ')}; the cluster applied it at most once`,
       );
   }
   if (report.omitted !== undefined)

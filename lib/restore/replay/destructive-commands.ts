@@ -35,7 +35,7 @@ export interface DestructiveCommand {
   readonly restore?: readonly string[];
   /** The same for the first commands right after it that look alike. They are its later pieces, or repeat it. */
   repeats?: string[];
-  /** The first entries in which its client sent it again. The cluster did not apply those copies. */
+  /** The first entries in which its client sent it again. The cluster applied at most one of all copies. */
   duplicates?: string[];
 }
 
@@ -55,6 +55,13 @@ export interface LoggedDeletion extends CommandDeletion {
   /** The whole command, with and without its header. */
   readonly frame: Uint8Array;
   readonly body: Uint8Array;
+}
+
+interface FirstCopy {
+  readonly undo: string;
+  readonly listed: DestructiveCommand;
+  /** `listed` names a copy that arrived before its predecessor, so the next copy takes its place. */
+  isEarly: boolean;
 }
 
 /** No such command is longer, and decoding every job would take as long as a restore. */
@@ -109,12 +116,12 @@ type Reader = readonly [
 export class DestructiveCommands {
   /** How many routine deletions `found` leaves out. */
   omitted = 0;
-  /** For each copy that a client has sent again, the deletion that the cluster applied. Both are named as `undo` is. */
+  /** For each copy that a client has sent again, the first copy in the log. Both are named as `undo` is. */
   readonly originals: Map<string, string> = new Map();
   readonly #found: DestructiveCommand[] = [];
   /** In the order of their last use. */
   readonly #routines = new Map<string, DestructiveCommand[]>();
-  readonly #resent = new ResentCommands<{ readonly undo: string; readonly listed: DestructiveCommand }>();
+  readonly #resent = new ResentCommands<FirstCopy>();
   readonly #readers: ReadonlyMap<number, Reader>;
   readonly #deciders: readonly DroppedBy[];
   readonly #lastSeen = new Map<string, { readonly timeMs: number; readonly first: DestructiveCommand }>();
@@ -235,8 +242,10 @@ export class DestructiveCommands {
   }
 
   #readBatch(records: Uint8Array, at: number, index: Index, timeMs: number): void {
+    const early = new Set<number>();
     for (const frame of framesOf(records, at)) {
       this.#resent.count(frame);
+      if (this.#resent.isEarly(frame)) early.add(frame.byteOffset);
       if (frame[4] !== DISCARD_KIND) continue;
       const discard = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
       if (discard.onlyPauses === true) continue;
@@ -248,21 +257,25 @@ export class DestructiveCommands {
     for (const [i, deletion] of deletions.entries()) {
       const { hasLikePieces, namespace, text: command } = deletion;
       const undo = deletions.length === 1 ? String(index) : `${index}.${i + 1}`;
+      const way = deletion.whyFinal === undefined ? { undo } : remedyOf(deletion, index);
+      const isEarly = early.has(deletion.frame.byteOffset);
       const original = this.#resent.find(deletion, timeMs);
       if (original !== undefined) {
         this.originals.set(undo, original.undo);
-        original.listed.duplicates = [...(original.listed.duplicates ?? []), undo].slice(0, MOST_REPEATS);
+        const { listed } = original;
+        if (original.isEarly) Object.assign(listed, { index, timeMs, ...way });
+        else listed.duplicates = [...(listed.duplicates ?? []), undo].slice(0, MOST_REPEATS);
+        original.isEarly &&= isEarly;
         continue;
       }
       const key = `${namespace} ${command}`;
       const last = hasLikePieces === true ? this.#lastSeen.get(key) : undefined;
       const isRepeat = last !== undefined && timeMs - last.timeMs <= SAME_MS;
-      const way = deletion.whyFinal === undefined ? { undo } : remedyOf(deletion, index);
       const first: DestructiveCommand = isRepeat ? last.first : { index, timeMs, namespace, command, ...way };
       if (isRepeat) first.repeats = [...(first.repeats ?? []), undo].slice(0, MOST_REPEATS);
       else if (deletion.isRoutine === true) this.#addRoutine(key, first);
       else this.#found.push(first);
-      this.#resent.add(deletion, timeMs, { undo, listed: first });
+      this.#resent.add(deletion, timeMs, { undo, listed: first, isEarly: isEarly && !isRepeat });
       if (deletion.kind === undefined) this.#resent.forgetKeysOf(deletion.name);
       if (hasLikePieces === true) this.#lastSeen.set(key, { timeMs, first });
     }

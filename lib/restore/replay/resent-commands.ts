@@ -1,4 +1,10 @@
-import { readU64 } from '../../../protocol/byte-writer.ts';
+import {
+  frameDistance,
+  frameSeq,
+  frameSession,
+  frameWindow,
+  isInTurn,
+} from '../../../protocol/client/client-frame.ts';
 import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { KEY_RETENTION_LEVEL } from '../../machine/engine-levels.ts';
 import { sha256Of } from '../../machine/sessions/keys/command-digest.ts';
@@ -37,10 +43,27 @@ export class ResentCommands<T> {
   /** By namespace, and then by `keyOf`. */
   readonly #keyed = new Map<string, Map<string, Keyed<T>>>();
   #keyCount = 0;
+  /** By session: `Session.lastOrdered`, as far as the log shows it. */
+  readonly #lastOrdered = new Map<number, number>();
 
   /** Must be given every frame, because the cluster remembers only the newest keys. */
   count(frame: Uint8Array): void {
     if (frame[4] === Kind.keyedCommand || frame[4] === RECEIPT_KIND) this.#keyCount++;
+  }
+
+  /**
+   * Must be given every frame, and returns whether it arrived before its predecessor. The log does not show a full session, or
+   * what happened before its first frame, so the result only selects which copy is listed. `undo` replays the log to be sure.
+   */
+  isEarly(frame: Uint8Array): boolean {
+    const distance = frameDistance(frame, 0);
+    if (distance === 0) return false;
+    const [session, seq] = [frameSession(frame, 0), frameSeq(frame, 0)];
+    const last = this.#lastOrdered.get(session) ?? seq - 1;
+    if (!isInTurn(seq, distance, last, seq - frameWindow(frame, 0))) return seq > last;
+    if (this.#lastOrdered.size === defaultSessionLimits.maxSessions) this.#lastOrdered.clear();
+    this.#lastOrdered.set(session, seq);
+    return false;
   }
 
   add(sent: SentChange, timeMs: number, original: T): void {
@@ -84,8 +107,8 @@ export class ResentCommands<T> {
 
 /** Returns an empty string for a command without a session. A transaction may have several changes. */
 function numberOf({ change, frame }: SentChange): string {
-  const session = readU64(frame, 16);
-  return session === 0 ? '' : `${session} ${readU64(frame, 24)} ${change.byteOffset - frame.byteOffset}`;
+  const session = frameSession(frame, 0);
+  return session === 0 ? '' : `${session} ${frameSeq(frame, 0)} ${change.byteOffset - frame.byteOffset}`;
 }
 
 /** Returns an empty string for a command without an idempotency key. */

@@ -12,7 +12,7 @@ import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeCommand, encodeKeyedCommand } from '../../../protocol/client/client-codec.ts';
+import { encodeCommand, encodeKeyedCommand, setDistance } from '../../../protocol/client/client-codec.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
@@ -63,6 +63,12 @@ await t.test('a command is a duplicate only if the cluster would not apply it ag
   t.equal(await listed([numbered(7, 1), numbered(7, 2), numbered(8, 1), numbered(7, 1)]), '1=4 2 3');
   t.equal(await listed([numbered(0, 0), numbered(0, 0)]), '1 2');
   t.equal(await listed([numbered(7, 1, clears), numbered(7, 1, clears)]), '1.1=2.1 1.2=2.2');
+  const ordered = (seq: number) => (out: ByteWriter) => {
+    encodeCommand(out, 1, 7, seq, seq - 1, seq === 3 ? drop : encodeValue([0]));
+    setDistance(out.view, 0, 1);
+  };
+  t.equal(await listed([1, 3, 3, 2, 3, 3].map(ordered)), '5=6', 'early copies did not run');
+  t.equal(await listed([1, 2, 3, 2, 3].map(ordered)), '3=5');
   t.equal(await listed([keyed('a'), keyed('b'), keyed('a')]), '1=3 2');
   t.equal(await listed([keyed('a'), keyed('a')], 25 * 3_600_000), '1 2');
   const flood = (out: ByteWriter): void => {

@@ -10,7 +10,10 @@ import { encoded } from '../../../lib/operations/data-copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { NOTES_MAP } from '../../../lib/operations/restore-notes.ts';
-import { Status } from '../../../protocol/constants.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { namespacePrefix } from '../../../protocol/namespaces.ts';
+import { frame, responses, type Write } from '../../machine/support/run-machine.ts';
+import { Kind, Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Fields } from '../../../protocol/operations/operation.ts';
 import { until } from '../../support/until.ts';
@@ -55,6 +58,34 @@ await t.test('deletions in one entry are told apart, and see the commands before
   await undo((await deletions('default')).at(-1)!);
   t.match([await queue.status(), await client.counter('n').get()], [{ waiting: 2 }, 5]);
   t.match(await undo(entries[0]!), { outcome: 'undoneBefore' }, 'the notes are back, too');
+});
+
+await t.test('a drop whose first copies came before their turn is undone once, from any copy', async (t) => {
+  const client = clientOf('early');
+  await client.push('pile', 1);
+  const submit = async (write: Write) => {
+    const [bytes, out] = [frame(write), new ByteWriter()];
+    await new Promise<void>((flush) => node.submit(bytes, 0, bytes.length, { out, flush }));
+    return { ...responses(out.take())[0]!, entry: String(node.status().appliedIndex) };
+  };
+  const session = (await submit({ kind: Kind.openSession })).value as number;
+  const send = (seq: number, command: unknown[]) =>
+    submit({
+      session,
+      seq,
+      distance: 1,
+      body: Buffer.concat([namespacePrefix('early'), encodeValue(command)]),
+    });
+  const drop = () => send(3, [StackOp.drop, 'pile']);
+  await send(1, [StackOp.push, 'pile', 2]);
+  const [first, second] = [await drop(), await drop()];
+  await send(2, [StackOp.push, 'pile', 3]);
+  const third = await drop();
+  t.strictSame([first.status, second.status, third.status], [Status.notYet, Status.notYet, Status.ok]);
+  t.strictSame(await deletions('early'), [third.entry]);
+  t.match(await undo(first.entry), { outcome: 'undone' });
+  t.match(await undo(third.entry), { outcome: 'undoneBefore' });
+  t.strictSame(await client.popMany('pile', 9), [3, 2, 1]);
 });
 
 await t.test('an undo that was interrupted adds nothing twice', async (t) => {
