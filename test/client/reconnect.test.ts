@@ -123,7 +123,7 @@ function hear(parts: readonly Uint8Array[]): string[] {
     },
   );
   connection.open();
-  for (const requestId of [1, 2]) connection.requests.add({ requestId } as unknown as Call);
+  for (const requestId of [1, 2]) connection.requests.add({ requestId, route: {} } as unknown as Call);
   for (const part of parts) node!.onData(part);
   return heard;
 }

@@ -70,6 +70,8 @@ export interface ClusterScenarioOptions<I, O> extends ScenarioOptions {
   /** @internal See `SimulationOptions.checksLinks`. */
   readonly checksLinks?: boolean | undefined;
   readonly clients?: number | undefined;
+  /** @internal See `ClientOptions.preferLeader`. */
+  readonly preferLeader?: boolean | undefined;
   readonly options?: Partial<NodeOptions> | undefined;
 }
 
@@ -185,7 +187,7 @@ export class ClusterScenario<I, O> {
   // --- clients ------------------------------------------------------------------------------------------------------
 
   #actor(name: string, options: SimClientOptions): Actor<I, O> {
-    const client = this.simulation.client(options);
+    const client = this.simulation.client({ preferLeader: this.#options.preferLeader, ...options });
     this.#clients.push(client);
     const rng = new Random(this.#options.seed ^ Math.imul(this.#clients.length, 0x7f4a7c15));
     return {

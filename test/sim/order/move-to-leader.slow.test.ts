@@ -1,9 +1,9 @@
 // @shares-process
 // A client that goes over from a follower to the leader in the middle of its work.
-import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import t from '../../support/tap.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 
 const CLIENT = 1001;
 

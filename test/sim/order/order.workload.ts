@@ -1,0 +1,49 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ORDER_LEVEL } from '../../../lib/machine/engine-levels.ts';
+import { unless } from '../pairs/program.ts';
+import type { Workload } from '../pairs/workload.ts';
+import { numbersIn, WriteLedger } from './write-ledger.ts';
+
+/** Each program pipelines pushes to its own stack. Every second one stays on the node that it has reached first. */
+const pipelined: Workload = {
+  name: 'pipelined writes in order',
+  canEmbed: true,
+  create() {
+    /** `from` is the first write that was made after the client had heard of the level. */
+    const writers = new Map<string, { ledger: WriteLedger; from: number }>();
+    return {
+      async main(program) {
+        const writer = {
+          ledger: new WriteLedger(),
+          from: program.costs.release === undefined ? 0 : Infinity,
+        };
+        writers.set(program.name, writer);
+        const client = await program.connect({ preferLeader: writers.size % 2 === 0 });
+        const push = async (): Promise<void> => {
+          const outcome = await writer.ledger.write(async (n) => {
+            if (client.partCalls.level('engine') >= ORDER_LEVEL) writer.from = Math.min(writer.from, n);
+            const value = `${n}`.padEnd(n % 100 === 5 && n < 1000 ? 70_000 : 0);
+            return (await program.attempt(() => client.push(program.name, value))).outcome;
+          });
+          if (outcome === 'applied') program.progress();
+        };
+        await program.repeat(async () => {
+          const calls = [];
+          for (let i = 0; i < 5 && !program.stopping.aborted; i++, await sleep(3)) calls.push(push(), push());
+          await Promise.all(calls);
+        });
+      },
+      async verify(program) {
+        const client = await program.connect();
+        for (const [name, { ledger, from }] of writers) {
+          const stored = numbersIn((await unless('NOT_FOUND', client.popMany(name, 10_000))) ?? []);
+          ledger.checkOrder(name, stored, from);
+          ledger.checkEffects(name, stored);
+          await unless('NOT_FOUND', client.drop(name));
+        }
+      },
+    };
+  },
+};
+
+export const workloads: readonly Workload[] = [pipelined];
