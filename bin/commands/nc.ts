@@ -20,7 +20,7 @@ export function register(program: Command): void {
     .command('nc')
     .summary('run commands from stdin, like netcat: one line in, one line out')
     .description(
-      'Reads one command per line from stdin and prints one line for each, in the same order. Commands are pipelined, and take effect in their order, except during a leader change: --window 1 keeps the order then, too.',
+      'Reads one command per line from stdin and prints one line for each, in the same order. Commands are pipelined, and take effect in their order.',
     )
     .argument('[host:port]', 'node to connect to (default: --addr, $CORDWOOD_ADDR or the local cluster)')
     .argument('[port]', 'the port, if the first argument is only a host, as with netcat')
