@@ -7,12 +7,9 @@ import { types } from 'node:util';
  * own, where dates and bytes created by Node's modules are instances of other classes than the program's.
  */
 
-/** Half a surrogate pair is not a character: it has no UTF-8 form, and would come back as another character. */
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
-/** Whether the value is a string that can be encoded as UTF-8. */
+/** Whether the value is a string that can be encoded as UTF-8, which has no form for half a surrogate pair. */
 export function isWellFormed(value: unknown): value is string {
-  return typeof value === 'string' && !LONE_SURROGATE.test(value);
+  return typeof value === 'string' && value.isWellFormed();
 }
 
 /** Whether the value is a Uint8Array (such as a Buffer), from any realm. */

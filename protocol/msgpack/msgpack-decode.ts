@@ -1,15 +1,14 @@
-// Imported because the global `Buffer` is a getter, which would run at each use.
-import { Buffer } from 'node:buffer';
 import { Decoder, ExtData, ExtensionCodec } from '@msgpack/msgpack';
 
 import { copyOf } from '../byte-writer.ts';
 import { isBytes, isDate } from './encodable.ts';
 import { CordwoodError } from '../errors.ts';
-import { lastScan, MAX_ANSWER_DEPTH, MAX_DEPTH, msgpackEnd, Scan, skipValue } from './msgpack-scan.ts';
+import { lastScan, MAX_ANSWER_DEPTH, msgpackEnd, Scan, skipValue } from './msgpack-scan.ts';
+import { readPlain } from './plain-reader.ts';
 
 /*
- * Decodes users' values. The library does nearly all of it; valid values that it would refuse or change are decoded
- * here.
+ * Decodes users' values. `readPlain` handles nearly all of them, and the library is the general decoder. Valid values that
+ * the library would refuse or change are decoded here.
  */
 
 /**
@@ -49,43 +48,30 @@ export function decodeValue(
   end: number = bytes.length,
   maxDepth: number = MAX_ANSWER_DEPTH,
 ): unknown {
-  const scalar = scalarValue(bytes, start, end);
-  if (scalar !== undefined) return scalar;
+  const plain = readPlain(bytes, start, end, maxDepth, copyOf);
+  return plain === undefined ? decodeGeneral(bytes, start, end, maxDepth) : plain;
+}
+
+/** Same as `decodeValue`, without the attempt to read the value in one pass. */
+export function decodeGeneral(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  maxDepth: number = MAX_ANSWER_DEPTH,
+): unknown {
   if (msgpackEnd(bytes, start, end, maxDepth) !== end)
     throw new CordwoodError('PROTOCOL_ERROR', 'not one whole msgpack value');
   const type = bytes[start]!;
-  if (type >= 0x90 && type < 0xa0) return shortArray(bytes, start + 1, type & 0x0f, end);
-  return checkedValue(bytes, start, end, lastScan());
-}
-
-/**
- * Decodes the elements of an array of up to 15, as most answers are. Nearly all of these are numbers, texts and bytes, for
- * which the library takes several times as long. A scan has found no fault in them.
- */
-function shortArray(bytes: Uint8Array, start: number, count: number, end: number): unknown[] {
-  const values: unknown[] = [];
-  for (let at = start; values.length < count;) {
-    const type = bytes[at]!;
-    const whole = type < 0x80 ? type : oneByteValue(type);
-    if (whole !== undefined) {
-      values.push(whole);
-      at++;
-      continue;
-    }
-    const next = msgpackEnd(bytes, at, end, MAX_DEPTH);
-    const scan = lastScan();
-    const scalar = scalarValue(bytes, at, next);
-    values.push(scalar === undefined ? checkedValue(bytes, at, next, scan) : scalar);
-    at = next;
+  if ((type & 0xf0) !== 0x90) return checkedValue(bytes, start, end, lastScan());
+  // The library's result for invalid UTF-8 depends on the bytes after the string. Earlier versions decode each item of a
+  // short array separately, and replicas of two versions must agree.
+  const items: unknown[] = [];
+  for (let at = start + 1, next; at < end; at = next) {
+    next = msgpackEnd(bytes, at, end, maxDepth);
+    const scalar = readPlain(bytes, at, next, 0, copyOf);
+    items.push(scalar === undefined ? checkedValue(bytes, at, next, lastScan()) : scalar);
   }
-  return values;
-}
-
-/** Decodes nil, a boolean or an empty array. Returns undefined for any other first byte. */
-function oneByteValue(type: number): null | boolean | [] | undefined {
-  if (type === 0xc0) return null;
-  if (type === 0xc2 || type === 0xc3) return type === 0xc3;
-  return type === 0x90 ? [] : undefined;
+  return items;
 }
 
 /** Decodes bytes in which a scan has found one whole value. */
@@ -102,63 +88,6 @@ function decodeWhole(source: Uint8Array, scan: number): unknown {
   } catch {
     return new ValueReader(source).value();
   }
-}
-
-/**
- * Decodes bytes, most text, nil, and unsigned integers below 2^53, if one of them fills `bytes[start, end)`. Returns
- * undefined for everything else, valid or not.
- */
-function scalarValue(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): Uint8Array | string | number | null | undefined {
-  const type = bytes[start]!;
-  const size = end - start - 1;
-  if (size === 0) return type < 0x80 ? type : type === 0xc0 ? null : undefined;
-  if (type >= 0xa0 && type < 0xc0)
-    return (type & 0x1f) === size ? asciiText(bytes, start + 1, end) : undefined;
-  if (type === 0xd9) return bytes[start + 1] === size - 1 ? asciiText(bytes, start + 2, end) : undefined;
-  if (type === 0xda) return longText(bytes, start, end);
-  if (type === 0xcc && size === 1) return bytes[start + 1]!;
-  if (type === 0xcd && size === 2) return (bytes[start + 1]! << 8) | bytes[start + 2]!;
-  if (type === 0xce && size === 4) return uint32(bytes, start + 1);
-  // Times are of this kind. Those beyond 2^53 become a bigint.
-  if (type === 0xcf && size === 8 && uint32(bytes, start + 1) < 2 ** 21)
-    return uint32(bytes, start + 1) * 2 ** 32 + uint32(bytes, start + 5);
-  const content = binaryStart(bytes, start, end);
-  return content > 0 ? copyOf(bytes, content, end) : undefined;
-}
-
-function uint32(bytes: Uint8Array, at: number): number {
-  return ((bytes[at]! << 8) | bytes[at + 1]!) * 65_536 + ((bytes[at + 2]! << 8) | bytes[at + 3]!);
-}
-
-/** Returns where the content begins if a binary value fills `bytes[start, end)`; 0 if the value is something else. */
-function binaryStart(bytes: Uint8Array, start: number, end: number): number {
-  const type = bytes[start]!;
-  if (!(type >= 0xc4 && type <= 0xc6)) return 0;
-  const content = start + 1 + (1 << (type - 0xc4));
-  let length = 0;
-  for (let i = start + 1; i < content && i < end; i++) length = length * 256 + bytes[i]!;
-  return content + length === end ? content : 0;
-}
-
-/** Returns undefined if there are other characters, or if `bytes` is no Buffer. */
-function asciiText(bytes: Uint8Array, start: number, end: number): string | undefined {
-  if (!(bytes instanceof Buffer)) return undefined;
-  for (let i = start; i < end; i++) if (bytes[i]! >= 0x80) return undefined;
-  return bytes.toString('latin1', start, end);
-}
-
-/**
- * Decodes a str16 of at least 256 bytes, as cached JSON usually is. Invalid UTF-8 becomes U+FFFD, as in the library.
- * Shorter strings are left to the library, which decodes invalid UTF-8 differently up to 200 bytes.
- */
-function longText(bytes: Uint8Array, start: number, end: number): string | undefined {
-  const length = end - start - 3;
-  const isWhole = length >= 0x100 && ((bytes[start + 1]! << 8) | bytes[start + 2]!) === length;
-  return isWhole && bytes instanceof Buffer ? bytes.toString('utf8', start + 3, end) : undefined;
 }
 
 /** Decodes arrays and maps itself and leaves the rest to the library. The bytes must have passed `skipValue`. */

@@ -22,10 +22,10 @@ export const MAX_ANSWER_DEPTH: number = Limits.maxValueDepth + 1;
 /** No scan goes deeper. */
 export const MAX_DEPTH = 1024;
 /**
- * Number of values still to come on each open level. Float64, because a map32 can announce up to 2^33. Only one scan
+ * Number of values still to come on each open level. Each is at most the size of the input. Only one scan
  * runs at a time and it never yields, so one array is enough.
  */
-const open = new Float64Array(MAX_DEPTH);
+const open = new Uint32Array(MAX_DEPTH);
 
 /** The second result of a scan. Few callers want it, so the scan returns only the end, and allocates nothing. */
 let found = 0;
@@ -105,8 +105,10 @@ function containerEnd(bytes: Uint8Array, at: number, end: number, maxDepth: numb
   for (;;) {
     if (at >= end) return TRUNCATED;
     const type = bytes[at]!;
-    const bytesOfValue = PLAIN_BYTES[type]!;
-    if (bytesOfValue > 0) at += bytesOfValue;
+    // Most values of an object are short strings. Computing their size is faster than waiting for the table.
+    if ((type & 0xe0) === 0xa0) at += type - 0x9f;
+    else if (type < 0x80) at++;
+    else if (PLAIN_BYTES[type]! > 0) at += PLAIN_BYTES[type]!;
     else if ((type === 0x90 || type === 0x80) && depth < maxDepth) at++;
     else if (isContainer(type)) {
       const header = type < 0xa0 ? 1 : type === 0xdc || type === 0xde ? 3 : 5;

@@ -1,6 +1,5 @@
 import { encodeTimeSpecToTimestamp, EXT_TIMESTAMP } from '@msgpack/msgpack';
 import type { ByteWriter } from '../byte-writer.ts';
-import { isWellFormed } from './encodable.ts';
 
 /*
  * Writes single msgpack values in their canonical form (PROTOCOL.md, "Values").
@@ -8,29 +7,49 @@ import { isWellFormed } from './encodable.ts';
 
 /** Shorter strings are written by a loop, longer ones by the runtime, which is faster from about here on (measured). */
 const NATIVE_STRING = 32;
-/** Strings of at most this many characters always fit into 255 bytes. */
-const MAX_STR8 = 85;
+const MAX_CHARACTER_BYTES = 4;
+const MAX_HEADER_BYTES = 5;
+/** U+FFFD, which the runtime writes for half a surrogate pair. */
+const REPLACEMENT_CHARACTER = Buffer.alloc(3, '\ufffd');
+/** From this size on, searching the written bytes for U+FFFD is faster than checking the string (measured). */
+const MIN_SEARCH_BYTES = 256;
 
 /** Writes a string. Returns false, with nothing written, for half a surrogate pair, which has no UTF-8 form. */
 export function writeString(out: ByteWriter, text: string): boolean {
+  return (text.length < NATIVE_STRING && writeAscii(out, text)) || writeUtf8(out, text);
+}
+
+/**
+ * Measuring a string costs as much as encoding it. So this assumes one byte for each character, and afterwards corrects the
+ * size of the buffer or the header if necessary. Reserving room for the worst case would triple the buffers of large values.
+ */
+function writeUtf8(out: ByteWriter, text: string): boolean {
   const { length } = text;
-  if (length < NATIVE_STRING && writeAscii(out, text)) return true;
-  if (length >= NATIVE_STRING && length <= MAX_STR8) {
-    out.ensure(3 * length + 2);
-    const { buffer, position } = out;
-    const bytes = buffer.write(text, position + 2, 'utf8');
-    if (bytes !== length && !isWellFormed(text)) return false;
-    buffer[position] = 0xd9;
-    buffer[position + 1] = bytes;
-    out.position = position + 2 + bytes;
-    return true;
+  const start = out.position + textHeaderBytes(length);
+  out.ensure(MAX_HEADER_BYTES + length + MAX_CHARACTER_BYTES);
+  let bytes = out.buffer.write(text, start);
+  // `write` stops before the first character that does not fit. Room for one more is also room for a longer header.
+  if (start + bytes + MAX_CHARACTER_BYTES > out.buffer.length) {
+    out.ensure(MAX_HEADER_BYTES + Buffer.byteLength(text));
+    bytes = out.buffer.write(text, start);
   }
-  const bytes = Buffer.byteLength(text);
-  if (bytes !== length && !isWellFormed(text)) return false;
-  out.ensure(bytes + 5);
+  if (bytes !== length) {
+    const { buffer } = out;
+    const end = start + bytes;
+    const needsCheck =
+      bytes < MIN_SEARCH_BYTES || buffer.subarray(start, end).includes(REPLACEMENT_CHARACTER);
+    if (needsCheck && !text.isWellFormed()) return false;
+    const content = out.position + textHeaderBytes(bytes);
+    if (content !== start) buffer.copyWithin(content, start, end);
+  }
   writeTextHeader(out, bytes);
-  out.position += out.buffer.write(text, out.position, 'utf8');
+  out.position += bytes;
   return true;
+}
+
+function textHeaderBytes(bytes: number): number {
+  if (bytes < 0x100) return bytes < 32 ? 1 : 2;
+  return bytes < 0x10000 ? 3 : MAX_HEADER_BYTES;
 }
 
 /** Writes the header of a string; its `bytes` bytes of UTF-8 follow. */

@@ -51,32 +51,19 @@ export class ValueWriter {
 
   /** `depth`: number of arrays and maps around the value. */
   protected value(out: ByteWriter, value: unknown, depth: number): void {
-    switch (typeof value) {
-      case 'string':
-        this.text(out, value);
-        return;
-      case 'number':
-        this.number(out, value);
-        return;
-      case 'boolean':
-        out.u8(value ? 0xc3 : 0xc2);
-        return;
-      case 'undefined':
-        this.nothing(out);
-        return;
-      case 'bigint':
-        this.bigint(out, value);
-        return;
-      case 'object':
-        if (value === null) out.u8(0xc0);
-        else this.object(out, value, depth);
-        return;
-      default:
-        throw new Misfit(
-          TypeError,
-          `a ${typeof value === 'symbol' ? 'Symbol' : 'Function'} is not a msgpack value`,
-        );
-    }
+    // For a `switch`, V8 would call a function to get the name of the type.
+    if (typeof value === 'string') this.text(out, value);
+    else if (typeof value === 'number') this.number(out, value);
+    else if (value === null) out.u8(0xc0);
+    else if (typeof value === 'object') this.object(out, value, depth);
+    else if (typeof value === 'boolean') out.u8(value ? 0xc3 : 0xc2);
+    else if (value === undefined) this.nothing(out);
+    else if (typeof value === 'bigint') this.bigint(out, value);
+    else
+      throw new Misfit(
+        TypeError,
+        `a ${typeof value === 'symbol' ? 'Symbol' : 'Function'} is not a msgpack value`,
+      );
   }
 
   /** Writes a string or a key. */

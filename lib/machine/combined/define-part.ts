@@ -15,7 +15,7 @@ import type {
   ReadonlyCollections,
   TypedCalls,
 } from '../defined/machine-types.ts';
-import { readPlain } from '../defined/plain-values.ts';
+import { readPlain } from '../../../protocol/msgpack/plain-reader.ts';
 import { isLevel, isOfEngine, isShared } from '../features.ts';
 import type { MachinePart } from './combine.ts';
 import { withFactory } from '../factories.ts';

@@ -36,7 +36,7 @@ import type {
   WaitFunctions,
   WaitKeyFunctions,
 } from './machine-types.ts';
-import { writePlain } from './plain-values.ts';
+import { writePlain } from './write-plain.ts';
 import { readInput } from './read-input.ts';
 import { isInRanges, type LostRange } from '../../bytes/keyed/discard.ts';
 import { offerChunks } from '../shared/snapshot-chunks.ts';

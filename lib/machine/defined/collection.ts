@@ -13,7 +13,7 @@ import type { Effects } from '../effects.ts';
 import { CommandError } from '../faults/command-error.ts';
 import { CommandFacts } from './command-facts.ts';
 import type { Prefetchable } from './key-templates.ts';
-import { readPlain, writePlain } from './plain-values.ts';
+import { writePlain } from './write-plain.ts';
 import type { Topics } from '../topics.ts';
 import { touchWaitKey } from './wait-keys.ts';
 
@@ -315,8 +315,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
 }
 
 function readStored({ buffer, position }: ByteWriter): unknown {
-  const plain = readPlain(buffer, 0, position);
-  return plain === undefined ? decodeValue(buffer, 0, position) : plain;
+  return decodeValue(buffer, 0, position);
 }
 
 function emptied(): ByteWriter {

@@ -7,7 +7,7 @@ import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from '../faults/command-error.ts';
 import { isDate, isPlainObject, timeOf } from '../../../protocol/msgpack/encodable.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { readPlain } from './plain-values.ts';
+import { readPlain } from '../../../protocol/msgpack/plain-reader.ts';
 
 /**
  * Decodes a command or query for a defined machine, which may keep any part of it. Without `keepsMarks`, a long text

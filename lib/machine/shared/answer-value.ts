@@ -2,7 +2,9 @@ import { Buffer } from 'node:buffer';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
-import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeGeneral, decodeValue } from '../../../protocol/msgpack/msgpack-decode.ts';
+import { MAX_ANSWER_DEPTH } from '../../../protocol/msgpack/msgpack-scan.ts';
+import { readPlain } from '../../../protocol/msgpack/plain-reader.ts';
 import { sentenceOf } from './refusals.ts';
 
 /* Decodes the answers of machines: results become values, and failures become errors. */
@@ -21,7 +23,17 @@ export function decodeAnswerValue(status: number, bytes: Uint8Array, start: numb
  * Buffer serves those who stored either: `toString('base64')` of a `Uint8Array` gives `71,73,70` without an error.
  */
 export function decodeOrKeep(bytes: Uint8Array, start: number, end: number): unknown {
-  return withBuffers(decodePlain(bytes, start, end));
+  const plain = readPlain(bytes, start, end, MAX_ANSWER_DEPTH, copyToBuffer);
+  if (plain !== undefined) return plain;
+  try {
+    return withBuffers(decodeGeneral(bytes, start, end));
+  } catch (cause) {
+    throw undecodable(cause, copyOf(bytes, start, end));
+  }
+}
+
+function copyToBuffer(bytes: Uint8Array, start: number, end: number): Buffer {
+  return Buffer.from(copyOf(bytes, start, end).buffer);
 }
 
 /** Changes arrays and maps in place. The Buffers are views, so no bytes are copied. */
@@ -39,12 +51,13 @@ export function decodePlain(bytes: Uint8Array, start: number, end: number): unkn
   try {
     return decodeValue(bytes, start, end);
   } catch (cause) {
-    const why = (cause as Error).message;
-    throw new CordwoodError('PROTOCOL_ERROR', `the answer cannot be decoded: ${why}`, {
-      encoded: copyOf(bytes, start, end),
-      cause,
-    });
+    throw undecodable(cause, copyOf(bytes, start, end));
   }
+}
+
+function undecodable(cause: unknown, encoded: Uint8Array): CordwoodError {
+  const message = `the answer cannot be decoded: ${(cause as Error).message}`;
+  return new CordwoodError('PROTOCOL_ERROR', message, { encoded, cause });
 }
 
 /**
