@@ -1,3 +1,5 @@
+// Imported because the global `Buffer` is a getter, which would run at each use.
+import { Buffer } from 'node:buffer';
 import { copyBytes, viewOf } from '../../protocol/byte-writer.ts';
 
 /**
@@ -5,7 +7,7 @@ import { copyBytes, viewOf } from '../../protocol/byte-writer.ts';
  * which needs two new views.
  */
 const MIN_WORDS_BYTES = 16;
-const MAX_WORDS_BYTES = 2048;
+const MAX_WORDS_BYTES = 600;
 
 /**
  * Copies `from[start, end)` to `to` at `at`; if they overlap, `at` must be the lower. A call into the runtime costs about 90 ns whatever
@@ -13,7 +15,7 @@ const MAX_WORDS_BYTES = 2048;
  */
 export function copyWords(from: DataView, start: number, end: number, to: DataView, at: number): void {
   if (end - start > MAX_WORDS_BYTES) {
-    copyLong(bytesOf(from, start, end), bytesOf(to, at, at + end - start));
+    copyLong(from, start, end, to, at);
     return;
   }
   for (; start + 16 <= end; start += 16, at += 16) {
@@ -29,9 +31,15 @@ export function copyWords(from: DataView, start: number, end: number, to: DataVi
 }
 
 /** Commands are in shared memory, from which `set` copies byte by byte. But only `set` allows an overlap. */
-function copyLong(source: Uint8Array, target: Uint8Array): void {
-  if (source.buffer === target.buffer) target.set(source);
-  else copyBytes(source, 0, source.length, target, 0);
+function copyLong(from: DataView, start: number, end: number, to: DataView, at: number): void {
+  // The new views would reach beyond these, into other data of the same memory.
+  if (start < 0 || at < 0 || end > from.byteLength || at + end - start > to.byteLength)
+    throw new RangeError('a copy is outside the bounds of its views');
+  const source = bytesOf(from, start, end);
+  const { buffer } = to;
+  const target = Buffer.from(buffer, to.byteOffset + at, end - start);
+  if (from.buffer === buffer) target.set(source);
+  else target.fill(source);
 }
 
 /** Returns the bytes `[start, end)` that `view` shows, without copying them. */

@@ -27,7 +27,7 @@ t.test('copyWords keeps the bits of words that are special as floats', async () 
 });
 
 t.test('copyWords copies any length, from shared memory and within one buffer', async (t) => {
-  for (const length of [321, 2048, 2049, 9000]) {
+  for (const length of [321, 600, 601, 9000]) {
     const shared = Buffer.from(new SharedArrayBuffer(length + 9));
     for (let i = 0; i < shared.length; i++) shared[i] = (i * 31) % 251;
     const wanted = Buffer.from(shared.subarray(5, 5 + length));
@@ -36,5 +36,16 @@ t.test('copyWords copies any length, from shared memory and within one buffer', 
     t.ok(to.equals(Buffer.concat([Buffer.alloc(2), wanted], length + 4)));
     copyWords(viewOf(shared), 5, 5 + length, viewOf(shared), 1);
     t.ok(shared.subarray(1, 1 + length).equals(wanted));
+  }
+});
+
+t.test('copyWords stays within its views at any length', async (t) => {
+  for (const length of [100, 1000]) {
+    const [from, to] = [1, 2].map(() => new DataView(new ArrayBuffer(2000), 8, length)) as [
+      DataView,
+      DataView,
+    ];
+    t.throws(() => copyWords(from, 0, length, to, 1), RangeError);
+    t.throws(() => copyWords(from, 1, length + 1, to, 0), RangeError);
   }
 });
