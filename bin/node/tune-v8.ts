@@ -1,4 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
+import { watchSpareCpu } from './spare-cpu.ts';
 
 /**
  * How much larger than after the last full collection the heap may grow before V8 runs the next one, in percent of its
@@ -11,13 +12,14 @@ import { setFlagsFromString } from 'node:v8';
 const GROWTH_PERCENT = 800;
 
 /**
- * Makes V8 optimize a function after a fraction of the work that it usually waits for. Most of a node's code runs
- * once in a turn, so with one call at a time it would stay unoptimized for half a minute.
+ * How much work a function must do before V8 optimizes it. Most of a node's code runs once in a turn, so with one call at a
+ * time and V8's default, it would stay unoptimized for half a minute. On a busy host, however, compiling all that code at
+ * once takes more CPU time from the requests than it saves in the first seconds.
  */
-const OPTIMIZE_SOON =
+const OPTIMIZE =
   Number.parseInt(process.versions.node) < 22
-    ? '--interrupt-budget=10000'
-    : '--invocation-count-for-turbofan=500';
+    ? { soon: '--interrupt-budget=10000', later: '--interrupt-budget=120000' }
+    : { soon: '--invocation-count-for-turbofan=500', later: '--invocation-count-for-turbofan=20000' };
 /**
  * By this time, a node has applied its log and loaded the modules that its start left out. V8 would otherwise optimize
  * code that never runs again, such as Node's loader of modules.
@@ -32,10 +34,14 @@ const STARTED_MS = 4_000;
  */
 export function tuneV8(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  setTimeout(() => setFlagsFromString(OPTIMIZE_SOON), STARTED_MS).unref();
+  setTimeout(() => watchSpareCpu(setThreshold), STARTED_MS).unref();
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
+}
+
+function setThreshold(isCpuSpare: boolean): void {
+  setFlagsFromString(isCpuSpare ? OPTIMIZE.soon : OPTIMIZE.later);
 }
 
 /**
