@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os';
 import { Client } from '../../lib/client/index.ts';
 import { type ClusterOptions, connectionFlags } from '../../lib/command-line/cluster-options.ts';
 import { type ConnectOptions, connectOptions } from '../../lib/command-line/connect-options.ts';
@@ -7,6 +8,7 @@ import { printError, printLine } from '../../lib/command-line/print.ts';
 import { exitStatusOf, StopSignals } from '../../lib/command-line/stop-signals.ts';
 import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { adviceFor, countLocalNodes } from './advice.ts';
 import { checkFeatures } from './check-features.ts';
 import { JobWorkload } from './job-workload.ts';
 import { MapWorkload } from './map-workload.ts';
@@ -61,6 +63,7 @@ export class BenchRun {
   readonly #stopping = new AbortController();
   /** The exit status of the latest error that was printed. */
   #errorStatus: number | null = null;
+  #localNodes = 0;
 
   constructor(plan: BenchPlan, options: RunOptions) {
     this.#plan = plan;
@@ -81,7 +84,10 @@ export class BenchRun {
     const { signal } = this.#stopping;
     try {
       const report = await this.#runOnCluster();
-      printLine(this.#options.json === true ? JSON.stringify(report) : formatReport(report));
+      const host = { cores: availableParallelism(), nodes: this.#localNodes, command: ownCommand() };
+      printLine(
+        this.#options.json === true ? JSON.stringify(report) : formatReport(report, adviceFor(report, host)),
+      );
       if (report.verification.result === 'failed') return ExitCode.negative;
       if (!report.cleanedUp) return ExitCode.unknown;
       if (report.operations === 0 && report.errors.total > 0) this.#errorStatus ??= ExitCode.notApplied;
@@ -129,6 +135,7 @@ export class BenchRun {
       const remove = (): Promise<void> => concurrently(clients.length, (i) => workload.remove(clients[i]!));
       // Nothing exists yet. This opens the sessions, and proves that cleanup is permitted before anything is written.
       await remove();
+      this.#localNodes = await countLocalNodes(clients[0]!);
       const dismissReminder = this.#remindAtExit(workload, connection);
       let report: Omit<BenchReport, 'cleanedUp'>;
       let cleanedUp: boolean;

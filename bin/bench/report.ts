@@ -1,4 +1,5 @@
 import { counted } from '../../lib/util/text.ts';
+import type { AdviceLine } from './advice.ts';
 import type { Histogram } from './histogram.ts';
 import type { ErrorCounts, LoadPlan, LoadProgress, Measurement } from './measure-load.ts';
 import type { VerificationCounts } from './workload.ts';
@@ -96,7 +97,7 @@ export function formatProgress(
   ].join('   ');
 }
 
-export function formatReport(report: BenchReport): string {
+export function formatReport(report: BenchReport, advice: readonly AdviceLine[] = []): string {
   const { errors, failed, operations, rate, unsent } = report;
   const lines: string[] = [];
   const add = (label: string, text: string): void => void lines.push(`${label.padEnd(14)}${text}`);
@@ -110,6 +111,7 @@ export function formatReport(report: BenchReport): string {
   );
   if (rate === null && report.drift !== null && Math.abs(report.drift - 1) > MAX_DRIFT)
     add('Not steady', formatDrift(report.drift));
+  for (const [label, text] of advice) add(label, text);
   if (rate !== null)
     add('Target rate', `${grouped(rate)} operations/s; latency counts from the intended send time`);
   const isIncomplete = rate !== null && failed + unsent > 0;

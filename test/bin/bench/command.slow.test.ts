@@ -1,6 +1,7 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
+import { countLocalNodes } from '../../../bin/bench/advice.ts';
 import type { BenchReport } from '../../../bin/bench/report.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { newToken } from '../../../lib/server/access/identities.ts';
@@ -96,6 +97,11 @@ t.test('a full quota ends the run, and the data is removed', async (t) => {
     stderr: /MEMORY_FULL/,
     stdout: /stopped early[^]*passed[^]*removed bench-/,
   });
+});
+
+t.test('the report advises against a short run, and knows how many nodes share this host', async (t) => {
+  t.match(await bench('--quiet'), { code: 0, stdout: /^Throughput [^]*^Short run /m });
+  t.equal(await countLocalNodes(client), cluster.nodes.length);
 });
 
 t.test('contradictory options are rejected', async (t) => {
