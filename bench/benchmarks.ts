@@ -24,13 +24,18 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   },
   published: {
     program: 'published',
-    measures: 'every comparison of docs/performance.md, one after the other',
+    measures: 'the comparisons of docs/performance.md, except outages',
     short: '--only=footprint',
   },
   peers: {
     program: 'peers',
     measures: 'pushes, beside etcd, Redis, ZooKeeper and a bare pipeline',
     short: `${MOMENT} --peers=bare --loads=8x1 --heat=0 --log-ahead=0`,
+  },
+  objects: {
+    program: 'objects',
+    measures: 'pushes and pops of objects, beside Redis with JSON',
+    short: '--conc=8 --secs=0.1 --rounds=1 --heat=0',
   },
   embedded: {
     program: 'embedded',

@@ -1,4 +1,4 @@
-/** `npm run bench -- published`: measures every comparison of docs/performance.md, and prints the tables. */
+/** `npm run bench -- published`: measures the comparisons of docs/performance.md except outages, and prints the tables. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { Arguments } from './support/arguments.ts';
@@ -6,6 +6,9 @@ import { Arguments } from './support/arguments.ts';
 /** The arguments of `npm run bench` for each comparison. None of them changes the method's defaults. */
 const COMPARISONS: Readonly<Record<string, string>> = {
   stacks: 'peers --peers=ioredis --ops=mixed --loads=16x1,1000x1 --log-ahead=0 --plain-client',
+  objects: 'objects',
+  'default-jobs': 'jobs --conc=100 --rates= --log-ahead=0',
+  'default-puts': 'peers --peers=etcd --ops=put --loads=1000x1 --log-ahead=0 --plain-client',
   'large-values':
     'peers --peers=ioredis --ops=mixed --loads=16x1 --values=262144 --log-ahead=0 --plain-client',
   pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=0 --plain-client',
