@@ -41,9 +41,10 @@ export async function converse(
     stopping?.addEventListener('abort', () => resolve(stopping.reason as Error));
   });
   /** Ends the lines in progress, except for those that were sent: they may have taken something. */
-  const leave = (why: string): Promise<void> => {
+  const leave = async (why: string): Promise<void> => {
     runner.stop();
-    return client.finish(new CordwoodError('CLOSED', why), GRACE_MS);
+    client.warnsOfDropped = false;
+    await client.finish(new CordwoodError('CLOSED', why), GRACE_MS);
   };
   const lines = interactive
     ? typedLines(

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { types } from 'node:util';
 import { copyOf } from '../../protocol/byte-writer.ts';
 import { type Client, CordwoodError, type ReplicatedMap, type Topic } from '../client/index.ts';
@@ -18,7 +19,7 @@ type Note = { readonly from: string; readonly to?: string | undefined } & (
   | { readonly kind: 'call' | 'here'; readonly round: number; readonly readsDirect?: true }
 );
 
-/** How long closing the client waits for the removal from the list, which needs a majority. */
+/** How long closing the client waits for the last messages, and for the removal from the list, which needs a majority. */
 const CLOSE_WAIT_MS = 1000;
 
 export interface GroupOptions {
@@ -47,6 +48,10 @@ export class ServerGroup {
   readonly #removeCloseHook: () => void;
   /** Ends the wait for the removal from the list. */
   readonly #closed = new AbortController();
+  /** The number of messages that have neither been published nor failed. */
+  #sending = 0;
+  #onAllSent: (() => void) | undefined;
+  #allSent: Promise<void> | undefined;
   #leaving: Promise<void> | undefined;
   #lastRound = 0;
   #isListed = false;
@@ -123,22 +128,32 @@ export class ServerGroup {
     this.#left.abort();
     // If this fails, the next roll call does it.
     await this.#members.delete(this.#options.id, { signal: this.#closed.signal }).catch(() => undefined);
-    this.#removeCloseHook();
+    void this.#whenAllSent().then(this.#removeCloseHook);
+  }
+
+  /** Programs cannot await an `emit`, and a burst of messages waits in the client, where a close would drop it. */
+  async #whenAllSent(): Promise<void> {
+    if (this.#sending > 0) await (this.#allSent ??= new Promise((resolve) => (this.#onAllSent = resolve)));
   }
 
   /** A server that stayed listed would make the requests of the others wait for `silenceMs`. */
   async #leaveBeforeClose(): Promise<void> {
+    const late = once(this.#closed.signal, 'abort');
     const cancel = systemRuntime.timer(CLOSE_WAIT_MS, () => this.#closed.abort());
     await this.leave();
+    await Promise.race([this.#whenAllSent(), late]);
     cancel();
   }
 
   /** Sends a message to all others, or to one. It is copied before this returns. Failures go to `onError`. */
   async send(message: unknown, to?: string): Promise<void> {
+    this.#sending++;
     try {
       await this.#publish({ kind: 'message', from: this.#options.id, to, ...pack(message) });
     } catch (error) {
       this.#options.onError(error);
+    } finally {
+      if (--this.#sending === 0) this.#onAllSent?.();
     }
   }
 

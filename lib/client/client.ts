@@ -1,3 +1,4 @@
+import type { CordwoodError } from '../../protocol/errors.ts';
 import { holdingsOf, type Requests } from '../node/api/requests.ts';
 import { checkOptions, having, MAX_TIMER_MS, required, wholeNumber } from '../util/check-options.ts';
 import { ClientCore } from './client-core.ts';
@@ -109,8 +110,10 @@ export class Client extends ClientCore {
     return new MachineClient<Machine>(this, options?.op);
   }
 
-  override close(): Promise<void> {
-    // A node that closes meanwhile must still wait for this client's workers.
-    return super.close().finally(this.#leaveNode);
+  /** @internal */
+  override end(reason: CordwoodError): void {
+    super.end(reason);
+    // Not earlier: a node that closes meanwhile must still wait for this client's workers and commands.
+    this.#leaveNode();
   }
 }

@@ -15,6 +15,7 @@ import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
 import { cannotObey, refusalOf, warnIgnored } from './calls/check-call.ts';
 import { keyOfStep } from './calls/keyed-steps.ts';
+import type { OpenWork } from './closing.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
 import { isRetryable } from './retry.ts';
 import { withFaultOf } from './whose-fault.ts';
@@ -30,6 +31,8 @@ export interface PartCalls {
   readonly answeredMs: () => number;
   /** Lets `close` of the client, or of its node, wait for a hook. Returns a function that removes it. */
   readonly beforeClose?: ((hook: CloseHook) => () => void) | undefined;
+  /** @internal */
+  readonly closing?: OpenWork | undefined;
   /** Tells a node in the same process about a worker, so that other nodes that close wait for its last jobs. */
   readonly noteWork?: CloseHooks['note'] | undefined;
   /**
@@ -182,6 +185,7 @@ export function decoderOf<T>(operation: Operation): Decode<T> {
     if (isNo) return confirms === undefined ? undefined : false;
     throw withFaultOf(operation, machineError(status, bytes, start, end));
   };
+  if (operation.removes !== undefined) decode.takes = true;
   decoders.set(operation, decode);
   return decode as Decode<T>;
 }

@@ -58,6 +58,7 @@ export async function untilStopped<T>(
       onStop: (signal) => {
         stoppedBy = signal;
         const reason = new CordwoodError('CLOSED', `the command was stopped by ${signal}`);
+        client.warnsOfDropped = false;
         void client.finish(reason, GRACE_MS);
         stopping.abort(reason);
         // Whatever else `work` waits for, such as an output that nobody reads.

@@ -7,7 +7,7 @@ import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import type { ReloadListener } from '../transport/certificates/certificate-store.ts';
 import type { PollOutcome } from '../transport/certificates/polled-files.ts';
-import { CloseHooks } from '../util/close-hooks.ts';
+import { inOrder, NodeCloseHooks } from '../util/close-hooks.ts';
 import type { Finding } from '../util/finding.ts';
 import { checkListener, EventSource } from '../util/listeners.ts';
 import { systemRuntime } from '../util/runtime.ts';
@@ -103,7 +103,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   readonly closed: Promise<void>;
 
   /** @internal */
-  readonly closeHooks: CloseHooks = new CloseHooks();
+  readonly closeHooks: NodeCloseHooks = new NodeCloseHooks();
   readonly #driver: Driver;
   readonly #leaderTasks: LeaderTasks;
   #warnings: NodeWarnings | null = null;
@@ -128,6 +128,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     });
     this.#leaderTasks = new LeaderTasks(driver.runtime);
     driver.leadingTerm.on((term) => this.#leaderTasks.follow(term));
+    this.closeHooks.clients.add(() => this.#leaderTasks.close());
     driver.whenFailed((error) => {
       this.emitEvent('failure', error);
     });
@@ -487,9 +488,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Stops the node, answers all pending requests and releases all resources. The workers of the node's local
-   * clients first finish or release their jobs. The node also waits for the workers of other nodes that are
-   * stopping at the same time. Idempotent.
+   * Stops the node, answers all pending requests and releases all resources. It first closes its local clients as
+   * `client.close` does, and waits for the local clients of other nodes that are stopping at the same time. Idempotent.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const { transfer = true } = options;
@@ -497,9 +497,13 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     this.#warnings?.look();
     const sinceMs = driver.options.runtime.now();
     const close = (): Promise<void> => driver.close(transfer);
-    const leave = (): Promise<void> =>
-      (transfer ? stayForWorkers(driver, sinceMs) : undefined)?.then(close) ?? close();
-    return this.closeHooks.run()?.then(leave) ?? leave();
+    const leaving = inOrder(
+      () => this.closeHooks.run(),
+      () => this.closeHooks.clients.run(),
+      () => (transfer ? stayForWorkers(driver, sinceMs) : undefined),
+      () => this.closeHooks.servers.run(),
+    );
+    return leaving?.then(close) ?? close();
   }
 
   /** Closes the node at the end of an `await using` block. */

@@ -97,7 +97,10 @@ export interface ServerLimits {
   /** The longest timeout an HTTP request may set. Default 60,000. */
   readonly maxCommandTimeoutMs: number;
 
-  /** How long `close` waits for replies that are in progress. Default 2,000. */
+  /**
+   * How long `close` waits for replies that are in progress. Default 2,000. If it is not set, HTTP and Redis commands that
+   * have started also get their normal timeout. If it is set, they fail after half of this time.
+   */
   readonly closeGraceMs: number;
 }
 

@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { aboutCertificates, logDaily } from '../node/peers/security-findings.ts';
 import { listenPatiently } from '../transport/listen-patiently.ts';
+import { allEnded, inOrder } from '../util/close-hooks.ts';
 import type { Finding } from '../util/finding.ts';
 import { aboutClientName, aboutOpenClientPort } from './client-port-findings.ts';
 import { Access } from './access/access.ts';
@@ -33,6 +34,8 @@ import type { SharedClients } from './shared-clients.ts';
 
 /** How long clients have to move to a new leader before a closing server ends their connections. */
 const DRAIN_MS = 100;
+
+const STOPPING = { code: 'SHUTTING_DOWN', message: 'this node is stopping' } as const;
 
 /** A node's open client port, as `startServer` returns it. */
 export interface Server extends AsyncDisposable {
@@ -130,8 +133,10 @@ class ClientServer extends ServerState implements Server {
   /** Until when clients may be on their way to another leader. */
   #drainUntilMs = -Infinity;
   #onDrained: () => void = () => {};
+  #leaveNode: (() => void) | undefined;
   #statsd: Statsd | null = null;
   #closing: Promise<void> | null = null;
+  #isNodeClosing = false;
 
   constructor(imports: ProtocolImports, ...state: ConstructorParameters<typeof ServerState>) {
     super(...state);
@@ -182,6 +187,7 @@ class ClientServer extends ServerState implements Server {
     // If the port of a failed node stayed open, its clients would be refused forever although other nodes could serve
     // them.
     void this.node.closed?.then(() => this.close());
+    this.#leaveNode = this.node.closeHooks?.servers?.add(() => this.#beforeNodeCloses());
     loadRestLater(this.dataTypes, this.#imports);
     if (Sender !== null) this.#statsd = new Sender(statsd!, { node: this.node, server: this, logger });
   }
@@ -269,7 +275,7 @@ class ClientServer extends ServerState implements Server {
   ): void {
     load()
       .then((modules) => {
-        if (this.#closing !== null) socket.destroy();
+        if (this.#closing !== null || (this.#isNodeClosing && protocol === 'resp')) socket.destroy();
         if (!socket.destroyed) open(modules);
       })
       .catch((error: unknown) => {
@@ -299,6 +305,38 @@ class ClientServer extends ServerState implements Server {
     });
   }
 
+  /**
+   * Completes the HTTP and RESP commands while the node can still answer them. The port stays open, so that the clients of
+   * the binary protocol learn the next leader.
+   */
+  #beforeNodeCloses(): Promise<void> | undefined {
+    this.#isNodeClosing = true;
+    for (const connection of this.#connections) if (connection.protocol === 'resp') connection.end(STOPPING);
+    const givenMs = this.limits.closeGraceMs / 2;
+    // The gateway has not ended its waits, so its clients would not drain.
+    return allEnded([
+      this.#closeClients(this.#gateway?.clients, givenMs, false),
+      this.#closeClients(this.#respClients, givenMs, true),
+    ]);
+  }
+
+  /**
+   * Lets sent commands run until their own timeouts, and with `drains` also the other calls that have started. If the user
+   * has set a grace period, only `givenMs` of it are left for the sent commands.
+   */
+  #closeClients(
+    clients: SharedClients | null | undefined,
+    givenMs: number,
+    drains: boolean,
+  ): Promise<void> | undefined {
+    if (this.options.limits?.closeGraceMs !== undefined) return clients?.close(givenMs);
+    const { commandTimeoutMs, maxCommandTimeoutMs } = this.limits;
+    return inOrder(
+      () => (drains ? within(commandTimeoutMs, clients?.drain()) : undefined),
+      () => clients?.close(Math.max(commandTimeoutMs, maxCommandTimeoutMs)),
+    );
+  }
+
   async #close(): Promise<void> {
     for (const stop of this.#stops) stop?.();
     const listener = this.#listener;
@@ -307,18 +345,28 @@ class ClientServer extends ServerState implements Server {
     );
     this.#arrivals.close();
     await this.#drain();
-    for (const connection of this.#connections)
-      connection.end({ code: 'SHUTTING_DOWN', message: 'this node is stopping' });
+    for (const connection of this.#connections) connection.end(STOPPING);
     this.#gateway?.close();
-    const { closeGraceMs } = this.limits;
-    const closeClients = (): Promise<unknown> =>
-      Promise.all([this.#gateway?.clients.close(), this.#respClients?.close()]);
-    // If the cluster has lost its majority, no answer will come. Waiting clients get an error while there is still time.
-    const giveUp = setTimeout(() => void closeClients(), closeGraceMs / 2);
-    await Promise.all([listenerClosed, this.sockets.closed(closeGraceMs)]);
-    clearTimeout(giveUp);
-    await closeClients();
+    // In the first half of the grace period, requests that have arrived may still start. The second is for the last replies.
+    const halfMs = this.limits.closeGraceMs / 2;
+    const socketsClosed = this.sockets.closed();
+    await within(halfMs, socketsClosed);
+    await allEnded(
+      [this.#gateway?.clients, this.#respClients].map((each) => this.#closeClients(each, 0, true)),
+    );
+    this.#leaveNode?.();
+    await within(halfMs, socketsClosed);
+    this.sockets.destroyAll();
+    await Promise.all([listenerClosed, socketsClosed]);
     await this.#statsd?.close();
     await this.access?.close();
   }
+}
+
+/** Waits for `work`, but no longer than `ms`. */
+function within(ms: number, work: Promise<void> | undefined): Promise<void> | undefined {
+  if (work === undefined) return undefined;
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, ms)));
+  return Promise.race([work, late]).finally(() => clearTimeout(timer));
 }

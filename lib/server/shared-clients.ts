@@ -1,8 +1,10 @@
 import { performance } from 'node:perf_hooks';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { Client } from '../client/client.ts';
 import type { Requests } from '../node/api/requests.ts';
 import { nodeWithin } from '../operations/namespace-view.ts';
 import type { Scope } from '../operations/scope.ts';
+import { allEnded } from '../util/close-hooks.ts';
 
 /** An unused client is closed after this time, or earlier if there are more than `MAX_CLIENTS`. */
 const IDLE_MS = 120_000;
@@ -43,12 +45,20 @@ export class SharedClients {
     return shared.client;
   }
 
-  async close(): Promise<void> {
+  /** Resolves when the calls made so far have settled. Returns undefined if there are none. */
+  drain(): Promise<void> | undefined {
+    return allEnded(this.#all().map((client) => (client.outstanding > 0 ? client.drain() : undefined)));
+  }
+
+  /** Closes the clients. Commands that were sent have up to `graceMs` for their answers. */
+  close(graceMs: number): Promise<void> | undefined {
     this.#isClosed = true;
-    await Promise.all([
-      this.unconfined.close(),
-      ...[...this.#clients.values()].map(({ client }) => client.close()),
-    ]);
+    const reason = new CordwoodError('CLOSED', 'the server was closed');
+    return allEnded(this.#all().map((client) => client.finish(reason, graceMs)));
+  }
+
+  #all(): Client[] {
+    return [this.unconfined, ...[...this.#clients.values()].map(({ client }) => client)];
   }
 
   #closeIdle(): void {
@@ -66,6 +76,7 @@ export class SharedClients {
   #clientOf(node: Requests): Client {
     const client = Client.local(node);
     client.warnsOfDropped = false;
+    client.belongsToServer = true;
     if (this.#writes === 'unrelated') client.serveUnrelatedCallers();
     return client;
   }

@@ -40,3 +40,26 @@ export class CloseHooks {
     return this.#running;
   }
 }
+
+/** The hooks of a node. Its own run first, and end the workers of its local clients. */
+export class NodeCloseHooks extends CloseHooks {
+  /** These run when all workers have ended, because a handler may use any client. */
+  readonly clients: CloseHooks = new CloseHooks();
+  /** These run last, so that a node keeps serving while it waits for other nodes. */
+  readonly servers: CloseHooks = new CloseHooks();
+}
+
+/** Runs the steps in order. A step that follows one with nothing to wait for runs in the same tick. */
+export function inOrder(...steps: readonly CloseHook[]): Promise<void> | undefined {
+  for (const [i, step] of steps.entries()) {
+    const pending = step();
+    if (pending !== undefined) return pending.then(() => inOrder(...steps.slice(i + 1)));
+  }
+  return undefined;
+}
+
+/** Combines the results of hooks that run concurrently. */
+export function allEnded(results: readonly ReturnType<CloseHook>[]): Promise<void> | undefined {
+  const pending = results.filter((result) => result !== undefined);
+  return pending.length === 0 ? undefined : Promise.all(pending).then(() => undefined);
+}

@@ -181,6 +181,16 @@ for (const durable of [true, false])
     },
   );
 
+t.test('a close without a drain publishes a burst of last events', async (t) => {
+  const options = { key: 'last events', durable: false };
+  const staying = await replica(undefined, 60_000, options);
+  const own = Client.local(node);
+  const script = new Server({ adapter: createAdapter(own, options) });
+  for (let n = 0; n < 20; n++) script.emit('news', 'x'.repeat(130_000));
+  await own.close();
+  await t.resolves(until('all events', () => staying.heard.length === 20));
+});
+
 t.test('closing a node unlists the servers of its clients', async (t) => {
   const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
   const leader = await cluster.leader();

@@ -7,7 +7,7 @@ import type { LeaderTask, LeaderTaskOptions } from '../../node/members/leader-ta
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import type { NodeFailure } from '../../node/node-failure.ts';
 import type { CloseOptions, NodeEvents } from '../../node/node.ts';
-import { CloseHooks } from '../../util/close-hooks.ts';
+import { inOrder, NodeCloseHooks } from '../../util/close-hooks.ts';
 import type { Finding } from '../../util/finding.ts';
 import { checkListener, EventSource, isolated } from '../../util/listeners.ts';
 import { soon } from '../../util/runtime.ts';
@@ -80,7 +80,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
 /** What a program has in place of a node that runs in a worker thread. */
 class ThreadNode extends EventSource<NodeEvents> {
   readonly closed: Promise<void>;
-  readonly closeHooks = new CloseHooks();
+  readonly closeHooks = new NodeCloseHooks();
   readonly #thread: NodeThread;
   readonly #sources = new Set<() => readonly Finding[]>();
   #findingsTimer: NodeJS.Timeout | undefined;
@@ -91,6 +91,7 @@ class ThreadNode extends EventSource<NodeEvents> {
     this.closed = thread.ended.then(() => clearInterval(this.#findingsTimer));
     this.closeHooks.onPhase = (phase) => thread.link.tell('noteWork', phase);
     this.closeHooks.onExit = () => thread.flushAtExit();
+    this.closeHooks.clients.add(() => thread.leaderTasks.close());
     thread.events = {
       onLeader: (leader) => this.emitEvent('leader', leader),
       onFailure: (failure) => this.emitEvent('failure', failure),
@@ -165,7 +166,10 @@ class ThreadNode extends EventSource<NodeEvents> {
 
   async close(options: CloseOptions = {}): Promise<void> {
     const { transfer } = options;
-    await this.closeHooks.run();
+    await inOrder(
+      () => this.closeHooks.run(),
+      () => this.closeHooks.clients.run(),
+    );
     // How it has ended comes with the end of the thread, also for a second call.
     this.#thread.link.call('use', 'close', [{ transfer }]).catch(() => undefined);
     await this.closed;

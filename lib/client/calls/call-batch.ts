@@ -2,6 +2,7 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { copyOfError } from '../retry.ts';
 import { rejectWithCallerStack } from './call-errors.ts';
 import type { ClientSession } from './client-session.ts';
+import type { DecodeTraits } from './decode-traits.ts';
 
 /**
  * Maximum number of commands in one call. Their frames fit into one chunk if they are small, and the sender can hold
@@ -13,7 +14,7 @@ export const MAX_BATCH_CALLS = 1024;
 const GONE = -1;
 
 /** Turns the answer to a command into its result, like the `decode` of a call. */
-type Decode = (status: number, bytes: Uint8Array, start: number, end: number) => unknown;
+type Decode = ((status: number, bytes: Uint8Array, start: number, end: number) => unknown) & DecodeTraits;
 
 /** Where the results of commands go. */
 export interface Results {
@@ -73,6 +74,11 @@ export class CallBatch {
       session?.release(seq + place);
       this.results.failed(this.first + place, copyOfError(error));
     }
+  }
+
+  /** Whether `test` holds for any command that is left. */
+  some(test: (traits: DecodeTraits) => boolean): boolean {
+    return this.places().some((place) => test(this.results.decodeOf(this.first + place)));
   }
 
   /** The places of the commands that are left. */

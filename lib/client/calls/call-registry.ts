@@ -9,6 +9,7 @@ import { rejectWithCallerStack, truthful } from './call-errors.ts';
 import type { CallQueue } from './call-queue.ts';
 import { Call } from './call.ts';
 import { AbortSignals } from './abort-signals.ts';
+import { ABORTED_TAKE_MS } from './decode-traits.ts';
 import { Deadlines } from './deadlines.ts';
 import { RunningClock, TICK_MS } from './running-clock.ts';
 
@@ -65,9 +66,11 @@ export class CallRegistry {
   readonly #runtime: Runtime;
   readonly #host: CallHost;
   readonly #drains = new Drains();
-  readonly #backpressure = new Backpressure(() => this.closed || !this.saturated);
+  readonly #backpressure = new Backpressure(() => this.refusing !== null || !this.saturated);
   readonly #deadlines: Deadlines;
   readonly #signals: AbortSignals<Call>;
+  /** The reasons of the aborted calls that still wait for their answers. */
+  readonly #aborted = new WeakMap<Call, unknown>();
   #cancelTick: (() => void) | null = null;
   #ticking = false;
   /** How many of the outstanding calls are in the background. */
@@ -75,6 +78,8 @@ export class CallRegistry {
   closed = false;
   /** Why new calls are refused; null while the client is open. */
   refusing: CordwoodError | null = null;
+  /** Called when a call has ended, while the client closes. */
+  onRelease: (() => void) | undefined = undefined;
 
   constructor(settings: ClientSettings, runtime: Runtime, host: CallHost) {
     this.#settings = settings;
@@ -84,11 +89,13 @@ export class CallRegistry {
     this.clock = new RunningClock(nowMs, settings.timeoutMs);
     this.#deadlines = new Deadlines(
       nowMs,
-      (call) => host.onExpired(call),
+      (call) =>
+        this.#aborted.has(call) ? host.onAborted(call, this.#aborted.get(call)) : host.onExpired(call),
       (call) => host.onUrgent(call),
     );
     this.#signals = new AbortSignals((call, reason) => {
-      host.onAborted(call, reason);
+      if (call.decode.takes === true && call.mayHaveRun) this.#abortLater(call, reason);
+      else host.onAborted(call, reason);
     });
   }
 
@@ -146,6 +153,16 @@ export class CallRegistry {
     call.chunk.frames++;
     this.#deadlines.add(call, deadline);
     if (signal !== undefined) this.#signals.add(call, signal);
+  }
+
+  /** Lets an aborted call wait for its answer, but not beyond its timeout. */
+  #abortLater(call: Call, reason: unknown): void {
+    this.#aborted.set(call, reason);
+    this.#signals.remove(call);
+    this.#deadlines.remove(call);
+    // The leader may be holding the command back for a transaction.
+    if (call.wantsSession) call.urgentMs = ABORTED_TAKE_MS;
+    this.#deadlines.add(call, Math.min(call.deadline, this.clock.at(this.#runtime.now()) + ABORTED_TAKE_MS));
   }
 
   /** Gives a call whose time is over some more. */
@@ -263,6 +280,23 @@ export class CallRegistry {
   /** Refuses calls from now on, for this reason. The existing ones continue. */
   refuse(reason: CordwoodError): void {
     this.refusing ??= reason;
+    this.#backpressure.look();
+  }
+
+  /** Returns the error for a new call; null while the client is open. */
+  refusal(): CordwoodError | null {
+    if (this.refusing === null) return null;
+    const { message, cause } = this.refusing;
+    return new CordwoodError('CLOSED', message, cause === undefined ? {} : { cause });
+  }
+
+  /**
+   * Returns the promise of a call that cannot be made. While the client closes, it rejects in the next turn: a loop that
+   * retries until the close has ended would otherwise block the event loop, and so the close.
+   */
+  rejection(error: Error): Promise<never> {
+    if (this.refusing === null || this.closed) return Promise.reject(error);
+    return new Promise((_, reject) => this.#runtime.defer(() => reject(error)));
   }
 
   /** Refuses calls from now on, too. The host must still settle the existing ones. */
@@ -285,6 +319,7 @@ export class CallRegistry {
     else if (this.#drains.size > 0 && call.queue.weight > 0) this.#drains.ended(call.order, call.count);
     if (this.#backpressure.size > 0) this.#backpressure.look();
     call.settled = true;
+    this.onRelease?.();
   }
 
   /** The memory of all calls that have not settled. */

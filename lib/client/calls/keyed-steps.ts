@@ -6,6 +6,7 @@ import { pause, type Runtime } from '../../util/runtime.ts';
 import type { CallOptions, CommandOptions, TakeOptions } from '../options.ts';
 import { isRetryable } from '../retry.ts';
 import type { Decode } from './call.ts';
+import { ABORTED_TAKE_MS, OVERTIME_STEP_MS } from './decode-traits.ts';
 
 /*
  * A request that may take several commands, such as a pop that waits, has one idempotency key, and each of its commands
@@ -103,7 +104,8 @@ const PAUSE_MS = 20;
  * either.
  *
  * The signal ends only the wait. A value that the command takes exists nowhere else, so once the command has been sent, the
- * call waits for its answer.
+ * call waits for its answer: until the end of the wait plus `timeoutMs`. An abort ends that time early, but the command always
+ * has its `timeoutMs`.
  */
 export async function takeWhenReady<T>(
   calls: TakeCalls,
@@ -117,7 +119,16 @@ export async function takeWhenReady<T>(
   const sinceMs = runtime.now();
   const untilMs = sinceMs + waitMs;
   const end = idempotencyKey === undefined ? command : calls.endOf(command);
+  let lastMs = untilMs + (timeoutMs ?? calls.timeoutMs);
+  // This polls the signal, because a command with a signal of its own cannot join a batch.
+  const wantsOvertime = (): boolean => {
+    if (signal?.aborted === true)
+      lastMs = Math.min(lastMs, runtime.now() + ABORTED_TAKE_MS - OVERTIME_STEP_MS);
+    return runtime.now() < lastMs;
+  };
   const send: SendStep = (key, body, read) => {
+    // Each step has a decoder of its own.
+    read.wantsOvertime = wantsOvertime;
     // With a signal that has fired meanwhile, the command is not sent.
     const fired = signal?.aborted === true ? signal : undefined;
     // Only calls without options are batched.

@@ -12,7 +12,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { announce } from '../../machine/holdings.ts';
 import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import type { Sink } from '../../node/loop/replies.ts';
-import type { CloseHooks } from '../../util/close-hooks.ts';
+import { allEnded, type CloseHooks } from '../../util/close-hooks.ts';
 import { soon } from '../../util/runtime.ts';
 import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts';
 
@@ -194,6 +194,8 @@ export class LocalChannel implements Channel {
 
 interface Closable {
   readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase' | 'onExit' | 'isNodeClosing'>;
+  readonly belongsToServer?: boolean;
+  beginClosing?(reason: CordwoodError): Promise<void> | undefined;
   end(reason: CordwoodError): void;
 }
 
@@ -203,7 +205,7 @@ interface Closable {
  */
 const clientsOf = new WeakMap<Requests, Set<Closable>>();
 
-/** Lets the node wait for the client's workers before it closes, and then ends `client`. The returned function cancels this. */
+/** Lets the node wait for the client's workers and sent commands before it closes, and then ends `client`. The returned function cancels this. */
 export function closeWithNode(node: Requests, client: Closable): () => void {
   let clients = clientsOf.get(node);
   if (clients === undefined) {
@@ -214,8 +216,11 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
     };
     node.closeHooks?.add(() => {
       noteClosing(true);
-      const pending = [...all].flatMap((open) => open.closeHooks?.run() ?? []);
-      return pending.length === 0 ? undefined : Promise.all(pending).then(() => undefined);
+      return allEnded([...all].map((open) => open.closeHooks?.run()));
+    });
+    node.closeHooks?.clients?.add(() => {
+      const own = [...all].filter(({ belongsToServer }) => belongsToServer !== true);
+      return allEnded(own.map((open) => open.beginClosing?.(whyClosed(node))));
     });
     void node.closed?.then(() => {
       // A client that comes later gets a new callback, which closes it at once.

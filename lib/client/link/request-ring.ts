@@ -65,6 +65,17 @@ export class RequestRing {
     for (let slot = 0; slot <= this.#mask; slot++) if (this.#slots[slot] === call) this.#free(slot, call);
   }
 
+  /** Gives the ids of a batch to the calls that `callAt` makes of its commands. They must have the batch's route. */
+  reassign(batch: Call, callAt: (place: number) => Call): void {
+    for (let slot = 0; slot <= this.#mask; slot++) {
+      if (this.#slots[slot] !== batch) continue;
+      const single = (this.#slots[slot] = callAt(this.#places[slot]!));
+      single.requestId = this.#ids[slot]!;
+      single.connection = batch.connection;
+      single.wireEnd = batch.wireEnd;
+    }
+  }
+
   /** Whether `test` holds for the call of any request. A batch is tested once for each of its commands. */
   some(test: (call: Call) => boolean): boolean {
     return this.#slots.some((call) => call !== null && test(call));

@@ -3,7 +3,7 @@ import type { NodeId } from '../../core/types.ts';
 import type { Holdings } from '../../machine/holdings.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { PollOutcome } from '../../transport/certificates/polled-files.ts';
-import type { CloseHooks } from '../../util/close-hooks.ts';
+import type { NodeCloseHooks } from '../../util/close-hooks.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { LeaderInfo } from '../members/leader-watch.ts';
@@ -95,7 +95,7 @@ export interface Requests {
   /** Resolves when no more requests are taken, for whatever reason. Absent if that never happens by itself. */
   readonly closed?: Promise<void>;
   /** @internal What `close` waits for while the node still takes requests. */
-  readonly closeHooks?: Pick<CloseHooks, 'add' | 'note' | 'onExit'>;
+  readonly closeHooks?: Pick<NodeCloseHooks, 'add' | 'note' | 'onExit'> & Partial<NodeCloseHooks>;
   /** Why the node stopped by itself, if it did. */
   readonly failure?: Error | null;
   /** See `StateMachine.keeps`. Absent if that is not known. */

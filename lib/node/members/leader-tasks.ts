@@ -33,6 +33,7 @@ export class LeaderTasks {
   readonly #runtime: Timers;
   readonly #tasks = new Set<SupervisedTask>();
   #term: Term = 0;
+  #isClosed = false;
 
   constructor(runtime: Timers) {
     this.#runtime = runtime;
@@ -52,9 +53,15 @@ export class LeaderTasks {
 
   /** Called with each value of `LeadingTerm.term`. */
   follow(term: Term): void {
-    if (term === this.#term) return;
+    if (term === this.#term || this.#isClosed) return;
     this.#term = term;
     for (const task of this.#tasks) task.follow(term);
+  }
+
+  /** Called before the node closes its local clients. A task would otherwise fail with `CLOSED`, and be restarted. */
+  close(): undefined {
+    this.follow(0);
+    this.#isClosed = true;
   }
 }
 

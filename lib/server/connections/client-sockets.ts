@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { clearTimeout, setTimeout } from 'node:timers';
 import { networkOf } from '../../../protocol/address.ts';
 import type { Finding } from '../../util/finding.ts';
 import { maxOpenFiles, morePageFiles } from '../../util/open-files.ts';
@@ -94,13 +93,13 @@ export class ClientSockets {
     });
   }
 
-  /** Resolves when every connection has closed; those that are open after `graceMs` are destroyed. */
-  async closed(graceMs: number): Promise<void> {
-    const cutOff = setTimeout(() => {
-      for (const socket of this.#open) socket.destroy();
-    }, graceMs);
+  /** Resolves when every connection has closed. Call it only once. */
+  async closed(): Promise<void> {
     if (this.#open.size > 0) await new Promise<void>((resolve) => (this.#lastClosed = resolve));
-    clearTimeout(cutOff);
+  }
+
+  destroyAll(): void {
+    for (const socket of this.#open) socket.destroy();
   }
 
   /**

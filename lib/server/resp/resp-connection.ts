@@ -9,6 +9,7 @@ import {
   frameFlags,
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { isRetryable } from '../../client/retry.ts';
@@ -169,16 +170,44 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       this.#wait?.abort(reason);
       // A backlog could take minutes. None of it has run, and its client sends it again on its next connection.
       if (this.#renewals !== null) {
-        this.#hasDropped = this.#next !== null || this.pendingBytes > 0;
-        this.#parser.clear();
-        this.#next = null;
-        this.#hasInput = false;
-        this.#rest();
+        const isBlocking = this.#isStopping && this.#next?.waits === true;
+        this.#hasDropped = !isBlocking && (this.#next !== null || this.pendingBytes > 0);
+        this.#dropInput();
       }
     }
     // A holder that has died must lose its lease.
     this.#renewals?.close();
     super.end(reason);
+  }
+
+  get #isStopping(): boolean {
+    return this.#noWaits?.code === 'SHUTTING_DOWN';
+  }
+
+  #dropInput(): void {
+    this.#parser.clear();
+    this.#next = null;
+    this.#hasInput = false;
+    this.#rest();
+  }
+
+  /**
+   * Ends the connection without a reply to a blocking command that took nothing, or to any command behind it. As after a
+   * restart of Redis, the client then resends them on its next connection, whereas an error would reach the application.
+   */
+  #hangUp(): void {
+    this.#dropInput();
+    this.#hasDropped = false;
+    this.flow.hold(Hold.ending);
+  }
+
+  /** Whether a blocking command has failed without any effect while the node stops. */
+  #isStoppedWait({ ending }: Started, error: unknown): boolean {
+    if (ending === undefined) return false;
+    if (!CordwoodError.is(error)) return this.#isStopping && error === this.#noWaits;
+    return (
+      error.outcome === 'not_applied' && (error.code === 'CLOSED' || (this.#isStopping && isRetryable(error)))
+    );
   }
 
   override onPermissionsChange(hasShrunk: boolean): void {
@@ -469,6 +498,10 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   #start(command: Command): void {
     const { right, way, waits } = command;
+    if (waits === true && this.#isStopping) {
+      this.#hangUp();
+      return;
+    }
     const refusal =
       (right === null ? null : (this.#own.refusal ?? this.intake.admit(right, 1))) ??
       (waits === true ? this.#noWaits : null);
@@ -516,6 +549,10 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       if (command.right === 'read' && shrinkings !== this.#shrinkings) reply = errorLine(SHRUNK);
     } catch (error) {
       record?.end(error);
+      if (this.#isStoppedWait(started, error)) {
+        this.#due.splice(this.#due.indexOf(started));
+        this.#hangUp();
+      }
       reply =
         ending?.aborted === true && error === ending.reason
           ? errorLine(error as ErrorBody)

@@ -89,13 +89,15 @@ t.test('a node that refuses requests for a while does not make its client block 
   t.equal(await client.size('a'), 0);
 });
 
-t.test('closing ends calls in flight', async (t) => {
+t.test('closing completes the commands in flight', async (t) => {
   const node = new FakeRequests();
   const client = Client.local(node);
   await client.create('a');
   const pushing = client.push('a', 1);
   await Promise.resolve();
-  await Promise.all([t.rejects(pushing, { code: 'CLOSED' }), client.close()]);
+  await client.close();
+  t.equal(client.outstanding, 0);
+  await t.resolves(pushing);
 });
 
 t.test('a node closes its clients with it, and does not keep those closed before', async (t) => {

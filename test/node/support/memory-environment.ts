@@ -79,6 +79,7 @@ export function memoryEnvironment(
               ...resolved.features,
               PeerFeature.summaries,
               PeerFeature.memory,
+              PeerFeature.workers,
               PeerFeature.closed,
               PeerFeature.messages,
               PeerFeature.unreached,

@@ -203,5 +203,5 @@ t.test('replies that were all requested at once are counted before they are kept
   t.ok(output.bytes > 4 * MIB && !output.exceeded);
   for (const connection of connections) connection.destroy();
   gateway.close();
-  await gateway.clients.close();
+  await gateway.clients.close(0);
 });

@@ -199,7 +199,7 @@ t.test('a server that closes ends the waits', async (t) => {
   t.equal(server.connections.resp, 3);
   await server.close();
   await Promise.all([client.closed, idle.closed]);
-  t.match(client.text, /^-SHUTTING_DOWN [^\n]*\n$/, 'one reply for one command');
+  t.equal(client.text, '', 'no reply, so that the client resends its command');
   t.equal(idle.text, '', 'no error without a command');
 });
 

@@ -85,6 +85,17 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    name: 'program closes its clients',
+    errors: ['CLOSED'],
+    killsPrograms: true,
+    endsLeases: true,
+    async happen(deployment, run) {
+      await pick(deployment.rng, run.programs).closeAndExit();
+      await deployment.sleep(deployment.rng.between(0, 2000));
+      run.startPrograms();
+    },
+  },
+  {
     name: 'memory full',
     errors: ['MEMORY_FULL'],
     async happen(deployment, run) {

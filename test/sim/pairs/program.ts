@@ -63,6 +63,8 @@ export class Program {
   readonly #host: SimNode | undefined;
   readonly #stop = new AbortController();
   readonly #closers: (() => unknown)[] = [];
+  readonly #clients: Client[] = [];
+  #isClosing = false;
   #ids = 0;
   #hasEnded = false;
 
@@ -145,6 +147,7 @@ export class Program {
 
   /** Ends the run. For listeners and handlers, whose errors would be caught. */
   fail(error: unknown): void {
+    if (this.#isClosing && isClosed(error, 'not_applied')) return;
     if (!this.endpoint.runtime.dead) this.#deps.deployment.simulation.fail(error as Error);
   }
 
@@ -165,6 +168,7 @@ export class Program {
       this.#host === undefined
         ? await this.insist(() => Client.connect({ addresses: this.addresses, ...login }))
         : Client.local(this.#host.raft!, options);
+    this.#clients.push(client);
     this.atExit(() => client.close());
     return client;
   }
@@ -179,6 +183,7 @@ export class Program {
       return { outcome: 'applied', value: await call() };
     } catch (error) {
       this.trace(String(error));
+      if (this.#isClosing && isClosed(error, 'unknown')) this.fail(error);
       if (!CordwoodError.is(error) || error.code !== refusal) this.#deps.excuse(error, sinceMs);
       return { outcome: (error as CordwoodError).outcome, error: error as CordwoodError };
     }
@@ -213,6 +218,19 @@ export class Program {
     this.#deps.deployment.simulation.network.breakPipes(this.endpoint.place);
   }
 
+  /** Closes its clients with calls in flight, and exits. An unknown outcome then fails the run. */
+  async closeAndExit(): Promise<void> {
+    const { deployment } = this.#deps;
+    const hasCalls = (): boolean => this.#clients.some(({ outstanding }) => outstanding > 0);
+    for (let ms = 0; ms < 500 && !hasCalls(); ms++) await deployment.sleep(1);
+    this.#isClosing = true;
+    for (const client of this.#clients) client.warnsOfDropped = false;
+    await deployment.within(this.endpoint.runtime, () =>
+      Promise.all(this.#clients.map((client) => client.close())),
+    );
+    this.kill();
+  }
+
   /** Resolves when the main function has ended, and the process could exit. */
   async ended(limitMs: number): Promise<void> {
     const { deployment } = this.#deps;
@@ -228,6 +246,10 @@ export class Program {
     const { deployment } = this.#deps;
     void deployment.within(this.endpoint.runtime, () => Promise.resolve(this.#stop.abort()));
   }
+}
+
+function isClosed(error: unknown, outcome: CordwoodError['outcome']): boolean {
+  return CordwoodError.is(error) && error.code === 'CLOSED' && error.outcome === outcome;
 }
 
 /** Resolves to undefined if a call fails with `code`, which is an answer and not a fault. */

@@ -1,14 +1,19 @@
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { LockLevel, Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import { type ClaimState, decodeClaim, type LockRequest, writeAcquire } from './lock-codec.ts';
 import { pause } from '../../../util/runtime.ts';
+import { withTraits } from '../../../client/calls/decode-traits.ts';
 import { ENDED, endOf, keyOfStep, type SendStep, takeStep } from '../../../client/calls/keyed-steps.ts';
 import { encodeBody } from '../../../client/calls/request-body.ts';
 import type { CommandOptions } from '../../../client/options.ts';
-import { call, type PartCalls } from '../../../client/part-calls.ts';
+import type { PartCalls } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { follow, releaseLock } from './claim-lock.ts';
 
 const PAUSE_MS = 250;
+const decodeWithdrawn = withTraits(() => undefined, { isCleanup: true });
 
 export interface OwnerRequest extends LockRequest {
   readonly owner: string;
@@ -37,11 +42,14 @@ export async function claimForOwner(
   });
   const end = endOf(command);
   const send: SendStep = (key, body, decode) =>
-    calls.write({ idempotencyKey: key, signal, timeoutMs }, decode, (out) => out.bytes(body));
+    calls.write({ idempotencyKey: key, signal, timeoutMs }, withTraits(decode, { takes: true }), (out) =>
+      out.bytes(body),
+    );
   let claim: ClaimState | null = null;
   /** The end that this call's own last command gave the claim. What `follow` reads may be the work of a repetition. */
   let ownEndMs: number | undefined;
   const hasLock = (): boolean => claim !== null && claim.token !== null;
+  calls.closing?.beginWork();
   try {
     for (let step = 0; ;) {
       const askedMs = runtime.now();
@@ -61,6 +69,12 @@ export async function claimForOwner(
         await pause(runtime, PAUSE_MS);
         continue;
       }
+      // The caller may have left, and nobody else could release the claim of a private owner.
+      if (signal?.aborted === true && request.isPrivate)
+        throw new CordwoodError('ABORTED', 'the call was aborted', {
+          outcome: 'not_applied',
+          cause: signal.reason,
+        });
       // A lock that was granted during the wait is held for a short time only, until it is asked for once more.
       if (hasLock() || (claim === null && waitMs === 0)) return claim;
       step++;
@@ -71,6 +85,8 @@ export async function claimForOwner(
   } catch (error) {
     leave(calls, request, ownEndMs).catch(() => undefined);
     throw error;
+  } finally {
+    calls.closing?.endWork();
   }
   await leave(calls, request, ownEndMs);
   return null;
@@ -83,6 +99,9 @@ export async function claimForOwner(
 async function leave(calls: PartCalls, request: OwnerRequest, endMs: number | undefined): Promise<void> {
   if (request.isPrivate) await releaseLock(calls, request, undefined);
   // Otherwise, or if this fails, the claim lapses. A caller who gives up must not finalize an upgrade.
-  else if (endMs !== undefined && calls.level('lock') >= LockLevel.withdrawal)
-    await call(calls, Locks.withdraw, { ...request, endMs }, undefined).catch(() => undefined);
+  else if (endMs !== undefined && calls.level('lock') >= LockLevel.withdrawal) {
+    const writeBody = (out: ByteWriter): void =>
+      writeRequest(out, Locks.withdraw, { ...request, endMs }, AS_OBJECTS);
+    await calls.write(undefined, decodeWithdrawn, writeBody).catch(() => undefined);
+  }
 }

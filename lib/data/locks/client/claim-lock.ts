@@ -1,4 +1,6 @@
 import { MAX_QUERY_WAIT_MS } from '../../../../protocol/constants.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { withTraits } from '../../../client/calls/decode-traits.ts';
 import { LockLevel, Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { pause } from '../../../util/runtime.ts';
@@ -14,7 +16,7 @@ const SHARE_OF_FAST_CLOCK = 0.45;
 const PAUSE_MS = 50;
 /** Extra time for the node to answer a waiting request. */
 const ANSWER_MS = 1000;
-const decodeReleased = decoderOf<boolean>(Locks.release);
+const decodeReleased = withTraits(decoderOf<boolean>(Locks.release), { isCleanup: true });
 
 /** A claim that holds its lock. */
 export interface GrantedClaim extends ClaimState {
@@ -45,7 +47,7 @@ export function renewAtMs({ askedMs, safeMs }: Pick<GrantedClaim, 'askedMs' | 's
 /**
  * Claims a lock and waits up to `waitMs` for it. Resolves to the result of `resultOf` for the claim, or for null if
  * others hold the lock for longer. Unless the lock was granted, no claim is left behind, even if the call fails or is
- * aborted.
+ * aborted. A closing client releases even a granted claim, because it could neither renew nor release the lock later.
  *
  * Most claims get their lock at once. For these, an async function would use as much memory as everything else
  * together.
@@ -60,16 +62,34 @@ export function claimLock<Result>(
   // If the wait is limited, it begins now, and not when this turn of the event loop did.
   const isLimited = waitMs > 0 && waitMs < Infinity;
   const askedMs = isLimited ? calls.runtime.now() : calls.turnNow();
-  return ask(calls, request, waitMs > 0, options).then(
+  const asked = ask(calls, request, waitMs > 0, options);
+  calls.closing?.beginWork();
+  return asked.then(
     (claim) => {
+      calls.closing?.endWork();
       const granted = grantedOf(claim, askedMs, safePartOf(request.ttlMs, calls), calls.answeredMs());
-      if (granted !== null || (claim === null && waitMs === 0)) return resultOf(granted, request, calls);
-      return persevere(calls, request, claim, askedMs, waitMs, options).then((later) =>
-        resultOf(later, request, calls),
-      );
+      if (granted !== null || (claim === null && waitMs === 0))
+        return resultOf(unlessClosing(calls, request, granted), request, calls);
+      calls.closing?.beginWork();
+      return persevere(calls, request, claim, askedMs, waitMs, options)
+        .then((later) => resultOf(unlessClosing(calls, request, later), request, calls))
+        .finally(() => calls.closing?.endWork());
     },
-    (error: unknown) => abandon(calls, request, error),
+    (error: unknown) => {
+      calls.closing?.endWork();
+      if (CordwoodError.is(error) && error.code === 'CLOSED' && error.outcome === 'not_applied') throw error;
+      return abandon(calls, request, error);
+    },
   );
+}
+
+function unlessClosing(
+  calls: PartCalls,
+  request: LockRequest,
+  granted: GrantedClaim | null,
+): GrantedClaim | null {
+  const refusal = granted === null ? null : (calls.closing?.refusal() ?? null);
+  return refusal === null ? granted : abandon(calls, request, refusal);
 }
 
 /** Asks for a lock once. This also renews the claim, or creates it again if it was lost. */
@@ -139,7 +159,7 @@ async function persevere(
 
 /** Releases the claim when an error ends the call, and throws that error. */
 function abandon(calls: PartCalls, request: LockRequest, error: unknown): never {
-  releaseLock(calls, request, undefined).catch(() => undefined);
+  releaseLock(calls, request, { isUpkeep: true }).catch(() => undefined);
   throw error;
 }
 

@@ -76,18 +76,21 @@ export class Lock {
 
   /**
    * Runs `work` while this client holds the lock, and resolves to its result. `work` should observe `signal`,
-   * which aborts if the lock is lost.
+   * which aborts if the lock is lost. If the client closes, the lock is released only if `work` ends within 2 s.
    */
   async run<Result>(
     work: (held: HeldLock) => Result | Promise<Result>,
     options?: AcquireOptions,
   ): Promise<Result> {
     if (typeof work !== 'function') throw badArgument(new TypeError('work must be a function'));
-    const held = await this.acquire(options);
+    let held: HeldLock | undefined;
+    this.#calls.closing?.beginWork();
     try {
+      held = await this.acquire(options);
       return await work(held);
     } finally {
-      await held[Symbol.asyncDispose]();
+      this.#calls.closing?.endWork();
+      await held?.[Symbol.asyncDispose]();
     }
   }
 

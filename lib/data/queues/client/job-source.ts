@@ -2,6 +2,7 @@ import { performance } from 'node:perf_hooks';
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import type { Decode } from '../../../client/calls/call.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
@@ -76,24 +77,26 @@ export class JobSource<Value> implements JobOrigin {
     assertOptions(options);
     const named = taker !== undefined && this.level >= QueueLevel.attempts ? taker : undefined;
     let sentMs = performance.now();
+    const decode: Decode<Job<Value>[]> = (status, bytes, start, end, ageMs) => {
+      // The lease begins neither before the wait nor with the answer, but when the command runs.
+      if (ageMs !== undefined) sentMs = performance.now() - ageMs;
+      if (status === Status.empty) return [];
+      if (status !== Status.ok) throw machineError(status, bytes, start, end);
+      const all: Job<Value>[] = [];
+      const add = (from: number, to: number): number =>
+        all.push(new Job(this, decodeOrKeep(bytes, from, to) as TakenJob, sentMs, named));
+      // One by one, so that the deepest value that can be pushed can also be taken.
+      if (count === undefined) add(start, end);
+      else eachElement(bytes, start, end, add);
+      const fitting = Math.floor((MAX_BATCH_BYTES * all.length) / (end - start));
+      this.#fitting = Math.max(1, Math.min(fitting, MAX_JOBS_AT_ONCE));
+      return all;
+    };
+    if (options?.signal !== undefined) decode.takes = true;
     const jobs = await this.calls.write(
       // With options, it is not gathered with other commands, and so learns when a rate has let it go.
       withoutFields(options ?? (this.calls.hasRate?.() === true ? {} : undefined), OF_TAKE),
-      (status, bytes, start, end, ageMs) => {
-        // The lease begins neither before the wait nor with the answer, but when the command runs.
-        if (ageMs !== undefined) sentMs = performance.now() - ageMs;
-        if (status === Status.empty) return [];
-        if (status !== Status.ok) throw machineError(status, bytes, start, end);
-        const all: Job<Value>[] = [];
-        const add = (from: number, to: number): number =>
-          all.push(new Job(this, decodeOrKeep(bytes, from, to) as TakenJob, sentMs, named));
-        // One by one, so that the deepest value that can be pushed can also be taken.
-        if (count === undefined) add(start, end);
-        else eachElement(bytes, start, end, add);
-        const fitting = Math.floor((MAX_BATCH_BYTES * all.length) / (end - start));
-        this.#fitting = Math.max(1, Math.min(fitting, MAX_JOBS_AT_ONCE));
-        return all;
-      },
+      decode,
       (out) => this.#writeTake(out, count, options, named),
     );
     // Not while the answer is decoded, because a schema is code of the program.

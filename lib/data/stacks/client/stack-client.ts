@@ -8,13 +8,14 @@ import { Status } from '../../../../protocol/constants.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import type { Decode } from '../../../client/calls/call.ts';
+import { withTraits } from '../../../client/calls/decode-traits.ts';
 import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import { refusalOf } from '../../../client/calls/check-call.ts';
 import { notBytes } from '../../../client/calls/request-body.ts';
 import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
 import { Client } from '../../../client/client.ts';
 import { call, type Calls, limitOfPages, listItems, withoutFields } from '../../../client/part-calls.ts';
-import { decodeTaken, Stack } from './stack.ts';
+import { decodePopped, decodeTaken, Stack } from './stack.ts';
 import { BOUND_FIELDS, maxSizeIn, type StackBound, type StackPushOptions } from './stack-bound.ts';
 import { warnOfHandleOptions } from '../../../util/handle-options.ts';
 
@@ -161,13 +162,13 @@ export class StackClient extends Client {
    */
   pop(name: string, options?: TakeOptions): Promise<unknown> {
     if (arguments.length > 1) options = checkArguments('stack.pop', arguments, 1, options);
-    return this.#writeStack(StackOp.pop, name, options, decodeTaken);
+    return this.#writeStack(StackOp.pop, name, options, decodePopped);
   }
 
   /** Like `pop`, but resolves to the value as msgpack. */
   popEncoded(name: string, options?: TakeOptions): Promise<Uint8Array | undefined> {
     if (arguments.length > 1) options = checkArguments('stack.popEncoded', arguments, 1, options);
-    return this.#writeStack(StackOp.pop, name, options, decodeTakenBytes);
+    return this.#writeStack(StackOp.pop, name, options, decodePoppedBytes);
   }
 
   /**
@@ -178,7 +179,7 @@ export class StackClient extends Client {
    */
   popMany(name: string, count: number, options?: CommandOptions): Promise<unknown[]> {
     if (arguments.length > 2) options = checkArguments('stack.popMany', arguments, 2, options);
-    return this.#write(options, 64, decodeValues, (out) => {
+    return this.#write(options, 64, decodePoppedValues, (out) => {
       if (!Number.isSafeInteger(count) || count < 0)
         throw new RangeError(`count must be a non-negative integer, not ${count}`);
       writeStackOp(out, StackOp.popMany, name, 3);
@@ -337,6 +338,9 @@ function decodeValues(status: number, bytes: Uint8Array, start: number, end: num
   if (!Array.isArray(values)) throw new CordwoodError('PROTOCOL_ERROR', 'the response is not an array');
   return values;
 }
+
+const decodePoppedBytes = withTraits(decodeTakenBytes, { takes: true });
+const decodePoppedValues = withTraits(decodeValues, { takes: true });
 
 function stackError(status: number, bytes: Uint8Array, start: number, end: number): CordwoodError {
   return machineError(status, bytes, start, end, 'the stack does not exist');

@@ -1,6 +1,8 @@
 import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
+import { withTraits } from '../../../client/calls/decode-traits.ts';
+import type { Decode } from '../../../client/calls/call.ts';
 import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
 import { call, type Calls } from '../../../client/part-calls.ts';
@@ -155,7 +157,7 @@ export class Stack<T = unknown> {
     if ((options as TakeOptions | undefined)?.waitMs !== undefined)
       throw cannotObey('waitMs', 'use it with pop()');
     const fields = { name: this.name, to: typeof to === 'string' ? to : to.name };
-    return this.#requests.write(options, decodeTaken, (out) =>
+    return this.#requests.write(options, decodePopped, (out) =>
       writeRequest(out, Stacks.move, fields, AS_OBJECTS),
     ) as Promise<T | undefined>;
   }
@@ -193,3 +195,6 @@ export function decodeTaken(status: number, bytes: Uint8Array, start: number, en
   if (status === Status.empty) return undefined;
   throw machineError(status, bytes, start, end, 'the stack does not exist');
 }
+
+/** @internal Like `decodeTaken`, for a command that removes the value. */
+export const decodePopped: Decode<unknown> = withTraits(decodeTaken, { takes: true });

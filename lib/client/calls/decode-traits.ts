@@ -1,0 +1,24 @@
+/**
+ * How a call differs from others when it is aborted, times out or meets a close. The traits are properties of its decoder,
+ * and not options, because only calls without options are batched, and each command of a batch keeps its decoder.
+ */
+export interface DecodeTraits {
+  /** The answer carries what the command has removed or taken. Once sent, the command has `ABORTED_TAKE_MS` after an abort. */
+  takes?: boolean;
+  /** The call frees something that other clients wait for, so a closing client still sends it. */
+  isCleanup?: boolean;
+  /** Called whenever the time of a sent command is over. Returns whether the command continues for `OVERTIME_STEP_MS`. */
+  wantsOvertime?: () => boolean;
+}
+
+export const ABORTED_TAKE_MS = 1000;
+export const OVERTIME_STEP_MS = 200;
+
+/** Returns a copy of a decoder with traits, because other calls may share the original. */
+export function withTraits<T>(
+  decode: (status: number, bytes: Uint8Array, start: number, end: number) => T,
+  traits: DecodeTraits,
+): typeof decode & DecodeTraits {
+  const copy: typeof decode = (status, bytes, start, end) => decode(status, bytes, start, end);
+  return Object.assign(copy, traits);
+}

@@ -1,0 +1,140 @@
+import type { CordwoodError } from '../../protocol/errors.ts';
+import type { WorkPhase } from '../../protocol/peer/peer-report.ts';
+import type { Call } from './calls/call.ts';
+import { runningTimer } from './calls/running-clock.ts';
+import type { Dispatcher } from './dispatch/dispatcher.ts';
+
+/** How long `close` waits for the answers to commands that were sent. */
+export const LAST_ANSWERS_MS = 2000;
+/** A client counts as busy for this long after it was seen with a command in flight. */
+const BUSY_MS = 200;
+
+/** Lets work that ends with a cleanup call (`DecodeTraits.isCleanup`) keep a closing client connected for its grace period. */
+export type OpenWork = Pick<Closing, 'beginWork' | 'endWork' | 'refusal'>;
+
+/**
+ * The closing sequence of a client, which a node, a server and a command also use for theirs. Workers have ended before
+ * it begins (`Shutdown`).
+ *
+ * 1. New calls are refused, except for cleanup calls.
+ * 2. Waits, reads and unsent commands fail with `not_applied`.
+ * 3. Sent commands and open work get a grace period. Meanwhile the client reconnects and resends as usual.
+ * 4. `end` fails the remaining calls, and disconnects. Only this step can cause the outcome `unknown`.
+ */
+export class Closing {
+  readonly #dispatcher: Dispatcher;
+  /** Tells the node of a local client, so that other nodes that stop at the same time keep the majority for step 3. */
+  readonly #onPhase: (phase: WorkPhase | undefined) => void;
+  #openWork = 0;
+  /** The number of the program's commands that were ended without an answer, and that `end` has not reported. */
+  #dropped = 0;
+  /** Both are set only during step 3. */
+  #grace: Promise<void> | undefined;
+  #endGrace: (() => void) | undefined;
+  #isCheckScheduled = false;
+  #cancelBusy: (() => void) | undefined;
+
+  constructor(dispatcher: Dispatcher, onPhase: (phase: WorkPhase | undefined) => void) {
+    this.#dispatcher = dispatcher;
+    this.#onPhase = onPhase;
+  }
+
+  /** Returns the error for a new call; null while the client is open. */
+  refusal(): CordwoodError | null {
+    return this.#dispatcher.calls.refusal();
+  }
+
+  beginWork(): void {
+    this.#openWork++;
+  }
+
+  /** Call it in the turn in which the work has made its cleanup call, or later. */
+  endWork(): void {
+    if (--this.#openWork === 0 && this.#grace !== undefined) this.#checkSoon();
+  }
+
+  /** Called in each tick in which a local client has commands in flight. Its node may be told to stop a moment after the others. */
+  noteBusy(): void {
+    const { calls, runtime } = this.#dispatcher;
+    if (calls.refusing !== null) return;
+    if (this.#cancelBusy === undefined) this.#onPhase('running');
+    else this.#cancelBusy();
+    this.#cancelBusy = runningTimer(runtime, BUSY_MS, () => this.#setPhase(undefined));
+  }
+
+  /** Takes steps 1 to 3, once. Returns undefined if there is nothing to wait for. */
+  begin(reason: CordwoodError, graceMs: number): Promise<void> | undefined {
+    const { calls, runtime, sender } = this.#dispatcher;
+    if (calls.refusing !== null || graceMs === 0) return this.#grace;
+    sender.stopLingering();
+    calls.refuse(reason);
+    this.#endUnsent(reason);
+    if (this.#isDone()) {
+      this.#setPhase(undefined);
+      return undefined;
+    }
+    this.#setPhase('finishing');
+    calls.onRelease = () => this.#checkSoon();
+    return (this.#grace = new Promise((resolve) => {
+      const cancel = runningTimer(runtime, graceMs, () => this.#endGrace?.());
+      this.#endGrace = () => {
+        cancel();
+        this.#grace = this.#endGrace = calls.onRelease = undefined;
+        this.#setPhase(undefined);
+        resolve();
+      };
+    }));
+  }
+
+  /** Takes step 4, at any time. Returns how many of the program's commands have ended without an answer. */
+  end(reason: CordwoodError): number {
+    if (this.#dispatcher.calls.closed) return 0;
+    this.#endGrace?.();
+    this.#setPhase(undefined);
+    this.#dispatcher.close(reason, (call) => this.#drop(call, reason));
+    return this.#dropped;
+  }
+
+  #endUnsent(reason: CordwoodError): void {
+    const dispatcher = this.#dispatcher;
+    for (const call of this.#pending())
+      if (call.queued && call.batch?.some(({ isCleanup }) => isCleanup === true) === true)
+        dispatcher.split(call);
+    const pending = this.#pending();
+    // A refused command is resent only together with others that may have run, so that it leaves no gap before them.
+    const resends = pending.some(({ mayHaveRun }) => mayHaveRun);
+    for (const call of pending)
+      if (call.decode.isCleanup !== true && !(resends && call.wasSent)) this.#drop(call, reason);
+  }
+
+  #drop(call: Call, { message, cause }: CordwoodError): void {
+    // The take of a worker awaits its answer. Like a renewal, it is no change that the program has asked for.
+    if (call.isWrite && !call.awaitsAnswer && !call.isUpkeep) this.#dropped += call.queue.weight * call.count;
+    this.#dispatcher.end(call, call.failure('CLOSED', message, cause));
+  }
+
+  #pending(): Call[] {
+    const dispatcher = this.#dispatcher;
+    return [...dispatcher.pendingCalls()].filter(({ route }) => route.supportsOthers !== true);
+  }
+
+  #isDone(): boolean {
+    return this.#openWork === 0 && !this.#pending().some(({ isWrite }) => isWrite);
+  }
+
+  /** Checks in the next turn, when the callers have handled their results: the program may exit as soon as it has closed. */
+  #checkSoon(): void {
+    if (this.#isCheckScheduled) return;
+    this.#isCheckScheduled = true;
+    this.#dispatcher.runtime.defer(() => {
+      this.#isCheckScheduled = false;
+      if (this.#isDone()) this.#endGrace?.();
+    });
+  }
+
+  #setPhase(phase: WorkPhase | undefined): void {
+    this.#cancelBusy?.();
+    this.#cancelBusy = undefined;
+    this.#onPhase(phase);
+  }
+}

@@ -1,0 +1,115 @@
+// @shares-process
+// Closes, aborts and timeouts of commands whose answers are late, or never come.
+import { setImmediate } from 'node:timers/promises';
+import t, { type Test } from '../support/tap.ts';
+import { Client } from '../../lib/client/index.ts';
+import { HoldingNode } from '../server/support/holding-node.ts';
+import { expectWarnings } from '../support/expect-warnings.ts';
+import { until } from '../support/until.ts';
+
+expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
+t.jobs = 4;
+const REFUSED = { code: 'CLOSED', outcome: 'not_applied' };
+
+async function open(
+  t: Test,
+  timeoutMs = 600_000,
+): Promise<{ holding: HoldingNode; client: Client; other: Client }> {
+  const holding = await HoldingNode.start(t);
+  const client = Client.local(holding.node, { timeoutMs });
+  await client.pushMany('s', [4, 3, 2, 1], { timeoutMs: 60_000 });
+  return { holding, client, other: Client.local(holding.real) };
+}
+
+t.test('a close ends everything else before the answer to a sent command arrives', async (t) => {
+  const { holding, client } = await open(t);
+  holding.hold();
+  const [sent, waiting] = [client.pop('s'), client.pop('empty', { waitMs: 60_000 })];
+  await holding.untilHeld(1);
+  const others = [waiting, client.pop('s'), client.size('s')];
+  const closed = [client.close(), client.close()];
+  await Promise.all([...others, client.pop('s')].map((call) => t.rejects(call, REFUSED)));
+  await until('the leader to forget the wait', () => holding.real.metrics().takers === 0);
+  holding.release();
+  t.equal(await sent, 1);
+  await Promise.all(closed);
+});
+
+t.test('a close gives up on an answer, and keeps a lock whose work continues', async (t) => {
+  const { holding, client, other } = await open(t);
+  await new Promise((started) => void client.lock('l').run((held) => new Promise(() => started(held))));
+  holding.hold();
+  const sent = t.rejects(client.pop('s'), { code: 'CLOSED', outcome: 'unknown' });
+  await holding.untilHeld(1);
+  await Promise.all([client.close(), sent]);
+  holding.release();
+  t.equal(await other.lock('l').tryAcquire(), null);
+});
+
+t.test('a close sends the releases in an unsent batch, and nothing else of it', async (t) => {
+  const { client, other } = await open(t);
+  const held = await client.lock('l').acquire();
+  const pop = () => t.rejects(client.pop('s'), REFUSED);
+  await Promise.all([pop(), pop(), held.release(), pop(), client.close()]);
+  t.strictSame([await other.size('s'), (await other.lock('l').state()).holders], [4, []]);
+});
+
+t.test('a loop that retries until the node has closed does not block the close', async (t) => {
+  const { holding, client } = await open(t);
+  const state = { isClosed: false };
+  void holding.real.close().then(() => (state.isClosed = true));
+  for (let tries = 0; !state.isClosed && tries < 200_000; tries++)
+    await client.pop('s').catch(() => undefined);
+  t.ok(state.isClosed);
+});
+
+t.test('a leader task is aborted before its client is closed', async (t) => {
+  const { holding, client } = await open(t);
+  const errors: unknown[] = [];
+  holding.real.whileLeader(() => client.pop('empty', { waitMs: 60_000 }), {
+    onError: (error) => errors.push(error),
+  });
+  await until('the task', () => holding.real.metrics().takers === 1);
+  holding.hold();
+  const sent = client.pop('s');
+  await holding.untilHeld(1);
+  const closed = holding.real.close();
+  await setImmediate();
+  holding.release();
+  await closed;
+  t.strictSame([errors, await sent], [[], 1]);
+});
+
+t.test('an abort ends a push immediately, and a pop only if its answer stays away', async (t) => {
+  const { holding, client } = await open(t);
+  const ABORTED = { code: 'ABORTED', outcome: 'unknown', cause: 'why' };
+  for (const isAnswered of [true, false]) {
+    const stopping = new AbortController();
+    const { signal } = stopping;
+    holding.hold();
+    const [pop, push] = [client.pop('s', { signal }), client.push('other', 1, { signal })];
+    await holding.untilHeld(2);
+    stopping.abort('why');
+    await t.rejects(push, ABORTED);
+    if (isAnswered) {
+      holding.release();
+      t.equal(await pop, 1);
+    } else await t.rejects(pop, ABORTED);
+  }
+});
+
+t.test('each waiting pop of a batch asks for its answer until its own wait ends or is aborted', async (t) => {
+  const { holding, client } = await open(t, 500);
+  const stopping = new AbortController();
+  holding.hold();
+  const patient = [1, 2].map(() => client.pop('s', { waitMs: 600_000 }));
+  const others = [{ waitMs: 100 }, { waitMs: 600_000, signal: stopping.signal }].map((options) =>
+    t.rejects(client.pop('s', options), { code: 'TIMEOUT', outcome: 'unknown' }),
+  );
+  await holding.untilHeld(4);
+  stopping.abort();
+  await Promise.all(others);
+  holding.release();
+  t.strictSame(await Promise.all(patient), [1, 2]);
+  t.equal(client.outstanding, 0);
+});

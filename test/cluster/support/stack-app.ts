@@ -1,0 +1,28 @@
+// One replica of an app with pipelined pushes and pops. It prints each outcome, and only closes its node on SIGTERM.
+import { RaftNode } from '../../../lib/built-in/node.ts';
+import { Client, type CordwoodError } from '../../../lib/client/index.ts';
+
+const [dataDir, name] = process.argv.slice(2) as [string, string];
+const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir });
+process.once('SIGTERM', () => void node.close());
+await node.ready({ timeoutMs: 90_000 });
+const client = Client.local(node, { timeoutMs: 90_000 });
+
+let pushes = 0;
+const push = (stack: string) => async (): Promise<string> => {
+  const value = `${name}:${pushes++}`;
+  await client.push(stack, value);
+  return `${stack} ${value}`;
+};
+const pop = async (): Promise<string> => `popped ${String(await client.pop('work', { waitMs: 600_000 }))}`;
+
+async function repeat(step: () => Promise<string>): Promise<void> {
+  try {
+    for (;;) console.log(await step());
+  } catch (error) {
+    const { code, outcome } = error as CordwoodError;
+    console.log(`failed ${code},${outcome}`);
+  }
+}
+
+for (const step of [push('work'), push('kept'), pop]) for (let i = 0; i < 8; i++) void repeat(step);
