@@ -1,5 +1,5 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
-import { DEFERRABLE } from '../../../protocol/constants.ts';
+import { DEFERRABLE, Kind } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
@@ -11,6 +11,7 @@ import { Call } from './call.ts';
 import { AbortSignals } from './abort-signals.ts';
 import { ABORTED_TAKE_MS } from './decode-traits.ts';
 import { Deadlines } from './deadlines.ts';
+import { withKeyAdvice } from './keyed-refusal.ts';
 import { RunningClock, TICK_MS } from './running-clock.ts';
 
 /**
@@ -181,7 +182,7 @@ export class CallRegistry {
       result = call.decode(status, bytes, start, end, ageMs);
     } catch (error) {
       this.release(call);
-      resolve(rejectWithCallerStack(call.isWrite ? truthful(error) : error));
+      resolve(rejectWithCallerStack(errorOf(call, error)));
       return;
     }
     this.release(call);
@@ -224,7 +225,7 @@ export class CallRegistry {
     try {
       result = results.decodeOf(first + place)(status, bytes, start, end);
     } catch (error) {
-      results.failed(first + place, call.isWrite ? truthful(error) : error);
+      results.failed(first + place, errorOf(call, error));
       return;
     }
     results.succeeded(first + place, result);
@@ -342,4 +343,10 @@ export class CallRegistry {
       });
     });
   }
+}
+
+/** Returns the error for a call whose decoder has thrown. */
+function errorOf({ isWrite, kind }: Call, thrown: unknown): unknown {
+  if (!isWrite) return thrown;
+  return truthful(kind === Kind.keyedCommand ? withKeyAdvice(thrown) : thrown);
 }

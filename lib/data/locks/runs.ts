@@ -2,6 +2,7 @@ import { MAX_QUERY_WAIT_MS } from '../../../protocol/constants.ts';
 import { createHash, randomBytes } from 'node:crypto';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
+import { withKeyAdvice } from '../../client/calls/keyed-refusal.ts';
 import type { Client } from '../../client/client.ts';
 import { conflictOf, type RunOptions, sendOperation } from '../../operations/run-operation.ts';
 import { claimForOwner, type OwnerRequest } from './client/claim-for-owner.ts';
@@ -20,8 +21,9 @@ export async function acquire(client: Client, fields: Fields, call: RunOptions):
   } as OwnerRequest;
   onCommand?.({ action: Locks.acquire.audit, target: wanted.name });
   const claim = await claimForOwner(client.partCalls, wanted, waitMs, options);
-  if (claim === null) throw conflictOf({ operation: Locks.acquire, fields });
-  return { owner: wanted.owner, ...claim };
+  if (claim !== null) return { owner: wanted.owner, ...claim };
+  const conflict = conflictOf({ operation: Locks.acquire, fields });
+  throw call.idempotencyKey === undefined ? conflict : withKeyAdvice(conflict);
 }
 
 /** A request that is repeated with its idempotency key has the same owner. */

@@ -1,6 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { type Field, fieldsOf } from '../../../protocol/operations/fields.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
+import { withKeyAdvice } from '../../client/calls/keyed-refusal.ts';
 import type { Client } from '../../client/client.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
@@ -20,7 +21,12 @@ export async function transact(client: Client, fields: Fields, call: RunOptions)
   } catch (error) {
     throw error instanceof TypeError ? malformed(error.message) : error;
   }
-  return resultOf(Maps.transact, fields, await sendBody(client, Maps.transact, body.take(), call));
+  const answer = await sendBody(client, Maps.transact, body.take(), call);
+  try {
+    return resultOf(Maps.transact, fields, answer);
+  } catch (error) {
+    throw call.idempotencyKey === undefined ? error : withKeyAdvice(error);
+  }
 }
 
 function stepsOf(fields: Fields, { name, of }: Field): unknown[] {
