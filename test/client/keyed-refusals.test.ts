@@ -25,8 +25,7 @@ t.test('a full queue', async (t) => {
   const push = (idempotencyKey: string): Promise<number> => queue.push('second', { idempotencyKey });
   t.match(await Promise.allSettled(['a', 'b', 'c'].map(push)), [{ reason }, { reason }, { reason }]);
   await t.rejects(run('enqueue mail second', 'line'), reason);
-  const transact = () =>
-    client.transaction((tx) => void tx.queue('mail').push('third'), { idempotencyKey: 'tx' });
+  const transact = () => client.transaction((tx) => tx.queue('mail').push('third'), { idempotencyKey: 'tx' });
   await t.rejects(transact(), { code: 'LIMIT', message: NO_ADVICE });
 
   await (await queue.take())!.ack();

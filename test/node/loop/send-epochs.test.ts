@@ -42,7 +42,7 @@ t.test('an epoch passes under constant load when each socket has taken its data'
 
 t.test('records keep their bytes while a socket holds them, from the first epoch on', async (t) => {
   const { queued, total, epochs } = setUp();
-  const records = new RecordBuffer(1, { stamp: () => 0 } as ClusterClock);
+  const records = new RecordBuffer(1, { stamp: () => 0 } as unknown as ClusterClock);
   const bodyBytes = 1_500_000;
   let index = 0;
   const send = (): Buffer => {
