@@ -14,6 +14,7 @@ import { DirectAckSocket } from '../lib/log/thread/direct-ack-socket.ts';
 import { processMemory } from '../lib/node/shortage/process-memory.ts';
 import { nameRemote, remoteOf } from '../lib/server/proxies.ts';
 import { createAuthority, issueCertificate } from '../lib/transport/certificates/issue-certificate.ts';
+import { flushedBytes } from '../lib/transport/flushed-bytes.ts';
 import { readShared } from '../lib/transport/read-buffer.ts';
 import { connectionBelow, TlsAcceptor } from '../lib/transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES, skipChainConversion, writeInPieces } from '../lib/transport/tls/tls-socket.ts';
@@ -28,7 +29,6 @@ const ACK = Buffer.from('ack');
 const ignore = (): void => undefined;
 
 interface Handle {
-  readonly writeQueueSize: number;
   close?: () => void;
 }
 
@@ -143,10 +143,17 @@ t.test('an accepted socket can be read into the shared buffer', async (t) => {
   t.equal(await until('the byte', () => received || null), 'x');
 });
 
-t.test('a handle tells how much of a write is unsent', UNIX, async (t) => {
-  const { accepted } = await socketPair(t);
-  while (accepted.writableLength === 0) accepted.write(Buffer.alloc(1 << 20));
-  t.ok(handleOf(accepted).writeQueueSize > 0);
+t.test('a handle shows the progress of one long write, also below TLS', UNIX, async (t) => {
+  for (const { accepted, dialled } of [await socketPair(t), await tlsPair(t)]) {
+    const bytes = 48 << 20;
+    const seen = new Set<number>();
+    for (const socket of [accepted, dialled]) socket.on('error', ignore);
+    accepted.write(Buffer.alloc(bytes));
+    dialled.on('data', () => accepted.writableLength === bytes && seen.add(flushedBytes(accepted)));
+    await until('progress, or the end of the write', () => seen.size > 1 || accepted.writableLength === 0);
+    t.ok(seen.size > 1);
+    accepted.destroy();
+  }
 });
 
 t.test(

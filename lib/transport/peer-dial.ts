@@ -17,6 +17,7 @@ import {
 import { foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
 import { HandshakeBuffer, introductionTo, judgeWelcome } from './handshake.ts';
 import { dial, reset } from './sockets.ts';
+import { flushedBytes } from './flushed-bytes.ts';
 import { type TransportContext } from './transport-options.ts';
 
 /** Callbacks from a connection to the lane that made it. */
@@ -57,6 +58,7 @@ export class PeerDial {
   readonly #raw: Socket;
   readonly #sinceMs = performance.now();
   #state: 'asking' | 'welcomed' | 'refused' = 'asking';
+  #flushedBytes = 0;
   #cancelLimit: () => void;
 
   /** @param answerMs how long the peer may take for each answer once it has been reached */
@@ -138,10 +140,16 @@ export class PeerDial {
       else if (this.#state === 'asking') this.#readReply(reply, chunk);
     });
     socket.on('close', () => this.#onClose());
-    socket.on('timeout', () => {
-      if (socket.writableLength > 0) socket.destroy();
-      else socket.setTimeout(0);
-    });
+    socket.on('timeout', () => this.#checkProgress(socket));
+  }
+
+  /** Called when no write has ended for the stall timeout. Node itself notices progress within a write only without TLS. */
+  #checkProgress(socket: Socket): void {
+    const before = this.#flushedBytes;
+    this.#flushedBytes = flushedBytes(socket);
+    if (socket.writableLength === 0) socket.setTimeout(0);
+    else if (this.target.encrypted && this.#flushedBytes !== before) socket.setTimeout(socket.timeout!);
+    else socket.destroy();
   }
 
   /** Checks the peer's certificate before the peer learns anything about this node. */

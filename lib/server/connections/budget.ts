@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
 import { closeLargest, type CutOff } from '../../node/loop/replies.ts';
+import { flushedBytes } from '../../transport/flushed-bytes.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES } from '../../transport/tls/tls-socket.ts';
 import type { ServerLimits } from '../limits.ts';
@@ -126,16 +127,12 @@ export class UnfinishedInput extends Share {
   }
 }
 
-interface SocketInternals {
-  readonly _handle?: { readonly writeQueueSize?: number } | null;
-}
-
 /** The answers that a connection has not read yet. */
 export class UnsentOutput extends Share {
   readonly #socket: Socket;
   #stillSweeps = 0;
   #sweptSent = 0;
-  #sweptQueue = 0;
+  #sweptFlushed = 0;
 
   constructor(budget: Budget, socket: Socket, cutOff: CutOff) {
     super(budget, cutOff);
@@ -161,13 +158,11 @@ export class UnsentOutput extends Share {
     const bytes = this.weigh();
     // If answers of the same length follow each other, the unsent size alone does not change.
     const sent = bytes === 0 ? 0 : this.#socket.bytesWritten - bytes;
-    // A write of many MiB is sent piece by piece, and counts as unsent until its end: only libuv knows how much
-    // remains.
-    const queue = bytes === 0 ? 0 : ((this.#socket as SocketInternals)._handle?.writeQueueSize ?? 0);
-    const hasMoved = bytes === 0 || sent !== this.#sweptSent || queue !== this.#sweptQueue;
+    const flushed = bytes === 0 ? 0 : flushedBytes(this.#socket);
+    const hasMoved = bytes === 0 || sent !== this.#sweptSent || flushed !== this.#sweptFlushed;
     this.#stillSweeps = hasMoved ? 0 : this.#stillSweeps + 1;
     this.#sweptSent = sent;
-    this.#sweptQueue = queue;
+    this.#sweptFlushed = flushed;
     if (this.#stillSweeps >= SWEEPS_PER_STALL)
       this.cutOff('the client has not read any of its responses for too long');
   }

@@ -56,6 +56,19 @@ t.test('a long write that progresses does not count as stalled, and one without 
   t.equal(budget.bytes, 0);
 });
 
+t.test('under TLS, the progress of a write is read from the connection below', async (t) => {
+  const budget = new OutputBudget({ stallTimeoutMs: FOR_EVER_MS, maxTotalOutputBytes: Infinity });
+  const socket = Object.assign(new FakeSocket(), { writableLength: MIB });
+  const { _parent: tcp } = Object.assign(socket._handle, { _parent: { writeQueueSize: MIB } });
+  let isCut = false;
+  const output = budget.watch(socket.asSocket, () => (isCut = true));
+  for (let i = 0; i < 30; i++, tcp.writeQueueSize--) output.sweep();
+  t.notOk(isCut);
+  for (let i = 0; i < 11; i++) output.sweep();
+  t.ok(isCut);
+  socket.emit('close');
+});
+
 t.test('a client that reads answers of equal length does not count as stalled', async (t) => {
   const budget = new OutputBudget({ stallTimeoutMs: 100, maxTotalOutputBytes: Infinity });
   const [slow, still] = [new FakeSocket(), new FakeSocket()];
