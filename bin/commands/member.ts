@@ -164,7 +164,7 @@ function registerTransfer(program: Command): void {
     .command('transfer')
     .summary('transfer leadership to another node')
     .description(
-      'Transfers leadership to the given node, or to the most up-to-date one. Prints the new leader.',
+      'Transfers leadership to the given node, or to the best available voter. Prints the new leader.',
     )
     .argument('[id]', 'ID of the new leader', nodeId);
   clusterOptions(command).action(async (id: number | undefined, options: ClusterOptions) => {

@@ -12,7 +12,8 @@ import type { Finding } from '../util/finding.ts';
 import { checkListener, EventSource } from '../util/listeners.ts';
 import { systemRuntime } from '../util/runtime.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
-import { isReadyNow, type ReadyOptions, waitUntilReady } from './api/ready.ts';
+import type { Unready } from './status/readiness.ts';
+import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
 import { stayForWorkers } from './members/stay-for-workers.ts';
 import { backupService } from './backup/backup-service.ts';
@@ -298,7 +299,12 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * probes: unlike `ready`, it does not keep an idle cluster awake. Never rejects.
    */
   isCaughtUp(): Promise<boolean> {
-    return isReadyNow(this.#driver);
+    return this.#driver.readiness.check();
+  }
+
+  /** @internal Returns the reason why `isCaughtUp` has just resolved to false. */
+  whyNotReady(): Unready {
+    return this.#driver.readiness.firstFailure();
   }
 
   status(): NodeStatus {
@@ -448,7 +454,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Transfers leadership to `target` (0: to a live voter that is up to date) and waits until that node leads.
+   * Transfers leadership to `target` (0: to the best available voter) and waits until that node leads.
    * Resolves to the new leader's id. `client.admin.transferLeadershipTo` and `cordwood transfer` do the same from
    * outside.
    *

@@ -75,6 +75,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   onCertificates: null,
   tellIdentities: null,
   warnThrough: null,
+  whyNotReady: null,
 };
 
 /** What a program has in place of a node that runs in a worker thread. */

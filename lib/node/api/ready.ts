@@ -2,8 +2,9 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { Readiness } from '../status/readiness.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
-import { type BarrierDeps, type CatchUp, readBarrier } from '../requests/catch-up.ts';
+import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -15,8 +16,8 @@ export interface ReadyOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface ReadyDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'registry' | 'electionTimeoutMs'> {
-  readonly catchUp: Pick<CatchUp, 'check'>;
+export interface ReadyDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'registry'> {
+  readonly readiness: Pick<Readiness, 'firstFailure'>;
   readonly services: Pick<Services, 'ready'>;
   readonly view: NodeView;
 }
@@ -47,21 +48,6 @@ export async function waitUntilReady(deps: ReadyDeps, options: ReadyOptions): Pr
   await deps.services.ready({ deadlineMs, signal });
 }
 
-/** See `RaftNode.isCaughtUp`. */
-export async function isReadyNow({
-  catchUp,
-  electionTimeoutMs,
-  loop,
-  services,
-}: ReadyDeps): Promise<boolean> {
-  const deadlineMs = loop.now + electionTimeoutMs / 2;
-  if (!(await catchUp.check())) return false;
-  return services.ready({ deadlineMs }).then(
-    () => true,
-    () => false,
-  );
-}
-
 /**
  * Whether there is a leader.
  *
@@ -73,7 +59,7 @@ function hasLeader({ core, registry }: ReadyDeps): boolean {
   return core.leader !== 0;
 }
 
-function notReady({ core, view }: ReadyDeps, timeoutMs: number): CordwoodError {
+function notReady({ core, readiness, view }: ReadyDeps, timeoutMs: number): CordwoodError {
   const late = `the node is not ready after ${timeoutMs} ms`;
   const { appliedIndex } = view.status();
   const replay =
@@ -86,6 +72,6 @@ function notReady({ core, view }: ReadyDeps, timeoutMs: number): CordwoodError {
   const why = view.whyNoLeader();
   if (why !== null) return new CordwoodError('NO_LEADER', `${late}: ${withReplay(why)}`);
   const { healthy, summary } = view.explain();
-  const reason = healthy ? (replay ?? 'the leader has not confirmed a read') : withReplay(summary);
+  const reason = healthy ? (replay ?? readiness.firstFailure().message) : withReplay(summary);
   return new CordwoodError('TIMEOUT', `${late}: ${reason}`);
 }

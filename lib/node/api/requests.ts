@@ -12,6 +12,7 @@ import type { Explanation } from '../status/explain.ts';
 import type { NodeMetrics, NodeStatus } from '../status/status.ts';
 import type { Telemetry } from '../telemetry/telemetry.ts';
 import type { Backup, BackupOptions } from './backup.ts';
+import type { Unready } from '../status/readiness.ts';
 import type { NodeService } from '../services/node-service.ts';
 
 /**
@@ -78,6 +79,8 @@ export interface Requests {
 
   /** See `RaftNode.isCaughtUp`. */
   isCaughtUp?(): Promise<boolean>;
+  /** @internal See `RaftNode.whyNotReady`. */
+  whyNotReady?(): Unready;
   /** See `RaftNode.backup`. Absent if there is nothing to back up. */
   backup?(options: BackupOptions): Promise<Backup>;
   /** See `RaftNode.explain`. Absent if this object explains nothing. */

@@ -27,9 +27,9 @@ import { Health } from '../health/health.ts';
 import { HoldWatch } from '../holds/hold-watch.ts';
 import { Holds } from '../holds/holds.ts';
 import { stateHolds } from '../holds/state-holds.ts';
-import { Fitness } from '../members/fitness.ts';
 import { MemoryGuard } from '../shortage/memory-guard.ts';
 import { QuarantineGuard } from '../health/quarantine-guard.ts';
+import { Readiness } from '../status/readiness.ts';
 import { ReportSender } from '../health/report-sender.ts';
 import { SpaceGuard } from '../shortage/space-guard.ts';
 import { KeyCeiling } from '../shortage/key-ceiling.ts';
@@ -52,16 +52,17 @@ import { LeaderWatch } from '../members/leader-watch.ts';
 import { LeadingTerm } from '../members/leading-term.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
+import { Successors } from '../members/successors.ts';
 import { failureOf, type NodeFailure } from '../node-failure.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { LinkChecks } from '../links/link-checks.ts';
-import { Resignation } from '../links/resignation.ts';
 import { Quiescence, Liveness } from '../peers/liveness.ts';
 import { PeerBacklogs } from '../health/peer-backlogs.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
+import { ReachProbe } from '../telemetry/reach-probe.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../answers/effects-exchange.ts';
 import { Amendments } from '../repair/loss/amendments.ts';
@@ -192,6 +193,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly links: LinkChecks = new LinkChecks(this);
   readonly liveness: Liveness = new Liveness(this);
   readonly quiescence: Quiescence = new Quiescence(this);
+  readonly reachProbe: ReachProbe = new ReachProbe(this);
   readonly health: Health = new Health(this);
   readonly fileWatch: FileWatch = new FileWatch(this);
   readonly space: SpaceGuard = new SpaceGuard(this);
@@ -263,16 +265,16 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);
   readonly leadingTerm: LeadingTerm = new LeadingTerm(this);
   readonly levelWatch: LevelWatch = new LevelWatch(this);
+  readonly successors: Successors = new Successors(this);
   readonly leadership: Leadership = new Leadership(this);
   readonly membership: Membership = new Membership(this);
   readonly roleWatcher: RoleWatcher = new RoleWatcher(this);
-  readonly resignation: Resignation = new Resignation(this);
-  readonly fitness: Fitness = new Fitness(this);
 
   readonly services: Services = new Services(this, this.definitions);
 
   // What programs and operators ask of the node.
   readonly view: NodeView = new NodeView(this);
+  readonly readiness: Readiness = new Readiness(this);
   readonly telemetry: Telemetry = new Telemetry(this);
   readonly summaries: Summaries = this.telemetry.summaries;
   readonly handOver: HandOver = new HandOver(this);

@@ -30,14 +30,10 @@ export const STORAGE_TURNS: readonly string[] = [
   // The reclaimer uses the free space that the watcher has just reviewed.
   'spaceWatcher',
   'reclaimer',
-  // This reads the holds that the components above have updated.
-  'fitness',
 ];
 
 /** The `turn` hooks that run next, before the node expires requests and releases memory. */
 export const GUARD_TURNS: readonly string[] = [
-  // The role watcher must see a resignation in the same turn.
-  'resignation',
   'roleWatcher',
   'leadingTerm',
   'levelWatch',
@@ -55,8 +51,8 @@ export const GUARD_TURNS: readonly string[] = [
 export const HOOK_ORDER: HookOrder = {
   // These run last. Add a new component here, unless one of those above depends on its result.
   turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links'],
-  peerUp: ['leadership', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses', 'links'],
+  peerUp: ['successors', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses', 'links'],
   peerDown: ['telemetry', 'services', 'peerBacklogs', 'pauses'],
   // `explain` appends these to the findings that it ranks itself.
-  findings: ['links', 'wallClocks', 'services', 'catchUp', 'peerBacklogs', 'holdWatch', 'machineFindings'],
+  findings: ['links', 'wallClocks', 'services', 'readiness', 'peerBacklogs', 'holdWatch', 'machineFindings'],
 };

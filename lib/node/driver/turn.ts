@@ -219,13 +219,14 @@ export class Turn implements TurnSteps {
   }
 
   #maintainStorage(): void {
-    const { health, loop, state } = this.#driver;
+    const { applier, core, health, loop, state } = this.#driver;
     const { pager } = state;
     const wasBehind = pager.isBehind;
     const hasMore = pager.work();
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
     this.#storage.turn(loop.now);
+    health.applying(applier.applied, core.commitIndex, loop.now);
     health.paging(isBehind, pager.slowReadMs);
   }
 

@@ -1,4 +1,3 @@
-import type { NodeId } from '../../core/types.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { Latency } from '../loop/latency.ts';
@@ -12,15 +11,12 @@ const STALL_WINDOW = 10;
  */
 const UNWELL_FOR = 30;
 
-export type HealthDeps = Pick<CommonDeps, 'core' | 'options'>;
+export type HealthDeps = Pick<CommonDeps, 'core' | 'holds' | 'options'>;
 
 /** Watches this node's own disk and event loop. `HandOver` acts on what it finds. */
 export class Health {
   /** How long writes took to become durable. */
   readonly sync: Latency = new Latency();
-  /** Whether the repair of a page keeps this node from serving, and which voters are better off. */
-  isRepairing = false;
-  successors: readonly NodeId[] = [];
   readonly #deps: HealthDeps;
   readonly #electionTimeoutMs: number;
   /** Writes in flight with their start times, oldest first. */
@@ -85,7 +81,7 @@ export class Health {
   get unwell(): boolean {
     const sinceMs = this.#now() - Math.max(this.#lastStallMs, this.#lastDiskStallMs);
     return (
-      this.isRepairing ||
+      this.#deps.holds.isUnfitToLead ||
       this.#isLagging ||
       this.diskStalled ||
       sinceMs < UNWELL_FOR * this.#electionTimeoutMs

@@ -107,6 +107,11 @@ export class Holds {
     return NO_NODES;
   }
 
+  /** Whether a hold would keep this node from serving as the leader. Its peers learn this from its reports. */
+  get isUnfitToLead(): boolean {
+    return this.isOutOfService || this.stopsLeading || this.betterLeaders.length > 0;
+  }
+
   isPeerBlocked(peer: NodeId): boolean {
     return this.#answers.isPeerBlocked.some((answer) => answer(peer));
   }

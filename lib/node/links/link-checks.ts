@@ -12,8 +12,9 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerFrames } from '../hooks.ts';
 import type { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
-import { PAUSE_MS, PAUSE_TIMEOUTS } from './lane-watch.ts';
+import { PAUSE_MS } from './lane-watch.ts';
 import { FAILED_STALLS, LinkWatch } from './link-watch.ts';
+import { QuietPauses } from './quiet-pauses.ts';
 
 const ROUNDS_PER_TIMEOUT = 4;
 /** For how many election timeouts a survey continues after a stall of the leader's data, and after the leader's request. */
@@ -34,7 +35,7 @@ export interface LinkChecksDeps extends Pick<
  * arrived (`LaneWatch`). An idle link has no rounds.
  *
  * When a data lane of the leader stalls or keeps pausing, the leader starts a *survey*: all nodes test their links, also
- * with full-sized packets. The results tell `Resignation` whether another leader would do better.
+ * with full-sized packets. The results tell `HandOver` whether another leader would do better.
  */
 export class LinkChecks {
   readonly peerFrames: PeerFrames = {
@@ -53,11 +54,11 @@ export class LinkChecks {
   #roundDueMs = Infinity;
   #surveySinceMs = -Infinity;
   #surveyUntilMs = -Infinity;
-  /** When any link of this node was last busy. */
-  #busyMs = -Infinity;
+  readonly #quietPauses: QuietPauses;
 
   constructor(deps: LinkChecksDeps) {
     this.#deps = deps;
+    this.#quietPauses = new QuietPauses(deps.electionTimeoutMs);
   }
 
   /** Returns undefined for a peer of an earlier version. */
@@ -95,6 +96,11 @@ export class LinkChecks {
 
   isSurveying(nowMs: number): boolean {
     return nowMs < this.#surveyUntilMs;
+  }
+
+  /** Returns the nodes whose links with `peer` have passed the survey. */
+  surveyedPeersOf(peer: NodeId): readonly NodeId[] {
+    return this.of(peer)?.peerStatus(this.#deps.runtime.now())?.reaches ?? [];
   }
 
   /** Tells `successors` that this node has stepped down, so that they need not wait for an election timeout. */
@@ -150,13 +156,9 @@ export class LinkChecks {
     }
   }
 
-  /** Pauses do not count if this node's own traffic may have caused them: it would do the same to another leader. */
   #pausesOf(peer: NodeId): number {
-    const { electionTimeoutMs, runtime } = this.#deps;
-    const nowMs = runtime.now();
-    return nowMs - this.#busyMs < PAUSE_TIMEOUTS * electionTimeoutMs
-      ? 0
-      : (this.of(peer)?.pauses(nowMs) ?? 0);
+    const nowMs = this.#deps.runtime.now();
+    return this.#quietPauses.count(peer, this.of(peer)?.pauses(nowMs) ?? 0, nowMs);
   }
 
   #linkTo(peer: NodeId): LinkWatch {
@@ -171,15 +173,17 @@ export class LinkChecks {
     const { peer } = link;
     const nowMs = runtime.now();
     const hadStalled = link.data.stalls > 0;
+    const pausesBefore = link.pauses(nowMs);
     link.received(status, nowMs);
     if (!hadStalled && link.data.stalls > 0)
       logger.info({ peer }, `reconnecting to node ${peer}, because the data sent to it has stopped arriving`);
-    if (link.isBusy || this.#deps.transfers.active > 0) this.#busyMs = nowMs;
+    if (link.isBusy || this.#deps.transfers.active > 0) this.#quietPauses.busy(nowMs);
     else if (status.isAnswer && link.data.awaits(status.round)) {
       // By the next regular round, a lost packet would have been repeated unnoticed.
       this.#roundDueMs = Math.min(this.#roundDueMs, nowMs + PAUSE_MS);
       wake();
     }
+    if (link.pauses(nowMs) > pausesBefore) this.#quietPauses.paused(peer, nowMs);
     const isSuspect = link.dataStalls(nowMs) > 0 || this.#pausesOf(peer) >= LOSSY_PAUSES - 1;
     if (core.role === 'leader' ? isSuspect : status.wantsSurvey) {
       if (!this.isSurveying(nowMs)) this.#surveySinceMs = nowMs;

@@ -4,41 +4,25 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { ApplyBacklog } from '../loop/apply-backlog.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
-import { NOTICEABLE_MS, type PeerBacklogs } from '../health/peer-backlogs.ts';
+import type { Successors } from './successors.ts';
 
 interface LeadershipDeps extends Pick<
   CommonDeps,
   'core' | 'options' | 'loop' | 'liveness' | 'quiescence' | 'connected'
 > {
-  readonly backlog: Pick<ApplyBacklog, 'usualMsFor'>;
-  readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
+  readonly successors: Pick<Successors, 'choose' | 'rank'>;
 }
 
 /** Writes wait during each attempt, so a cluster in which no voter can take over is not held up for long. */
 const MAKE_WAY_TRIES = 5;
-/** For about this long after its start, a node is several times slower, because V8 has not compiled its code yet. */
-const COLD_MS = 30_000;
-/** Nodes that have connected within this time of each other are equally cold. */
-const SAME_START_MS = 1000;
-/** A follower that lacks no more than this, and was heard from about as recently as any other, catches up at once. */
-const NEAR_ENTRIES = 128;
-const NEAR_BYTES = 1 << 20;
-const NEAR_MS = 50;
 
-/** Transfers leadership from this node to another. */
+/** Transfers leadership on request. Without a target, it takes the best voter, even if all are poor. */
 export class Leadership {
   readonly #deps: LeadershipDeps;
-  readonly #connectedMs = new Map<NodeId, number>();
 
   constructor(deps: LeadershipDeps) {
     this.#deps = deps;
-  }
-
-  /** Called when there is a new connection to `peer`, which may have just started. */
-  peerUp(peer: NodeId): void {
-    this.#connectedMs.set(peer, this.#deps.loop.now);
   }
 
   /** Starts a transfer to `target` without waiting for it. Returns the target, or 0 if no transfer is possible. */
@@ -57,9 +41,15 @@ export class Leadership {
     timeoutMs: number = 3 * this.#deps.options.electionTimeoutMs,
     signal?: AbortSignal,
   ): Promise<NodeId> {
-    const { core, options, loop, liveness, quiescence, connected } = this.#deps;
+    const { core, options, loop, liveness, quiescence, connected, successors } = this.#deps;
     await quiescence.confirmLiveness(signal);
     const limits = { deadlineMs: loop.now + timeoutMs, signal };
+    // The probe only improves the choice, so it must leave time for the transfer.
+    const isProbed = (): boolean => successors.choose(loop.now) !== null;
+    if (target === 0 && !isProbed())
+      await waitUntil(loop, isProbed, { deadlineMs: loop.now + timeoutMs / 4, signal }, '').catch(
+        ignoreTimeout,
+      );
     if (target === 0 && !this.#canChoose())
       await waitUntil(
         loop,
@@ -129,35 +119,10 @@ export class Leadership {
     }
   }
 
-  /** Returns the voter that would serve first as the leader; 0 if no other answers and can vote. */
+  /** Returns 0 if no other voter responds and can vote. */
   #successor(): NodeId {
-    const { backlog, core, liveness, options, peerBacklogs } = this.#deps;
-    const fit = core.config.voters.filter((id) => id !== options.id && liveness.canVote(id));
-    const usual = this.#mostComplete(fit);
-    const heardMs = (id: NodeId): number => core.progressOf(id)?.lastActiveMs ?? 0;
-    // A voter that lacks entries, or has fallen silent, may not know of its backlog or be able to report it.
-    const delayMs = (id: NodeId): number =>
-      peerBacklogs.estimateOf(id) +
-      backlog.usualMsFor(core.commitIndex - matchOf(core, id)) +
-      Math.max(0, heardMs(usual) - heardMs(id));
-    const sooner = fit.filter(
-      (id) =>
-        core.progressOf(id)?.state === 'replicate' &&
-        delayMs(id) + NOTICEABLE_MS <= peerBacklogs.estimateOf(usual),
-    );
-    return sooner.sort((a, b) => delayMs(a) - delayMs(b))[0] ?? usual;
-  }
-
-  /** Returns the voter in `fit` that has most of the log. In a rolling restart, one that has been up for longer goes first. */
-  #mostComplete(fit: NodeId[]): NodeId {
-    const { core, loop } = this.#deps;
-    const [first = 0] = fit.sort((a, b) => matchOf(core, b) - matchOf(core, a));
-    const sinceMs = (id: NodeId): number => this.#connectedMs.get(id) ?? -Infinity;
-    if (loop.now - sinceMs(first) >= COLD_MS) return first;
-    const warmer = fit.filter(
-      (id) => sinceMs(id) < sinceMs(first) - SAME_START_MS && isNear(core, id, first),
-    );
-    return warmer.sort((a, b) => sinceMs(a) - sinceMs(b))[0] ?? first;
+    const { loop, successors } = this.#deps;
+    return successors.rank(loop.now)[0] ?? 0;
   }
 
   /**
@@ -167,19 +132,12 @@ export class Leadership {
   #canChoose(): boolean {
     const { core } = this.#deps;
     const id = this.#successor();
-    return core.role !== 'leader' || id === 0 || matchOf(core, id) > 0;
+    return id === 0 || core.progressOf(id)!.match > 0;
   }
 }
 
-function matchOf(core: RaftCore, id: NodeId): number {
-  return core.progressOf(id)?.match ?? 0;
-}
-
-function isNear(core: RaftCore, id: NodeId, first: NodeId): boolean {
-  const [own, best] = [core.progressOf(id), core.progressOf(first)];
-  if (own?.state !== 'replicate' || best === undefined) return false;
-  const lacksLittle = best.match - own.match <= NEAR_ENTRIES && own.inflightBytes <= NEAR_BYTES;
-  return lacksLittle && best.lastActiveMs - own.lastActiveMs <= NEAR_MS;
+function ignoreTimeout(error: unknown): void {
+  if (!CordwoodError.is(error) || error.code !== 'TIMEOUT') throw error;
 }
 
 function leads(core: RaftCore, term: Term): boolean {

@@ -1,63 +1,142 @@
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import type { Index, NodeId } from '../../core/types.ts';
+import { canElect, canWrite } from '../../core/quorum.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerBacklogs } from '../health/peer-backlogs.ts';
+import type { LinkChecks } from '../links/link-checks.ts';
+import { type ApplyBacklog, BEHIND_MS } from '../loop/apply-backlog.ts';
+import { type Demands, isFlawless, rankSuccessors, Reach, type VoterFacts } from './rank-successors.ts';
 
-/** In election timeouts, a leader waits 0, 3, 15, ... before it tries a voter that may be no better off. */
-const WAIT_GROWTH = 4;
+/** How long a probe may delay the choice. Once a flawless voter has passed it, the limit is one heartbeat. */
+const MAX_PROBE_TIMEOUTS = 1 / 4;
+const SILENT_HEARTBEATS = 3;
 
-export type SuccessorsDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'registry' | 'reports'>;
-
-/** How a repair holds this node up. */
-export interface Handicap {
-  /** The entry that waits for a page; `Infinity` if none does. */
-  readonly blockedIndex: Index;
-  /** Only a follower can rewind, or fetch a snapshot. */
-  readonly needs: 'rewind' | 'snapshot' | 'time';
+export interface SuccessorsDeps extends Pick<
+  CommonDeps,
+  'core' | 'holds' | 'liveness' | 'options' | 'registry' | 'reports'
+> {
+  readonly backlog: Pick<ApplyBacklog, 'usualMsFor'>;
+  readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
+  readonly links: Pick<LinkChecks, 'hasFailed' | 'isTransferringTo' | 'isUnreliable' | 'surveyedPeersOf'>;
+  readonly reachProbe: { start(): void; hasReached(id: NodeId, other: NodeId, nowMs: number): boolean };
 }
 
-/** Two nodes that have both given up their states would pass leadership back and forth. */
-export function votersWithState({ core, reports }: Pick<CommonDeps, 'core' | 'reports'>): NodeId[] {
-  return core.config.voters.filter((id) => reports.of(id)?.unwell !== true || reports.of(id)!.checkIndex > 0);
-}
-
-/** Finds the voters that would lead better than a node under repair. Two nodes must not each prefer the other for long. */
+/** Collects the facts about the other voters, from which `rankSuccessors` chooses the next leader. */
 export class Successors {
   readonly #deps: SuccessorsDeps;
-  readonly #notices: { indexOf(peer: NodeId): Index };
-  /** How often this node has led during this repair, and the last of these terms. */
-  #tenures = 0;
-  #term = 0;
-  #triesAnyMs = 0;
+  readonly #timeoutMs: number;
+  readonly #connectedSinceMs = new Map<NodeId, number>();
+  readonly #wellSinceMs = new Map<NodeId, number>();
+  #probedMs = -Infinity;
 
-  constructor(deps: SuccessorsDeps, notices: { indexOf(peer: NodeId): Index }) {
+  constructor(deps: SuccessorsDeps) {
     this.#deps = deps;
-    this.#notices = notices;
+    this.#timeoutMs = deps.options.electionTimeoutMs;
   }
 
-  /** Called in each turn of a repair; with null if nothing holds this node up. */
-  find(now: number, handicap: Handicap | null): NodeId[] {
-    const { connected, core, options, registry, reports } = this.#deps;
-    if (handicap === null) {
-      this.#tenures = this.#term = this.#triesAnyMs = 0;
-      return [];
+  /** Called when there is a new connection to `peer`, which may have just started. */
+  peerUp(peer: NodeId): void {
+    this.#connectedSinceMs.set(peer, this.#deps.options.runtime.now());
+  }
+
+  /** Called several times per election timeout, on followers too. A voter that has sent no report does not count as well. */
+  observe(nowMs: number): void {
+    const { core, links, liveness, peerBacklogs, reports } = this.#deps;
+    for (const id of core.config.voters) {
+      const isWell = reports.of(id)?.unwell === false && liveness.canVote(id) && !links.isUnreliable(id);
+      if (!isWell || peerBacklogs.estimateOf(id) >= BEHIND_MS) this.#wellSinceMs.delete(id);
+      else if (!this.#wellSinceMs.has(id)) this.#wellSinceMs.set(id, nowMs);
     }
-    const { blockedIndex, needs } = handicap;
-    const onlyWaits = needs === 'time' && blockedIndex === Infinity;
-    if (onlyWaits && core.role === 'leader' && core.term !== this.#term) {
-      this.#term = core.term;
-      this.#triesAnyMs = now + (WAIT_GROWTH ** this.#tenures++ - 1) * options.electionTimeoutMs;
+  }
+
+  /** Ranks the voters by what is known already. */
+  rank(nowMs: number, demands?: Demands): NodeId[] {
+    return rankSuccessors(this.#voters(nowMs), demands).map(({ id }) => id);
+  }
+
+  /**
+   * Returns the best successor, or 0 if no voter meets the demands. Returns null while a probe is finding out whom the voters
+   * reach: call this again in the next turn.
+   */
+  choose(nowMs: number, demands?: Demands): NodeId | null {
+    const voters = this.#voters(nowMs);
+    const withFullReach = voters.map((voter) => ({ ...voter, reach: Reach.withoutLeader }));
+    const [favourite] = rankSuccessors(withFullReach, demands);
+    if (favourite === undefined) return 0;
+    const [best] = rankSuccessors(voters, demands);
+    // Two voters share their only link, so a probe could not tell them apart.
+    if (best?.id === favourite.id && (best.reach === Reach.withoutLeader || voters.length <= 2))
+      return best.id;
+    if (nowMs - this.#probedMs >= this.#timeoutMs) {
+      this.#probedMs = nowMs;
+      this.#deps.reachProbe.start();
     }
-    const withState = votersWithState(this.#deps);
-    return core.config.voters.filter((id) => {
-      if (!connected.has(id)) return false;
-      const index = this.#notices.indexOf(id);
-      // One that is held up at a later entry waits for this node, and only as the leader can it send its snapshot.
-      if (index > 0) return needs === 'snapshot' && index > blockedIndex;
-      if (!withState.includes(id)) return false;
-      // Version 0.2.0 sends no notices. With a damaged page it would hand the lead straight back.
-      if (reports.of(id)?.unwell === true && !registry.supports(id, PeerFeature.repair)) return false;
-      // A voter that is unwell may only have stalled a while ago, or be under repair too.
-      return !onlyWaits || reports.of(id)?.unwell !== true || now >= this.#triesAnyMs;
+    return nowMs < this.#probeEndMs(best !== undefined && isFlawless(best)) ? null : (best?.id ?? 0);
+  }
+
+  nextTurnMs(nowMs: number): number {
+    const endMs = this.#probeEndMs(nowMs < this.#probeEndMs(true));
+    return nowMs < endMs ? endMs : Infinity;
+  }
+
+  #probeEndMs(isShort: boolean): number {
+    const maxMs = MAX_PROBE_TIMEOUTS * this.#timeoutMs;
+    return this.#probedMs + (isShort ? Math.min(this.#deps.options.heartbeatMs, maxMs) : maxMs);
+  }
+
+  /** Returns no voter unless this node leads. */
+  #voters(nowMs: number): VoterFacts[] {
+    const { backlog, core, holds, links, liveness, options, peerBacklogs, registry, reports } = this.#deps;
+    return core.config.voters.flatMap((id): VoterFacts | [] => {
+      const progress = core.progressOf(id);
+      if (id === options.id || progress === undefined || !liveness.canVote(id)) return [];
+      const { excusedMs, inflightBytes, lacksOnlyHeld, lastActiveMs, match, state } = progress;
+      const report = reports.of(id);
+      return {
+        id,
+        priority: registry.factsOf(id)?.priority ?? 0,
+        connectedMs: nowMs - (this.#connectedSinceMs.get(id) ?? -Infinity),
+        link: this.#linkTo(id),
+        reach: this.#reachOf(id, (other) => this.#deps.reachProbe.hasReached(id, other, nowMs)),
+        hasPassedSurvey: this.#suffice(id, links.surveyedPeersOf(id)),
+        match,
+        isReplicating: state === 'replicate',
+        isUpToDate: match >= core.commitIndex || lacksOnlyHeld,
+        inflightBytes,
+        silentMs: nowMs - lastActiveMs,
+        isSilent: nowMs - Math.max(lastActiveMs, excusedMs) > SILENT_HEARTBEATS * options.heartbeatMs,
+        backlogMs: peerBacklogs.estimateOf(id),
+        missingMs: backlog.usualMsFor(Math.max(0, core.commitIndex - match)),
+        appliedIndex: report?.checkIndex ?? 0,
+        hasSpace: report?.low === false,
+        freeBytes: report?.freeBytes ?? 0,
+        hasState: reports.hasState(id),
+        isBlocked: holds.isPeerBlocked(id),
+        isUnwell: report?.unwell === true,
+        wellTimeouts: (nowMs - (this.#wellSinceMs.get(id) ?? nowMs)) / this.#timeoutMs,
+      };
     });
+  }
+
+  #linkTo(id: NodeId): VoterFacts['link'] {
+    const { links } = this.#deps;
+    if (links.hasFailed(id)) return 'failed';
+    if (links.isTransferringTo(id)) return 'slow';
+    return links.isUnreliable(id) ? 'lossy' : 'working';
+  }
+
+  /** Whether `id` could be elected and write with `peers` alone. */
+  #suffice(id: NodeId, peers: readonly NodeId[]): boolean {
+    return this.#reachOf(id, (other) => peers.includes(other)) === Reach.withoutLeader;
+  }
+
+  #reachOf(id: NodeId, reaches: (other: NodeId) => boolean): Reach {
+    const { core, liveness, options } = this.#deps;
+    const isInQuarantine = (other: NodeId): boolean => liveness.isLive(other) && !liveness.canVote(other);
+    const helps = (other: NodeId): boolean =>
+      other === id || (other !== options.id && reaches(other) && !isInQuarantine(other));
+    const helpsOrLeads = (other: NodeId): boolean => other === options.id || helps(other);
+    if (!canElect(core.config, helpsOrLeads)) return Reach.tooFew;
+    if (!canWrite(core.config, helpsOrLeads)) return Reach.election;
+    return canElect(core.config, helps) && canWrite(core.config, helps) ? Reach.withoutLeader : Reach.writes;
   }
 }

@@ -22,6 +22,12 @@ export class PeerReports {
     return this.#reports.get(id);
   }
 
+  /** False if the node has given up its state. Two such nodes would pass leadership back and forth. */
+  hasState(id: NodeId): boolean {
+    const report = this.of(id);
+    return report?.unwell !== true || report.checkIndex > 0;
+  }
+
   all(): Iterable<[NodeId, PeerReport]> {
     return this.#reports;
   }

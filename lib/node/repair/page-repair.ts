@@ -13,7 +13,7 @@ import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
 import { type Finding, problem } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerFrames } from '../hooks.ts';
-import { Successors } from '../members/successors.ts';
+import { BetterLeaders } from './better-leaders.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 import { BlockedEntry, type BlockedEntryDeps } from './blocked-entry.ts';
 import { AbsentVolume, NO_PAGE_FILES } from './heal/absent-volume.ts';
@@ -90,7 +90,7 @@ export class PageRepair {
   readonly #bulk: BulkRepair;
   readonly #volume: AbsentVolume;
   readonly #known: KnownDamage;
-  readonly #successors: Successors;
+  readonly #betterLeaders: BetterLeaders;
   /** Whether a state has been restored, and its bad pages are not all known yet. */
   #isSurveying: boolean;
   /** False while there is nothing to look at, as nearly always. */
@@ -111,7 +111,7 @@ export class PageRepair {
     this.#bulk = new BulkRepair(deps);
     this.#volume = new AbsentVolume(deps, this.fetch);
     this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
-    this.#successors = new Successors(deps, this.notices);
+    this.#betterLeaders = new BetterLeaders(deps, this.notices);
     deps.holds.register({
       name: 'page repair',
       why: () =>
@@ -407,7 +407,7 @@ export class PageRepair {
     const needsSnapshot = (repair.isForPage && !repair.isOptional) || this.blocked.isStuck;
     const needs = needsSnapshot ? 'snapshot' : this.rewind.isWanted ? 'rewind' : 'time';
     const isHeldUp = this.isOutOfService || needsSnapshot || this.#bulk.isWanted;
-    this.successors = this.#successors.find(
+    this.successors = this.#betterLeaders.find(
       now,
       isHeldUp ? { blockedIndex: this.blocked.index, needs } : null,
     );

@@ -3,21 +3,11 @@ import { encodeQuery, frameFlags } from '../../../protocol/client/client-codec.t
 import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { type Finding, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { Holds } from '../holds/holds.ts';
-import { type ApplyBacklog, backlogText, BEHIND_MS } from '../loop/apply-backlog.ts';
 import type { Sink } from '../loop/replies.ts';
 import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 
-/** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
-const MAX_LAG = 32;
-
-interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'electionTimeoutMs'> {
-  readonly backlog: Pick<ApplyBacklog, 'entries' | 'ms'>;
-  readonly links: { readonly isCutFromLeader: boolean };
-  readonly holds: Pick<Holds, 'applyLimit' | 'isOutOfService' | 'stopsReads'>;
-}
+interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'electionTimeoutMs'> {}
 
 /**
  * Knows whether this node has caught up with the cluster. Knowing the leader is not enough: a rolling restart would stop
@@ -25,7 +15,6 @@ interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'electionTi
  */
 export class CatchUp {
   readonly #deps: CatchUpDeps;
-  /** Whether the present leader has confirmed that this node had everything. */
   #isConfirmed = false;
   #asking: Promise<boolean> | null = null;
 
@@ -38,19 +27,14 @@ export class CatchUp {
     this.#isConfirmed = false;
   }
 
-  /**
-   * Resolves to whether this node has caught up. If it cannot tell by itself, it makes a linearizable read, which must
-   * end within half an election timeout. It does not always ask, because probes would keep an idle cluster awake.
-   */
-  check(): Promise<boolean> {
-    const { core, electionTimeoutMs, holds, loop } = this.#deps;
-    if (loop.stopped || holds.isOutOfService) return Promise.resolve(false);
-    // Heartbeats do not tell a follower of the entries that it lacks.
-    if (this.#deps.links.isCutFromLeader) return Promise.resolve(false);
-    // A node that applies nothing answers no read, however few entries it lacks.
-    const isHeld = holds.stopsReads || holds.applyLimit < core.commitIndex;
-    // A leader quiesces only while all members have every entry.
-    if (!isHeld && !this.#isBehind && (this.#isConfirmed || core.quiescent)) return Promise.resolve(true);
+  /** Whether the present leader has confirmed that this node had everything. */
+  get isConfirmed(): boolean {
+    return this.#isConfirmed;
+  }
+
+  /** Resolves to whether a linearizable read ends within half an election timeout. Concurrent callers share the read. */
+  confirm(): Promise<boolean> {
+    const { electionTimeoutMs, loop } = this.#deps;
     this.#asking ??= readBarrier(this.#deps, { deadlineMs: loop.now + electionTimeoutMs / 2 })
       .then(
         () => (this.#isConfirmed = true),
@@ -60,20 +44,6 @@ export class CatchUp {
         this.#asking = null;
       });
     return this.#asking;
-  }
-
-  findings(): Finding[] {
-    if (!this.#isBehind) return [];
-    const { entries, ms: backlogMs } = this.#deps.backlog;
-    const time = backlogMs < BEHIND_MS ? '' : `, which will take ${backlogText(backlogMs)}`;
-    const message = `this node is catching up, and has ${entries} committed entries left to apply${time}`;
-    return [warning('node', 'CATCHING_UP', message, { data: { entries, backlogMs } })];
-  }
-
-  /** Entries count too, because a node that cannot apply any has no speed to measure. */
-  get #isBehind(): boolean {
-    const { backlog } = this.#deps;
-    return backlog.entries > MAX_LAG || backlog.ms >= BEHIND_MS;
   }
 }
 

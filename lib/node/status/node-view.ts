@@ -164,8 +164,12 @@ export class NodeView {
   /** The findings of a running node. With `onlyCheap`, those that require reading its data are left out. */
   currentFindings(onlyCheap: boolean): readonly Finding[] {
     if (this.#node.failure !== null || this.#node.loop.stopped) return [];
-    const added = (): Finding[] => [...this.#sources].flatMap(findingsOrFailure);
-    return explain(this.#node, added, onlyCheap).findings;
+    return this.explainSafely(onlyCheap).findings;
+  }
+
+  /** Like `explain`, for timers and peers: an error of the program's function becomes a finding. */
+  explainSafely(onlyCheap = false): Explanation {
+    return explain(this.#node, () => [...this.#sources].flatMap(findingsOrFailure), onlyCheap);
   }
 
   readonly #added = (): Finding[] => [...this.#sources].flatMap((source) => source());

@@ -18,7 +18,7 @@ import type { EventLog } from './event-log.ts';
 /** A summary is sent at most this often, and only if something has changed. */
 const SUMMARY_EVERY_MS = 1_000;
 /** After a request, the other nodes send their summaries for this long. */
-const WATCH_MS = 60_000;
+export const WATCH_MS = 60_000;
 /** The request is renewed before that time is over, but so rarely that an idle cluster hardly notices. */
 const RENEW_MS = 45_000;
 
@@ -50,7 +50,7 @@ interface KnownSummary {
  *
  * Asking each node for its status and explanation with admin requests would take less code, but cannot replace this:
  * released nodes send `watch` and expect summaries; a question each second would keep an idle cluster awake; and a node
- * that this one cannot reach, which is when somebody looks, is heard only through a third. `HandOver` needs that, too.
+ * that this one cannot reach, which is when somebody looks, is heard only through a third. `ReachProbe` needs that, too.
  */
 export class Summaries {
   readonly #deps: SummariesDeps;
@@ -108,8 +108,8 @@ export class Summaries {
     this.#tell();
   }
 
-  /** Handles the frame of a summary, and passes it on to the watchers that are not connected to its node. */
-  handleSummary(from: NodeId, bytes: Uint8Array, start: number, end: number): void {
+  /** Returns the summary in a frame, which it records, and passes on to the watchers that are not connected to its node. */
+  handleSummary(from: NodeId, bytes: Uint8Array, start: number, end: number): NodeSummary {
     const { core, runtime, transport } = this.#deps;
     const [summary, theirNowMs] = decodeSummary(bytes, start, end);
     const aheadMs = theirNowMs - Math.round(runtime.wallNow());
@@ -123,10 +123,11 @@ export class Summaries {
       commitIndex: core.commitIndex,
     });
     // Nodes that have asked each other for the same one would pass its summary back and forth, three of them ever more often.
-    if (from !== summary.id) return;
+    if (from !== summary.id) return summary;
     for (const [peer, { beyond }] of this.#watchers)
       if (beyond.includes(summary.id)) transport.send(peer, Lane.control, [copyOf(bytes, start, end)]);
     transport.flush();
+    return summary;
   }
 
   /** Called in each turn, so it must be cheap. */

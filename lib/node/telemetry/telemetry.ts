@@ -3,6 +3,7 @@ import { decodeWatch, type NodeSummary } from '../../../protocol/peer/peer-summa
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { PeerFrames } from '../hooks.ts';
+import type { ReachProbe } from './reach-probe.ts';
 import type { DescribedNode } from '../status/described-node.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { MembersView } from '../status/status.ts';
@@ -10,7 +11,10 @@ import { EventLog } from './event-log.ts';
 import { type Measured, Recorder } from './recorder.ts';
 import { Summaries } from './summaries.ts';
 
-type ViewedNode = DescribedNode & { readonly view: NodeView };
+type ViewedNode = DescribedNode & {
+  readonly view: NodeView;
+  readonly reachProbe: Pick<ReachProbe, 'received'>;
+};
 
 /**
  * All that a node knows about the cluster without asking: its own state, the summaries of the others, recent events,
@@ -21,7 +25,7 @@ export class Telemetry {
     kinds: [PeerKind.watch, PeerKind.summary],
     handle: (from, kind, ...frame) => {
       if (kind === PeerKind.watch) this.summaries.handleWatch(from, decodeWatch(...frame));
-      else this.summaries.handleSummary(from, ...frame);
+      else this.#parts.reachProbe.received(from, this.summaries.handleSummary(from, ...frame));
     },
   };
   readonly events: EventLog;
@@ -119,7 +123,7 @@ export class Telemetry {
       ...(Boolean(status.backlogMs) && { backlogMs: status.backlogMs }),
       clientAddress: status.clientAddress,
       connected: status.peers.filter(({ connected }) => connected).map(({ id }) => id),
-      diskFreeBytes: status.diskFreeBytes,
+      diskFreeBytes: Math.floor(status.diskFreeBytes),
       diskUsedBytes: status.logBytes + log.stats.snapshotBytes + fileBytes,
       ...(liveBytes > 0 && { pagedBytes: liveBytes, cacheBytes, cacheMisses: misses }),
       syncUs: Number.isNaN(syncMs) ? 0 : Math.max(1, Math.round(syncMs * 1000)),
@@ -128,7 +132,7 @@ export class Telemetry {
       startedAt: this.#startedAt,
       quarantine: status.quarantine ?? '',
       findings: view
-        .explain()
+        .explainSafely()
         .findings.filter(({ code }) => !KNOWN_OTHERWISE.includes(code))
         .map(({ code, topic, severity, message, peer, data }) => ({
           code,

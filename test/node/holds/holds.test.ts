@@ -5,7 +5,6 @@ import { HoldWatch } from '../../../lib/node/holds/hold-watch.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { NodeHold, RequestRefusal } from '../../../lib/node/holds/node-hold.ts';
 import { stateHolds } from '../../../lib/node/holds/state-holds.ts';
-import { Fitness, type FitnessDeps } from '../../../lib/node/members/fitness.ts';
 
 const refusal = (message: string): RequestRefusal => ({ status: Status.busy, message });
 
@@ -120,22 +119,12 @@ t.test('a hold is reported after two sweeps, for as long as it delays something'
 });
 
 t.test('holds decide whether a node is fit to lead, and who should succeed it', async (t) => {
-  const fitnessOf = (hold: Partial<NodeHold>, voters = [2, 3]): unknown[] => {
-    const health = { applying: () => undefined, isRepairing: false, successors: [] };
-    const holds = holdsOf({ betterLeaders: () => [] }, hold);
-    const deps = {
-      applier: {},
-      core: { config: { voters } },
-      reports: { of: () => undefined },
-      health,
-      holds,
-    };
-    new Fitness(deps as unknown as FitnessDeps).turn(0);
-    return [health.isRepairing, health.successors];
+  const fitnessOf = (hold: Partial<NodeHold>): unknown[] => {
+    const { betterLeaders, isUnfitToLead } = holdsOf({ betterLeaders: () => [] }, hold);
+    return [isUnfitToLead, betterLeaders];
   };
   t.strictSame(fitnessOf({}), [false, []]);
   t.strictSame(fitnessOf({ isOutOfService: () => true }), [true, []]);
   t.strictSame(fitnessOf({ betterLeaders: () => [3] }), [true, [3]]);
-  t.strictSame(fitnessOf({ stopsLeading: () => true, betterLeaders: () => [3] }), [true, [2, 3]]);
-  t.strictSame(fitnessOf({ stopsLeading: () => true }, []), [true, []]);
+  t.strictSame(fitnessOf({ stopsLeading: () => true }), [true, []]);
 });

@@ -3,6 +3,7 @@ import t from '../../support/tap.ts';
 import type { NodeId, Role } from '../../../lib/core/types.ts';
 import { Health, type HealthDeps } from '../../../lib/node/health/health.ts';
 import { HandOver, type HandOverDeps } from '../../../lib/node/members/hand-over.ts';
+import { Successors, type SuccessorsDeps } from '../../../lib/node/members/successors.ts';
 
 /** Node 1 of three with a clock of its own; an election timeout is 1,000 ms. */
 class LoneNode {
@@ -12,7 +13,13 @@ class LoneNode {
   readonly live = new Set<NodeId>([2, 3]);
   readonly reports = new Map<NodeId, { unwell: boolean; low?: boolean; freeBytes?: number }>();
   readonly priorities = new Map<NodeId, number>();
-  readonly reaches = new Map<NodeId, NodeId[]>();
+  readonly failedLinks = new Set<NodeId>();
+  readonly withoutState = new Set<NodeId>();
+  readonly holds = {
+    stopsLeading: false,
+    betterLeaders: [] as NodeId[],
+    isPeerBlocked: (id: NodeId): boolean => (this.heldUp.get(id)?.index ?? 0) !== 0,
+  };
   readonly backlogs = new Map<NodeId, number>();
   readonly space = { low: false };
   readonly heldUp = new Map<NodeId, { index: number }>();
@@ -30,7 +37,12 @@ class LoneNode {
         transferring: false,
         commitIndex: 1,
         config: { voters: [1, 2, 3], outgoing: [] },
-        progressOf: (id: NodeId) => ({ match: id }),
+        progressOf: (id: NodeId) => ({
+          match: id,
+          state: 'replicate',
+          inflightBytes: 0,
+          lastActiveMs: this.nowMs,
+        }),
         transfer: (id: NodeId) => this.handedTo.push(id),
       },
       options: {
@@ -42,24 +54,31 @@ class LoneNode {
       },
       registry: { supports: () => false, factsOf: (id: NodeId) => ({ priority: this.priorities.get(id) }) },
       reports: {
+        hasState: (id: NodeId) => !this.withoutState.has(id),
         of: (id: NodeId) => (this.reports.has(id) ? { low: false, ...this.reports.get(id) } : undefined),
       },
-      liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
+      liveness: {
+        isLive: (id: NodeId) => this.live.has(id),
+        canVote: (id: NodeId) => id === 1 || this.live.has(id),
+      },
       quiescence: { knowsIfLive: () => true },
       space: this.space,
-      backlog: { ms: 0 },
+      backlog: { ms: 0, usualMsFor: () => 0 },
       peerBacklogs: { estimateOf: (id: NodeId) => this.backlogs.get(id) ?? 0 },
-      holds: { isPeerBlocked: (id: NodeId) => (this.heldUp.get(id)?.index ?? 0) !== 0 },
-      summaries: {
-        look: () => undefined,
-        of: (id: NodeId) =>
-          this.reaches.has(id) ? { summary: { connected: this.reaches.get(id) } } : undefined,
+      holds: this.holds,
+      reachProbe: { start: () => undefined, hasReached: () => true },
+      links: {
+        hasFailed: (id: NodeId) => this.failedLinks.has(id),
+        isUnreliable: () => false,
+        isSurveying: () => false,
+        isTransferringTo: () => false,
+        surveyedPeersOf: () => [],
       },
     };
     this.health = new Health(parts as unknown as HealthDeps);
     this.handOver = new HandOver({
       ...parts,
-      links: { hasFailed: () => false, isUnreliable: () => false },
+      successors: new Successors(parts as unknown as SuccessorsDeps),
       health: this.health,
     } as unknown as HandOverDeps);
   }
@@ -144,16 +163,31 @@ t.test('a voter that is behind is the last choice, and gets nothing for its prio
   t.strictSame(node.handedTo, [2, 3]);
 });
 
-t.test('a leader without space chooses the node with most of it that can be elected', async (t) => {
+t.test('a leader without space chooses the node with most of it that can take over', async (t) => {
   const node = new LoneNode();
   node.reports.set(2, { unwell: false, freeBytes: 1e9 }).set(3, { unwell: false, freeBytes: 2e9 });
   node.space.low = true;
   node.pass(1, false);
   t.strictSame(node.handedTo, [3]);
-  node.reaches.set(3, []);
+  node.failedLinks.add(3);
   node.pass(2, false);
   t.strictSame(node.handedTo, [3, 2]);
   node.heldUp.set(2, { index: 7 });
   node.pass(4, false);
   t.strictSame(node.handedTo, [3, 2], 'not one that a repair holds up');
 });
+
+t.test(
+  'a hold names the successors, unless the leader must hand over to any voter with a state',
+  async (t) => {
+    const node = new LoneNode();
+    node.holds.betterLeaders = [2];
+    node.pass(1, false);
+    node.holds.stopsLeading = true;
+    node.pass(1, false);
+    t.strictSame(node.handedTo, [2, 3]);
+    node.withoutState.add(2).add(3);
+    node.pass(5, false);
+    t.strictSame(node.handedTo, [2, 3]);
+  },
+);

@@ -35,7 +35,11 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
     'the leader to be known',
     () => node.leader !== null && node.status().peers.every((p) => p.connected),
   );
-  t.match(await ask(), { status: 503, error: { code: 'NOT_READY', message: /not caught up/ } });
+  // After two election timeouts, the link checks know the cause.
+  t.match(await ask(), {
+    status: 503,
+    error: { code: 'NOT_READY', message: /not caught up|link .* has stalled/ },
+  });
   starved = 0;
   await until('all entries', () => node.isCaughtUp());
   t.match(await ask(), { status: 200, ready: true });
@@ -44,7 +48,11 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
   // A full disk takes no entries.
   setFree(cluster, id, FULL_DISK_BYTES);
   await until('the disk to be full', () => node.status().diskFull);
-  await cluster.push(40, 80);
+  t.match(await ask(), { status: 503, error: { code: 'DISK_FULL' } });
+  await cluster.push(40, 41);
+  t.equal(await node.isCaughtUp(), false, 'one missing entry is enough');
+  t.equal(node.whyNotReady().code, 'DISK_FULL');
+  await cluster.push(41, 80);
   await until('the node to know', () => node.explain().findings.some(({ code }) => code === 'CATCHING_UP'));
   t.equal(await node.isCaughtUp(), false);
 });

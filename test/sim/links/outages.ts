@@ -48,6 +48,7 @@ export const outages: Readonly<Record<string, (run: LinkRun) => Promise<void>>> 
         sick.raft!.explain().summary,
         new RegExp(`link from node ${run.leader.id} to node ${sick.id}`),
       );
+      assert.match(sick.raft!.whyNotReady().message, /link with the leader, node \d, has stalled/);
       assert.deepEqual(run.stalledPeers(run.leader), [sick.id]);
       assert.ok(await run.isReady(run.followers[1]!));
     }

@@ -65,6 +65,44 @@ t.test('a probe is not repeated while it crosses a narrow link', async (t) => {
   t.ok(await run.isReady(follower));
 });
 
+t.test('a follower behind a slow transfer is not ready, and names the transfer', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const follower = run.followers[0]!;
+  t.ok(await run.isReady(follower));
+  run.surround([follower], NARROW);
+  run.pushLarge(run.leader, VALUE_BYTES / 3);
+  await run.simulation.run(1000);
+  const message = new RegExp(`slow transfer .* node ${run.leader.id}`);
+  t.match(follower.raft!.explain().summary, message);
+  t.strictSame([await run.isReady(follower), await run.isReady(run.followers[1]!)], [false, true]);
+  t.match(follower.raft!.whyNotReady(), { code: 'NOT_READY', message });
+  await t.rejects(run.finish(follower.raft!.ready({ timeoutMs: 200 })), { code: 'TIMEOUT', message });
+  await run.simulation.run(5000);
+  t.ok(await run.isReady(follower));
+  t.match(follower.raft!.explain().summary, /nothing is wrong/);
+});
+
+t.test('followers stay ready during the slow transfer of an entry that is not committed', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  run.surround([run.leader], NARROW);
+  run.pushLarge(run.leader, VALUE_BYTES);
+  await run.simulation.run(2000);
+  for (const node of run.simulation.nodes) t.ok(await run.isReady(node));
+});
+
+t.test('packet loss that occurs only during bursts of traffic does not depose the leader', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const { leader, simulation } = run;
+  const client = run.clientOf(leader, 60_000);
+  for (let burst = 0; burst < 6; burst++) {
+    run.impair([leader], run.followers, { bytesPerMs: 1250, lossRate: 0.05 });
+    await run.finish(client.push('ballast', new Uint8Array(300_000)));
+    simulation.network.heal();
+    await run.serve(run.followers[0]!, 1600);
+  }
+  t.equal(run.elections, 0);
+});
+
 const harmless: Record<string, (run: LinkRun) => void> = {
   'slow disks': ({ followers, simulation }) =>
     followers.forEach(({ id }) => simulation.slowDisks.set(id, 8000)),

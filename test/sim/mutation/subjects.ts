@@ -11,7 +11,7 @@ export interface Subject {
 export const SUBJECTS: Readonly<Record<string, Subject>> = {
   core: { sources: ['lib/core'], tests: ['test/core'], survivors: coreSurvivors },
   holds: {
-    sources: ['lib/node/holds', 'lib/node/answers/answers-hold.ts', 'lib/node/members/fitness.ts'],
+    sources: ['lib/node/holds', 'lib/node/answers/answers-hold.ts'],
     tests: ['test/node/holds/holds.test.ts', 'test/node/answers/answers-hold.test.ts'],
     survivors: {},
   },

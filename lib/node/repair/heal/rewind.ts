@@ -1,7 +1,8 @@
 import { poolsOf } from '../../../bytes/slab-pool.ts';
-import type { Index, Term } from '../../../core/types.ts';
+import type { Index } from '../../../core/types.ts';
 import type { StoredSnapshot } from '../../../log/log-store.ts';
 import type { LinkChecks } from '../../links/link-checks.ts';
+import { stepDown } from '../../members/step-down.ts';
 import { KeptState, type KeptStateDeps } from './kept-state.ts';
 import { UnchangedSlabs } from './unchanged-slabs.ts';
 
@@ -24,7 +25,7 @@ export class Rewind {
   #keepsState = true;
   #retryMs = 0;
   #isRunning = false;
-  #resignedTerm: Term | null = null;
+  #repeatResignation: (() => void) | null = null;
 
   constructor(deps: RewindDeps) {
     this.#deps = deps;
@@ -84,10 +85,10 @@ export class Rewind {
       // If all nodes have damage, none is fit to take over, and each wait would add to the outage.
       const patienceMs = core.transferring ? options.electionTimeoutMs : options.heartbeatMs;
       if (hasSuccessor && now - this.#wantedSinceMs < patienceMs) return;
-      core.stepDown();
-      this.#resignedTerm = core.term;
-      this.#announceResignation();
-      wake();
+      this.#repeatResignation = stepDown(
+        this.#deps,
+        core.config.members.map(({ id }) => id),
+      );
     } else {
       this.#isRunning = true;
       const snapshot = log.snapshots.latest!;
@@ -105,17 +106,10 @@ export class Rewind {
           // A leader's snapshot may have ended the repair meanwhile. No further turn would then release the files.
           this.kept.turn(this.isWanted);
           // The first announcement may have overtaken an append, which makes a follower trust its leader again.
-          this.#announceResignation();
+          this.#repeatResignation?.();
           core.campaignSoon();
           wake();
         });
     }
-  }
-
-  /** The followers would otherwise refuse pre-votes for an election timeout, and one repair may need many rewinds. */
-  #announceResignation(): void {
-    const { core, links, loop } = this.#deps;
-    if (core.term === this.#resignedTerm && !loop.stopped)
-      links.announceResignation(core.config.members.map(({ id }) => id));
   }
 }

@@ -1,6 +1,7 @@
 import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import type { Requests } from '../../../node/api/requests.ts';
+import { UNCONFIRMED, type Unready, unreadyByStatus } from '../../../node/status/readiness.ts';
 import { TEXT } from '../content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../http-reply.ts';
 import { type Route, shownPath } from '../http-routes.ts';
@@ -72,30 +73,18 @@ export function nodeRoutes(
 
 const notYet = (code: string, why: string): Reply => errorReply(503, code, why, RETRY);
 const NOT_READY = notYet('NOT_READY', 'this node is not ready');
-const BEHIND = notYet(
-  'NOT_READY',
-  'this node has not caught up yet, or is repairing its data: see cordwood explain',
-);
 
 /** Returns the reply that says why the node is not ready; null if it is ready. */
 async function faultOf(node: Requests): Promise<Reply | null> {
-  if (faultOfStatus(node) === null && (await node.isCaughtUp?.()) === false)
-    return faultOfStatus(node) ?? BEHIND;
+  const byStatus = (): Unready | null => unreadyByStatus(node.status(), node.leader?.id ?? null);
+  const isBehind = byStatus() === null && (await node.isCaughtUp?.()) === false;
   // Look again, because the leader may have been lost meanwhile.
-  return faultOfStatus(node);
-}
-
-function faultOfStatus(node: Requests): Reply | null {
-  const { quarantine, quarantineCode, diskFull, role, peers, whyNoLeader } = node.status();
-  if (quarantineCode !== null) return errorReply(503, quarantineCode, `in quarantine: ${quarantine}`);
-  const { leader } = node;
-  if (leader === null) return notYet('NO_LEADER', whyNoLeader ?? 'no leader is known');
-  // Requests that need the leader would never get an answer here.
-  if (peers.some(({ id, connected }) => id === leader.id && !connected))
-    return notYet('NO_LEADER', `node ${leader.id} is the leader but cannot be reached`);
-  // A leader has all entries and refuses writes at once; a follower waits for entries that it does not accept.
-  if (diskFull && role !== 'leader') return errorReply(503, 'DISK_FULL', 'the disk is nearly full');
-  return null;
+  const unready = byStatus() ?? (isBehind ? (node.whyNotReady?.() ?? UNCONFIRMED) : null);
+  if (unready === null) return null;
+  const { code, message } = unready;
+  return code === 'NOT_READY' || code === 'NO_LEADER'
+    ? notYet(code, message)
+    : errorReply(503, code, message);
 }
 
 /**

@@ -1,0 +1,59 @@
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import { GrowingPause } from '../members/growing-pause.ts';
+
+export type BetterLeadersDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'registry' | 'reports'>;
+
+/** How a repair holds this node up. */
+export interface Handicap {
+  /** The entry that waits for a page; `Infinity` if none does. */
+  readonly blockedIndex: Index;
+  /** Only a follower can rewind, or fetch a snapshot. */
+  readonly needs: 'rewind' | 'snapshot' | 'time';
+}
+
+/**
+ * Finds the voters that are better off than a node under repair; `rankSuccessors` chooses among them. Two nodes must not each
+ * prefer the other for long.
+ */
+export class BetterLeaders {
+  readonly #deps: BetterLeadersDeps;
+  readonly #notices: { indexOf(peer: NodeId): Index };
+  /** In its terms during one repair, a leader waits 0, 3, 15, ... election timeouts before it tries a voter that is unwell. */
+  readonly #pause: GrowingPause;
+  #term = 0;
+
+  constructor(deps: BetterLeadersDeps, notices: { indexOf(peer: NodeId): Index }) {
+    this.#deps = deps;
+    this.#notices = notices;
+    this.#pause = new GrowingPause({ first: 1, growth: 4 }, deps.options.electionTimeoutMs);
+  }
+
+  /** Called in each turn of a repair; with null if nothing holds this node up. */
+  find(now: number, handicap: Handicap | null): NodeId[] {
+    const { connected, core, options, registry, reports } = this.#deps;
+    if (handicap === null) {
+      this.#term = 0;
+      this.#pause.reset();
+      return [];
+    }
+    const { blockedIndex, needs } = handicap;
+    const onlyWaits = needs === 'time' && blockedIndex === Infinity;
+    if (onlyWaits && core.role === 'leader' && core.term !== this.#term) {
+      this.#term = core.term;
+      this.#pause.begin(now - options.electionTimeoutMs);
+    }
+    return core.config.voters.filter((id) => {
+      if (!connected.has(id)) return false;
+      const index = this.#notices.indexOf(id);
+      // One that is held up at a later entry waits for this node, and only as the leader can it send its snapshot.
+      if (index > 0) return needs === 'snapshot' && index > blockedIndex;
+      if (!reports.hasState(id)) return false;
+      // Version 0.2.0 sends no notices. With a damaged page it would hand the lead straight back.
+      if (reports.of(id)?.unwell === true && !registry.supports(id, PeerFeature.repair)) return false;
+      // A voter that is unwell may only have stalled a while ago, or be under repair too.
+      return !onlyWaits || reports.of(id)?.unwell !== true || this.#pause.isOver(now);
+    });
+  }
+}
