@@ -1,8 +1,5 @@
 import type { OperationRequest } from '../../lib/operations/operation-request.ts';
-import { LARGE_REPLY_BYTES, mayJoin, type PipelineWay } from '../../lib/operations/pipeline-way.ts';
-
-/** Half of the responses that a session keeps. See `LARGE_REPLY_BYTES`. */
-const WINDOW_REPLY_BYTES = 8 << 20;
+import { isLargeReply, mayJoin, type PipelineWay } from '../../lib/operations/pipeline-way.ts';
 
 /** What decides when a line may start. */
 export interface OrderedLine {
@@ -29,10 +26,10 @@ export class LineOrder {
   #way: PipelineWay = 'alone';
   /** The line that started last, while it is in progress. */
   #last: OrderedLine | null = null;
-  readonly #largeReplyBytes: number;
+  readonly #window: number;
 
   constructor(window: number) {
-    this.#largeReplyBytes = Math.min(LARGE_REPLY_BYTES, WINDOW_REPLY_BYTES / window);
+    this.#window = window;
   }
 
   mayStart({ way, request }: OrderedLine): boolean {
@@ -58,15 +55,10 @@ export class LineOrder {
   }
 
   end(line: OrderedLine, reply: string): void {
-    if (line.way === 'write' && this.#isLarge(reply)) this.#way = 'alone';
+    if (line.way === 'write' && isLargeReply(reply, this.#window)) this.#way = 'alone';
     if (line === this.#last) this.#last = null;
     if (line.way === 'wait') this.#waits--;
     else if (line.way !== undefined) this.#others--;
-  }
-
-  #isLarge(reply: string): boolean {
-    // A UTF-16 code unit takes at most three bytes, so short replies need not be measured.
-    return reply.length * 3 >= this.#largeReplyBytes && Buffer.byteLength(reply) >= this.#largeReplyBytes;
   }
 
   isLast(line: OrderedLine): boolean {

@@ -21,9 +21,19 @@ export function mayJoin(way: PipelineWay, current: PipelineWay): boolean {
   return way === current && way !== 'alone';
 }
 
+/** A session keeps 16 MiB of responses, or 4,096 of twice this size. */
+const LARGE_REPLY_BYTES = 2048;
+
 /**
- * After a write with a reply of this size, a pipeline starts nothing until all its writes have ended. Their responses may have
- * filled the session (16 MiB, or 4,096 of twice this size), so that the last ones were refused and will be sent again. A new
- * write would acknowledge the first responses, find room, and overtake those.
+ * Whether a pipeline must start nothing after this reply until all its writes have ended. Their responses may have filled the
+ * session, so that the last ones were refused. Below `ORDER_LEVEL`, a new write would acknowledge the first responses, find room, and
+ * overtake those. Lists and records are not measured, and count as large.
+ *
+ * @param window the most writes that the pipeline keeps in progress
  */
-export const LARGE_REPLY_BYTES = 2048;
+export function isLargeReply(reply: unknown, window = 4096): boolean {
+  const limit = LARGE_REPLY_BYTES * Math.min(1, 4096 / window);
+  // A UTF-16 code unit takes at most three bytes, so short replies need not be measured.
+  if (typeof reply === 'string') return reply.length * 3 >= limit && Buffer.byteLength(reply) >= limit;
+  return reply instanceof Uint8Array ? reply.length >= limit : reply !== null && typeof reply === 'object';
+}

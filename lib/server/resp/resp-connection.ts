@@ -24,7 +24,7 @@ import {
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
-import { LARGE_REPLY_BYTES, mayJoin } from '../../operations/pipeline-way.ts';
+import { isLargeReply, mayJoin } from '../../operations/pipeline-way.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
@@ -558,7 +558,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
           ? errorLine(error as ErrorBody)
           : failureLine(error);
     }
-    if (command.way === 'write' && command.mayBeLarge === true && !isSmall(reply)) this.#way = 'alone';
+    if (command.way === 'write' && command.mayBeLarge === true && isLargeReply(reply)) this.#way = 'alone';
     this.#fill(started, [reply]);
   }
 
@@ -599,11 +599,4 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
 function isDirect(command: Command): command is OperationCommand {
   return command instanceof OperationCommand && !command.waits;
-}
-
-/** See `LARGE_REPLY_BYTES`. Lists and records are not measured. */
-function isSmall(reply: RespReply): boolean {
-  return reply instanceof Uint8Array
-    ? reply.length < LARGE_REPLY_BYTES
-    : reply === null || typeof reply !== 'object';
 }
