@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { messageOf } from '../../protocol/errors.ts';
 
 /** A server with the default limits needs this many files, with those of its node. */
 const USUAL_FILES = 10_320;
@@ -16,6 +17,14 @@ export function maxOpenFiles(): number {
   }
   const soft = Number(/^Max open files +(\d+)/m.exec(limits)?.[1]);
   return soft > 0 ? soft : Infinity;
+}
+
+/**
+ * Whether an error says that no file descriptor was free. An error of a thread or of its start has the system's code only
+ * in its message. A quoted path does not count, because it may contain any text.
+ */
+export function lackedDescriptors(error: unknown): boolean {
+  return /\bE[MN]FILE\b/.test(messageOf(error).replace(/ '[^']*'/g, ''));
 }
 
 /** How many page files a node may keep open beyond the few that it always may. Opening one for each read costs a third of the speed. */

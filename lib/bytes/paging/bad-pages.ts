@@ -32,6 +32,8 @@ export interface BadPage {
   isCorrupt: boolean;
   /** Why its last read has failed, if the reason is its file and not the disk. */
   absence: Absence | null;
+  /** Whether its last read has failed because no file descriptor was free. */
+  lackedDescriptor?: boolean;
   /** The key whose value it is, if a lookup has told. */
   key: Uint8Array | null;
   /** Set when its value has gone to another map, until its repair has begun again. */
@@ -61,6 +63,11 @@ function absenceOf(files: PageFiles, address: Address, bytes: number): Absence |
 /** Whether the file of a page is missing or may not be opened, so that an operator may yet bring it back. */
 export function mayComeBack({ absence, isCorrupt }: BadPage): boolean {
   return !isCorrupt && (absence === 'missing' || absence === 'forbidden');
+}
+
+/** Whether a page is listed only because no file descriptor is free. However long that lasts, it is not damage. */
+export function awaitsDescriptor({ absence, isCorrupt, lackedDescriptor, missing }: BadPage): boolean {
+  return lackedDescriptor === true && !isCorrupt && absence === null && missing === null;
 }
 
 /** Thrown by whatever reads a bad page. */
@@ -193,6 +200,7 @@ export class BadPages {
     const absence = files.wasReadWhole ? null : absenceOf(files, address, pool.bytes(slab));
     const page = this.#note(files, pool, slab, absence);
     if (!files.wasReadWhole) {
+      page.lackedDescriptor = files.device.lackedDescriptor;
       this.failedReads++;
       this.lastFailed = { file: page.file, absence };
     }
@@ -228,7 +236,10 @@ export class BadPages {
     const isRead = files.read(page.address, page.bytes) !== null;
     if (isRead) this.forget(page.address, page.pool);
     else if (files.wasReadWhole) this.add(files, page.pool, page.slab);
-    else page.absence = absenceOf(files, page.address, page.bytes);
+    else {
+      page.lackedDescriptor = files.device.lackedDescriptor;
+      page.absence = absenceOf(files, page.address, page.bytes);
+    }
     return isRead;
   }
 

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { lackedDescriptors } from '../../util/open-files.ts';
 import type { BadPages } from './bad-pages.ts';
 import type { SpaceNeeds } from './page-device.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
@@ -130,7 +131,8 @@ export class Checkpoint {
       if (!file.isDamaged) await this.#sync(named(file, bytes), file.syncedBytes, needs);
     } catch (cause) {
       // A second sync may report success for data that the kernel has dropped. So the records must move to another file.
-      this.files.markDamaged(file, file.syncedBytes);
+      // A file that could not be opened has had no failed sync.
+      if (!lackedDescriptors(cause)) this.files.markDamaged(file, file.syncedBytes);
       throw cause;
     }
     if (file.isDamaged) throw damagedFile(file);

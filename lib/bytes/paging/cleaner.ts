@@ -58,7 +58,8 @@ export class Cleaner {
     if (scan.isUnread) {
       scan.isUnread = false;
       this.#files.isCleanerPaused = true;
-      if (++this.#failedReads === MAX_FAILED_READS) this.#files.markDamaged(scan.file, scan.position);
+      if (!this.#files.device.lackedDescriptor && ++this.#failedReads === MAX_FAILED_READS)
+        this.#files.markDamaged(scan.file, scan.position);
       return 0;
     }
     this.#failedReads = 0;

@@ -52,6 +52,8 @@ export interface PageDevice {
   readonly slowReadMs: number;
   /** The total time of all reads that the node has waited for. */
   readonly waitedMs: number;
+  /** Whether the last `read` failed because no file descriptor was free. Such a failure says nothing about the file. */
+  readonly lackedDescriptor: boolean;
   /** Returns a random u32. */
   newSeed(): number;
   /** Resolves when `read` can be called, even if nothing has been written. */

@@ -263,7 +263,8 @@ export class PageFiles {
       if (file.isDamaged) this.corrector.note(file, position);
       return copy;
     }
-    if (this.sizes.hasParity !== true) return null;
+    // If a descriptor came free now, the parity would seem to correct a record that is intact.
+    if (this.sizes.hasParity !== true || this.device.lackedDescriptor) return null;
     // Parity follows its records, so it is absent with them.
     if (!this.wasReadWhole && this.device.absenceOf({ file: file.number, position, length }) !== null)
       return null;

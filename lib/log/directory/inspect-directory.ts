@@ -16,7 +16,7 @@ import {
   type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
-import { attempt } from '../disk/disk-error.ts';
+import { attempt, isOutOfFiles } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
@@ -243,6 +243,7 @@ function readOrReport<T>(problems: LogDamage[], file: string, read: () => T): T 
   try {
     return read();
   } catch (error) {
+    if (isOutOfFiles(error)) throw error;
     problems.push({ file, offset: 0, reason: messageOf(error) });
     return null;
   }

@@ -1,5 +1,5 @@
 import { LOG_DIRECTORY, ownerOf } from '../directory-layout.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
+import { diskErrorCode, isOutOfFiles } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { copyInParity } from '../parity/parity-file.ts';
 import { ownerOfSegments } from '../segments/segment-reader.ts';
@@ -18,6 +18,7 @@ export function storedIdentity(disk: Disk, path: string): Identity | null {
   } catch (error) {
     // A later version has written it, and this one must not interpret its log.
     if (diskErrorCode(error) === 'INCOMPATIBLE_VERSION') throw error;
+    if (isOutOfFiles(error)) throw error;
     return null;
   }
 }

@@ -13,18 +13,16 @@ import { attempt, isOutOfFiles } from './disk-error.ts';
 
 /** A new thread's event loop takes this many descriptors on Linux. */
 const LOOP_FILES = 5;
-/** A thread that starts during a shortage gets at most this many of its places. */
-const FIRST_PLACES = 8;
-
-/**
- * How many places each thread keeps. On an overloaded host, a program that keeps opening files takes a place at about one
- * in fifty opens. The node's own thread needs most of its places to start another thread.
- */
-const PLACES = { log: 10, snapshots: 26, pages: 8, node: 21 } as const;
+/** How many places each thread needs. The node's own thread needs most of its places to start another thread. */
+const PLACES = { log: 6, snapshots: 8, pages: 3, node: 16 } as const;
 export type ReserveUser = keyof typeof PLACES;
-/** If the limit on open files is lower or unknown, such reserves might leave too few for the node's connections. */
+/**
+ * Further places for each thread. On an overloaded host, a program that keeps opening files takes a place at about one in
+ * fifty opens. No margin outlasts such a program, so every user of the reserve must also be able to wait.
+ */
+const MARGIN = 8;
+/** If the limit on open files is lower or unknown, the margin might leave too few for the node's connections. */
 const USUAL_LIMIT = 1024;
-const FEW_PLACES = { log: 6, snapshots: 8, pages: 3, node: 16 } as const;
 
 const held: number[] = [];
 /** The sum for all users: several nodes may share a thread, and each starts threads of its own. */
@@ -34,7 +32,7 @@ let limit: number | undefined;
 
 /** Keeps a reserve in this thread until the returned function is called. */
 export function keepDescriptors(user: ReserveUser): () => void {
-  let places = placesOf(user);
+  let places = PLACES[user] + margin();
   wanted += places;
   refillReserve();
   return () => {
@@ -67,18 +65,19 @@ export function withReserve<T>(open: () => T): T {
  * whether it did. Then the program's code must not run before that thread has taken them.
  */
 export function makeRoomForThread(user: ReserveUser): boolean {
-  const needed = LOOP_FILES + Math.min(placesOf(user), FIRST_PLACES);
+  const needed = LOOP_FILES + PLACES[user];
   let free = 0;
   while (free < needed && takeOne()) free++;
   // Too few would only be lost to the program.
   const handsOver = free < needed && held.length >= needed;
-  giveUp(handsOver ? needed : free);
+  // The two threads share this thread's margin.
+  giveUp(handsOver ? needed + margin() / 2 : free);
   return handsOver;
 }
 
-function placesOf(user: ReserveUser): number {
+function margin(): number {
   limit ??= maxOpenFiles();
-  return (Number.isFinite(limit) && limit >= USUAL_LIMIT ? PLACES : FEW_PLACES)[user];
+  return Number.isFinite(limit) && limit >= USUAL_LIMIT ? MARGIN : 0;
 }
 
 function takeOne(): boolean {

@@ -74,11 +74,6 @@ export function unlessDeleted(action: () => void): boolean {
   }
 }
 
-/** Like `isOutOfFiles`, for an error of a thread or of its start, which has the system's code only in its message. */
-export function lackedDescriptors(error: unknown): boolean {
-  return /\bE[MN]FILE\b/.test(messageOf(error));
-}
-
 /** The reason reported for data that the disk cannot read. It counts as damaged although its bytes were never seen. */
 export const UNREADABLE = 'the disk cannot read it (EIO)';
 /** The same for a page whose error is not known, and may pass. */

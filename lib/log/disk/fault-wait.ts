@@ -1,7 +1,8 @@
 import { performance } from 'node:perf_hooks';
 import { messageOf } from '../../../protocol/errors.ts';
 import { pause, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
-import { diskErrorCode, lackedDescriptors, systemError } from './disk-error.ts';
+import { lackedDescriptors } from '../../util/open-files.ts';
+import { diskErrorCode, systemError } from './disk-error.ts';
 
 /** How long a disk may fail as a whole. One file gets half of that. */
 export const FAULT_MS = 10_000;

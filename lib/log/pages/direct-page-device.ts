@@ -36,6 +36,10 @@ export class DirectPageDevice implements PageDevice {
     this.#schedule = schedule;
   }
 
+  get lackedDescriptor(): boolean {
+    return this.#directory.lackedDescriptor;
+  }
+
   open(): Promise<void> {
     return Promise.resolve();
   }

@@ -123,6 +123,8 @@ interface Descriptor {
 
 /** The page files of one node, for the thread that reads and writes them. It never waits for a sync: commands wait for it. */
 export class PageDirectory {
+  /** See `PageDevice.lackedDescriptor`. */
+  lackedDescriptor = false;
   readonly #disk: Disk;
   readonly #path: string;
   readonly #maxOpen: number;
@@ -173,9 +175,11 @@ export class PageDirectory {
 
   /** Returns how many bytes were read: none from a bad sector, from a file that cannot be opened, or while the disk has a fault. */
   read(file: number, position: number, into: Uint8Array, length: number): number {
+    this.lackedDescriptor = false;
     try {
       return readFully(this.#disk, this.#descriptorOf(file, false).fd, into, 0, length, position);
     } catch (error) {
+      this.lackedDescriptor = isOutOfFiles(error);
       if (diskErrorCode(error) === 'ESTALE') this.#close(file);
       if (isLoss(error) || mayPass(error)) return 0;
       throw error;

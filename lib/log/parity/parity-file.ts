@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { messageOf } from '../../../protocol/errors.ts';
-import { attempt } from '../disk/disk-error.ts';
+import { attempt, isOutOfFiles } from '../disk/disk-error.ts';
 import { type Disk, readAt, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
 
 /**
@@ -124,9 +124,13 @@ export function renewParity(disk: Disk, path: string): string | null {
 
 /** False if `path` has no parity at all, as after an earlier version has written it. */
 export function hasDamagedParity(disk: Disk, path: string): boolean {
-  return (
-    disk.exists(path + PARITY_SUFFIX) && attempt(() => [...checkParity(disk, path)].every(Boolean)) !== true
-  );
+  if (!disk.exists(path + PARITY_SUFFIX)) return false;
+  try {
+    return ![...checkParity(disk, path)].every(Boolean);
+  } catch (error) {
+    if (isOutOfFiles(error)) throw error;
+    return true;
+  }
 }
 
 /** Yields whether the header of the parity of `path` verifies, and then each stripe. No file stays open in between. */

@@ -16,6 +16,8 @@ export const Word = {
   /** The `BlockSeal` of the job. If it has none, `parityAt` is 0. */
   seed: 6,
   parityAt: 7,
+  /** 1 if the last read failed because no file descriptor was free. */
+  lackedDescriptor: 8,
 } as const;
 
 /**

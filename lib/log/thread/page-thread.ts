@@ -5,7 +5,8 @@ import { receiveMessageOnPort } from 'node:worker_threads';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Absence, JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
-import { attempt, diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
+import { lackedDescriptors } from '../../util/open-files.ts';
+import { attempt, diskError, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { absenceOf, pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { readLater } from '../pages/read-later.ts';
@@ -49,6 +50,10 @@ export class PageThread implements PageDevice {
     this.lastFile = Math.max(0, ...onDisk((disk) => pageFilesIn(disk, path)));
     // The snapshot will need it, and it starts while that is being checked.
     if (this.lastFile > 0) this.#channel();
+  }
+
+  get lackedDescriptor(): boolean {
+    return this.#running?.channel.words[Word.lackedDescriptor] === 1;
   }
 
   newSeed(): number {

@@ -36,6 +36,7 @@ export default async function servePages(task: PageThreadTask): Promise<void> {
     const ranges = Array.from({ length: words[Word.ranges]! }, (_, i) => channel.range(i));
     for (const [i, length] of reads.read(ranges, channel.read).entries())
       channel.setRange(i, { ...ranges[i]!, length });
+    words[Word.lackedDescriptor] = Number(directory.lackedDescriptor);
     return Stage.done;
   };
   const perform = (): number => {

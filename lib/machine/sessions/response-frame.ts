@@ -10,7 +10,7 @@ import { crcOf } from '../../../protocol/crc.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { mix, unorderedChecksum } from '../../bytes/unordered-checksum.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
-import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import { awaitsDescriptor, type BadPage } from '../../bytes/paging/bad-pages.ts';
 import { askMachine, type ChangeMeta, type StateMachine, thrownText } from '../state-machine.ts';
 import { noteMistake } from '../faults/callback-faults.ts';
 
@@ -56,8 +56,13 @@ export function writeTooLarge(out: ByteWriter, answerBytes: number, maxBytes: nu
 }
 
 /** Writes the response to a query that needed a bad page: ask again, ask another node, or give up. */
-export function refuseUnread(out: ByteWriter, requestId: number, { missing }: BadPage): void {
-  if (missing === null) {
+export function refuseUnread(out: ByteWriter, requestId: number, page: BadPage): void {
+  const { missing } = page;
+  if (awaitsDescriptor(page)) {
+    const text =
+      'this node has no free file descriptor to read its data: close files, or raise the limit (ulimit -n)';
+    encodeErrorResponse(out, requestId, Status.shuttingDown, 'BUSY', text);
+  } else if (missing === null) {
     const text = "a page on this node's disk cannot be read, and is being repaired";
     encodeErrorResponse(out, requestId, Status.busy, 'BUSY', text);
   } else if (missing.isLost) encodeErrorResponse(out, requestId, Status.refused, 'DATA_LOST', missing.text);

@@ -5,7 +5,7 @@ import {
   decodeRepairNotice,
   decodeRepairQuestion,
 } from '../../../protocol/peer/peer-repair.ts';
-import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import { awaitsDescriptor, type BadPage } from '../../bytes/paging/bad-pages.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
@@ -323,7 +323,7 @@ export class PageRepair {
     return {
       awaitsSnapshot: this.#bulk.isAwaited,
       isHalfChanged: lost !== null,
-      mayPass: lost !== null && this.#mayPass(lost, now),
+      mayPass: lost !== null && (awaitsDescriptor(lost) || this.#mayPass(lost, now)),
       canRewind: lost === null ? this.rewind.reach < Infinity : !this.cannotRewind,
       hasKeptState: blocked.isStuck && blocked.isInKeptState && fetch.isLackedBy(blocked.page!, []),
       logHasPage: fetch.needsRewind,

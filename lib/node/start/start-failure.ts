@@ -1,5 +1,6 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
-import { diskError, lackedDescriptors } from '../../log/disk/disk-error.ts';
+import { lackedDescriptors } from '../../util/open-files.ts';
+import { diskError } from '../../log/disk/disk-error.ts';
 
 const RAISE_LIMIT = 'Raise the open file limit (ulimit -n), or close some files, then start the node again';
 const CHECK_DISK =

@@ -22,6 +22,7 @@ function filled(mayBeMany: boolean): { files: Map<number, Uint8Array>; pager: Pa
     lastFile: 0,
     slowReadMs: 0,
     waitedMs: 0,
+    lackedDescriptor: false,
     newSeed: () => files.size,
     open: () => Promise.resolve(),
     start(job, onEnd) {

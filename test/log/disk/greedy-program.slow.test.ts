@@ -15,6 +15,14 @@ t.test(
     const [port] = await freePorts(1);
     const command = ['-c', 'ulimit -n 1024 && exec "$0" "$@"', process.execPath, program];
     const { stdout, stderr } = await promisify(execFile)('sh', [...command, testDir(t), `${port}`]);
-    t.strictSame(JSON.parse(stdout), { done: true, isRead: true, failed: 0, isPaged: true }, { stderr });
+    t.strictSame(
+      JSON.parse(stdout),
+      {
+        whileHeld: { done: true, isRead: true, failed: 0, isPaged: true },
+        afterRace: { done: true, isRead: true },
+        damaged: [],
+      },
+      { stderr },
+    );
   },
 );

@@ -12,7 +12,8 @@ import {
 } from '../../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../../core/types.ts';
 import type { JournalFiles } from '../../../log/directory/journal-files.ts';
-import { isDiskFull, lackedDescriptors } from '../../../log/disk/disk-error.ts';
+import { lackedDescriptors } from '../../../util/open-files.ts';
+import { isDiskFull } from '../../../log/disk/disk-error.ts';
 import type { LogEvents, LogStore } from '../../../log/log-store.ts';
 import { MERGED } from '../../../machine/features.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../operations.ts';

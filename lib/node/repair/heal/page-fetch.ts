@@ -1,5 +1,5 @@
 import type { RepairAnswer } from '../../../../protocol/peer/peer-repair.ts';
-import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
+import { awaitsDescriptor, type BadPage } from '../../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../../core/types.ts';
 import { LOSS } from '../../../machine/abilities.ts';
@@ -281,7 +281,9 @@ export class PageFetch {
     return [...this.#jobs.values()];
   }
 
+  /** For how many election timeouts the disk has failed to read this page. */
   #ageOf(page: BadPage): number {
+    if (awaitsDescriptor(page)) return 0;
     const { electionTimeoutMs, runtime } = this.#deps.options;
     return (runtime.now() - (this.#jobs.get(page)?.sinceMs ?? Infinity)) / electionTimeoutMs;
   }
@@ -291,6 +293,9 @@ export class PageFetch {
     const due = this.#current().filter(
       ({ page, rereadMs }) => page !== frozen && !page.isCorrupt && now >= rereadMs,
     );
+    for (const job of due) if (awaitsDescriptor(job.page)) job.sinceMs = now;
+    // Only another read ends the wait for a descriptor, so such pages must not queue behind those that keep failing.
+    due.sort((a, b) => Number(awaitsDescriptor(b.page)) - Number(awaitsDescriptor(a.page)));
     for (const job of due.slice(0, REREADS)) {
       // A disk may take seconds to give up on a bad sector.
       const timeouts = this.#ageOf(job.page) < PATIENCE ? 1 : PATIENCE;

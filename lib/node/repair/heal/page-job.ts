@@ -14,7 +14,8 @@ export type Denial = 'lacks' | 'unable' | 'silent';
 /** The repair of one bad page. */
 export class PageJob {
   readonly page: BadPage;
-  readonly sinceMs: number;
+  /** When the page was found bad, or when it last awaited a file descriptor. */
+  sinceMs: number;
   /** See `UnchangedSlabs.until`. */
   readonly unchangedUntil: Index;
   /** Undefined until it has been looked up; null if other nodes cannot find the pool. */
