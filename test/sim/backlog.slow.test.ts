@@ -253,8 +253,12 @@ for (const fault of ['process', 'disk'] as const)
     };
     const { core } = absent;
     const receive = core.receive.bind(core);
+    // The leader probes again when another lane connects, and offers no snapshot until that probe is answered.
+    const isReplicating = (): boolean => leader.core.progressOf(absent.id)?.state === 'replicate';
     core.receive = (from, message) =>
-      message.kind === 'append' && core.lastIndex > 100 && !isReceiving ? 0 : receive(from, message);
+      message.kind === 'append' && core.lastIndex > 100 && !isReceiving && isReplicating()
+        ? 0
+        : receive(from, message);
     await simulation.until('a transfer', () => isReceiving, 10_000);
     await simulation.run(2000);
     t.ok(core.lastIndex < 300, 'the follower stores no entries while the others commit');

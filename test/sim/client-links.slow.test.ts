@@ -126,7 +126,9 @@ t.test('a waiting client lets a cluster stay idle, and a slow commit opens no co
   const popped = client.pop('first', { waitMs: 50_000 });
   await rig.run(12_000);
   t.ok(rig.nodes.every(({ core }) => core.quiescent));
-  for (const { id } of rig.nodes) rig.slowDisks.set(id, 3000);
+  // A leader with such a slow disk would transfer its leadership, and the client would follow.
+  const leader = rig.leader!.id;
+  rig.diskMs = (id, step) => (step === 'sync' && id !== leader ? 2500 : 0);
   let connections = 0;
   for (let ms = 0; ms < 3000; ms += 20)
     rig.events.after(ms, () => {
