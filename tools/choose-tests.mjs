@@ -2,20 +2,8 @@
 // `x.test.ts` is quick, `x.slow.test.ts` takes more than a few seconds, and `x.soak.test.ts` takes minutes.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import { longestFirst } from './test-times.mjs';
 
-/** Whole clusters, programs and browsers take longest, so they start first: at the end, no core waits for one of them. */
-const FIRST = [
-  'docs',
-  'cluster',
-  'duties',
-  'server/ui/browser',
-  'package-types',
-  'data/bullmq',
-  'bench',
-  'node/replicas',
-  'log/recovery',
-  'bin',
-];
 /** The slow tests that run before each commit, because they guard against lost data and broken compatibility. */
 export const SAFETY_TESTS = [
   'duties',
@@ -40,6 +28,8 @@ export const SAFETY_TESTS = [
 const MAX_TOGETHER = 16;
 /** A test with this line declares that it neither measures nor permanently changes its process. */
 const SHARES_PROCESS = /^\/\/ @shares-process$/m;
+/** A test with this import runs all its seeds only as a soak test. */
+const SAMPLES_SEEDS = /\/sampled-seeds\.ts';$/m;
 
 /** What cannot run here. Dapr needs Unix sockets, and under Wine the installed linter is the one for Linux. */
 const UNSUPPORTED = [
@@ -62,6 +52,8 @@ function allTests(root) {
   );
 }
 
+const sourceOf = (root, file) => readFileSync(path.join(root, `test/${file}.test.ts`), 'utf8');
+
 const KIND = /\.(slow|soak)$/;
 const isIn = (file, name) => file === name || file.replace(KIND, '') === name || file.startsWith(`${name}/`);
 const isSlow = (file) => file.endsWith('.slow');
@@ -79,13 +71,11 @@ export function chooseTests(root, [mode, ...names], shard = '1/1') {
     throw new Error(`invalid shard "${shard}": expected a value such as 2/4`);
   const files = allTests(root);
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
-  const chosen = chosenOf(files, mode, names);
-  const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
+  const chosen = chosenOf(root, files, mode, names);
   const isTier = [undefined, '--quick', '--precommit', '--all', '--rest', '--soaks'].includes(mode);
   const groups = isTier && isBundled(root) ? grouped(root, chosen) : chosen.map((file) => [file]);
-  groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
   // Neighbours in this order have similar run times, so dealing them out in turn balances the shards.
-  return groups.filter((_, i) => i % count === index - 1);
+  return longestFirst(root, groups).filter((_, i) => i % count === index - 1);
 }
 
 /** Whether bundle-tests.mjs has run since the tests were compiled. together.mjs depends on that. */
@@ -93,8 +83,7 @@ const isBundled = (root) =>
   readFileSync(path.join(root, 'build/test/support/tap.js'), 'utf8').includes('/bundled/tap.js');
 
 /** Whether a test declares that it can share a process. Any other test gets a process of its own. */
-export const sharesProcess = (root, file) =>
-  SHARES_PROCESS.test(readFileSync(path.join(root, `test/${file}.test.ts`), 'utf8'));
+export const sharesProcess = (root, file) => SHARES_PROCESS.test(sourceOf(root, file));
 
 /** Puts tests of the same top folder together. */
 function grouped(root, files) {
@@ -106,7 +95,8 @@ function grouped(root, files) {
       continue;
     }
     const [folder] = file.split('/');
-    if (open.get(folder)?.length < (isQuick(file) ? MAX_TOGETHER : MAX_TOGETHER / 2))
+    // The files of a process share one time limit, which is longer for simulations.
+    if (open.get(folder)?.length < (isQuick(file) || folder === 'sim' ? MAX_TOGETHER : MAX_TOGETHER / 2))
       open.get(folder).push(file);
     else {
       open.set(folder, [file]);
@@ -116,13 +106,16 @@ function grouped(root, files) {
   return groups;
 }
 
-function chosenOf(files, mode, names) {
+function chosenOf(root, files, mode, names) {
   if (mode === undefined) return files.filter(isQuick);
   if (mode === '--quick') return (names.length === 0 ? files : named(files, names)).filter(isQuick);
   if (mode === '--precommit') return [...files.filter(isQuick), ...named(files, SAFETY_TESTS).filter(isSlow)];
   if (mode === '--all') return files;
   if (mode === '--rest') return files.filter(isSlow);
-  if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak'));
+  if (mode === '--soaks')
+    return files.filter(
+      (file) => file.endsWith('.soak') || (isSlow(file) && SAMPLES_SEEDS.test(sourceOf(root, file))),
+    );
   return named(files, mode === '--one' ? names : [mode, ...names]);
 }
 

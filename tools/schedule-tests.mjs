@@ -4,8 +4,19 @@ import { cpus } from 'node:os';
 const MAX_IDLE_CORES = 0.25;
 const SAMPLE_MS = 400;
 
+/** Long tests elsewhere that only compute, and are scheduled like simulations. Each has its own process. */
+const COMPUTATIONS = [
+  'core/explore/planted-bugs.slow',
+  'core/explore/small-scopes.slow',
+  'data/removal.slow',
+  'data/transactions/simulated.slow',
+  'log/recovery/crash-steps.slow',
+  'node/driver/dependencies.slow',
+  'package-types.slow',
+];
+
 /** Simulations use virtual time, so their results do not depend on how much CPU they get. */
-export const isSimulation = (file) => file.startsWith('sim/');
+export const isSimulation = (file) => file.startsWith('sim/') || COMPUTATIONS.includes(file);
 
 /** Time in which cores did no work. `times.idle` leaves out the time in which they waited for the disk. */
 const idleMs = () =>
@@ -26,7 +37,7 @@ function watchIdleTime(onIdle) {
 }
 
 /**
- * Calls `run` once for each group of files, and resolves when all calls have resolved.
+ * Calls `run` once for each group of files, in their order, and resolves when all calls have resolved.
  *
  * Each core gets one real-time test and one simulation. A real-time test alternates between waiting, for example for an
  * election, and starting several processes at once. The simulation, which `run` must give a low priority, uses the core
@@ -34,8 +45,7 @@ function watchIdleTime(onIdle) {
  * real-time tests, up to two per core.
  */
 export async function scheduleTests(groups, cores, run, watchIdle = watchIdleTime) {
-  // The longest simulations have a process of their own. They start first, so that none of them runs alone at the end.
-  const simulations = groups.filter(([file]) => isSimulation(file)).sort((a, b) => a.length - b.length);
+  const simulations = groups.filter(([file]) => isSimulation(file));
   const realTime = groups.filter(([file]) => !isSimulation(file));
   const drain = async (queue) => {
     while (queue.length > 0) await run(queue.shift());

@@ -4,12 +4,12 @@
 //   --quick NAME…   the quick tests in these folders
 //   --precommit     the quick tests and the safety list of choose-tests.mjs
 //   --rest          the slow tests
-//   --soaks         the soak tests
-//   --all           every test
+//   --soaks         the soak tests, and all seeds of the slow tests that sample them
+//   --all           every test, with all seeds
 //   --one NAME…     these files or folders, each file in its own process
 //
 // Each file is started as a plain program that prints TAP, because tap's runner adds a second per file.
-// docs/internals/testing.md describes the variables TAP_TIMEOUT, TAP_FILE and TEST_SHARD.
+// docs/internals/testing.md describes the variables TAP_TIMEOUT, TAP_FILE, TEST_SHARD, TIMES_FILE and UPDATE_TIMES.
 import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, constants, setPriority } from 'node:os';
@@ -17,6 +17,7 @@ import { fileURLToPath } from 'node:url';
 import { chooseTests, sharesProcess } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
 import { isSimulation, scheduleTests } from './schedule-tests.mjs';
+import { recordTimes } from './test-times.mjs';
 
 const CORES = Math.max(2, availableParallelism());
 /** A file that shares its process gets a line of its own if it takes this long. */
@@ -39,22 +40,35 @@ const COMPUTING_FLAGS = [
   // Later versions of V8 do not have this flag.
   ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=600000'] : []),
 ];
+/**
+ * Simulated disks allocate many buffers, for which V8 would run a full collection every second. These flags save a seventh
+ * of the time, but need more memory, which the real nodes of other tests would notice.
+ */
+const SIMULATION_FLAGS = process.versions.node.startsWith('24.')
+  ? ['--initial-old-space-size=512', '--external-memory-accounted-in-global-limit', '--no-flush-bytecode']
+  : [];
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const tapFile = process.env.TAP_FILE;
-const env = { ...process.env };
-delete env.TAP_FILE;
-delete env.TEST_SHARD;
+const {
+  TAP_FILE: tapFile,
+  TEST_SHARD: shard,
+  TIMES_FILE: timesFile,
+  UPDATE_TIMES: updatesTimes,
+  ...env
+} = process.env;
+if (['--all', '--soaks'].includes(process.argv[2])) env.ALL_SEEDS = '1';
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
+// From Node 22 on, these processes then do not parse the same modules again.
+env.NODE_COMPILE_CACHE ??= `${root}build/compile-cache`;
 
 const running = new Set();
 
 function argumentsFor(files) {
-  if (files.length > 1) return [...COMPUTING_FLAGS, 'tools/together.mjs', ...files];
   const [file] = files;
-  const flags = isSimulation(file) || sharesProcess(root, file) ? COMPUTING_FLAGS : [];
-  return [...flags, `build/test/${file}.test.js`];
+  const program = files.length > 1 ? ['tools/together.mjs', ...files] : [`build/test/${file}.test.js`];
+  if (isSimulation(file)) return [...COMPUTING_FLAGS, ...SIMULATION_FLAGS, ...program];
+  return sharesProcess(root, file) ? [...COMPUTING_FLAGS, ...program] : program;
 }
 
 function lowerPriority(pid) {
@@ -102,6 +116,13 @@ function run(files) {
 }
 
 const total = { passed: 0, failed: 0, files: [] };
+/** In seconds, by file. */
+const times = new Map();
+
+function noteTime(file, seconds) {
+  times.set(file, seconds);
+  if (timesFile) appendFileSync(timesFile, `${seconds.toFixed(1).padStart(7)} s  ${file}\n`);
+}
 
 async function report(files) {
   const name = files.length === 1 ? files[0] : `${files[0]} to ${files.at(-1)} (${files.length} files)`;
@@ -132,9 +153,12 @@ async function report(files) {
     appendFileSync(tapFile, `# Subtest: ${name}\n${inner}\n${verdict} - ${name}\n`);
   }
   console.log(`${verdict.padEnd(6)} ${seconds.padStart(6)} s  ${name}`);
-  if (files.length > 1)
-    for (const [, file, ms] of tap.matchAll(/^ok \d+ - (\S+) # time=([\d.]+)ms$/gm))
+  if (files.length === 1) noteTime(name, Number(seconds));
+  else
+    for (const [, file, ms] of tap.matchAll(/^(?:not )?ok \d+ - (\S+) # time=([\d.]+)ms$/gm)) {
+      noteTime(file, ms / 1_000);
       if (ms >= NAMED_FROM_MS) console.log(`${(ms / 1_000).toFixed(1).padStart(13)} s    ${file}`);
+    }
   if (failed > 0) {
     const blamed = files.filter((file) => tap.match(new RegExp(`^not ok \\d+ - ${file}( |$)`, 'm')));
     total.files.push(...(blamed.length > 0 ? blamed : files));
@@ -148,7 +172,7 @@ async function report(files) {
 
 let queue;
 try {
-  queue = chooseTests(root, process.argv.slice(2), process.env.TEST_SHARD || undefined);
+  queue = chooseTests(root, process.argv.slice(2), shard || undefined);
 } catch (error) {
   console.error(error.message);
   process.exit(2);
@@ -160,6 +184,7 @@ for (const signal of ['SIGINT', 'SIGTERM'])
   });
 if (tapFile) writeFileSync(tapFile, 'TAP version 14\n');
 await scheduleTests(queue, CORES, report);
+if (updatesTimes === '1') recordTimes(root, times);
 if (total.files.length > 0) console.log(`\nfailed: ${total.files.join(' ')}`);
 console.log(`\n${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed === 0 ? 0 : 1;

@@ -68,7 +68,6 @@ await close();
 `;
 
 t.test('without BullMQ and CRDTs', async (t) => {
-  t.setTimeout(480_000);
   const copy = testDir(t);
   for (const name of ['lib', 'protocol', 'bin', 'bench', 'test', 'tools', 'package.json', 'tsconfig.json'])
     cpSync(path.join(root, name), path.join(copy, name), {

@@ -1,3 +1,4 @@
+// @shares-process
 // Walks over the tables of operations, and holds every API to the same rules.
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';

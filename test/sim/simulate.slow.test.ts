@@ -8,6 +8,7 @@ import type { Actor } from '../../lib/testing/cluster/cluster-scenario.ts';
 import type { SequentialModel } from '../../lib/testing/checks/linearizability.ts';
 import { simulate } from '../../lib/testing/simulate.ts';
 import { ScenarioFailure } from '../../lib/testing/scenario.ts';
+import { sampleSize } from '../support/sampled-seeds.ts';
 
 /** A counter; `steal` makes the machine wrong after that many commands. */
 function counter(steal = Infinity): StateMachine {
@@ -34,7 +35,7 @@ t.test('your own machine can be tested with an invariant and a model', async (t)
   let asked = 0;
   const result = await simulate<number, number>({
     machine: () => counter(),
-    seeds: 15,
+    seeds: sampleSize(15),
     step: ({ client, rng, record }) => {
       const by = 1 + Math.floor(rng.next() * 5);
       return record(by, () => client.send<number>(by));
@@ -49,7 +50,7 @@ t.test('your own machine can be tested with an invariant and a model', async (t)
     },
     model,
   });
-  t.equal(result.seeds, 15);
+  t.equal(result.seeds, sampleSize(15));
   t.ok(result.operations > 100, `${result.operations} operations`);
   t.ok(asked > result.operations, `looked ${asked} times`);
   t.ok([...result.faults.values()].reduce((a, b) => a + b, 0) > 50);

@@ -14,10 +14,14 @@ const { chooseTests, SAFETY_TESTS } = (await import(
   SAFETY_TESTS: string[];
 };
 
+const { recordTimes } = (await import(pathToFileURL(path.join(root, 'tools/test-times.mjs')).href)) as {
+  recordTimes: (root: string, measured: Iterable<[string, number]>) => void;
+};
+
 const SAFETY_FILES = SAFETY_TESTS.map((name) => `${name}.slow`);
 const SHARING = ['a/one', 'a/two'];
 const QUICK = [...SHARING, 'a/undeclared'];
-const ALL = [...QUICK, ...SAFETY_FILES, 'a/other.slow', 'sim/seeds/more.soak'];
+const ALL = [...QUICK, ...SAFETY_FILES, 'a/other.slow', 'a/sampled.slow', 'sim/seeds/more.soak'];
 const checkout = testDir(t);
 writeFiles(checkout, { 'build/test/support/tap.js': '../../bundled/tap.js' });
 for (const name of ALL)
@@ -25,6 +29,9 @@ for (const name of ALL)
     [`test/${name}.test.ts`]: SHARING.includes(name) ? '// @shares-process\n' : '',
     [`build/test/${name}.test.js`]: '',
   });
+writeFiles(checkout, {
+  'test/a/sampled.slow.test.ts': "import { checkSeeds } from '../support/sampled-seeds.ts';\n",
+});
 
 t.test('only tests that declare it share a process', async (t) => {
   t.strictSame(chooseTests(checkout, []), [SHARING, ['a/undeclared']]);
@@ -43,6 +50,16 @@ t.test('every name on the safety list selects a slow test', async (t) => {
       slow.some((file) => file === `${name}.slow.test.ts` || file.startsWith(`${name}/`)),
       name,
     );
+});
+
+t.test('the soak tier also has the slow tests that sample their seeds', async (t) => {
+  t.strictSame(chooseTests(checkout, ['--soaks']).flat(), ['a/sampled.slow', 'sim/seeds/more.soak']);
+});
+
+t.test('the processes with the longest recorded times start first', async (t) => {
+  writeFiles(checkout, { 'tools/test-times.json': '{ "a/one": 20, "a/undeclared": 99 }' });
+  recordTimes(checkout, Object.entries({ 'a/two': 20, 'a/undeclared': 30, 'surface.slow': 50 }));
+  t.strictSame(chooseTests(checkout, ['--all']).slice(0, 3), [['surface.slow'], SHARING, ['a/undeclared']]);
 });
 
 t.test('each test is in exactly one shard', async (t) => {

@@ -1,3 +1,4 @@
+// @shares-process
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from '../../support/tap.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { PassThrough } from 'node:stream';

@@ -1,3 +1,4 @@
+// @shares-process
 import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 // Backups of a cluster that has lost data: what a restore of a part makes of them, and what `--keep` keeps.
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';

@@ -1,3 +1,4 @@
+// @shares-process
 // The advice of `LAST_COPY` brings back a value that was only in the log of a member.
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';

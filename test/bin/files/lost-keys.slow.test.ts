@@ -1,3 +1,4 @@
+// @shares-process
 // From DATA_LOST and a backup to the lost keys, and what the tools say about a directory with gaps.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 import fs from 'node:fs';
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 // Undo and restore bring back the same jobs, or say beforehand that they cannot.
 import { writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';

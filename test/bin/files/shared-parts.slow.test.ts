@@ -1,3 +1,4 @@
+// @shares-process
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

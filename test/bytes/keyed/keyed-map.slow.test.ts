@@ -7,6 +7,7 @@ import { type KeyedMapView, KeyedStore } from '../../../lib/bytes/keyed/keyed-st
 import { ChunkReader } from '../../../lib/bytes/chunk-reader.ts';
 import { readMap, writeMap } from '../../../lib/bytes/keyed/keyed-snapshot.ts';
 import { randomFrom } from '../../support/random.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 type Model = Map<string, string>;
 
@@ -56,7 +57,7 @@ function maker(random: (below: number) => number): { key(): string; value(): str
 }
 
 t.test('a map behaves like a sorted Map, and open views keep their old content', async (t) => {
-  for (const seed of [1, 2, 3, 4]) {
+  for (const seed of sampledSeeds(1, 4)) {
     const random = randomFrom(seed);
     const make = maker(random);
     const store = new KeyedStore();

@@ -1,3 +1,4 @@
+// @shares-process
 import { LoneCore, THREE } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';
 import { T } from '../support/trio.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 import type { ConfigTarget } from '../../../lib/core/membership.ts';
 import { LoneCore, THREE } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 import { hasDamagedLog } from '../../../lib/core/recovery/quarantine.ts';
 import { appendOf, LoneCore, snapshotAt, THREE } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';

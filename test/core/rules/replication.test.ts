@@ -1,3 +1,4 @@
+// @shares-process
 import { appendOf, LoneCore, THREE } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';
 import { T } from '../support/trio.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 import { LoneCore } from '../support/lone-core.ts';
 import { rule } from '../support/rule.ts';
 

@@ -14,10 +14,11 @@ import { unless } from '../../sim/pairs/program.ts';
 import { Random } from '../../support/random.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { sampleSize } from '../../support/sampled-seeds.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);
 const FIRST_SEED = Number(process.env['PROPERTY_SEED'] ?? 1) * 1000;
-const RUNS = Number(process.env['RESTORE_RUNS'] ?? 4);
+const RUNS = Number(process.env['RESTORE_RUNS'] ?? sampleSize(4));
 const STEPS = 36;
 const [namespace, leaseMs] = ['shop', 600_000];
 const host = new CommandHost();

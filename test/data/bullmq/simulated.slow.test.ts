@@ -16,6 +16,7 @@ import {
 } from '../../../lib/data/bullmq/state/calls.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { simulate } from '../../../lib/testing/index.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 /** `SEEDS=100-200` tries others. */
 const [FIRST, LAST = FIRST] = (process.env['SEEDS'] ?? '1-6').split('-').map(Number) as [number, number?];
@@ -148,7 +149,9 @@ function assertOneState(ask: (query: unknown) => unknown): void {
 
 t.test('no job is lost, completes twice, or is in two states', async (t) => {
   const totals = { jobs: 0, flows: 0, stalled: 0, scheduled: 0, faults: 0 };
-  for (let seed = FIRST; seed <= LAST; seed++) {
+  const isEnough = (): boolean =>
+    !('SEEDS' in process.env) && Object.values(totals).every((count) => count > 0);
+  for (const seed of sampledSeeds(FIRST, LAST - FIRST + 1, isEnough)) {
     const story = new Story();
     let commands = 0;
     const { faults } = await simulate({

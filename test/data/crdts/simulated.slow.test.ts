@@ -4,6 +4,7 @@ import { findBugs } from '../../sim/known-bugs/find-bugs.ts';
 import { itemsUnder } from '../../sim/support/readme-items.ts';
 import { mergedBugs } from './support/merged-bugs.ts';
 import { mergedChaos } from './support/merged-chaos.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 t.setTimeout(480_000);
 
@@ -11,7 +12,8 @@ t.test('each acknowledged increment counts exactly once, and no other more than 
   let answers = 0;
   // In 98, clients also reach a node that waits to be added, which took what nobody ever got. In 4201398, they reach one
   // that has lost its directory, and said that there are no likes.
-  for (const seed of [1, 2, 3, 4, 5, 6, 7, 8, 98, 4201398]) answers += (await mergedChaos(seed)).answers;
+  for (const seed of [98, 4201398]) answers += (await mergedChaos(seed)).answers;
+  for (const seed of sampledSeeds(1, 8, () => answers > 100)) answers += (await mergedChaos(seed)).answers;
   t.ok(answers > 100, `${answers} answers`);
 });
 

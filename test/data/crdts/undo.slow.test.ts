@@ -1,3 +1,4 @@
+// @shares-process
 import { readdirSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';

@@ -1,3 +1,4 @@
+// @shares-process
 // The steps of "Move an app to its own cluster" in docs/namespaces.md.
 import { copyFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

@@ -3,16 +3,11 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { simulate } from '../../../lib/testing/simulate.ts';
 import { findBugs } from '../../sim/known-bugs/find-bugs.ts';
 import { transactionScenario } from './support/transaction-scenario.ts';
+import { checkSeeds } from '../../support/sampled-seeds.ts';
 
-t.test('transactions are strictly serializable and opaque under all faults', async (t) => {
-  const sum = { operations: 0, retries: 0 };
-  for (let seed = 1; seed <= 12; seed++) {
-    const { operations, retries } = await transactionScenario(seed);
-    sum.operations += operations;
-    sum.retries += retries;
-  }
-  t.ok(sum.operations > 200 && sum.retries > 20, JSON.stringify(sum));
-});
+t.test('transactions are strictly serializable and opaque under all faults', (t) =>
+  checkSeeds(t, [1, 12], transactionScenario, { operations: 200, retries: 20 }),
+);
 
 t.test('a transaction with a key that meets a conflict commits, as on a real node', async (t) => {
   let [started, attempts, committed] = [0, 0, 0];

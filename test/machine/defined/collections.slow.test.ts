@@ -13,6 +13,7 @@ import { simulate } from '../../../lib/testing/index.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { ask, chunked, collect, run } from '../support/run-machine.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { sampleSize } from '../../support/sampled-seeds.ts';
 
 interface Transfer {
   readonly from: string;
@@ -193,7 +194,7 @@ t.test('replicas agree under every kind of fault', async (t) => {
   const names = ['ann', 'bob', 'eve'];
   const { seeds } = await simulate({
     machine: bank,
-    seeds: 15,
+    seeds: sampleSize(15),
     expectedErrors: faultErrors,
     step: ({ client, dice }) => {
       const name = (): string => names[Math.floor(dice.next() * 3)]!;
@@ -208,7 +209,7 @@ t.test('replicas agree under every kind of fault', async (t) => {
         if (balance < 0) throw new Error('an account is overdrawn');
     },
   });
-  t.equal(seeds, 15);
+  t.equal(seeds, sampleSize(15));
 });
 
 t.test('the entries of a range are counted without visiting them', async (t) => {

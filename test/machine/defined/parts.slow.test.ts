@@ -18,6 +18,7 @@ import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { applyOne, chunked, collect, responses } from '../support/run-machine.ts';
+import { sampleSize } from '../../support/sampled-seeds.ts';
 
 interface Reading {
   readonly place: string;
@@ -141,11 +142,11 @@ t.test('a definition that cannot work is refused', async (t) => {
 t.test('parts agree on all replicas through faults', async (t) => {
   const { seeds } = await simulate({
     machine: both,
-    seeds: 5,
+    seeds: sampleSize(5),
     expectedErrors: faultErrors,
     step: ({ client, dice }) => client.send([500, 'add', { place: 'roof', celsius: dice.next() }]),
   });
-  t.equal(seeds, 5);
+  t.equal(seeds, sampleSize(5));
 });
 
 t.test('a part that runs without combine keeps its features after a restore', async (t) => {

@@ -12,6 +12,7 @@ import type { Write } from '../support/run-machine.ts';
 import { applyAll, applyOne, chunked, collect, frame, keyed, responses } from '../support/run-machine.ts';
 import { randomFrom } from '../../support/random.ts';
 import { copyOf, fresh, open, pop, push, sizeOf } from '../support/state-calls.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 t.test('invalid frames are answered with an error and do not affect the next ones', async (t) => {
   const state = fresh();
@@ -149,7 +150,7 @@ function randomEntries(seed: number, entries: number): { writes: Write[]; timeMs
 
 const tight: Partial<SessionLimits> = { maxSessions: 8, maxSessionBytes: 25, maxKeys: 6, keyTtlMs: 9000 };
 
-for (const seed of [1, 2, 3, 4]) {
+for (const seed of sampledSeeds(1, 4)) {
   t.test(`replicas are equal, whoever reads and whenever they restarted (seed ${seed})`, async (t) => {
     const random = randomFrom(seed + 1000);
     const leader = fresh(tight);

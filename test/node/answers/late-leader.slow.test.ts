@@ -1,3 +1,4 @@
+// @shares-process
 // The advice for a former leader that has refused a snapshot. roll-outs.slow.test.ts shows how it comes to that, and
 // follows the other way out; this one needs real files.
 import t from '../../support/tap.ts';

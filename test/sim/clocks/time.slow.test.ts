@@ -11,13 +11,14 @@ import { EPOCH_MS } from '../../../lib/testing/cluster/sim-runtime.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { timeFaults, timeScenario } from '../support/time-scenario.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 /** A node announces only the newest level of the queues, which stands for those below it. */
 const NEWEST = featureOfLevel(new QueuePart().level.newest);
 
 t.test('clocks jump, drift and sleep: durations, cron and findings stay right', async (t) => {
   const seen = new Set<string>();
-  for (let seed = 1; seed <= 8; seed++)
+  for (const seed of sampledSeeds(1, 8, () => seen.size === timeFaults.length))
     for (const fault of (await timeScenario(seed)).faults) seen.add(fault);
   t.strictSame([...seen].sort(), timeFaults.toSorted());
 });

@@ -2,6 +2,7 @@
 // `npm run soak -- --kind mishaps` runs all cases, with new seeds.
 import t from '../../support/tap.ts';
 import { type Case, caseOf, nameOf, runMishap } from './mishap-run.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 /** Each needs a rule that none of the others does. */
 const CHOSEN: readonly (readonly [
@@ -33,7 +34,8 @@ t.test('the acknowledged value or an error, and everything once the files are ba
     const what = { file, mishap, victims, state };
     await t.resolves(runMishap(what, seed), nameOf(what));
   }
-  for (let seed = 1; seed <= 6; seed++) await t.resolves(runMishap(caseOf(seed), seed), nameOf(caseOf(seed)));
+  for (const seed of sampledSeeds(1, 6))
+    await t.resolves(runMishap(caseOf(seed), seed), nameOf(caseOf(seed)));
 });
 
 t.test('after a rewind, a node whose calls fail does not call itself healthy', async (t) => {

@@ -6,6 +6,7 @@ import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { AutopilotRun, simulatedSlot } from './support/autopilot-run.ts';
 import { spokenVersions } from '../../../protocol/constants.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 const [first = 1, last = first] = (process.env['AUTOPILOT_SEEDS'] ?? '1-5').split('-').map(Number);
 
@@ -13,13 +14,15 @@ t.test(
   'identical replicas never become two clusters, and never lose their majority by themselves',
   async (t) => {
     const seen = new Set<string>();
-    for (let seed = first; seed <= last; seed++) {
+    const wanted = ['closed', 'gone for good', 'back empty', 'voters changed', 'begun anew'];
+    const isEnough = (): boolean =>
+      !('AUTOPILOT_SEEDS' in process.env) && wanted.every((what) => seen.has(what));
+    for (const seed of sampledSeeds(first, last - first + 1, isEnough)) {
       const scenario = new AutopilotRun(seed, first === last ? (line) => console.error(line) : undefined);
       t.equal(await scenario.run().then(() => 'holds', String), 'holds', `seed ${seed}`);
       for (const what of scenario.counts.keys()) seen.add(what);
     }
-    for (const what of ['closed', 'gone for good', 'back empty', 'voters changed', 'begun anew'])
-      t.ok(seen.has(what), `${what}: it happened`);
+    for (const what of wanted) t.ok(seen.has(what), `${what}: it happened`);
   },
 );
 

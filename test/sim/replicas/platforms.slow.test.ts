@@ -2,13 +2,14 @@
 // REPLICA_SEEDS=1000-2000 runs other seeds; a single one is traced.
 import t from '../../support/tap.ts';
 import { EVENTS, replicaRun } from './support/replica-run.ts';
+import { sampleSize } from '../../support/sampled-seeds.ts';
 
 const chosen = process.env['REPLICA_SEEDS'];
-const [first = 1, last = first] = (chosen ?? '1-3').split('-').map(Number);
+const [first = 1, last = first] = (chosen ?? `1-${sampleSize(3)}`).split('-').map(Number);
 const outcomeOf = (run: Promise<unknown>): Promise<string> => run.then(() => 'holds', String);
 
 t.test('replicas need nobody, whatever starts them and whatever happens to them', async (t) => {
-  const trace = first === last ? (line: string) => console.error(line) : undefined;
+  const trace = chosen !== undefined && first === last ? (line: string) => console.error(line) : undefined;
   for (let seed = first; seed <= last; seed++)
     t.equal(await outcomeOf(replicaRun(seed, { trace })), 'holds', `seed ${seed}`);
 });

@@ -1,17 +1,13 @@
 // @shares-process
-// A few seeds for every run of the tests. The slow tests beside this one have thousands.
+// A few seeds for every run of the tests. The slow tests beside this one have many more.
 import t from '../../support/tap.ts';
-import { runSeeds } from '../support/seeds.ts';
+import { runOf } from '../support/seeds.ts';
+import { checkSeeds } from '../../support/sampled-seeds.ts';
 
-t.test('random runs of cores', async (t) => {
-  const happened = await runSeeds(t, 'core', 1, 40);
-  t.ok(happened.get('committed')! > 40 * 20, `${happened.get('committed')} entries committed`);
-});
+t.test('random runs of cores', (t) => checkSeeds(t, [1, 40], runOf('core'), { committed: 40 * 20 }));
 
+// One seed has between 5 and 700 operations, and its count changes with the winner of the first election.
 t.test('random runs of whole clusters', async (t) => {
-  // One seed has between 5 and 700 operations, and its count changes with the winner of the first election.
-  const first = (await runSeeds(t, 'cluster', 1, 4)).get('operations')!;
-  const second = (await runSeeds(t, 'cluster', 5, 4)).get('operations')!;
-  t.ok(second > 4 * 40, `${second} operations in four runs`);
-  t.ok(first + second > 8 * 40, `${first + second} operations in eight runs`);
+  await checkSeeds(t, [1, 8], runOf('cluster'), { operations: 8 * 40 });
+  await checkSeeds(t, [5, 4], runOf('cluster'), { operations: 4 * 40 });
 });

@@ -8,6 +8,7 @@ import type { MachineContext } from '../../../../lib/machine/state-machine.ts';
 import { randomFrom } from '../../../support/random.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
 import { PartRun } from '../../../machine/support/part-run.ts';
+import { sampledSeeds } from '../../../support/sampled-seeds.ts';
 
 const STEPS = 1500;
 
@@ -44,7 +45,7 @@ function story(seed: number, names: number, settles: boolean): string {
 
 for (const names of [3, 300, 100_000])
   t.test(`fresh claims behave like all others, with ${names} locks`, async (t) => {
-    for (let seed = 1; seed <= 5; seed++)
+    for (const seed of sampledSeeds(1, 5))
       t.ok(story(seed, names, false) === story(seed, names, true), `seed ${seed}`);
   });
 

@@ -7,6 +7,7 @@ import { Queues } from '../../../../lib/data/queues/operations.ts';
 import { WORK } from '../../../../lib/machine/abilities.ts';
 import { featureOfLevel } from '../../../../lib/machine/features.ts';
 import { type Held, RecordedJobs } from '../support/attempts.ts';
+import { sampledSeeds } from '../../../support/sampled-seeds.ts';
 
 const POSTPONED = { reason: 'full', postponed: true };
 
@@ -105,7 +106,7 @@ t.test(
 t.test(
   'however its runs end, a job is started exactly maxRuns times, and each is in its history',
   async (t) => {
-    for (let seed = 1; seed <= 60; seed++) {
+    for (const seed of sampledSeeds(1, 60)) {
       const rng = new Random(seed);
       const pick = <Item>(...items: Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
       const q = queueWith({ maxRuns: 3, maxTries: 100, backoffMs: pick(0, 1000), groupMaxTaken: pick(0, 1) });

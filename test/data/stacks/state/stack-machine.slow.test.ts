@@ -10,6 +10,7 @@ import { StackOp } from '../../../../lib/data/stacks/operations.ts';
 import fc from '../../../support/fast-check.ts';
 import { ask, chunked, collect, run } from '../../../machine/support/run-machine.ts';
 import { randomFrom } from '../../../support/random.ts';
+import { sampledSeeds } from '../../../support/sampled-seeds.ts';
 
 t.test('every operation gives its documented result', async (t) => {
   const m = new StackMachine();
@@ -279,7 +280,7 @@ function randomValue(random: (below: number) => number): Buffer {
   return Buffer.from(encode({ a: [random(9), null], b: Buffer.alloc(random(300_000), random(256)) }));
 }
 
-for (const seed of [1, 2, 3, 4, 5, 6]) {
+for (const seed of sampledSeeds(1, 6)) {
   t.test(`random commands match a simple model, with snapshots in progress (seed ${seed})`, async (t) => {
     const random = randomFrom(seed);
     const model = new Model();
