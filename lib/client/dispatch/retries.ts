@@ -36,7 +36,7 @@ export class Retries {
   #carrier: NodeConnection | null = null;
   /** An ordered command has returned, or its session has ended, and no ordered command has been sent since. */
   #mustRewind = false;
-  /** A command that had overtaken others has returned behind them. Its open number could fill the session before its turn. */
+  /** A command that had overtaken others may have returned behind them. Its open number could keep the session full. */
   #hasOvertaker = false;
 
   constructor(deps: RetryDeps, fail: (call: Call, error: CordwoodError) => void) {
@@ -111,6 +111,7 @@ export class Retries {
     const isFull = frameDistance(buffer, call.offset) > frameWindow(buffer, call.offset);
     call.refusal = isFull ? 'SESSION_FULL' : null;
     if (isFull) this.backOff(call, Status.sessionFull);
+    this.#hasOvertaker ||= isFull;
     this.#requeue(call);
     this.#deps.sender.flushSoon();
   }
