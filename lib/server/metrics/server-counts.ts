@@ -1,4 +1,4 @@
-import { Kind } from '../../../protocol/constants.ts';
+import { Kind, Status } from '../../../protocol/constants.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import type { ServedClients } from '../../node/telemetry/recorder.ts';
 import type { DataType } from '../../operations/data-type.ts';
@@ -102,7 +102,8 @@ function servedClients({ connections, httpTotals, totals }: ServerCounts): Serve
   let refused = httpTotals.refused;
   for (const [status, count] of totals.statuses.entries())
     if (status < FIRST_REFUSAL) answered += count;
-    else refused += count;
+    // One refusal can make thousands of later commands wait for their turn.
+    else if (status !== Status.notYet) refused += count;
   for (const kind of ABOUT_THE_NODE) answered -= totals.kinds[kind]!;
   return { answered, refused, connections: connections.total };
 }
