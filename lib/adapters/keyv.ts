@@ -97,7 +97,7 @@ export class KeyvCordwood extends EventEmitter {
     this.#client = client;
     this.#maxBytes = options.maxBytes;
     this.#own = new OwnWrites(options.maxStalenessMs, client);
-    this.#pacer = new WritePacer(client);
+    this.#pacer = WritePacer.of(client);
     this.#other = new OtherLayout(client);
     // A cache may write before this store is first used. Keyv assigns the namespace after this constructor has returned.
     if (options.cache === false)

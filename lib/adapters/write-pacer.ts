@@ -4,6 +4,8 @@ import { systemRuntime } from '../util/runtime.ts';
 
 const WRITES_PER_TURN = 500;
 
+const pacers = new WeakMap<object, WritePacer>();
+
 /**
  * Spreads a burst of writes over turns of the event loop, in their order. Libraries start all writes of an `mset` at once,
  * which would stall the process, and an embedded node with it.
@@ -13,7 +15,13 @@ export class WritePacer {
   readonly #waiting = new Fifo<() => void>();
   #running = 0;
 
-  constructor(client: Pick<Client, 'includeInDrain'>) {
+  /** The stores of a client share one pacer, so that none overtakes the delayed writes of another. */
+  static of(client: Pick<Client, 'includeInDrain'>): WritePacer {
+    if (!pacers.has(client)) pacers.set(client, new WritePacer(client));
+    return pacers.get(client)!;
+  }
+
+  private constructor(client: Pick<Client, 'includeInDrain'>) {
     this.#client = client;
   }
 

@@ -213,6 +213,13 @@ t.test('programs of version 0.4.0 can pass other options, and assign capabilitie
   t.equal(await client.map('keyv:subclass').count(), 0);
 });
 
+t.test("a write does not overtake the burst of the same client's other store", async (t) => {
+  const open = () => Object.assign(new KeyvCordwood(client), { namespace: 'two' });
+  const [first, second] = [open(), open()];
+  await Promise.all([...Array.from({ length: 501 }, (_, n) => first.set(`${n}`, n)), second.delete('500')]);
+  t.equal(await first.get('500'), undefined);
+});
+
 t.test('a burst of writes is spread over turns, keeps its order, and is drained', async (t) => {
   const store = Object.assign(new KeyvCordwood(client), { namespace: 'burst' });
   const before = client.outstanding;

@@ -256,7 +256,7 @@ async function withPriority(client: Client, meanwhile: () => Promise<void>): Pro
   let attempts = 0;
   // These calls stand for other parts of the program, so they must not count as side effects of the transaction.
   const beside = AsyncResource.bind(() =>
-    ++attempts === 1 ? Promise.all([client.map('m').put('k', 1), sleep(1000)]) : meanwhile(),
+    ++attempts === 1 ? Promise.all([client.map('m').put('k', 1), sleep(1300)]) : meanwhile(),
   );
   await client.transaction(async (tx) => {
     await tx.map('m').get('k');

@@ -41,13 +41,17 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   readonly #over = new AbortController();
   /** The last value that may have been put, and those of the updates in flight. Renewals put the last of them. */
   readonly #values: { readonly value: Value }[];
+  readonly #hasRate: () => boolean;
+  /** Under a rate, a renewal is unordered. An update abandons it, so that no resend restores the earlier value. */
+  #unorderedRenewal: AbortController | undefined;
   #revision = 0;
   /** Ends when the last put has. */
   #putting: Promise<unknown> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
   #released: Promise<boolean> | null = null;
 
-  private constructor(map: Home<Value>, key: string, value: Value, ttlMs: number) {
+  private constructor(map: Home<Value>, key: string, value: Value, ttlMs: number, hasRate: () => boolean) {
+    this.#hasRate = hasRate;
     this.#map = map;
     this.key = key;
     this.#values = [{ value: valueToRenew(value) }];
@@ -60,11 +64,12 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
     key: string,
     value: Value,
     given: KeepOptions,
+    hasRate: () => boolean,
   ): Promise<KeptEntry<Value>> {
     assertLastOptions(given);
     const { ttlMs = DEFAULT_TTL_MS, ...options } = given;
     if (!ttl.fits(ttlMs)) throw badOption('ttlMs', `must be ${ttl.form}, not ${String(ttlMs)}`);
-    const entry = new KeptEntry(map, key, value, ttlMs);
+    const entry = new KeptEntry(map, key, value, ttlMs, hasRate);
     try {
       await entry.#put(options);
     } catch (error) {
@@ -92,6 +97,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
     const values = this.#values;
     const own = { value: valueToRenew(value) };
     values.push(own);
+    this.#unorderedRenewal?.abort();
     try {
       await this.#put(options);
     } catch (error) {
@@ -131,8 +137,10 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   #renewLater(): void {
     if (this.#released !== null) return;
     this.#timer = setTimeout(() => {
-      this.#put({ timeoutMs: this.#ttlMs, isRenewal: true }).catch((error: unknown) => {
-        if (isRetryable(error)) return;
+      this.#unorderedRenewal = this.#hasRate() ? new AbortController() : undefined;
+      const signal = this.#unorderedRenewal?.signal;
+      this.#put({ timeoutMs: this.#ttlMs, isRenewal: true, signal }).catch((error: unknown) => {
+        if (isRetryable(error) || signal?.aborted === true) return;
         clearTimeout(this.#timer);
         this.#over.abort(error);
       });

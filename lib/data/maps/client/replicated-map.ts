@@ -156,7 +156,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    */
   keep(key: string, value: Input, options: KeepOptions = {}): Promise<KeptEntry<Input>> {
     if (arguments.length > 2) checkExtraArguments('map.keep', arguments, 2);
-    return KeptEntry.begin<Input>(this, key, value, options);
+    return KeptEntry.begin<Input>(this, key, value, options, () => this.#calls.hasRate?.() === true);
   }
 
   /**
