@@ -276,7 +276,7 @@ export class Turn implements TurnSteps {
     const lags =
       holds.isOutOfService || (core.role !== 'leader' && records.pinnedBytes > MAX_UNAPPLIED_BYTES);
     records.evict(Math.min(lags ? core.commitIndex : applier.applied, core.durableIndex));
-    records.recycle(this.#sends, core.config.members, options.id);
+    records.recycle(this.#sends, this.#driver.registry.peers, options.id);
   }
 
   /**

@@ -107,12 +107,18 @@ export class PeerRegistry {
   readonly #leaving = new Map<NodeId, Member>();
   readonly #moved = new Map<NodeId, Moved>();
   #connect: (members: readonly Member[]) => void = () => undefined;
+  #peers: readonly Member[] = [];
   #eviction: Eviction | null = null;
 
   constructor(options: RegistryOptions, config: Config, configIndex: Index) {
     this.#options = options;
     this.config = config;
     this.configIndex = configIndex;
+  }
+
+  /** The nodes that the transport has links to. These include members that have just been removed. */
+  get peers(): readonly Member[] {
+    return this.#peers;
   }
 
   /** Begins to connect. `connect` is called whenever the peers change. */
@@ -403,7 +409,8 @@ export class PeerRegistry {
       for (const member of this.config.members) want(this.#moved.get(member.id)?.member ?? member);
       wanted.delete(this.#options.id);
     }
-    this.#connect([...wanted.values()]);
+    this.#peers = [...wanted.values()];
+    this.#connect(this.#peers);
   }
 }
 

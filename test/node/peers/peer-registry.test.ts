@@ -192,6 +192,10 @@ t.test('a removed member stays connected for a moment, and is then refused', asy
   const { registry, peers, elapse } = make(configOf([1, 2, 3]));
   registry.follow(configOf([1, 2], [3]), 5);
   t.strictSame(peers(), [2, 3]);
+  t.ok(
+    registry.peers.some(({ id }) => id === 3),
+    'its socket may still send from the memory of records',
+  );
   elapse();
   t.strictSame(peers(), [2]);
   t.match(registry.judge(hello(3, 'x', 9)), { code: 'NODE_REMOVED' });
