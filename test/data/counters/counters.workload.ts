@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
+import type { Client } from '../../../lib/client/client.ts';
 import { CounterLevel, Counters, IMPORT_PREFIX } from '../../../lib/data/counters/operations.ts';
+import { Maps } from '../../../lib/data/maps/operations.ts';
+import { SKIPPED_REVISIONS_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { tryOn } from '../../../lib/operations/data-copy.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { type ApiName, apiNames, openApi, type Request, sendWithKey } from '../../sim/pairs/apis.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
@@ -100,6 +104,16 @@ const manyKeys: Workload = {
   },
 };
 
+async function assertSkipped(client: Client, position: number): Promise<void> {
+  try {
+    await tryOn(client, Maps.changes, { name: 'm', prefix: '', position });
+  } catch (error) {
+    if (CordwoodError.is(error) && error.code === 'COMPACTED') return;
+    throw error;
+  }
+  assert.fail(`a watch can resume from the skipped revision ${position}`);
+}
+
 /** The command with which an import advances job IDs and revisions. No event takes them back. */
 const advancedIds: Workload = {
   name: 'counters: advanced IDs',
@@ -115,10 +129,13 @@ const advancedIds: Workload = {
         assert(next[0] > revision && next[1] > jobId, `${next.join()} came after ${revision},${jobId}`);
         [revision, jobId] = next;
         if (client.partCalls.level('counter') >= CounterLevel.advanceIds) {
-          [revision, jobId] = [revision + 1000, jobId + 100];
+          const isRecorded = client.partCalls.level('engine') >= SKIPPED_REVISIONS_LEVEL;
+          // Both replicas advance to round numbers, so neither is ever given the revision before such a number.
+          [revision, jobId] = [revision - (revision % 1000) + 2000, jobId + 100];
           await program.insist(() =>
             tryOn(client, Counters.advanceIds, { name: IMPORT_PREFIX, revision, jobId }),
           );
+          if (isRecorded) await program.insist(() => assertSkipped(client, revision - 1));
         }
         program.progress();
       });
