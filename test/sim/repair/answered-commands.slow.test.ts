@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import t from '../../support/tap.ts';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
+import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import {
   asIfLarge,
   crashAndRot,
@@ -52,11 +53,14 @@ async function answerThenRot(nodes: number, changes: boolean): Promise<DamagedCl
 
 for (const changes of [true, false])
   t.test(`members that go back for a peer keep its effects, the page was changed: ${changes}`, async (t) => {
+    // A member whose scrubber found the damage first would replace its snapshot, and could no longer go back.
+    const scrubs = t.capture(DirectLogStore.prototype, 'scrub');
     asIfLarge(t);
     const cluster = await answerThenRot(3, changes);
     const { client, nodes, simulation } = cluster;
     nodes[0]!.start();
     await simulation.until('a rewind', () => nodes[1]!.raft!.isRewinding, 10_000);
+    scrubs.restore();
     for (const node of nodes) await caughtUp(cluster, node);
     t.equal(await cluster.one(client.map('v').get(keyOf(99))), 'acknowledged');
     t.strictSame(
