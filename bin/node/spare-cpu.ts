@@ -5,6 +5,8 @@ const SAMPLE_MS = 500;
 const MIN_IDLE_SHARE = 0.2;
 /** After this much CPU time of the process, V8 has compiled the frequently used code at any threshold. */
 const WARM_CPU_US = 60_000_000;
+/** A lightly loaded process would need hours for that, and an idle one should not be woken forever. */
+const MAX_SAMPLES = 300_000 / SAMPLE_MS;
 
 interface CpuTicks {
   readonly idle: number;
@@ -13,7 +15,7 @@ interface CpuTicks {
 
 /**
  * Reports whether the host has CPU time to spare for V8's compilers, and then every change. The last report is always true.
- * It is made when the process is warm, or if the host's statistics cannot be read, as on systems other than Linux.
+ * It is made when the process is warm, after five minutes, or if the host's statistics cannot be read, as on systems other than Linux.
  */
 export function watchSpareCpu(onChange: (isSpare: boolean) => void, statPath = '/proc/stat'): void {
   let fd: number;
@@ -26,8 +28,9 @@ export function watchSpareCpu(onChange: (isSpare: boolean) => void, statPath = '
   }
   let before = readTicks(fd);
   let wasSpare: boolean | undefined;
+  let samples = 0;
   const timer = setInterval(() => {
-    const now = process.cpuUsage().user < WARM_CPU_US ? readTicks(fd) : null;
+    const now = ++samples < MAX_SAMPLES && process.cpuUsage().user < WARM_CPU_US ? readTicks(fd) : null;
     const isSpare =
       now === null ||
       before === null ||

@@ -49,3 +49,11 @@ t.test('without statistics, CPU time counts as spare', async (t) => {
   watchSpareCpu((isSpare) => reports.push(isSpare), `${file}-missing`);
   t.strictSame(reports, [false, true, true]);
 });
+
+t.test('the watch ends after five minutes, even if the process is idle', async (t) => {
+  const { reports, pass } = watchHost(t);
+  for (let i = 1; i < 600; i++) pass(0);
+  t.strictSame(reports, [false]);
+  pass(0);
+  t.strictSame(reports, [false, true]);
+});
