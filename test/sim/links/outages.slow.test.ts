@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { LinkRun } from './link-run.ts';
 import { kinds } from './links.soak.ts';
-import { gapUnderLossMs, outages } from './outages.ts';
+import { gapUnderLossMs, outages, WRONG_MTU } from './outages.ts';
 
 for (const nodes of [3, 5]) {
   for (const [name, check] of Object.entries(outages))
@@ -25,19 +25,18 @@ for (const nodes of [3, 5]) {
 }
 
 t.test('an occasional value of 50 kB does not keep a lossy leader in place', async (t) => {
-  let replaced = 0;
-  for (const seed of [1, 2, 3, 4]) {
-    const run = await LinkRun.start({ seed, nodes: 3 });
-    for (let values = 0; values < 8 && run.elections === 0; values++) {
-      // The value crosses at full speed, so that the link is certain to count as busy.
-      run.simulation.network.heal();
-      await run.finish(run.clientOf(run.leader, 60_000).push('ballast', new Uint8Array(50_000)));
-      run.surround([run.leader], { lossRate: 0.15 });
-      await run.serve(run.followers[0]!, 5000);
-    }
-    replaced += Number(run.followers.some(({ id }) => id === run.simulation.leader?.id));
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const { followers, leader, simulation } = run;
+  for (let second = 0; second < 15 && run.elections === 0; second++) {
+    // Instead of random loss, each small value loses two packets. That pauses its lane, but does not stall it.
+    if (second % 5 !== 0) run.surround([leader], WRONG_MTU);
+    run.pushLarge(leader, second % 5 === 0 ? 50_000 : 2000);
+    await simulation.run(300);
+    simulation.network.heal();
+    await simulation.run(700);
   }
-  t.ok(replaced >= 3, `${replaced} of 4 leaders were replaced`);
+  await simulation.run(1000);
+  t.ok(followers.includes(simulation.leader!), 'the leader was replaced');
 });
 
 t.test('a node behind the same tunnel does not succeed the leader (links seed 225)', async (t) => {
