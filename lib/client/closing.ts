@@ -64,7 +64,7 @@ export class Closing {
 
   /** Takes steps 1 to 3, once. Returns undefined if there is nothing to wait for. */
   begin(reason: CordwoodError, graceMs: number): Promise<void> | undefined {
-    const { calls, runtime, sender } = this.#dispatcher;
+    const { calls, link, runtime, sender } = this.#dispatcher;
     if (calls.refusing !== null || graceMs === 0) return this.#grace;
     sender.stopLingering();
     calls.refuse(reason);
@@ -75,11 +75,14 @@ export class Closing {
     }
     this.#setPhase('finishing');
     calls.onRelease = () => this.#checkSoon();
+    calls.onNoLeader = () => {
+      if (link.active?.requests.commands === 0) this.#endUnsent(reason);
+    };
     return (this.#grace = new Promise((resolve) => {
       const cancel = runningTimer(runtime, graceMs, () => this.#endGrace?.());
       this.#endGrace = () => {
         cancel();
-        this.#grace = this.#endGrace = calls.onRelease = undefined;
+        this.#grace = this.#endGrace = calls.onRelease = calls.onNoLeader = undefined;
         this.#setPhase(undefined);
         resolve();
       };

@@ -104,6 +104,7 @@ class ClientServer extends ServerState implements Server {
       socket.unshift(withoutEmptyLine(head));
       this.#whenLoaded(this.#loadHttp, 'http', socket, ({ HttpGateway, extensions, page }) => {
         this.#gateway ??= new HttpGateway(this, extensions, page);
+        if (this.#isNodeClosing) this.#gateway.refuseData();
         this.#gateway.open(socket);
       });
     },
@@ -312,28 +313,21 @@ class ClientServer extends ServerState implements Server {
   #beforeNodeCloses(): Promise<void> | undefined {
     this.#isNodeClosing = true;
     for (const connection of this.#connections) if (connection.protocol === 'resp') connection.end(STOPPING);
-    const givenMs = this.limits.closeGraceMs / 2;
-    // The gateway has not ended its waits, so its clients would not drain.
-    return allEnded([
-      this.#closeClients(this.#gateway?.clients, givenMs, false),
-      this.#closeClients(this.#respClients, givenMs, true),
-    ]);
+    this.#gateway?.refuseData();
+    return this.#closeClients(this.limits.closeGraceMs / 2);
   }
 
   /**
-   * Lets sent commands run until their own timeouts, and with `drains` also the other calls that have started. If the user
-   * has set a grace period, only `givenMs` of it are left for the sent commands.
+   * Gives the requests that have started the default timeout, and then lets sent commands run until their own timeouts. If
+   * the user has set a grace period, they have only the `leftMs` that remain of it.
    */
-  #closeClients(
-    clients: SharedClients | null | undefined,
-    givenMs: number,
-    drains: boolean,
-  ): Promise<void> | undefined {
-    if (this.options.limits?.closeGraceMs !== undefined) return clients?.close(givenMs);
+  #closeClients(leftMs: number): Promise<void> | undefined {
     const { commandTimeoutMs, maxCommandTimeoutMs } = this.limits;
+    const isSet = this.options.limits?.closeGraceMs !== undefined;
+    const all = [this.#gateway?.clients, this.#respClients];
     return inOrder(
-      () => (drains ? within(commandTimeoutMs, clients?.drain()) : undefined),
-      () => clients?.close(Math.max(commandTimeoutMs, maxCommandTimeoutMs)),
+      () => within(isSet ? leftMs : commandTimeoutMs, allEnded(all.map((clients) => clients?.drain()))),
+      () => allEnded(all.map((clients) => clients?.close(isSet ? 0 : maxCommandTimeoutMs))),
     );
   }
 
@@ -351,9 +345,7 @@ class ClientServer extends ServerState implements Server {
     const halfMs = this.limits.closeGraceMs / 2;
     const socketsClosed = this.sockets.closed();
     await within(halfMs, socketsClosed);
-    await allEnded(
-      [this.#gateway?.clients, this.#respClients].map((each) => this.#closeClients(each, 0, true)),
-    );
+    await this.#closeClients(0);
     this.#leaveNode?.();
     await within(halfMs, socketsClosed);
     this.sockets.destroyAll();

@@ -45,9 +45,13 @@ export class SharedClients {
     return shared.client;
   }
 
-  /** Resolves when the calls made so far have settled. Returns undefined if there are none. */
+  /**
+   * Resolves when no client has calls left; returns undefined if none has. An answer may lead to further calls, also of
+   * another client: a request can have several steps, and a value is put back if its caller has left.
+   */
   drain(): Promise<void> | undefined {
-    return allEnded(this.#all().map((client) => (client.outstanding > 0 ? client.drain() : undefined)));
+    const busy = this.#all().filter(({ hasCallsToDrain }) => hasCallsToDrain);
+    return allEnded(busy.map((client) => client.drain()))?.then(() => this.drain());
   }
 
   /** Closes the clients. Commands that were sent have up to `graceMs` for their answers. */

@@ -3,6 +3,8 @@
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
+import { encodeErrorResponse, frameRequestId } from '../../protocol/client/client-codec.ts';
+import { Status } from '../../protocol/constants.ts';
 import { HoldingNode } from '../server/support/holding-node.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { until } from '../support/until.ts';
@@ -113,3 +115,17 @@ t.test('each waiting pop of a batch asks for its answer until its own wait ends 
   t.strictSame(await Promise.all(patient), [1, 2]);
   t.equal(client.outstanding, 0);
 });
+
+for (const code of ['ABORTED', 'CLOSED'])
+  t.test(`a pop that finds no leader is not resent once it is ${code}`, async (t) => {
+    const { holding, client } = await open(t);
+    const submitted = t.capture(holding.real, 'submit');
+    const stopping = new AbortController();
+    const pop = client.pop('s', { signal: stopping.signal });
+    const [frames, start, , sink] = await until('the pop', () => submitted.args()[0]);
+    if (code === 'ABORTED') stopping.abort();
+    else void client.close();
+    encodeErrorResponse(sink.out, frameRequestId(frames, start), Status.noLeader, 'NO_LEADER', 'no leader');
+    sink.flush();
+    await t.rejects(pop, { code, outcome: 'not_applied' });
+  });

@@ -21,16 +21,19 @@ t.test('no value is lost, repeated or reordered, and no outcome is unknown', asy
     all.push(app);
     await until(
       () => `a replica to pop: ${app.stderr()}`,
-      () => app.stdout().includes('popped', 5000),
+      () => app.stdout().includes('popped'),
     );
     return app;
   };
-  const stop = async ({ child, finished }: Running): Promise<void> => {
-    child.kill('SIGTERM');
-    t.match(await finished, { code: 0 });
+  const stop = async (...apps: Running[]): Promise<void> => {
+    const goals = apps.map((app) => app.stdout().length + 5000);
+    for (const { child } of apps) child.stdin!.end('full speed\n');
+    await until('full speed', () => apps.every((app, i) => app.stdout().length > goals[i]!));
+    for (const { child } of apps) child.kill('SIGTERM');
+    for (const { finished } of apps) t.match(await finished, { code: 0 });
   };
   for (const app of await Promise.all([1, 2, 3].map(startBusy))) await stop(app).then(startBusy);
-  await Promise.all(all.slice(3).map(stop));
+  await stop(...all.slice(3));
 
   const printed = (word: string, apps = all): string[] =>
     apps.flatMap((app) => app.stdout().match(new RegExp(`(?<=^${word} ).*`, 'gm')) ?? []);

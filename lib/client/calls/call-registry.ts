@@ -81,6 +81,8 @@ export class CallRegistry {
   refusing: CordwoodError | null = null;
   /** Called when a call has ended, while the client closes. */
   onRelease: (() => void) | undefined = undefined;
+  /** Called when a call was refused for lack of a leader, while the client closes. */
+  onNoLeader: (() => void) | undefined = undefined;
 
   constructor(settings: ClientSettings, runtime: Runtime, host: CallHost) {
     this.#settings = settings;
@@ -110,6 +112,11 @@ export class CallRegistry {
     if (outstanding >= maxOutstanding || queuedBytes >= maxOutstandingBytes) return true;
     // A further call of average size would be refused.
     return this.heldBytes * (outstanding + 1) > maxQueuedBytes * outstanding;
+  }
+
+  /** The number of calls that `drained` would wait for. */
+  get foreground(): number {
+    return this.outstanding - this.#background;
   }
 
   /** Queues a new call whose frame is complete. */
@@ -164,6 +171,15 @@ export class CallRegistry {
     // The leader may be holding the command back for a transaction.
     if (call.wantsSession) call.urgentMs = ABORTED_TAKE_MS;
     this.#deadlines.add(call, Math.min(call.deadline, this.clock.at(this.#runtime.now()) + ABORTED_TAKE_MS));
+  }
+
+  /**
+   * Called when a call that certainly did not run has returned to its queue. If it is being stopped, another copy could wait
+   * for an election, and run after its caller has given up.
+   */
+  noteRefused(call: Call): void {
+    if (this.#aborted.has(call)) this.#host.onAborted(call, this.#aborted.get(call));
+    else if (call.refusal === 'NO_LEADER') this.onNoLeader?.();
   }
 
   /** Gives a call whose time is over some more. */
@@ -270,7 +286,7 @@ export class CallRegistry {
 
   /** Resolves when every call made so far has ended, and its caller has handled the result. */
   async drained(): Promise<void> {
-    const count = this.outstanding - this.#background;
+    const count = this.foreground;
     if (count > 0) await this.#drains.forEnd(this.nextOrder, count);
     // Callers handle their results before the next turn, however many promises lie between.
     await new Promise<void>((resolve) => {

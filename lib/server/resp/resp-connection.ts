@@ -123,6 +123,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #hasDropped = false;
   /** Ends the wait of the command that is under way. */
   #wait: AbortController | null = null;
+  /** Ends the latest read that waits, such as for a job's result, when the node stops. */
+  #readWait: AbortController | null = null;
   /** Why commands may not wait any more. */
   #noWaits: ErrorBody | null = null;
   #onLogin: ((refusal: ErrorBody | null) => void) | null = null;
@@ -168,6 +170,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (reason !== undefined) {
       this.#noWaits ??= reason;
       this.#wait?.abort(reason);
+      if (this.#isStopping) this.#readWait?.abort(reason);
       // A backlog could take minutes. None of it has run, and its client sends it again on its next connection.
       if (this.#renewals !== null) {
         const isBlocking = this.#isStopping && this.#next?.waits === true;
@@ -202,7 +205,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   }
 
   /** Whether a blocking command has failed without any effect while the node stops. */
-  #isStoppedWait({ ending }: Started, error: unknown): boolean {
+  #isStoppedWait({ command, ending }: Started, error: unknown): boolean {
+    if (isBlockingRead(command)) return this.#isStopping;
     if (ending === undefined) return false;
     if (!CordwoodError.is(error)) return this.#isStopping && error === this.#noWaits;
     return (
@@ -498,7 +502,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   #start(command: Command): void {
     const { right, way, waits } = command;
-    if (waits === true && this.#isStopping) {
+    if (this.#isStopping && (waits === true || isBlockingRead(command))) {
       this.#hangUp();
       return;
     }
@@ -515,6 +519,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const record = right === null ? null : recordRequest(commandNames, this.auth);
     const call = {
       timeoutMs: limits.commandTimeoutMs,
+      signal: isBlockingRead(command) ? (this.#readWait = new AbortController()).signal : undefined,
       waiter: ending && this.#waiterUntil(ending),
       onCommand: record?.onCommand,
     };
@@ -595,6 +600,15 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.flow.send(out);
     if (wasFull) this.#schedule(setImmediate);
   }
+}
+
+function isBlockingRead(command: Command): boolean {
+  return (
+    command.way === 'alone' &&
+    command.right === 'read' &&
+    isDirect(command) &&
+    'waitMs' in command.request.fields
+  );
 }
 
 function isDirect(command: Command): command is OperationCommand {

@@ -92,6 +92,11 @@ export class HttpGateway {
     socket.resume();
   }
 
+  /** See `RequestAnswerer.refuseData`. */
+  refuseData(): void {
+    this.#answerer.refuseData();
+  }
+
   /** Closes each connection once its requests in progress have been answered. */
   close(): void {
     this.#answerer.close();

@@ -48,6 +48,7 @@ export class RequestAnswerer {
   readonly #endless = new Set<ReplyStream>();
   /** Its reason is the answer to requests that only wait. */
   readonly #closing = new AbortController();
+  #refusesData = false;
 
   constructor(server: ServerState, routes: readonly Route[], clients: SharedClients) {
     this.#clients = clients;
@@ -95,10 +96,20 @@ export class RequestAnswerer {
     return refused ?? (this.#server.places.has(socket) ? noPlace() : null);
   }
 
+  /** For a node that closes before its server: ends the waits, and refuses new requests for data. */
+  refuseData(): void {
+    this.#refusesData = true;
+    this.#endWaits();
+  }
+
   /** From now on, each reply is the last of its connection. */
   close(): void {
-    this.#closing.abort(new CordwoodError('SHUTTING_DOWN', 'this node is stopping'));
+    this.#endWaits();
     for (const stream of this.#endless) stream.close();
+  }
+
+  #endWaits(): void {
+    this.#closing.abort(new CordwoodError('SHUTTING_DOWN', 'this node is stopping'));
   }
 
   /** All steps of a request, in order. An error that is thrown here becomes the reply, and the body is not read. */
@@ -136,6 +147,7 @@ export class RequestAnswerer {
     if (route.right !== null && auth !== null && !reachesAllOf(auth.caller, caller!))
       return errorReply(403, SHRUNK.code, SHRUNK.message);
     request.mayRead = auth === null || (auth.may('read') && auth.caller.only === undefined);
+    if (route.reaches === 'data' && this.#refusesData) this.#closing.signal.throwIfAborted();
     if (route.reaches === 'data') this.#confine(request, auth);
 
     const reply = await (auth === null
