@@ -3,14 +3,12 @@ import type { WorkPhase } from '../../protocol/peer/peer-report.ts';
 import type { Call } from './calls/call.ts';
 import { runningTimer } from './calls/running-clock.ts';
 import type { Dispatcher } from './dispatch/dispatcher.ts';
+import type { OpenWork } from './part-calls.ts';
 
 /** How long `close` waits for the answers to commands that were sent. */
 export const LAST_ANSWERS_MS = 2000;
 /** A client counts as busy for this long after it was seen with a command in flight. */
 const BUSY_MS = 200;
-
-/** Lets work that ends with a cleanup call (`DecodeTraits.isCleanup`) keep a closing client connected for its grace period. */
-export type OpenWork = Pick<Closing, 'beginWork' | 'endWork' | 'refusal'>;
 
 /**
  * The closing sequence of a client, which a node, a server and a command also use for theirs. Workers have ended before
@@ -21,7 +19,7 @@ export type OpenWork = Pick<Closing, 'beginWork' | 'endWork' | 'refusal'>;
  * 3. Sent commands and open work get a grace period. Meanwhile the client reconnects and resends as usual.
  * 4. `end` fails the remaining calls, and disconnects. Only this step can cause the outcome `unknown`.
  */
-export class Closing {
+export class Closing implements OpenWork {
   readonly #dispatcher: Dispatcher;
   /** Tells the node of a local client, so that other nodes that stop at the same time keep the majority for step 3. */
   readonly #onPhase: (phase: WorkPhase | undefined) => void;
@@ -39,7 +37,6 @@ export class Closing {
     this.#onPhase = onPhase;
   }
 
-  /** Returns the error for a new call; null while the client is open. */
   refusal(): CordwoodError | null {
     return this.#dispatcher.calls.refusal();
   }
@@ -48,7 +45,6 @@ export class Closing {
     this.#openWork++;
   }
 
-  /** Call it in the turn in which the work has made its cleanup call, or later. */
   endWork(): void {
     if (--this.#openWork === 0 && this.#grace !== undefined) this.#checkSoon();
   }

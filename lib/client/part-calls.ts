@@ -15,10 +15,18 @@ import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
 import { cannotObey, refusalOf, warnIgnored } from './calls/check-call.ts';
 import { keyOfStep } from './calls/keyed-steps.ts';
-import type { OpenWork } from './closing.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
 import { isRetryable } from './retry.ts';
 import { withFaultOf } from './whose-fault.ts';
+
+/** Lets work that ends with a cleanup call (`DecodeTraits.isCleanup`) keep a closing client connected for its grace period. */
+export interface OpenWork {
+  beginWork(): void;
+  /** Call it in the turn in which the work makes its cleanup call, or later. */
+  endWork(): void;
+  /** Returns the error for a new call; null while the client is open. */
+  refusal(): CordwoodError | null;
+}
 
 /** How the handles of maps, locks and counters send their requests. */
 export interface PartCalls {
