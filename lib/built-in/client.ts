@@ -46,8 +46,8 @@ import { warnOfHandleOptions } from '../util/handle-options.ts';
  * a session (the default), every command runs at most once, however often it is sent.
  *
  * A failed call rejects with a `CordwoodError` whose `outcome` tells whether the command may have been applied.
- * Pipelined commands (issued without awaiting earlier ones) are sent and applied in call order, unless a command
- * has to be resent or, without a session, the connected node stops responding. Request bodies are copied before a
+ * Pipelined commands (issued without awaiting earlier ones) take effect in call order, even if they have to be
+ * resent; the manual lists the exceptions under "The order of calls". Request bodies are copied before a
  * method returns.
  *
  * @example

@@ -187,6 +187,13 @@ export function declaredTable(keeps: string): Table | undefined {
   return TABLES.get(keeps);
 }
 
+const RENEWALS = new Map<unknown, string>();
+
+/** @internal Returns `keeps` of the declared table in which the operation with this number renews a lease. */
+export function typeRenewedBy(op: unknown): string | undefined {
+  return RENEWALS.get(op);
+}
+
 /** Declares a table of operations. */
 export function operations<Name extends string>(
   head: TableHead,
@@ -198,6 +205,7 @@ export function operations<Name extends string>(
   TABLES.set(head.keeps, table);
   for (const [name, one] of Object.entries<Declared>(declared)) {
     const op = head.numbers[name];
+    if (one.renews === true && op !== undefined) RENEWALS.set(op, head.keeps);
     const answered = fieldsOf(one.answers);
     const audit = head.name === '' ? name : `${head.name}.${name}`;
     made[name as Name] = {
