@@ -291,12 +291,15 @@ export class AnswerCheck {
 
   /** Compares this node's sum with what node `from` has reported. */
   compare(from: NodeId, report: PeerReport): void {
-    const paused = this.#differing.get(from);
+    const earlier = this.#differing.get(from);
     // A restart of the peer settles nothing.
-    if (paused !== undefined && isPaused(paused) && report.checkIndex < paused.difference!.index) return;
+    if (earlier !== undefined && isPaused(earlier) && report.checkIndex < earlier.difference!.index) return;
     // It has given up its state, or has only just started.
-    if (report.checkIndex === 0 && !isContradiction(this.#differing.get(from)?.difference?.answeredBy))
-      this.#differing.delete(from);
+    if (report.checkIndex === 0 && !isContradiction(earlier?.difference?.answeredBy)) {
+      // A former leader may have restarted before its answer arrived. It can still show what it has told its clients.
+      if (earlier?.isWithLeader === true && earlier.difference === undefined) earlier.isSumWithdrawn = true;
+      else this.#differing.delete(from);
+    }
     const own = this.#sums.at(report.checkIndex);
     if (own === undefined || this.isWrong) return;
     if (own === report.answersHash) {
@@ -312,7 +315,7 @@ export class AnswerCheck {
       return;
     }
     const known = this.#differing.get(from);
-    if (known !== undefined && known.isUnanswered !== true) {
+    if (known !== undefined && known.isUnanswered !== true && known.isSumWithdrawn !== true) {
       known.report = report;
       this.#judge(from, known);
       return;
@@ -356,6 +359,8 @@ export class AnswerCheck {
         'the answers of this node and of another differ: the same commands ' +
         'gave different results, so one of the two nodes is faulty';
       logger.error({ peer, index }, text + detailOf(difference));
+      const isMoot = dispute.isSumWithdrawn === true && !isContradiction(dispute.difference?.answeredBy);
+      if (isMoot && this.#differing.get(peer) === dispute) this.#differing.delete(peer);
       this.#judge(peer, dispute);
       wake();
     });

@@ -13,6 +13,8 @@ export interface Dispute {
   difference?: Difference | null;
   /** The peer has not answered the question, or has abstained, so it is asked again after its next report. */
   isUnanswered?: boolean;
+  /** The peer has reported no sum since the question. The dispute ends unless the answer is a contradiction. */
+  isSumWithdrawn?: boolean;
   /** What the other voters have done differently from this node. Undefined until they are asked, null until they have said. */
   others?: readonly Difference[] | null;
   /** The last entry that the question has covered. */
