@@ -59,7 +59,7 @@ t.test('an option that makes no sense is said in one line', async (t) => {
   t.strictSame(await soak('--kind', 'nonsense'), {
     code: 2,
     out: '',
-    err: 'soak: --kind: core or core-repair or cluster or slow or histories or maps or queues or locks or merged or links or mishaps or time or waits or rot or full-disk or loss or pairs\n',
+    err: 'soak: --kind: core or core-repair or cluster or slow or histories or maps or queues or locks or merged or links or mishaps or order or time or waits or rot or full-disk or loss or pairs\n',
   });
   t.match(await soak('--seed', 'x'), { code: 2, err: 'soak: --seed: not a number: x\n' });
 });
