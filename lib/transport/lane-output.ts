@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import type { Lane } from '../../protocol/constants.ts';
 import { copyBytes } from '../../protocol/byte-writer.ts';
 import { DirectAckSocket } from '../log/thread/direct-ack-socket.ts';
+import { isEncrypted } from './tls/tls-acceptor.ts';
 import { maxFrameBytesOf, type TransportLimits } from './transport-options.ts';
 
 /** The output queue of a lane, with its size limit and its connection. */
@@ -71,8 +72,9 @@ export class LaneOutput {
     }
     this.#queue.writeTo(socket);
     // The timeout starts only when the kernel has left something unsent, because a socket's timer restarts with each
-    // write.
-    if (socket.writableLength > 0 && !socket.timeout) socket.setTimeout(this.#stallTimeoutMs);
+    // write. Under TLS, `PeerDial` looks for progress twice in that time.
+    if (socket.writableLength > 0 && !socket.timeout)
+      socket.setTimeout(isEncrypted(socket) ? this.#stallTimeoutMs / 2 : this.#stallTimeoutMs);
   }
 
   /** Lends the connection to another thread for sending; null: there is none, or it still has unsent data. */

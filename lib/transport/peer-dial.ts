@@ -59,6 +59,8 @@ export class PeerDial {
   readonly #sinceMs = performance.now();
   #state: 'asking' | 'welcomed' | 'refused' = 'asking';
   #flushedBytes = 0;
+  /** How many checks in a row have found the same `#flushedBytes`. */
+  #stillChecks = 0;
   #cancelLimit: () => void;
 
   /** @param answerMs how long the peer may take for each answer once it has been reached */
@@ -143,12 +145,13 @@ export class PeerDial {
     socket.on('timeout', () => this.#checkProgress(socket));
   }
 
-  /** Called when no write has ended for the stall timeout. Node itself notices progress within a write only without TLS. */
+  /** Called when no write has ended for the socket's timeout. Node itself notices progress within a write only without TLS. */
   #checkProgress(socket: Socket): void {
     const before = this.#flushedBytes;
     this.#flushedBytes = flushedBytes(socket);
+    this.#stillChecks = this.#flushedBytes === before ? this.#stillChecks + 1 : 0;
     if (socket.writableLength === 0) socket.setTimeout(0);
-    else if (this.target.encrypted && this.#flushedBytes !== before) socket.setTimeout(socket.timeout!);
+    else if (this.target.encrypted && this.#stillChecks < 2) socket.setTimeout(socket.timeout!);
     else socket.destroy();
   }
 

@@ -168,3 +168,52 @@ t.test('a follower answers the probe although a function passed to addFindings t
     });
   t.strictSame(await targetsOf(t, 'stop', impair), [2]);
 });
+
+t.test('a stop prefers a nearly full disk to a disk that hangs', async (t) => {
+  const impair = (cluster: Cluster): void => {
+    cluster.simulation.slowDisks.set(2, 1e9);
+    cluster.push();
+    cluster.simulation.events.after(TIMEOUT_MS, () => [3, 4, 5].forEach((id) => cluster.fillDisk(id)));
+  };
+  t.match((await targetsOf(t, 'stop', impair)).join(), /^[345]$/);
+});
+
+t.test('a stop does not make a node of an earlier version describe itself', async (t) => {
+  let descriptions = (): unknown[] => [];
+  const impair = (cluster: Cluster): void => {
+    Object.assign(cluster.driver(1).registry.factsOf(2)!, { features: ['summaries', 'engine-level:6'] });
+    const { telemetry } = cluster.driver(2);
+    descriptions = t.capture(telemetry, 'own', telemetry.own.bind(telemetry));
+    cluster.fillDisk(2);
+  };
+  t.strictSame([await targetsOf(t, 'stop', impair), descriptions().length], [[3], 0]);
+});
+
+t.test('probes that find nobody become rare, and their old results do not count', async (t) => {
+  const cluster = await Cluster.start(t);
+  const { reachProbe, registry, runtime, successors } = cluster.driver(1);
+  const probes = t.capture(reachProbe, 'start', reachProbe.start.bind(reachProbe));
+  cluster.cut(2, [3, 4, 5]);
+  Object.assign(registry.factsOf(2)!, { priority: 1 });
+  await cluster.simulation.run(36 * TIMEOUT_MS);
+  t.equal(probes().length, 5);
+  t.capture(reachProbe, 'hasReached', (id: number) => id === 5);
+  t.equal(successors.rank(runtime.now())[0], 2);
+});
+
+t.test('a leader that must rewind waits for its probe', async (t) => {
+  const cluster = await Cluster.start(t);
+  const {
+    core,
+    pageRepair: { rewind },
+    reachProbe,
+    runtime,
+  } = cluster.driver(1);
+  Object.defineProperty(rewind, 'reach', { value: 1 });
+  rewind.begin();
+  reachProbe.start(runtime.now(), true);
+  rewind.turn(runtime.now() + TIMEOUT_MS / 4, true);
+  t.equal(core.role, 'leader');
+  rewind.turn(runtime.now() + TIMEOUT_MS, true);
+  t.equal(core.role, 'follower');
+});

@@ -1,11 +1,13 @@
 import type { CommonDeps } from '../common-deps.ts';
 import type { LinkChecks } from '../links/link-checks.ts';
-import { GrowingPause } from './growing-pause.ts';
+import { GrowingPause, type PauseRule } from './growing-pause.ts';
 import { type HandOverReason, handOverReasons, type ReasonDeps } from './hand-over-reasons.ts';
 import { stepDown } from './step-down.ts';
 import type { Successors } from './successors.ts';
 
 const CHECKS_PER_TIMEOUT = 4;
+/** A probe makes every node describe itself several times, and a fault may last for days. */
+const PROBE_PAUSE: PauseRule = { first: 1, growth: 2, max: 32, resetAfter: 64 };
 
 export interface HandOverDeps extends ReasonDeps, Pick<CommonDeps, 'loop' | 'quiescence'> {
   readonly links: Pick<
@@ -19,6 +21,7 @@ interface ReasonState {
   readonly reason: HandOverReason;
   readonly pause: GrowingPause;
   readonly tenure: GrowingPause;
+  readonly probePause: GrowingPause;
   /** Since when the reason has applied to this leader; `Infinity` if it does not. */
   sinceMs: number;
   /** Whether the reason is urgent, or is waiting for the choice of a successor. */
@@ -40,6 +43,7 @@ export class HandOver {
       reason,
       pause: new GrowingPause(reason.pause, this.#timeoutMs),
       tenure: new GrowingPause(reason.laterTenure ?? { first: 0 }, this.#timeoutMs),
+      probePause: new GrowingPause(PROBE_PAUSE, this.#timeoutMs),
       sinceMs: Infinity,
       needsEveryTurn: true,
     }));
@@ -63,6 +67,7 @@ export class HandOver {
     const applies = core.role === 'leader' && reason.applies(nowMs);
     state.sinceMs = applies ? Math.min(state.sinceMs, nowMs) : Infinity;
     state.needsEveryTurn = reason.isUrgent === true;
+    if (!applies) state.probePause.reset();
     if (!applies || !this.#isDue(state, nowMs)) return;
     if (reason.sitOut !== undefined) {
       const able = successors.rank(nowMs, reason);
@@ -71,7 +76,7 @@ export class HandOver {
       const withTheirVoters = able.flatMap((id) => [id, ...links.surveyedPeersOf(id)]);
       stepDown(this.#deps, withTheirVoters, reason.sitOut * this.#timeoutMs);
     } else if (!core.transferring) {
-      const target = successors.choose(nowMs, reason);
+      const target = successors.choose(nowMs, reason, state.probePause);
       if (target === 0) return;
       if (target === null || !quiescence.knowsIfLive(target)) state.needsEveryTurn = true;
       else {
@@ -90,9 +95,10 @@ export class HandOver {
     );
   }
 
-  #record({ pause, reason, tenure }: ReasonState, nowMs: number, choice: object): void {
+  #record({ pause, probePause, reason, tenure }: ReasonState, nowMs: number, choice: object): void {
     pause.begin(nowMs);
     tenure.begin(nowMs);
+    probePause.reset();
     this.#deps.options.logger[reason.level]({ ...choice, ...reason.details?.() }, reason.message());
   }
 }

@@ -31,6 +31,8 @@ export interface VoterFacts {
   readonly isReplicating: boolean;
   /** Whether it has every committed entry that the leader has not held back on purpose. */
   readonly isUpToDate: boolean;
+  /** Whether it has lacked a committed entry for a quarter of an election timeout, as with a disk that hangs. */
+  readonly isLagging: boolean;
   readonly inflightBytes: number;
   readonly silentMs: number;
   /** Whether it has missed several heartbeats, so that it may be frozen. */
@@ -64,6 +66,7 @@ const FLAWS: readonly ((voter: VoterFacts) => boolean)[] = [
   // The transfer would probably fail.
   ({ link }) => link === 'failed',
   ({ reach }) => reach < Reach.election,
+  ({ isLagging }) => isLagging,
   ({ isReplicating, isSilent, link }) => !isReplicating || isSilent || link === 'slow',
   // The new leader would not serve all calls.
   ({ hasState, isBlocked }) => isBlocked || !hasState,

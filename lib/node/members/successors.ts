@@ -1,9 +1,10 @@
 import { canElect, canWrite } from '../../core/quorum.ts';
-import type { NodeId } from '../../core/types.ts';
+import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerBacklogs } from '../health/peer-backlogs.ts';
 import type { LinkChecks } from '../links/link-checks.ts';
 import { type ApplyBacklog, BEHIND_MS } from '../loop/apply-backlog.ts';
+import type { GrowingPause } from './growing-pause.ts';
 import { type Demands, isFlawless, rankSuccessors, Reach, type VoterFacts } from './rank-successors.ts';
 
 /** How long a probe may delay the choice. Once a flawless voter has passed it, the limit is one heartbeat. */
@@ -17,7 +18,11 @@ export interface SuccessorsDeps extends Pick<
   readonly backlog: Pick<ApplyBacklog, 'usualMsFor'>;
   readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
   readonly links: Pick<LinkChecks, 'hasFailed' | 'isTransferringTo' | 'isUnreliable' | 'surveyedPeersOf'>;
-  readonly reachProbe: { start(): void; hasReached(id: NodeId, other: NodeId, nowMs: number): boolean };
+  readonly reachProbe: {
+    readonly startedMs: number;
+    start(nowMs: number, asksOlder: boolean): void;
+    hasReached(id: NodeId, other: NodeId, nowMs: number, asksOlder: boolean): boolean;
+  };
 }
 
 /** Collects the facts about the other voters, from which `rankSuccessors` chooses the next leader. */
@@ -26,7 +31,8 @@ export class Successors {
   readonly #timeoutMs: number;
   readonly #connectedSinceMs = new Map<NodeId, number>();
   readonly #wellSinceMs = new Map<NodeId, number>();
-  #probedMs = -Infinity;
+  /** The commit index at the last two calls of `observe`. */
+  #commits: readonly [earlier: Index, later: Index] = [0, 0];
 
   constructor(deps: SuccessorsDeps) {
     this.#deps = deps;
@@ -41,6 +47,7 @@ export class Successors {
   /** Called several times per election timeout, on followers too. A voter that has sent no report does not count as well. */
   observe(nowMs: number): void {
     const { core, links, liveness, peerBacklogs, reports } = this.#deps;
+    this.#commits = [this.#commits[1], core.commitIndex];
     for (const id of core.config.voters) {
       const isWell = reports.of(id)?.unwell === false && liveness.canVote(id) && !links.isUnreliable(id);
       if (!isWell || peerBacklogs.estimateOf(id) >= BEHIND_MS) this.#wellSinceMs.delete(id);
@@ -48,27 +55,33 @@ export class Successors {
     }
   }
 
-  /** Ranks the voters by what is known already. */
+  /** Ranks the voters by what is known already. Without a recent probe, nothing is known about their reach. */
   rank(nowMs: number, demands?: Demands): NodeId[] {
-    return rankSuccessors(this.#voters(nowMs), demands).map(({ id }) => id);
+    const voters = this.#voters(nowMs, false);
+    return rankSuccessors(this.#hasProbed(nowMs) ? voters : withFullReach(voters), demands).map(
+      ({ id }) => id,
+    );
   }
 
   /**
    * Returns the best successor, or 0 if no voter meets the demands. Returns null while a probe is finding out whom the voters
    * reach: call this again in the next turn.
+   *
+   * An automatic reason passes its `demands`, and a pause for probes that find nobody. A requested transfer is routine in a
+   * rolling upgrade, and therefore does not probe older nodes.
    */
-  choose(nowMs: number, demands?: Demands): NodeId | null {
-    const voters = this.#voters(nowMs);
-    const withFullReach = voters.map((voter) => ({ ...voter, reach: Reach.withoutLeader }));
-    const [favourite] = rankSuccessors(withFullReach, demands);
+  choose(nowMs: number, demands?: Demands, probePause?: GrowingPause): NodeId | null {
+    const asksOlder = demands !== undefined;
+    const voters = this.#voters(nowMs, asksOlder);
+    const [favourite] = rankSuccessors(withFullReach(voters), demands);
     if (favourite === undefined) return 0;
     const [best] = rankSuccessors(voters, demands);
     // Two voters share their only link, so a probe could not tell them apart.
     if (best?.id === favourite.id && (best.reach === Reach.withoutLeader || voters.length <= 2))
       return best.id;
-    if (nowMs - this.#probedMs >= this.#timeoutMs) {
-      this.#probedMs = nowMs;
-      this.#deps.reachProbe.start();
+    if (!this.#hasProbed(nowMs) && (probePause?.isOver(nowMs) ?? true)) {
+      probePause?.begin(nowMs);
+      this.#deps.reachProbe.start(nowMs, asksOlder);
     }
     return nowMs < this.#probeEndMs(best !== undefined && isFlawless(best)) ? null : (best?.id ?? 0);
   }
@@ -78,13 +91,19 @@ export class Successors {
     return nowMs < endMs ? endMs : Infinity;
   }
 
+  #hasProbed(nowMs: number): boolean {
+    return nowMs - this.#deps.reachProbe.startedMs < this.#timeoutMs;
+  }
+
   #probeEndMs(isShort: boolean): number {
     const maxMs = MAX_PROBE_TIMEOUTS * this.#timeoutMs;
-    return this.#probedMs + (isShort ? Math.min(this.#deps.options.heartbeatMs, maxMs) : maxMs);
+    return (
+      this.#deps.reachProbe.startedMs + (isShort ? Math.min(this.#deps.options.heartbeatMs, maxMs) : maxMs)
+    );
   }
 
   /** Returns no voter unless this node leads. */
-  #voters(nowMs: number): VoterFacts[] {
+  #voters(nowMs: number, asksOlder: boolean): VoterFacts[] {
     const { backlog, core, holds, links, liveness, options, peerBacklogs, registry, reports } = this.#deps;
     return core.config.voters.flatMap((id): VoterFacts | [] => {
       const progress = core.progressOf(id);
@@ -96,11 +115,12 @@ export class Successors {
         priority: registry.factsOf(id)?.priority ?? 0,
         connectedMs: nowMs - (this.#connectedSinceMs.get(id) ?? -Infinity),
         link: this.#linkTo(id),
-        reach: this.#reachOf(id, (other) => this.#deps.reachProbe.hasReached(id, other, nowMs)),
+        reach: this.#reachOf(id, (other) => this.#deps.reachProbe.hasReached(id, other, nowMs, asksOlder)),
         hasPassedSurvey: this.#suffice(id, links.surveyedPeersOf(id)),
         match,
         isReplicating: state === 'replicate',
         isUpToDate: match >= core.commitIndex || lacksOnlyHeld,
+        isLagging: match < this.#commits[0] && !lacksOnlyHeld,
         inflightBytes,
         silentMs: nowMs - lastActiveMs,
         isSilent: nowMs - Math.max(lastActiveMs, excusedMs) > SILENT_HEARTBEATS * options.heartbeatMs,
@@ -139,4 +159,8 @@ export class Successors {
     if (!canWrite(core.config, helpsOrLeads)) return Reach.election;
     return canElect(core.config, helps) && canWrite(core.config, helps) ? Reach.withoutLeader : Reach.writes;
   }
+}
+
+function withFullReach(voters: readonly VoterFacts[]): VoterFacts[] {
+  return voters.map((voter) => ({ ...voter, reach: Reach.withoutLeader }));
 }

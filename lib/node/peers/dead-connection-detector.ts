@@ -60,9 +60,12 @@ export class DeadConnectionDetector {
   sent(to: NodeId, message: Message, now: number): void {
     const { kind } = message;
     if (kind === 'append') this.sentData(to, now);
-    else if ((kind === 'heartbeat' || kind === 'voteRequest') && !this.#questions.has(to)) {
-      this.#questions.set(to, { sinceMs: now, elsewhere: false });
-    }
+    else if (kind === 'heartbeat' || kind === 'voteRequest') this.asked(to, now);
+  }
+
+  /** Called when a frame has been sent that `to` answers at once on the control lane. */
+  asked(to: NodeId, now: number): void {
+    if (!this.#questions.has(to)) this.#questions.set(to, { sinceMs: now, elsewhere: false });
   }
 
   /**

@@ -4,8 +4,12 @@ import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { encodeWatch, type NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import { isVoter, memberIds } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
+import { engineFeature } from '../../machine/features.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { WATCH_MS } from './summaries.ts';
+
+/** Below this level, a request for its summary stops a node if a function passed to `addFindings` throws. */
+const SAFE_SUMMARIES_LEVEL = 7;
 
 export type ReachProbeDeps = Pick<
   CommonDeps,
@@ -17,6 +21,8 @@ export type ReachProbeDeps = Pick<
  * prove nothing. Each voter is asked to fetch and pass on the summaries of the others, which earlier versions can do too.
  */
 export class ReachProbe {
+  /** When the last probe began. */
+  startedMs: number = -Infinity;
   readonly #deps: ReachProbeDeps;
   /** For each voter that the last probe asked: when it last passed on the summary of each other node. */
   readonly #relayedMs = new Map<NodeId, Map<NodeId, number>>();
@@ -25,13 +31,17 @@ export class ReachProbe {
     this.#deps = deps;
   }
 
-  start(): void {
+  /** Without `asksOlder`, nodes below `SAFE_SUMMARIES_LEVEL` are left out. */
+  start(nowMs: number, asksOlder: boolean): void {
     const { core, id: own, liveness, transport, wake } = this.#deps;
-    const others = memberIds(core.config).filter((id) => id !== own);
+    const others = memberIds(core.config).filter(
+      (id) => id !== own && (asksOlder || this.#isAsked(id, false)),
+    );
+    this.startedMs = nowMs;
     this.#relayedMs.clear();
     for (const id of others) {
-      if (!isVoter(core.config, id) || !liveness.isLive(id) || !this.#answersProbes(id)) continue;
-      // This request replaces that of `Summaries.look`, so it must ask for no less.
+      if (!isVoter(core.config, id) || !liveness.isLive(id) || !this.#isAsked(id, asksOlder)) continue;
+      // This request replaces that of `Summaries.look`, so it must last as long.
       const watch = { forMs: WATCH_MS, beyond: others.filter((other) => other !== id) };
       transport.send(id, Lane.control, peerFrame(encodeWatch, watch));
       this.#relayedMs.set(id, new Map());
@@ -47,14 +57,17 @@ export class ReachProbe {
     relayedMs.set(id, this.#deps.runtime.now());
   }
 
-  /** Whether `id` has reached `other` within the last election timeout. A node that answers no probe is trusted. */
-  hasReached(id: NodeId, other: NodeId, nowMs: number): boolean {
+  /** Whether `id` has reached `other` within the last election timeout. A node that is not asked is trusted. */
+  hasReached(id: NodeId, other: NodeId, nowMs: number, asksOlder: boolean): boolean {
     const { electionTimeoutMs, liveness } = this.#deps;
     if (nowMs - (this.#relayedMs.get(id)?.get(other) ?? -Infinity) < electionTimeoutMs) return true;
-    return !(this.#answersProbes(id) && this.#answersProbes(other)) && liveness.canVote(other);
+    return !(this.#isAsked(id, asksOlder) && this.#isAsked(other, asksOlder)) && liveness.canVote(other);
   }
 
-  #answersProbes(id: NodeId): boolean {
-    return this.#deps.registry.supports(id, PeerFeature.summaries);
+  #isAsked(id: NodeId, asksOlder: boolean): boolean {
+    return this.#deps.registry.supports(
+      id,
+      asksOlder ? PeerFeature.summaries : engineFeature(SAFE_SUMMARIES_LEVEL),
+    );
   }
 }

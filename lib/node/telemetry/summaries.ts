@@ -99,13 +99,14 @@ export class Summaries {
     return Math.max(0, commitIndex - known.summary.appliedIndex);
   }
 
-  /** Handles a request of `peer`: it gets the whole summary now, and each change from then on. */
-  handleWatch(peer: NodeId, { forMs, beyond }: Watch): void {
-    for (const id of beyond ?? []) this.#ask(id);
+  /** Handles a request of `peer`: it gets the whole summary now, and each change from then on. Returns the nodes that were asked in turn. */
+  handleWatch(peer: NodeId, { forMs, beyond }: Watch): NodeId[] {
+    const asked = (beyond ?? []).filter((id) => this.#ask(id));
     const old = this.#watchers.get(peer);
     const untilMs = this.#deps.runtime.now() + forMs;
     this.#watchers.set(peer, { untilMs, beyond: beyond ?? old?.beyond ?? [], body: null, events: -1 });
     this.#tell();
+    return asked;
   }
 
   /** Returns the summary in a frame, which it records, and passes on to the watchers that are not connected to its node. */

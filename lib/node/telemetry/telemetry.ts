@@ -13,6 +13,7 @@ import { Summaries } from './summaries.ts';
 
 type ViewedNode = DescribedNode & {
   readonly view: NodeView;
+  readonly deadConnections: { asked(peer: NodeId, nowMs: number): void };
   readonly reachProbe: Pick<ReachProbe, 'received'>;
 };
 
@@ -24,8 +25,13 @@ export class Telemetry {
   readonly peerFrames: PeerFrames = {
     kinds: [PeerKind.watch, PeerKind.summary],
     handle: (from, kind, ...frame) => {
-      if (kind === PeerKind.watch) this.summaries.handleWatch(from, decodeWatch(...frame));
-      else this.#parts.reachProbe.received(from, this.summaries.handleSummary(from, ...frame));
+      const { deadConnections, reachProbe, runtime } = this.#parts;
+      if (kind === PeerKind.summary) reachProbe.received(from, this.summaries.handleSummary(from, ...frame));
+      else {
+        // Nothing else would replace a dead connection between followers, which fails probes long after a partition.
+        for (const id of this.summaries.handleWatch(from, decodeWatch(...frame)))
+          deadConnections.asked(id, runtime.now());
+      }
     },
   };
   readonly events: EventLog;

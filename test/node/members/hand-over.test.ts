@@ -66,7 +66,7 @@ class LoneNode {
       backlog: { ms: 0, usualMsFor: () => 0 },
       peerBacklogs: { estimateOf: (id: NodeId) => this.backlogs.get(id) ?? 0 },
       holds: this.holds,
-      reachProbe: { start: () => undefined, hasReached: () => true },
+      reachProbe: { startedMs: -Infinity, start: () => undefined, hasReached: () => true },
       links: {
         hasFailed: (id: NodeId) => this.failedLinks.has(id),
         isUnreliable: () => false,

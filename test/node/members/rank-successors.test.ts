@@ -19,6 +19,7 @@ const FIT: Omit<VoterFacts, 'id'> = {
   match: 1000,
   isReplicating: true,
   isUpToDate: true,
+  isLagging: false,
   inflightBytes: 0,
   silentMs: 0,
   isSilent: false,
@@ -56,6 +57,7 @@ const BEST_FIRST: readonly (readonly Differences[])[] = [
   [{ reach: Reach.election }],
   [{ isBlocked: true }, { hasState: false }],
   [{ isReplicating: false }, { isSilent: true }, { link: 'slow' }],
+  [{ isLagging: true }],
   [{ reach: Reach.tooFew }],
   [{ link: 'failed' }],
 ];

@@ -20,7 +20,7 @@ t.test('the stall timeout ends a long encrypted write only if no byte of it has 
   const armed: TLSSocket[] = [];
   const setTimeout = Reflect.get(TLSSocket.prototype, 'setTimeout');
   TLSSocket.prototype.setTimeout = function (ms) {
-    if (ms === stallTimeoutMs && this.writableLength > 1 << 20) armed.push(this);
+    if (ms === stallTimeoutMs / 2 && this.writableLength > 1 << 20) armed.push(this);
     return setTimeout.call(this, ms);
   };
   t.teardown(() => void Reflect.deleteProperty(TLSSocket.prototype, 'setTimeout'));
@@ -34,6 +34,8 @@ t.test('the stall timeout ends a long encrypted write only if no byte of it has 
   while (socket.writableLength > 0 && flushedBytes(socket) === before) await nextTurn();
   socket.emit('timeout');
   t.strictSame([socket.destroyed, armed.length], [false, 3], 'progress restarts the timer');
+  socket.emit('timeout');
+  t.notOk(socket.destroyed, 'half of the stall timeout has passed');
   socket.emit('timeout');
   t.ok(socket.destroyed);
 });

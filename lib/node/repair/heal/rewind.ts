@@ -8,6 +8,7 @@ import { UnchangedSlabs } from './unchanged-slabs.ts';
 
 export interface RewindDeps extends KeptStateDeps {
   readonly links: Pick<LinkChecks, 'announceResignation'>;
+  readonly reachProbe: { readonly startedMs: number };
   /** Replaces the state with that of a snapshot, even if it is older. */
   readonly reinstall: (snapshot: StoredSnapshot) => Promise<unknown>;
 }
@@ -83,7 +84,8 @@ export class Rewind {
     if (this.reach === Infinity) this.end();
     else if (core.role === 'leader') {
       // If all nodes have damage, none is fit to take over, and each wait would add to the outage.
-      const patienceMs = core.transferring ? options.electionTimeoutMs : options.heartbeatMs;
+      const isChoosing = now - this.#deps.reachProbe.startedMs < options.electionTimeoutMs / 2;
+      const patienceMs = core.transferring || isChoosing ? options.electionTimeoutMs : options.heartbeatMs;
       if (hasSuccessor && now - this.#wantedSinceMs < patienceMs) return;
       this.#repeatResignation = stepDown(
         this.#deps,
