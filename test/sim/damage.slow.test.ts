@@ -72,6 +72,7 @@ t.test('inner pages, values of several slabs and stacks are repaired', async (t)
 });
 
 t.test('commands that need rotten pages on all nodes run once', async (t) => {
+  asIfLarge(t);
   const cluster = new DamagedCluster(3);
   const { client } = cluster;
   const names = ['a', 'b', 'c'];
