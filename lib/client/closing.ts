@@ -10,6 +10,13 @@ export const LAST_ANSWERS_MS = 2000;
 /** A client counts as busy for this long after it was seen with a command in flight. */
 const BUSY_MS = 200;
 
+/** The program's commands that a close has ended without an answer. */
+export interface DroppedCommands {
+  count: number;
+  /** Whether any of them has the outcome `unknown`. */
+  mayHaveRun: boolean;
+}
+
 /**
  * The closing sequence of a client, which a node, a server and a command also use for theirs. Workers have ended before
  * it begins (`Shutdown`).
@@ -24,8 +31,7 @@ export class Closing implements OpenWork {
   /** Tells the node of a local client, so that other nodes that stop at the same time keep the majority for step 3. */
   readonly #onPhase: (phase: WorkPhase | undefined) => void;
   #openWork = 0;
-  /** The number of the program's commands that were ended without an answer, and that `end` has not reported. */
-  #dropped = 0;
+  readonly #dropped: DroppedCommands = { count: 0, mayHaveRun: false };
   /** Both are set only during step 3. */
   #grace: Promise<void> | undefined;
   #endGrace: (() => void) | undefined;
@@ -85,13 +91,13 @@ export class Closing implements OpenWork {
     }));
   }
 
-  /** Takes step 4, at any time. Returns how many of the program's commands have ended without an answer. */
-  end(reason: CordwoodError): number {
-    if (this.#dispatcher.calls.closed) return 0;
+  /** Takes step 4, at any time. Returns null if no command was dropped, or if the client had ended before. */
+  end(reason: CordwoodError): DroppedCommands | null {
+    if (this.#dispatcher.calls.closed) return null;
     this.#endGrace?.();
     this.#setPhase(undefined);
     this.#dispatcher.close(reason, (call) => this.#drop(call, reason));
-    return this.#dropped;
+    return this.#dropped.count === 0 ? null : this.#dropped;
   }
 
   #endUnsent(reason: CordwoodError): void {
@@ -108,7 +114,10 @@ export class Closing implements OpenWork {
 
   #drop(call: Call, { message, cause }: CordwoodError): void {
     // The take of a worker awaits its answer. Like a renewal, it is no change that the program has asked for.
-    if (call.isWrite && !call.awaitsAnswer && !call.isUpkeep) this.#dropped += call.queue.weight * call.count;
+    if (call.isWrite && !call.awaitsAnswer && !call.isUpkeep && call.queue.weight > 0) {
+      this.#dropped.count += call.count;
+      this.#dropped.mayHaveRun ||= call.mayHaveRun;
+    }
     this.#dispatcher.end(call, call.failure('CLOSED', message, cause));
   }
 

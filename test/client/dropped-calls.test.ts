@@ -1,4 +1,5 @@
 // Which commands a close warns of.
+import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
@@ -50,4 +51,21 @@ t.test('nor of the command that ends the hold of a failed transaction', async (t
   await client.close();
   await setImmediate();
   t.equal(warnings, before);
+});
+
+t.test('the warning says whether the commands may have run', async (t) => {
+  const [unsent, sent] = [Client.local(node), Client.local(node)];
+  await sent.push('s', 1);
+  const submitted = t.capture(node, 'submit');
+  const unknown = t.rejects(sent.pop('s'), { code: 'CLOSED', outcome: 'unknown' });
+  await until('the pop is sent', () => submitted.calls.length > 0);
+  const refused = t.rejects(unsent.pop('s'), { code: 'CLOSED', outcome: 'not_applied' });
+  for (const [client, message] of [
+    [unsent, /^1 command did not run/],
+    [sent, /^1 command had no response/],
+  ] as const) {
+    const [warning] = await Promise.all([once(process, 'warning'), client.close()]);
+    t.match(warning, [{ message }]);
+  }
+  await Promise.all([unknown, refused]);
 });
