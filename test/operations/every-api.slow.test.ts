@@ -1,4 +1,3 @@
-// @shares-process
 // Walks over the tables of operations, and holds every API to the same rules.
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';

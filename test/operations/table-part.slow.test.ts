@@ -1,4 +1,3 @@
-// @shares-process
 // examples/leaderboard.js, as a program outside the package uses it. The example runs its own simulation.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';

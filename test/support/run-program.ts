@@ -1,8 +1,8 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { modulePath } from './module-path.ts';
 
-/** The path of the `cordwood` command. CI names the one in dist/, which users install, and which starts sooner. */
-export const PROGRAM: string = process.env['TEST_COMMAND'] ?? modulePath('bin/cordwood.ts');
+/** The path of the `cordwood` command. */
+export const PROGRAM: string = modulePath('bin/cordwood.ts');
 
 export interface Finished {
   readonly code: number | null;

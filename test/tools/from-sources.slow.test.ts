@@ -15,9 +15,7 @@ for (const name of ['lib', 'protocol', 'bin', 'test', 'tools', 'package.json', '
   cpSync(path.join(root, name), path.join(checkout, name), { recursive: true });
 symlinkSync(path.join(root, 'node_modules'), path.join(checkout, 'node_modules'), 'junction');
 
-const env = Object.fromEntries(
-  Object.entries(process.env).filter(([name]) => !/^(_?TAP|TEST_COMMAND$)/.test(name)),
-);
+const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^_?TAP/.test(name)));
 const run = (node: string, ...args: string[]): Promise<Finished> =>
   start(node, args, { cwd: checkout, env }).finished;
 

@@ -1,4 +1,3 @@
-// @shares-process
 // Only `recover` drops a command that may have been answered, and it lists that first.
 import fs from 'node:fs';
 import t, { type Test } from '../../support/tap.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // A merge keeps the outcome that a job reached after the restore point, in whichever history that is recorded.
 import assert from 'node:assert/strict';
 import { cpSync, readdirSync, truncateSync } from 'node:fs';

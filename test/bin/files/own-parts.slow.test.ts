@@ -1,4 +1,3 @@
-// @shares-process
 // Built-in data comes back into a running cluster that has parts of a user, whose code the command lacks.
 import { writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // What a plan says beyond the classes of the jobs, and that it says what the command then does.
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';

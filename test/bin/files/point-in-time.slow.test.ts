@@ -1,4 +1,3 @@
-// @shares-process
 // A shop makes a mistake, and takes it back: whole, and in parts while it keeps running.
 import { cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

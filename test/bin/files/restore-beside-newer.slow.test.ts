@@ -1,4 +1,3 @@
-// @shares-process
 // Jobs that cannot return to their queue because newer ones have their keys, and copies under another name.
 import { randomUUID } from 'node:crypto';
 import t from '../../support/tap.ts';

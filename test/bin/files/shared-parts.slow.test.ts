@@ -1,4 +1,3 @@
-// @shares-process
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // `cordwood undo` for each kind of deletion, and what a restore of a part does with jobs that have finished.
 import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';

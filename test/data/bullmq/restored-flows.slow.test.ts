@@ -1,4 +1,3 @@
-// @shares-process
 // What the restore of a part does with flows, whose other jobs may have moved on.
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t, { type Test } from '../../support/tap.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // What a restore does with BullMQ's queues.
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';

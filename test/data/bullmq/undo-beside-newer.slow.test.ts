@@ -1,4 +1,3 @@
-// @shares-process
 // Jobs that cannot return to their queue because newer ones have their IDs.
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';

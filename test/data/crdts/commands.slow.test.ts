@@ -1,4 +1,3 @@
-// @shares-process
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 import { readdirSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // The steps of "Move an app to its own cluster" in docs/namespaces.md.
 import { copyFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

@@ -1,4 +1,3 @@
-// @shares-process
 // A shop in three real replicas is redeployed with other logic under load, while its leaders are killed.
 import t from '../../support/tap.ts';
 import { type Running, start } from '../../support/run-program.ts';

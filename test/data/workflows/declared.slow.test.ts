@@ -1,4 +1,3 @@
-// @shares-process
 // `strict: 'declared'`, and the limits on how often a step starts.
 import t, { type Test } from '../../support/tap.ts';
 import {

@@ -1,4 +1,3 @@
-// @shares-process
 // Other languages start runs, send events to them and read them.
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';

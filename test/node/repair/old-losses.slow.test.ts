@@ -1,4 +1,3 @@
-// @shares-process
 // What version 0.3.0 has stored after a loss still opens.
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';

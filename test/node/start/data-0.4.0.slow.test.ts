@@ -1,4 +1,3 @@
-// @shares-process
 // What has a new format in version 0.4.0 still opens, as that version wrote it.
 import fs from 'node:fs';
 import t from '../../support/tap.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // Every kind of frame, admin operation and route, without a login and with each right, at the leader and at a follower.
 import { once } from 'node:events';
 import t from '../../support/tap.ts';

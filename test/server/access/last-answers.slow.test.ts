@@ -1,4 +1,3 @@
-// @shares-process
 // What a client has taken off exists nowhere else: its answer arrives, whatever becomes of the client's right or the server.
 import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';

@@ -1,4 +1,3 @@
-// @shares-process
 // How many copies a write needs, and in how many zones, is set over HTTP. Everything that tells about it says the same.
 import t from '../../../support/tap.ts';
 import type { Finding } from '../../../../lib/util/finding.ts';
