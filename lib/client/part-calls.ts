@@ -12,7 +12,7 @@ import { machineError } from '../machine/shared/answer-value.ts';
 import { AS_OBJECTS, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import type { CloseHook, CloseHooks } from '../util/close-hooks.ts';
 import type { Runtime } from '../util/runtime.ts';
-import type { Decode } from './calls/call.ts';
+import type { CallDecode, Decode } from './calls/call.ts';
 import { cannotObey, refusalOf, warnIgnored } from './calls/check-call.ts';
 import { keyOfStep } from './calls/keyed-steps.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
@@ -176,7 +176,7 @@ export function runSteps<Options extends CommandOptions>(
 }
 
 /** Made once for each operation. */
-const decoders = new Map<Operation, Decode<unknown>>();
+const decoders = new Map<Operation, CallDecode<unknown>>();
 
 /** Returns what `call` decodes the answers with, for requests that are written by hand. */
 export function decoderOf<T>(operation: Operation): Decode<T> {

@@ -5,7 +5,7 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { pause, type Runtime } from '../../util/runtime.ts';
 import type { CallOptions, CommandOptions, TakeOptions } from '../options.ts';
 import { isRetryable } from '../retry.ts';
-import type { Decode } from './call.ts';
+import type { CallDecode, Decode } from './call.ts';
 import { ABORTED_TAKE_MS, OVERTIME_STEP_MS } from './decode-traits.ts';
 
 /*

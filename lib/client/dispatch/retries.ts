@@ -142,7 +142,7 @@ export class Retries {
 
   #requeue(call: Call): void {
     invariant(
-      call.connection === null && !call.queued && !call.settled,
+      isUnplaced(call),
       'INTERNAL',
       'call % returns to its queue, but is in flight, queued or settled',
       call.order,
@@ -167,4 +167,8 @@ export class Retries {
     call.session = null;
     call.seq = 0;
   }
+}
+
+function isUnplaced({ connection, queued, settled }: Call): boolean {
+  return connection === null && !queued && !settled;
 }

@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import type { Decode } from '../../../client/calls/call.ts';
+import type { CallDecode } from '../../../client/calls/call.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
@@ -77,7 +77,7 @@ export class JobSource<Value> implements JobOrigin {
     assertOptions(options);
     const named = taker !== undefined && this.level >= QueueLevel.attempts ? taker : undefined;
     let sentMs = performance.now();
-    const decode: Decode<Job<Value>[]> = (status, bytes, start, end, ageMs) => {
+    const decode: CallDecode<Job<Value>[]> = (status, bytes, start, end, ageMs) => {
       // The lease begins neither before the wait nor with the answer, but when the command runs.
       if (ageMs !== undefined) sentMs = performance.now() - ageMs;
       if (status === Status.empty) return [];
