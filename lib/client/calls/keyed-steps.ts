@@ -27,7 +27,7 @@ export const ENDED: unique symbol = Symbol('ended');
 const GOT_NOTHING: readonly number[] = [Status.badCommand, Status.empty, Status.notFound];
 
 /** Sends a command with the key of a step. */
-export type SendStep = <T>(key: string | undefined, command: Uint8Array, decode: Decode<T>) => Promise<T>;
+export type SendStep = <T>(key: string | undefined, command: Uint8Array, decode: CallDecode<T>) => Promise<T>;
 
 /** Returns the key of the step that follows `step` others in the request with this key. */
 export function keyOfStep<Key extends string | undefined>(key: Key, step: number): Key | string {
