@@ -45,7 +45,8 @@ export class RecentChanges {
   }
 
   /** Called at startup, after the latest snapshot has been restored and before any entry is applied. */
-  load({ machine, revision, skippedRevisions }: ReplicatedState): void {
+  load(state: ReplicatedState): void {
+    const { machine, revision, skippedRevisions } = state;
     const { latest } = this.#snapshots;
     const sections = latest && this.#file.read(latest);
     if (sections === null) {
