@@ -5,6 +5,7 @@ import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster, type FakeLink, type Frame } from './support/fake-cluster.ts';
 import { ClockedClient } from './support/fake-requests.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
+import { PATIENCE_MS } from '../support/until.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
@@ -19,7 +20,8 @@ interface Setup {
 /** A client with an open session, and a node that holds commands back when asked to. */
 async function setUp(t: Test, options: object = {}): Promise<Setup> {
   const cluster = await FakeCluster.start();
-  const client = await Client.connect({ addresses: cluster.addresses, ...options });
+  // After a stall, the client would send the held commands again.
+  const client = await Client.connect({ addresses: cluster.addresses, stallMs: PATIENCE_MS, ...options });
   t.teardown(async () => {
     await client.close();
     await cluster.close();
@@ -27,12 +29,7 @@ async function setUp(t: Test, options: object = {}): Promise<Setup> {
   await client.push('warm', 0);
   cluster.applied.length = 0;
   const held: Setup['held'] = [];
-  const hold = (): void => {
-    cluster.node(1).onFrame = (frame, link) => {
-      if (frame.kind === Kind.command) held.push({ frame, link });
-      else link.answer(frame);
-    };
-  };
+  const hold = (): void => cluster.node(1).interceptCommands((frame, link) => held.push({ frame, link }));
   return { cluster, client, held, hold };
 }
 
@@ -40,6 +37,7 @@ t.test('a timeout after sending is unknown, and the late answer affects no other
   const { cluster, client, held, hold } = await setUp(t);
   hold();
   await t.rejects(client.push('a', 1, { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'unknown' });
+  await cluster.node(1).until(() => held.length > 0);
   cluster.node(1).onFrame = (frame, link) => link.answer(frame);
   const next = client.push('a', 2);
   for (const { frame, link } of held) link.answer(frame);
@@ -51,8 +49,9 @@ t.test('late answers do not settle later calls, even in the same slots of the ri
   hold();
   const given = Array.from({ length: 100 }, (_, i) => client.push('late', i, { timeoutMs: 30 }));
   for (const result of await Promise.allSettled(given)) t.equal(result.status, 'rejected');
+  await cluster.node(1).until(() => held.length === given.length);
   const last: typeof held = [];
-  cluster.node(1).onFrame = (frame, link) => last.push({ frame, link });
+  cluster.node(1).interceptCommands((frame, link) => last.push({ frame, link }));
   const later = Array.from({ length: 100 }, (_, i) => client.push('next', i));
   await cluster.node(1).until(() => last.length === later.length);
   for (const [i, { frame, link }] of last.entries()) {
@@ -69,6 +68,7 @@ t.test('a number that was given up does not block the window, and its late copy 
   const { cluster, client, held, hold } = await setUp(t);
   hold();
   await t.rejects(client.push('a', 'given up', { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'unknown' });
+  await cluster.node(1).until(() => held.length > 0);
   cluster.node(1).onFrame = (frame, link) => link.answer(frame);
   t.equal(await client.push('a', 'next'), 1);
   const [last] = cluster.node(1).seen(Kind.command).slice(-1);
@@ -135,7 +135,9 @@ t.test('a signal keeps no listener for calls that have ended', async (t) => {
 });
 
 t.test('a command that was lost and then refused until its deadline has an unknown outcome', async (t) => {
-  const { cluster, client } = await setUp(t);
+  const cluster = await FakeCluster.start();
+  t.teardown(() => cluster.close());
+  await using client = await ClockedClient.of(cluster);
   let first = true;
   cluster.node(1).onFrame = (frame, link) => {
     if (frame.kind !== Kind.command) link.answer(frame);
@@ -145,14 +147,16 @@ t.test('a command that was lost and then refused until its deadline has an unkno
       link.drop();
     } else link.respond(frame.requestId, Status.noLeader);
   };
-  await t.rejects(client.push('a', 1, { timeoutMs: 80 }), { code: 'TIMEOUT', outcome: 'unknown' });
+  const pushing = client.push('a', 1, { timeoutMs: 80 });
+  await cluster.node(1).until(() => cluster.node(1).seen(Kind.command).length > 1);
+  await Promise.all([t.rejects(pushing, { code: 'TIMEOUT', outcome: 'unknown' }), client.pass(120)]);
   t.equal(cluster.applied.length, 1);
 });
 
 t.test('a command that was answered with "unknown" and then rejected has an unknown outcome', async (t) => {
   const { cluster, client } = await setUp(t);
   const statuses = [Status.unknown, Status.tooLarge];
-  cluster.node(1).onFrame = (frame, link) => link.respond(frame.requestId, statuses.shift()!);
+  cluster.node(1).interceptCommands((frame, link) => link.respond(frame.requestId, statuses.shift()!));
   await t.rejects(client.push('a', 1), { code: 'TOO_LARGE', outcome: 'unknown' });
 });
 

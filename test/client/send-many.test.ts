@@ -5,6 +5,7 @@ import { Client, CordwoodError, Status } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
+import { ClockedClient } from './support/fake-requests.ts';
 
 const open = (cluster: FakeCluster, options: object = {}): Promise<Client> =>
   Client.connect({ addresses: cluster.addresses, ...options });
@@ -42,10 +43,9 @@ t.test('five thousand pushes work, more than are allowed in flight', async (t) =
   t.teardown(() => cluster.close());
   let most = 0;
   await using client = await open(cluster, { maxOutstanding: 700 });
-  const { onFrame } = cluster.node(1);
   let held: (() => void)[] = [];
-  cluster.node(1).onFrame = (frame, link) => {
-    held.push(() => onFrame(frame, link));
+  cluster.node(1).interceptCommands((frame, link) => {
+    held.push(() => link.answer(frame));
     most = Math.max(most, held.length);
     if (held.length > 1) return;
     setImmediate(() => {
@@ -53,7 +53,7 @@ t.test('five thousand pushes work, more than are allowed in flight', async (t) =
       held = [];
       for (const answer of now) answer();
     });
-  };
+  });
   t.strictSame(
     await client.pushMany(pushes(5000)),
     Array.from({ length: 5000 }, (_, i) => i + 1),
@@ -86,8 +86,8 @@ t.test('if no command ran, the outcome is not_applied', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   cluster.leaderId = null;
-  await using client = await open(cluster, { timeoutMs: 60 });
-  const error = await errorOf(client.pushMany(pushes(3)));
+  await using client = await ClockedClient.of(cluster, { timeoutMs: 60 });
+  const [error] = await Promise.all([errorOf(client.pushMany(pushes(3))), client.pass(100)]);
   t.match(error, { code: 'NO_LEADER', outcome: 'not_applied' });
   t.equal(error.results?.length, 3);
   t.equal(client.outstanding, 0);

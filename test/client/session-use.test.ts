@@ -29,7 +29,7 @@ t.test('commands report the lowest number whose answer is awaited', async (t) =>
   await client.push('a', 0);
   const node = cluster.node(1);
   const held: (() => void)[] = [];
-  node.onFrame = (frame, link) => held.push(() => link.answer(frame));
+  node.interceptCommands((frame, link) => held.push(() => link.answer(frame)));
   const two = client.push('a', 2);
   const three = client.push('a', 3);
   await node.until(() => held.length === 2);

@@ -31,10 +31,10 @@ t.test('an answer that is too large for a follower is requested from the leader 
   await client.push('a', 1);
   const node = cluster.node(1);
   let answer: (() => void) | undefined;
-  node.onFrame = (frame, link) => {
+  node.interceptCommands((frame, link) => {
     cluster.execute(frame);
     answer = () => link.respond(frame.requestId, Status.unknown, TOLD);
-  };
+  });
   const size = client.push('a', 2);
   await node.until(() => answer !== undefined);
   const moved = new Promise<void>((resolve) => client.on('connect', () => resolve()));

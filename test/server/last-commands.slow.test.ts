@@ -23,7 +23,7 @@ for (const stopped of ['server', 'node'] as const) {
         listen: { port: 0 },
         limits: { commandTimeoutMs: 600_000 },
       });
-      const local = Client.local(holding.real);
+      const local = Client.local(holding.real, { timeoutMs: 60_000 });
       await Promise.all(Array.from({ length: 25_000 }, (_, n) => local.map('m').put(`k${n}`, 1)));
       await local.push('s', 'oak');
       // Neither of these may delay the close.
@@ -97,6 +97,7 @@ for (const stopped of ['server', 'node'] as const) {
       'the waits',
       async () => served.node.metrics().takers === 2 && (await local.lock('l').state()).waiting === 1,
     );
+    await until('the first replies', () => clients.every(({ text }) => text !== ''));
     await served[stopped].close();
     await Promise.all(clients.map(({ closed }) => closed));
     for (const { text } of clients) t.equal(text, '+PONG\r\n');

@@ -6,6 +6,7 @@ import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { FakeCluster, type FakeLink, type FakeNode, type Frame } from '../support/fake-cluster.ts';
+import { ClockedClient } from '../support/fake-requests.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
@@ -94,15 +95,16 @@ t.test('the error of a call has its own reason and not that of other calls', asy
 });
 
 t.test('without a leader, all commands fail with NO_LEADER, whether they were sent or not', async (t) => {
-  const { client, node } = await setUp(t);
-  node.onFrame = withoutLeader;
+  await using client = new ClockedClient();
+  await client.push('a', 1);
+  client.requests.refuseWith = Status.noLeader;
   const calls = [1, 2, 3].map((i) => client.push('a', i, { timeoutMs: 150 }));
   const told = {
     code: 'NO_LEADER',
     outcome: 'not_applied',
     message: 'no leader was found in time; the request did not run',
   };
-  for (const call of calls) await t.rejects(call, told);
+  await Promise.all([...calls.map((call) => t.rejects(call, told)), client.pass(200)]);
 });
 
 t.test('a queue that carries nothing holds hardly any memory', async (t) => {

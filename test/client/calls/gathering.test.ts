@@ -3,6 +3,7 @@ import t from '../../support/tap.ts';
 import { Client, CordwoodError } from '../../../lib/client/index.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
+import { ClockedClient } from '../support/fake-requests.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
@@ -11,9 +12,9 @@ t.test('calls that fail together have separate errors', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   cluster.leaderId = null;
-  await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 80 });
+  await using client = await ClockedClient.of(cluster, { timeoutMs: 80 });
   const calls = Array.from({ length: 5 }, (_, i) => client.push('s', i));
-  const ends = await Promise.allSettled(calls);
+  const [ends] = await Promise.all([Promise.allSettled(calls), client.pass(120)]);
   const errors = new Set(ends.map((end) => (end.status === 'rejected' ? (end.reason as unknown) : null)));
   t.equal(errors.size, 5);
   for (const error of errors) {

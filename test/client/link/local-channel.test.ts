@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { Client, Status } from '../../../lib/client/index.ts';
-import { FakeRequests } from '../support/fake-requests.ts';
+import { ClockedClient, FakeRequests } from '../support/fake-requests.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
@@ -57,14 +57,17 @@ t.test('a saturated node does not keep closed clients in memory', async (t) => {
 });
 
 t.test('a local client learns of new leaders, and waiting calls continue', async (t) => {
-  const node = new FakeRequests();
-  await using client = Client.local(node, { timeoutMs: 60 });
+  await using client = new ClockedClient({ timeoutMs: 60 });
+  const node = client.requests;
   const leaders: unknown[] = [];
   client.on('leader', (leader) => leaders.push(leader));
   await client.create('a');
   node.refuseWith = Status.noLeader;
   node.setLeader(null);
-  await t.rejects(client.push('a', 1), { code: 'NO_LEADER', outcome: 'not_applied' });
+  await Promise.all([
+    t.rejects(client.push('a', 1), { code: 'NO_LEADER', outcome: 'not_applied' }),
+    client.pass(100),
+  ]);
   const pushing = client.push('a', 1, { timeoutMs: 5000 });
   node.refuseWith = 0;
   node.setLeader({ id: 2, address: 'elsewhere:1' });
@@ -73,8 +76,8 @@ t.test('a local client learns of new leaders, and waiting calls continue', async
 });
 
 t.test('a node that refuses requests for a while does not make its client block the process', async (t) => {
-  const node = new FakeRequests();
-  await using client = Client.local(node);
+  await using client = new ClockedClient();
+  const node = client.requests;
   // The leader's address is a second one that the client can try, and it leads to the same node.
   node.setLeader({ id: 2, address: 'elsewhere:1' });
   await client.create('a');
@@ -83,10 +86,14 @@ t.test('a node that refuses requests for a while does not make its client block 
     if (++connections === 100) node.refuseWith = 0;
   });
   node.refuseWith = Status.shuttingDown;
-  await t.rejects(client.size('a', { timeoutMs: 100 }), { code: 'SHUTTING_DOWN' });
+  await Promise.all([
+    t.rejects(client.size('a', { timeoutMs: 100 }), { code: 'SHUTTING_DOWN' }),
+    client.pass(140),
+  ]);
   t.ok(connections < 100, `${connections} connections`);
   node.refuseWith = 0;
-  t.equal(await client.size('a'), 0);
+  const [size] = await Promise.all([client.size('a'), client.pass(500)]);
+  t.equal(size, 0);
 });
 
 t.test('closing completes the commands in flight', async (t) => {

@@ -311,6 +311,17 @@ export class FakeNode {
     return `127.0.0.1:${this.port}`;
   }
 
+  /**
+   * Passes only commands to `handle`, and answers all other frames. A client sends pings and keep-alives whenever an
+   * answer is late, so a handler that counts or keeps frames must not see them.
+   */
+  interceptCommands(handle: (frame: Frame, link: FakeLink) => void): void {
+    this.onFrame = (frame, link) => {
+      if (frame.kind === Kind.command) handle(frame, link);
+      else link.answer(frame);
+    };
+  }
+
   welcome(): Buffer {
     const out = new ByteWriter(256);
     const { clusterId, maxFrameBytes, maxWindow, auth } = this.cluster;

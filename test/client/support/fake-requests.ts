@@ -1,6 +1,7 @@
 import { Client } from '../../../lib/client/index.ts';
 import type { Channel } from '../../../lib/client/link/channel.ts';
 import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
+import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
 import type { Sink } from '../../../lib/node/loop/replies.ts';
 import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
@@ -136,6 +137,16 @@ export class ClockedClient extends Client {
     this.requests = node;
     this.runtime = runtime;
     this.start();
+  }
+
+  /** Resolves to a client that is connected to `cluster` over TCP. */
+  static async of({ addresses }: FakeCluster, options: Partial<ClientOptions> = {}): Promise<ClockedClient> {
+    const client = new ClockedClient(
+      { addresses, ...options },
+      (_, address) => new TcpChannel(address, null),
+    );
+    await client.status();
+    return client;
   }
 
   /** Lets time go by, and happen what is due meanwhile. */
