@@ -5,11 +5,12 @@ import { countLocalNodes } from '../../../bin/bench/advice.ts';
 import type { BenchReport } from '../../../bin/bench/report.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { newToken } from '../../../lib/server/access/identities.ts';
+import { readDocument } from '../../docs/support/fences.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { PROGRAM, type Running, start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
-import { CommandHost } from '../support/run-command.ts';
+import { CommandHost, run } from '../support/run-command.ts';
 
 const TOKENS = Object.fromEntries(['shop', 'pusher'].map((name) => [name, newToken(name)]));
 const tokenOf = (user: string): string => TOKENS[user]!.token;
@@ -156,4 +157,21 @@ t.test('--local leaves no process and no directory', async (t) => {
   t.strictSame(readdirSync(directory), []);
   const addresses = [/ on (\S+),/.exec(stderr)![1]!];
   await t.rejects(Client.connect({ addresses, connectTimeoutMs: 200 }), { code: 'CONNECTION_LOST' });
+});
+
+t.test("the README's command runs with the conditions of the speed table's first row", async (t) => {
+  const [, command] = /npx cordwood (bench --local [^`\n]+)/.exec(readDocument('README.md'))!;
+  // The last value of an option counts, but the README's own durations are still parsed.
+  const args = `${command} --warm-up 0 --duration 0.1 --timeout 60s --json`.split(' ');
+  const { code, stdout, stderr } = await run(args, { env: { TMPDIR: testDir(t) } });
+  t.equal(code, 0, 'the command succeeds', { stderr });
+  t.has(JSON.parse(stdout), {
+    workload: 'push-pop',
+    concurrency: 1000,
+    connections: 1,
+    valueBytes: 64,
+    rate: null,
+    errors: { total: 0 },
+    verification: { result: 'passed' },
+  });
 });
