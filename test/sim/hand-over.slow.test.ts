@@ -151,6 +151,21 @@ t.test('after a leader has stepped down for its links, a fit follower ends up le
   }
 });
 
+// The core chooses this successor, by its log alone.
+t.test('after the removal of the leader, a fit follower ends up leading', async (t) => {
+  for (const [flaw, impair] of Object.entries(flaws)) {
+    const cluster = await Cluster.start(t);
+    const { simulation } = cluster;
+    impair(cluster);
+    await simulation.run(6 * TIMEOUT_MS);
+    // Node 2 then stores the removal before it is committed, if it can.
+    for (const id of [4, 5]) simulation.slowDisks.set(id, TIMEOUT_MS / 10);
+    await cluster.finish(simulation.node(1)!.raft!.reconfigure({ voters: [2, 3, 4, 5], learners: [] }));
+    const serves = (): boolean => (simulation.leader?.id ?? 0) > 2 && simulation.leader!.core.termCommitted;
+    await t.resolves(simulation.until('a fit node leads', serves, 30 * TIMEOUT_MS), `node 2 ${flaw}`);
+  }
+});
+
 t.test('a stop takes the best voter, even if all are poor', async (t) => {
   const impair = (cluster: Cluster): void => {
     for (const id of [2, 3, 4, 5]) cluster.fillDisk(id);
