@@ -1,20 +1,21 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { Lane } from '../../../protocol/constants.ts';
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
 import { FULL_DISK_BYTES, MemoryCluster, replacing, setFree } from '../support/memory-cluster.ts';
 import { startOneNode } from '../support/one-node.ts';
 
 t.test('a node is ready only when it has caught up, also after it has fallen behind again', async (t) => {
-  /** The node that gets heartbeats, but no entries. */
+  /** The node that gets heartbeats, but no entries. Link marks pass too, or its link would count as stalled after a while. */
   let starved = 0;
   const cluster = await MemoryCluster.start(t, 3, {
     electionTimeoutMs: 400,
     through: (_id, transport) =>
       replacing(transport, {
         send: (to, lane, parts) =>
-          (to === starved && lane !== Lane.control) || transport.send(to, lane, parts),
+          (to === starved && lane !== Lane.control && parts[0]![4] !== PeerKind.linkMark) ||
+          transport.send(to, lane, parts),
       }),
   });
   for (const node of cluster.nodes.values())
@@ -35,11 +36,7 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
     'the leader to be known',
     () => node.leader !== null && node.status().peers.every((p) => p.connected),
   );
-  // After two election timeouts, the link checks know the cause.
-  t.match(await ask(), {
-    status: 503,
-    error: { code: 'NOT_READY', message: /not caught up|link .* has stalled/ },
-  });
+  t.match(await ask(), { status: 503, error: { code: 'NOT_READY', message: /not caught up/ } });
   starved = 0;
   await until('all entries', () => node.isCaughtUp());
   t.match(await ask(), { status: 200, ready: true });
