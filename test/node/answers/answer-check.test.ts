@@ -3,6 +3,8 @@ import t from '../../support/tap.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { AnswerCheck, type AnswerCheckDeps } from '../../../lib/node/answers/answer-check.ts';
+import type { AnsweredBy } from '../../../lib/node/answers/divergence.ts';
+import type { Difference } from '../../../lib/node/answers/effects-exchange.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { silent } from '../../../lib/util/logger.ts';
 
@@ -55,4 +57,43 @@ t.test('of two voters, the follower stops only if it differs from its leader', a
   t.ok(stops(1, 1));
   t.notOk(stops(1, 3), 'a faulty learner must not cost the cluster its majority');
   t.notOk(stops(0, 1), 'without a leader, both would stop');
+});
+
+t.test("a former leader's answer counts even if it arrives after that node's restart", async (t) => {
+  const config = bootstrapOf([1, 2, 3].map((id) => ({ id, peerAddress: `node${id}:1` })));
+  const outcomeOf = (answeredBy: AnsweredBy): object => {
+    const questions: ((found: Difference) => void)[] = [];
+    const core = { config, role: 'follower', leader: 1, term: 1, termAt: () => 1 };
+    const repair = {
+      wantedIndex: 0,
+      begin: (_failure: Error, index: number) => (repair.wantedIndex = index),
+    };
+    const check = new AnswerCheck({
+      id: 2,
+      holds: new Holds(),
+      core,
+      connected: new Set([1]),
+      log: { snapshots: {} },
+      state: { appliedIndex: 5, timeMs: 1000, answersHash: 7, machine: {}, effects: { answeredIndex: 0 } },
+      effectsExchange: {
+        ask: (_peer: number, _index: number, done: (found: Difference) => void) => questions.push(done),
+        agreed: new Map(),
+      },
+      reports: { all: () => [], of: () => undefined },
+      repair,
+      wake: () => undefined,
+      logger: silent,
+    } as unknown as AnswerCheckDeps);
+    check.applied(5);
+    check.compare(1, { checkIndex: 5, answersHash: 8 } as PeerReport);
+    Object.assign(core, { leader: 3, term: 2 });
+    // A node that has just started reports no sum.
+    check.compare(1, { checkIndex: 0, answersHash: 0 } as PeerReport);
+    t.equal(check.holdsState, true, 'the node serves nothing while the question is open');
+    questions[0]!({ index: 5, digest: 1, outcome: 'a', text: '', answeredBy });
+    const findings = check.findings().map(({ code }) => code);
+    return { repairs: repair.wantedIndex, serves: !check.holdsState, findings };
+  };
+  t.strictSame(outcomeOf('other'), { repairs: 5, serves: false, findings: ['ANSWERS_DIFFER'] });
+  t.strictSame(outcomeOf(null), { repairs: 0, serves: true, findings: [] }, 'no client had that result');
 });
