@@ -28,8 +28,10 @@ class LenientCodec extends ExtensionCodec {
 }
 
 const extensionCodec: ExtensionCodec = new LenientCodec();
-const decoder = new Decoder({ extensionCodec });
-const bigintDecoder = new Decoder({ extensionCodec, useBigInt64: true });
+// The library's key cache must stay off. It completes a key that ends inside a UTF-8 sequence with the bytes that follow, and
+// reuses that result for later values, so a replica that has restarted would decode another key than its peers.
+const decoder = new Decoder({ extensionCodec, keyDecoder: null });
+const bigintDecoder = new Decoder({ extensionCodec, keyDecoder: null, useBigInt64: true });
 /** The library's own decoder drops a byte order mark at the beginning of a string. */
 const textDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 

@@ -45,7 +45,8 @@ class InputCodec extends ExtensionCodec {
   }
 }
 
-const inputs = new Decoder({ extensionCodec: new InputCodec() });
+/** Has no key cache, which would make replicas differ: see `msgpack-decode.ts`. */
+const inputs = new Decoder({ extensionCodec: new InputCodec(), keyDecoder: null });
 
 /** Whether a decoded value contains an integer that no number represents exactly. Two ids could then become equal. */
 function holdsInexact(value: unknown): boolean {

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { decode, Decoder } from '@msgpack/msgpack';
+import { decode } from '@msgpack/msgpack';
 import t from '../../support/tap.ts';
 import { readInput } from '../../../lib/machine/defined/read-input.ts';
 import { decodeOrKeep } from '../../../lib/machine/shared/answer-value.ts';
@@ -14,8 +14,6 @@ import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { Random } from '../../support/random.ts';
 import { oddMsgpack, outcomeOf } from '../support/odd-msgpack.ts';
 
-// With its key cache, the library's result for a key with invalid UTF-8 would depend on earlier values.
-Object.assign(Reflect.get(new Decoder(), 'keyDecoder') as object, { store: () => undefined });
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
@@ -62,6 +60,18 @@ t.test('values and errors are those of version 0.8.0', async (t) => {
   });
   // If `oddMsgpack` changes, compute these with that release, never with the current decoders.
   t.strictSame(digests, ['97ed00cc5b64', 'f72550928355', '2de191bc40a8', 'a593fd74f068']);
+});
+
+t.test('a key with truncated UTF-8 does not depend on the values that were decoded before', async (t) => {
+  // The second pair selects the decoder for wide integers.
+  for (const rest of ['a16e00', 'a16ecf1000000000000000'])
+    for (const decoder of [decodeValue, decodeOrKeep, readInput]) {
+      const keys = ['01', '02'].map((value) => {
+        const bytes = Buffer.from(`82a26bc3${value}${rest}`, 'hex');
+        return Object.keys(decoder(bytes, 0, bytes.length) as object)[0];
+      });
+      t.strictSame(keys, ['kÁ', 'kÂ'], 'each is what version 0.8.0 decodes in a new process');
+    }
 });
 
 t.test('special cases are left to the general decoders', async (t) => {
