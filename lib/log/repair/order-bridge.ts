@@ -6,7 +6,7 @@ import {
   isInTurn,
   setDistance,
 } from '../../../protocol/client/client-frame.ts';
-import { frameStarts } from './stand-ins.ts';
+import { frameStarts } from '../frame-starts.ts';
 
 /** The ordered frames of one session after the first lost entry. Positions count those frames. */
 interface Chain {

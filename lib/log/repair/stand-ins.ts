@@ -1,9 +1,9 @@
 import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
-import { readU32, readU64 } from '../../../protocol/byte-writer.ts';
-import { Kind, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { readU64 } from '../../../protocol/byte-writer.ts';
+import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
-import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
 import { type Config, EntryKind } from '../../core/types.ts';
+import { frameStarts } from '../frame-starts.ts';
 
 /** Sessions that are opened in one millisecond get the numbers after it. More than this many are not looked for. */
 const MAX_SESSIONS_AT_ONCE = 1000;
@@ -78,11 +78,4 @@ function openingFrames(count: number): Uint8Array {
   frame.writeUInt32LE(frame.length - 4);
   frame[4] = Kind.openSession;
   return Buffer.concat(Array.from({ length: count }, () => frame));
-}
-
-/** Yields the offsets of the write frames in a record. */
-export function* frameStarts(record: Uint8Array): Generator<number> {
-  if (recordKind(record, 0) !== EntryKind.batch) return;
-  const end = RECORD_HEADER_BYTES + recordBodyBytes(record, 0);
-  for (let at = RECORD_HEADER_BYTES; at + WRITE_HEADER_BYTES <= end; at += 4 + readU32(record, at)) yield at;
 }

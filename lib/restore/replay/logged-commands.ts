@@ -1,14 +1,14 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
-import { Kind, Limits, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { Kind, Limits, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
-import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record.ts';
+import { recordsIn } from '../../../protocol/record.ts';
 import { arrayLength, headerBytes, msgpackEnd, opOf } from '../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
-import { EntryKind } from '../../core/types.ts';
 import { NamespaceOp } from '../../data/namespaces/operations.ts';
 import { TransactionOp } from '../../data/transactions/operations.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
+import { frameStarts } from '../../log/frame-starts.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { keyEnd } from '../../machine/sessions/keys/keyed-runner.ts';
 import type { Elements } from '../../operations/data-copy.ts';
@@ -26,10 +26,8 @@ const wrapper = new NamespaceReader();
 
 /** Yields the write frames of the record at `at`. */
 export function* framesOf(records: Uint8Array, at: number): Generator<Uint8Array> {
-  if (recordKind(records, at) !== EntryKind.batch) return;
-  const end = at + RECORD_HEADER_BYTES + recordBodyBytes(records, at);
-  for (let start = at + RECORD_HEADER_BYTES; start < end;)
-    yield records.subarray(start, (start += 4 + readU32(records, start)));
+  for (const start of frameStarts(records, at))
+    yield records.subarray(start, start + 4 + readU32(records, start));
 }
 
 /** Returns what the machine gets of a frame; null if it has no command. */
