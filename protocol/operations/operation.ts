@@ -62,6 +62,8 @@ export interface Declaration extends View {
   readonly limitPasses?: boolean | undefined;
   /** It renews a lease. A caller's rate does not delay it, because the lease would run out meanwhile. */
   readonly renews?: boolean | undefined;
+  /** @internal A command that has this field overtakes delayed writes, as a renewal does. */
+  readonly overtakesWith?: string | undefined;
   /**
    * A command can be a change of a transaction, and a query one of its conditions: it answers `ok` or `conflict`. The
    * part's `dryRun` must handle it.
@@ -187,11 +189,19 @@ export function declaredTable(keeps: string): Table | undefined {
   return TABLES.get(keeps);
 }
 
-const RENEWALS = new Map<unknown, string>();
+/** @internal An operation whose commands overtake delayed writes. */
+export interface Overtaker {
+  /** The data type of its table. */
+  readonly keeps: string;
+  /** A command overtakes if it has this element, and that is not nil. Element 0 is the operation's number. */
+  readonly element: number;
+}
 
-/** @internal Returns `keeps` of the declared table in which the operation with this number renews a lease. */
-export function typeRenewedBy(op: unknown): string | undefined {
-  return RENEWALS.get(op);
+const OVERTAKERS = new Map<unknown, Overtaker>();
+
+/** @internal Looks up the number of an operation in the declared tables. */
+export function overtakerOf(op: unknown): Overtaker | undefined {
+  return OVERTAKERS.get(op);
 }
 
 /** Declares a table of operations. */
@@ -205,7 +215,10 @@ export function operations<Name extends string>(
   TABLES.set(head.keeps, table);
   for (const [name, one] of Object.entries<Declared>(declared)) {
     const op = head.numbers[name];
-    if (one.renews === true && op !== undefined) RENEWALS.set(op, head.keeps);
+    if (op !== undefined && (one.renews === true || one.overtakesWith !== undefined)) {
+      const element = 1 + one.sends.findIndex((field) => field.name === one.overtakesWith);
+      OVERTAKERS.set(op, { keeps: head.keeps, element });
+    }
     const answered = fieldsOf(one.answers);
     const audit = head.name === '' ? name : `${head.name}.${name}`;
     made[name as Name] = {

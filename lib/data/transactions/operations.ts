@@ -80,6 +80,7 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         text: '{revision}\t{answers}',
         http: 'POST /v1/transactions',
         sendsAtOnce: true,
+        overtakesWith: 'ticket',
         command: 'transaction <changes>',
         at: { http: { isJson: true } },
       },

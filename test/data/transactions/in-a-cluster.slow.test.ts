@@ -2,9 +2,12 @@
 // Views and holds on three simulated nodes.
 import t from '../../support/tap.ts';
 import type { Client, Transaction } from '../../../lib/client/index.ts';
+import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
+import { CounterOp } from '../../../lib/data/counters/operations.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
-import { MAX_STEPS } from '../../../lib/data/transactions/operations.ts';
+import { MAX_STEPS, TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { RELEASE_0_2 } from '../../sim/pairs/releases.ts';
 import { Bank, TOTAL, viewsOf } from './support/bank.ts';
 
@@ -248,6 +251,45 @@ t.test('renewals overtake a write of their client that a hold delays', async (t)
   t.strictSame(order.toSorted(), ['job', 'lock']);
   await bank.done(Promise.all([slow, ...calls]));
   t.strictSame([order.slice(2), bank.runs], [['hot', 'cold'], 2]);
+});
+
+/** Returns the commit of a transaction that has read `value` from the counter `hot`, as a program would encode it. */
+function commitOf(value: number, ticket: number): unknown[] {
+  const conditions = [[CounterOp.expect, 'hot', value]];
+  return [TransactionOp.commit, conditions, [[CounterOp.add, 'copy', 1]], false, ticket, 1, null, 1500];
+}
+
+t.test('renewals in a batch, and those of BullMQ, overtake a delayed write', async (t) => {
+  const bank = await new Bank().open();
+  const client = bank.simulation.client();
+  const renewJobs = (): Promise<unknown> =>
+    BullConnection.of(client).send('extendLocks', 'q', [['1'], ['t'], 1000], {});
+  await bank.done(renewJobs());
+  await bank.done(client.send([LockOp.acquire, 'import', 'me', 1000]));
+  await t.rejects(bank.done(client.send(commitOf(9, 7))), { code: 'CONFLICT' });
+  const batch = client.sendMany([
+    [CounterOp.add, 'hot', 1],
+    [LockOp.renew, 'import', 'me', 60_000],
+    [CounterOp.add, 'cold', 1],
+  ]);
+  await bank.done(renewJobs());
+  t.equal(await bank.done(client.counter('cold').get()), 0, 'the other commands are still waiting');
+  await t.resolves(bank.done(batch), 'the lease has not expired');
+});
+
+t.test('a commit that a program has encoded overtakes the writes that wait for its ticket', async (t) => {
+  const bank = await new Bank().open();
+  const client = bank.simulation.client();
+  const ways: ((command: unknown) => Promise<unknown>)[] = [
+    (command) => client.send(command),
+    (command) => client.sendMany([command]),
+    (command) => client.command(encodeValue(command)),
+  ];
+  for (const [n, send] of ways.entries()) {
+    await t.rejects(bank.done(client.send(commitOf(9, n + 1))), { code: 'CONFLICT' });
+    await bank.done(Promise.allSettled([client.counter('hot').add(), send(commitOf(n, n + 1))]));
+    t.equal(await bank.done(client.counter('copy').get()), n + 1);
+  }
 });
 
 t.test('without the new levels, transactions have views and ask for nothing new by themselves', async (t) => {
