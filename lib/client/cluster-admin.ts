@@ -156,7 +156,10 @@ export class ClusterAdmin {
     return this.#change({ op: 'discard' }, options, options?.dryRun !== true);
   }
 
-  /** Transfers leadership to `target`, or to the best available voter. Resolves to the new leader's ID. */
+  /**
+   * Transfers leadership to `target`, or to the best available voter. Resolves to the new leader's ID, which differs
+   * from `target` if a concurrent transfer or an election chose another node.
+   */
   async transferLeadershipTo(target?: number, options?: CommandOptions): Promise<number> {
     // Without a target, a second attempt would move leadership on once more.
     const route = target === undefined ? 'adminOnce' : 'adminChange';

@@ -454,9 +454,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Transfers leadership to `target` (0: to the best available voter) and waits until that node leads.
-   * Resolves to the new leader's id. `client.admin.transferLeadershipTo` and `cordwood transfer` do the same from
-   * outside.
+   * Transfers leadership to `target` (0: to the best available voter) and waits until a new leader is known.
+   * Resolves to that leader's id, which differs from `target` if a concurrent transfer or an election chose another node.
+   * `client.admin.transferLeadershipTo` and `cordwood transfer` do the same from outside.
    *
    * @throws CordwoodError `NOT_LEADER`, `BAD_OPTION` if `target` is not a voter, `UNREACHABLE` if it does not answer,
    *   `TIMEOUT`: this node still leads; its `outcome` is `unknown` if a node that was asked may yet take over

@@ -25,7 +25,7 @@ export interface QuorumView {
   readonly votes: number;
   /** How many voters confirm a linearizable read. */
   readonly answers: number;
-  /** How many voters, including the leader, may fail while everything still works. */
+  /** How many voters, including the leader, may fail while everything still works. Voters that are down now are not subtracted. */
   readonly mayFail: number;
   /** How many voters besides the leader may fail before writes stop. */
   readonly mayFailBesidesLeader: number;

@@ -4,7 +4,7 @@ import { isVoter, memberIds, votesNeeded, zonesOf } from '../../core/quorum.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { faultText } from '../../transport/dial-fault.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
-import { counted } from '../../util/text.ts';
+import { counted, namedNodes } from '../../util/text.ts';
 import { aboutJoiningNodes } from '../auto-id/joining-nodes.ts';
 import { aboutMissingVoters, aboutQuorum, quorumOf } from '../members/quorum-view.ts';
 import { JoinAdvice } from '../options/join-advice.ts';
@@ -15,7 +15,7 @@ import { aboutKeyRetention } from './key-retention.ts';
 /** What `node.explain` returns. docs/findings.md lists the findings. */
 export interface Explanation {
   readonly id: NodeId;
-  /** True if no finding is a problem. */
+  /** True if no finding is a problem. A follower notices a silent leader only when its election timer expires. */
   readonly healthy: boolean;
   readonly summary: string;
   readonly findings: readonly Finding[];
@@ -212,16 +212,24 @@ function aboutLeader(node: DescribedNode): Finding {
   }
   // Nodes send only on connections that they have dialled, so a node that nobody can dial hears nothing.
   if (node.connected.size > 0 && node.transport.isReached?.() === false) {
-    const known = config.members.find(({ id }) => id === options.id)?.peerAddress ?? options.peerAddress;
-    const why =
-      (options.slot === null ? movedAddress(config, options) : null) ??
-      `they look for it at ${options.slot?.names?.describe(known) ?? known}, but it ` +
-        `listens at ${options.listenAddress}: check the host name and the firewall`;
-    const message = `no leader: this node reaches other nodes, but none of them reaches it: ${why}`;
+    const message = `no leader: this node reaches other nodes, but none of them reaches it: ${whyNotReached(node)}`;
     return problem('leader', 'NOT_REACHED', message);
   }
   const message = `no leader yet: an election is under way (${role}, term ${term})`;
   return problem('leader', 'ELECTING', message, { data: { term, role } });
+}
+
+function whyNotReached({ core: { config }, options }: DescribedNode): string {
+  const { listenAddress, slot } = options;
+  const advice = 'check the host name and the firewall';
+  // The system chooses the port of such a replica, and the others look it up in the shared directory.
+  if (slot?.names !== undefined && listenAddress.endsWith(':0'))
+    return `it listens at a new port after each start, which they may not have found yet. If this persists, ${advice}`;
+  const known = config.members.find(({ id }) => id === options.id)?.peerAddress ?? options.peerAddress;
+  return (
+    (slot === null ? movedAddress(config, options) : null) ??
+    `they look for it at ${slot?.names?.describe(known) ?? known}, but it listens at ${listenAddress}: ${advice}`
+  );
 }
 
 /** Explains whether a peer is down, silent or behind. */
@@ -258,6 +266,10 @@ function* aboutPeer(node: DescribedNode, peer: NodeId): Generator<Finding> {
       peer,
       data: { behind, sentBytes, totalBytes },
     });
+  } else if (match < core.commitIndex && state === 'probe' && node.reports.of(peer)?.low === true) {
+    // A report does not say whether the peer refuses entries, but a peer that does so answers no probe.
+    const message = `node ${peer} ${isBehind}: its disk is nearly full, so it may be refusing entries`;
+    yield warning('peer', 'PEER_LAGS', message, { peer, data: { behind, match } });
   } else if (match < core.commitIndex) {
     const why =
       state === 'probe'
@@ -378,6 +390,7 @@ function* aboutOldestWrite({
   loop,
   options,
   pipeline: { proposals },
+  reports,
 }: DescribedNode): Generator<Finding> {
   const waitedMs = proposals.inFlight === 0 ? 0 : Math.round(loop.now - proposals.oldestMs);
   if (waitedMs <= options.electionTimeoutMs / 4) return;
@@ -386,12 +399,14 @@ function* aboutOldestWrite({
   const durableOn = (id: NodeId): number =>
     id === options.id ? core.durableIndex : (core.progressOf(id)?.match ?? 0);
   const behind = memberIds(config).filter((id) => isVoter(config, id) && durableOn(id) < index);
+  const nearlyFull = behind.filter((id) => reports.of(id)?.low === true);
   const { copies, zones, isMajority } = quorumOf(config);
   const where = (isMajority ? 'a majority' : `${copies} nodes`) + (zones === 1 ? '' : ` in ${zones} zones`);
   const message =
     `the oldest write has been waiting for ${waitedMs} ms: entry ${index} is not yet durable ` +
     `on ${where}; it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}` +
-    (zones === 1 ? '' : zonesBehind(config, behind));
+    (zones === 1 ? '' : zonesBehind(config, behind)) +
+    (nearlyFull.length === 0 ? '' : `; the disk is nearly full on ${namedNodes(nearlyFull)}`);
   yield problem('writes', 'COMMIT_WAITS', message, { data: { waitedMs, index, behind } });
 }
 

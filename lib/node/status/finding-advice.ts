@@ -29,7 +29,7 @@ export interface Advice {
 
 type StepsOf = (finding: AdvisedFinding) => readonly string[];
 
-const WAIT: StepsOf = () => ['Wait: this condition clears automatically.'];
+const WAIT = (): string[] => ['Wait: this condition clears automatically.'];
 const FREE_MEMORY: StepsOf = () => ['Remove data, or give all nodes more memory, one after the other.'];
 const MEND_BACKUP: StepsOf = ({ node }) => [
   `Check that node ${node} can reach the backup bucket or directory, ` +
@@ -162,7 +162,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   PEER_STOPPED: () => ['Nothing needs to be done: that replica was closed on purpose.'],
   PEER_SNAPSHOT: WAIT,
-  PEER_LAGS: WAIT,
+  PEER_LAGS: ({ about, message }) =>
+    message.includes('disk is nearly full') ? [`Free up space on the disk of node ${about}.`] : WAIT(),
   MESSAGES_LOST: ({ node, about }) => [
     `Check that node ${about} can connect to the peer port of node ${node}.`,
   ],

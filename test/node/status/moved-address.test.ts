@@ -2,6 +2,8 @@
 import t from '../../support/tap.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { movedAddress } from '../../../lib/node/peers/cluster-list.ts';
+import type { DescribedNode } from '../../../lib/node/status/described-node.ts';
+import { whyNoLeader } from '../../../lib/node/status/explain.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 
 t.test('the advice for a moved node contains the complete command', async (t) => {
@@ -28,4 +30,22 @@ t.test('a node that no other reaches says so, and not that an election is under 
   const both = `look for it at ${cluster.address(3)}, but it listens at ${cluster.address(4)}`;
   t.match(node.explain().summary, both);
   t.match(node.status().whyNoLeader, both);
+});
+
+t.test('a restarted replica does not claim to listen at port 0', async (t) => {
+  const config = bootstrapOf([1, 2, 3].map((id) => ({ id, peerAddress: `replica${id}:1` })));
+  const slot = { names: { describe: () => '127.0.0.1:39795' } };
+  const node = {
+    core: { config, leader: 0 },
+    options: { id: 1, listenAddress: '127.0.0.1:0', slot },
+    connected: new Set([2, 3]),
+    transport: { isReached: () => false },
+    health: { diskStalled: false },
+    quarantine: { reason: null },
+    registry: { eviction: null },
+  } as unknown as DescribedNode;
+  t.match(
+    whyNoLeader(node),
+    /reaches it: it listens at a new port after each start, .* If this persists, check/,
+  );
 });
