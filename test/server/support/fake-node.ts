@@ -22,6 +22,11 @@ interface Work {
   readonly query: boolean;
 }
 
+function isOnlyUpkeep(bytes: Buffer): boolean {
+  const kind = frameKind(bytes, 0);
+  return (kind === Kind.ping || kind === Kind.keepAlive) && readU32(bytes, 0) + 4 === bytes.length;
+}
+
 /**
  * A node that is a cluster of one without a log: the real sessions and stacks, and switches for what happens to
  * nodes. Answers in a turn of its own, as nodes do.
@@ -61,8 +66,9 @@ export class FakeNode implements Requests {
     this.end = end;
   }
 
+  /** Leaves out pings and keep-alives, which a client sends on its own whenever its timer finds a request unanswered. */
   get waiting(): number {
-    return this.#queue.length;
+    return this.#queue.filter(({ bytes }) => !isOnlyUpkeep(bytes)).length;
   }
 
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
