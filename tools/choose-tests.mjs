@@ -28,6 +28,9 @@ export const SAFETY_TESTS = [
 const MAX_TOGETHER = 16;
 /** A test with this line declares that it neither measures nor permanently changes its process. */
 const SHARES_PROCESS = /^\/\/ @shares-process$/m;
+/** A test with one of these words measures or limits its memory or CPU time. */
+const MEASURES_PROCESS =
+  /memoryUsage|cpuUsage|node:v8|expose.gc|max-old-space|maxMemory|resourceLimits|\bheap[A-Z]/;
 /** A test with this import runs all its seeds only as a soak test. */
 const SAMPLES_SEEDS = /\/sampled-seeds\.ts';$/m;
 
@@ -83,7 +86,11 @@ const isBundled = (root) =>
   readFileSync(path.join(root, 'build/test/support/tap.js'), 'utf8').includes('/bundled/tap.js');
 
 /** Whether a test declares that it can share a process. Any other test gets a process of its own. */
-export const sharesProcess = (root, file) => SHARES_PROCESS.test(sourceOf(root, file));
+const sharesProcess = (root, file) => SHARES_PROCESS.test(sourceOf(root, file));
+
+/** Whether a test's results could depend on how V8 compiles code and collects garbage. */
+export const needsDefaultFlags = (root, file) =>
+  !sharesProcess(root, file) && MEASURES_PROCESS.test(sourceOf(root, file));
 
 /** Puts tests of the same top folder together. */
 function grouped(root, files) {

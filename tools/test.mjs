@@ -9,13 +9,14 @@
 //   --one NAME…     these files or folders, each file in its own process
 //
 // Each file is started as a plain program that prints TAP, because tap's runner adds a second per file.
-// docs/internals/testing.md describes the variables TAP_TIMEOUT, TAP_FILE, TEST_SHARD, TIMES_FILE and UPDATE_TIMES.
+// docs/internals/testing.md describes the environment variables.
 import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, constants, setPriority } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { chooseTests, sharesProcess } from './choose-tests.mjs';
+import { chooseTests, needsDefaultFlags } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
+import { COMPUTING_FLAGS, SIMULATION_FLAGS, startupSnapshot } from './node-flags.mjs';
 import { isSimulation, scheduleTests } from './schedule-tests.mjs';
 import { recordTimes } from './test-times.mjs';
 
@@ -30,26 +31,10 @@ const SIMULATION_TIMEOUT_S = 5 * TIMEOUT_S;
 const REPORT_GRACE_MS = 10_000;
 /** tap answers SIGALRM with a list of what is still open. Windows has no such signal. */
 const REPORT_SIGNAL = process.platform === 'win32' ? 'SIGKILL' : 'SIGALRM';
-/**
- * For test processes that mostly compute. They create much short-lived garbage, and run many functions too briefly for
- * optimization to pay off. These flags are not used for tests that measure their process.
- */
-const COMPUTING_FLAGS = [
-  '--min-semi-space-size=32',
-  '--initial-old-space-size=256',
-  // Later versions of V8 do not have this flag.
-  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=600000'] : []),
-];
-/**
- * Simulated disks allocate many buffers, for which V8 would run a full collection every second. These flags save a seventh
- * of the time, but need more memory, which the real nodes of other tests would notice.
- */
-const SIMULATION_FLAGS = process.versions.node.startsWith('24.')
-  ? ['--initial-old-space-size=512', '--external-memory-accounted-in-global-limit', '--no-flush-bytecode']
-  : [];
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const {
+  STARTUP_SNAPSHOTS: usesSnapshots,
   TAP_FILE: tapFile,
   TEST_SHARD: shard,
   TIMES_FILE: timesFile,
@@ -62,13 +47,20 @@ delete env.NODE_EXTRA_CA_CERTS;
 // From Node 22 on, these processes then do not parse the same modules again.
 env.NODE_COMPILE_CACHE ??= `${root}build/compile-cache`;
 
+const withSnapshot = (name, flags) =>
+  usesSnapshots === '1' ? [...flags, ...startupSnapshot(`${root}build/${name}`, flags)] : flags;
+const computingFlags = withSnapshot('computing', COMPUTING_FLAGS);
+const simulationFlags = withSnapshot('simulation', SIMULATION_FLAGS);
+for (const flag of withSnapshot('default', []))
+  env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ''} ${JSON.stringify(flag)}`;
+
 const running = new Set();
 
 function argumentsFor(files) {
   const [file] = files;
   const program = files.length > 1 ? ['tools/together.mjs', ...files] : [`build/test/${file}.test.js`];
-  if (isSimulation(file)) return [...COMPUTING_FLAGS, ...SIMULATION_FLAGS, ...program];
-  return sharesProcess(root, file) ? [...COMPUTING_FLAGS, ...program] : program;
+  if (isSimulation(file)) return [...simulationFlags, ...program];
+  return needsDefaultFlags(root, file) ? program : [...computingFlags, ...program];
 }
 
 function lowerPriority(pid) {

@@ -2,7 +2,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { modulePath } from './module-path.ts';
 
 /** The path of the `cordwood` command. */
-export const PROGRAM: string = modulePath('bin/cordwood.ts');
+export const PROGRAM: string = process.env['TEST_COMMAND'] ?? modulePath('bin/cordwood.ts');
 
 export interface Finished {
   readonly code: number | null;

@@ -1,4 +1,3 @@
-// @shares-process
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';

@@ -12,7 +12,7 @@ import { PATIENCE_MS, pause, until } from '../until.ts';
 
 export interface ClusterOptions {
   readonly nodes?: number;
-  /** The `cordwood` command of the first nodes. Default: the variable `TEST_COMMAND`, or `PROGRAM`. */
+  /** The `cordwood` command of the first nodes. Default: `PROGRAM`. */
   readonly program?: string;
   /** Further arguments of every node. */
   readonly args?: readonly string[];

@@ -20,7 +20,7 @@ export interface NodeSpec {
   /** Directory of the cluster: data and log of each node are in it. */
   readonly dir: string;
   readonly args: readonly string[];
-  /** Default: the variable `TEST_COMMAND`, or `PROGRAM`. */
+  /** Default: `PROGRAM`. */
   readonly program?: string | undefined;
 }
 
@@ -85,7 +85,7 @@ export class TestNode {
   /** Starts the process, with other further arguments if they are given; `status` tells when it serves. */
   start(args: readonly string[] = this.args): void {
     if (this.#child !== null) throw new Error(`node ${this.id} runs already`);
-    const { id, cluster, clientPort, program = process.env['TEST_COMMAND'] ?? PROGRAM } = this.#spec;
+    const { id, cluster, clientPort, program = PROGRAM } = this.#spec;
     const own = ['--id', String(id), '--cluster', cluster, '--port', String(clientPort)];
     const log = openSync(this.logFile, 'a');
     // The channel is a lifeline: a node whose test process is gone stops by itself.
