@@ -41,6 +41,8 @@ const DELETED = [
   ...['test/client/ignored-arguments.test.ts', 'test/bin/files/plan-coverage.slow.test.ts'],
   // It checks the handles of every data type.
   'test/client/handle-options.test.ts',
+  // It checks that every kind of renewal overtakes a delayed write.
+  'test/data/transactions/in-a-cluster.slow.test.ts',
   // They start Redis with a helper of BullMQ's tests.
   ...['test/data/stacks/against-redis.slow.test.ts', 'test/bin/export/other-formats.slow.test.ts'],
 ];
