@@ -8,7 +8,6 @@ import { Lane } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeHello, encodePeerWelcome } from '../../protocol/peer/peer-handshake.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { until } from '../support/until.ts';
 import type { Ending } from '../support/ending.ts';
 import { bothUp, conversation, frame, joined, Listener, start } from './support/transport-pair.ts';
 
@@ -52,12 +51,8 @@ t.test('resolving a name may take longer than the time limit for the peer’s an
   await bothUp([one, two]);
   t.strictSame(one.events.of('rejected'), []);
   // It answers, though it has nothing to say to that.
-  const code = await until('an attempt without a pause of this process', () =>
-    askIntroduction(`two.test:${two.transport.port}`, { timeoutMs: limits.dialTimeoutMs }).catch(
-      (error: unknown) => CordwoodError.is(error) && error.code !== 'UNREACHABLE' && error.code,
-    ),
-  );
-  t.equal(code, 'PROTOCOL_ERROR');
+  const asking = askIntroduction(`two.test:${two.transport.port}`, { timeoutMs: limits.dialTimeoutMs });
+  await t.rejects(asking, { code: 'PROTOCOL_ERROR' });
 });
 
 t.test('an unreachable address behind a name does not hide a refused connection', async (t) => {
