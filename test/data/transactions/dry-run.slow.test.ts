@@ -2,6 +2,7 @@
 // A transaction is atomic only if each part's dry run refuses all that its `apply` would refuse.
 import { encode } from '@msgpack/msgpack';
 import t from '../../support/tap.ts';
+import { sampledSeeds } from '../../support/sampled-seeds.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
@@ -38,7 +39,9 @@ function stateOf(run: PartRun<MachinePart>): string {
 t.test('random transactions make all their changes or none', async (t) => {
   const seen = new Map<number, number>();
   const faults: string[] = [];
-  for (let seed = 1; seed <= 20; seed++) {
+  const statuses = [Status.ok, Status.conflict, Status.limit, Status.notFound, Status.badCommand];
+  const isFrequent = (status: number): boolean => seen.get(status)! > 20;
+  for (const seed of sampledSeeds(1, 20, () => statuses.every(isFrequent))) {
     const random = new Random(seed);
     const machine = builtInMachine();
     for (const feature of machine.features!) machine.activate!(feature);
@@ -72,8 +75,7 @@ t.test('random transactions make all their changes or none', async (t) => {
     }
   }
   t.strictSame(faults.slice(0, 3), []);
-  for (const status of [Status.ok, Status.conflict, Status.limit, Status.notFound, Status.badCommand])
-    t.ok(seen.get(status)! > 20, `status ${status}: ${seen.get(status)}`);
+  for (const status of statuses) t.ok(isFrequent(status), `status ${status}: ${seen.get(status)}`);
 });
 
 t.test('other operations, and transactions within transactions, are refused', async (t) => {

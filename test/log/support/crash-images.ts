@@ -10,15 +10,14 @@ type Choose = (below: number) => number;
  * otherwise the extremes and a sample of `limit`. Images that are alike come once.
  */
 export function crashImages(disk: MemoryDisk, limit: number, seed: number): MemoryDisk[] {
-  const images = new Map<string, MemoryDisk>();
+  const images: MemoryDisk[] = [];
   const take = (choose: Choose): void => {
     const image = disk.fork();
     image.crash(choose);
-    const print = fingerprint(image);
-    if (!images.has(print)) images.set(print, image);
+    images.push(image);
   };
-  if (everything(take, limit)) return [...images.values()];
-  images.clear();
+  if (everything(take, limit)) return [...distinct(images).values()];
+  images.length = 0;
   for (const names of [false, true]) {
     for (const data of [0, 1]) take(extreme(names, data));
   }
@@ -26,8 +25,17 @@ export function crashImages(disk: MemoryDisk, limit: number, seed: number): Memo
   for (let i = 0; i < limit; i++) take(choose);
   // Only the process died: the kernel has everything.
   const killed = disk.fork();
-  images.set(fingerprint(killed), killed);
-  return [...images.values()];
+  return [...distinct(images).set(fingerprint(killed), killed).values()];
+}
+
+/** Returns the first image with each fingerprint. */
+function distinct(images: readonly MemoryDisk[]): Map<string, MemoryDisk> {
+  const found = new Map<string, MemoryDisk>();
+  for (const image of images) {
+    const print = fingerprint(image);
+    if (!found.has(print)) found.set(print, image);
+  }
+  return found;
 }
 
 /** Goes through every sequence of choices, like an odometer. False: there are more than `limit`. */
