@@ -310,6 +310,7 @@ function tokenChanged(name: string, lateMs: number): ClusterEvent {
   return {
     name,
     hasAuth: true,
+    closesConnections: true,
     async happen(deployment, run) {
       const auth = deployment.auth!;
       auth.accepted++;

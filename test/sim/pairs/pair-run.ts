@@ -108,9 +108,12 @@ export class PairRun implements ProgramDeps {
 
   excuse(error: unknown, sinceMs: number): void {
     const { fromMs, toMs } = this.#disturbed;
-    const { errors = [], losesNodes = false } = this.costs;
+    const { errors = [], losesNodes = false, closesConnections = false } = this.costs;
+    const mayLose = (code: string): boolean =>
+      losesNodes || (closesConnections && code === 'CONNECTION_LOST');
     const isExpected =
-      CordwoodError.is(error) && (errors.includes(error.code) || (losesNodes && isNodeFailure(error)));
+      CordwoodError.is(error) &&
+      (errors.includes(error.code) || (mayLose(error.code) && isNodeFailure(error)));
     if (isExpected && this.deployment.simulation.nowMs >= fromMs && sinceMs <= toMs) return;
     if (!CordwoodError.is(error)) throw error;
     if (this.awaitsUpgrade && error.code === 'UNSUPPORTED' && sinceMs <= toMs) return;

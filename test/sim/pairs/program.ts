@@ -24,6 +24,8 @@ export interface Costs {
   readonly errors?: readonly string[];
   /** A node goes away, so callers that depend on one node, as over HTTP and RESP, may have to ask another. */
   readonly losesNodes?: boolean;
+  /** Nodes close their clients' connections, so calls that are never retried may fail with `CONNECTION_LOST`. */
+  readonly closesConnections?: boolean;
   /** Leases may run out, so that a lock is lost or a job runs again. */
   readonly endsLeases?: boolean;
   /** Sound jobs must start as promptly as ever while it lasts. */

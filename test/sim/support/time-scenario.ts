@@ -108,8 +108,10 @@ class TimeScenario {
     while (simulation.nowMs < endMs) {
       await simulation.run(200);
       this.#checkCron();
-      if (simulation.nowMs < earliestMs) assert.notDeepEqual(this.#left()?.includes(0), true, 'ended early');
+      if (simulation.nowMs < earliestMs && this.#isCurrent())
+        assert.notDeepEqual(this.#left()?.includes(0), true, 'ended early');
     }
+    // The entry of a cron tick may be uncommitted right now (seed 14200066). What is due must have been applied before it.
     assert.deepEqual(this.#left(), [0, 0], 'a delay or a time to live has not ended');
   }
 
@@ -160,7 +162,7 @@ class TimeScenario {
   /** The number of delayed jobs and of keys on the leader. */
   #left(): number[] | undefined {
     const counts = this.#machines.get(this.simulation.leader?.id ?? 0)?.counts!();
-    if (counts === undefined || !this.#isCurrent()) return undefined;
+    if (counts === undefined) return undefined;
     return [counts['queue_delayed_jobs']!, counts['map_keys']!];
   }
 
