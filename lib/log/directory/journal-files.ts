@@ -10,6 +10,7 @@ export const REMOVED_SUFFIX = '.removed';
 /** A file in the removed node's directory: its successor has dealt with the journal. */
 const INHERITED_FILE = 'inherited';
 const GAP_FILE = 'journal-gap';
+const LEAVING_FILE = 'journal-leaving';
 
 /** The place of a node's journal (journal-format.ts). */
 export interface JournalFiles {
@@ -17,6 +18,8 @@ export interface JournalFiles {
   /** See `hasJournalMark`. */
   readonly hadMark?: boolean;
   readonly gap?: JournalGap;
+  /** @internal */
+  readonly leaving?: LeavingMark;
   /** See `UnreadJournals`. */
   readonly unread?: { add(): void; list(): InheritedJournal[] };
   /** Opens the journal, or creates an empty one if there is none. */
@@ -43,6 +46,25 @@ export function journalGap(disk: Disk, directory: string): JournalGap {
       }
     },
     write: (gap) => void attempt(() => replaceSmallFile(disk, directory, GAP_FILE, Buffer.from(`${gap}\n`))),
+  };
+}
+
+/** Records that the node has handed over its journal for a removal. Both changes are durable, and throw the disk's errors. */
+export interface LeavingMark {
+  exists(): boolean;
+  set(): void;
+  clear(): void;
+}
+
+export function leavingMark(disk: Disk, directory: string): LeavingMark {
+  const path = `${directory}/${LEAVING_FILE}`;
+  return {
+    exists: () => attempt(() => disk.exists(path)) ?? true,
+    set: () => replaceSmallFile(disk, directory, LEAVING_FILE, new Uint8Array(0)),
+    clear: () => {
+      if (disk.exists(path)) disk.unlink(path);
+      disk.syncDirectory(directory);
+    },
   };
 }
 

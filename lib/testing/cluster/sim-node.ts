@@ -25,7 +25,7 @@ import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { checkIdentity, createDirectory } from '../../log/directory/data-directory.ts';
 import { IDENTITY_FILE } from '../../log/directory/identity.ts';
 import { SmallFiles } from '../../log/directory/small-files.ts';
-import { journalGap } from '../../log/directory/journal-files.ts';
+import { journalGap, leavingMark } from '../../log/directory/journal-files.ts';
 import { hasJournalMark } from '../../log/recovery/age-mark.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
@@ -390,6 +390,7 @@ export class SimNode {
         hadMark: hasJournalMark(disk, DATA_PATH, owner),
         unread: new UnreadJournals(disk, DATA_PATH, owner),
         gap: journalGap(storage.disk, DATA_PATH),
+        leaving: leavingMark(storage.disk, DATA_PATH),
         open: (events) =>
           Promise.resolve(
             new DirectLogStore({

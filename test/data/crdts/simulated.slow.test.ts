@@ -11,8 +11,8 @@ t.setTimeout(480_000);
 t.test('each acknowledged increment counts exactly once, and no other more than once', async (t) => {
   let answers = 0;
   // In 98, clients also reach a node that waits to be added, which took what nobody ever got. In 4201398, they reach one
-  // that has lost its directory, and said that there are no likes.
-  for (const seed of [98, 4201398]) answers += (await mergedChaos(seed)).answers;
+  // that has lost its directory, and said that there are no likes. In the last two, a removed node restarts, and accepted changes.
+  for (const seed of [98, 4201398, 14200040, 14200090]) answers += (await mergedChaos(seed)).answers;
   for (const seed of sampledSeeds(1, 8, () => answers > 100)) answers += (await mergedChaos(seed)).answers;
   t.ok(answers > 100, `${answers} answers`);
 });

@@ -32,7 +32,8 @@ import type {
 } from '../../../node/services/node-service.ts';
 import { Inheritance } from './inheritance.ts';
 import { Journal } from './journal.ts';
-import { MemberDrain, type MemberDrainDeps } from './member-drain.ts';
+import { CLOSED_MS, MemberDrain, type MemberDrainDeps } from './member-drain.ts';
+import { RemovalFence, type RemovalFenceDeps } from './removal-fence.ts';
 import { describeDamage } from '../../../node/health/quarantine-guard.ts';
 import { type CrdtDecisionsDeps, CrdtDecisions } from './crdt-decisions.ts';
 import { emptyCrdts, JournalCompaction, recoverCrdts, saveCrdts, type StoredCrdts } from './crdt-files.ts';
@@ -51,6 +52,7 @@ export const crdtService: ServiceDefinition = {
 };
 
 type CrdtServiceDeps = MemberDrainDeps &
+  RemovalFenceDeps &
   CrdtRequestsDeps &
   CrdtDecisionsDeps &
   Pick<CommonDeps, 'failed' | 'options'>;
@@ -97,6 +99,7 @@ class CrdtService implements NodeService {
   };
   readonly #requests: CrdtRequests;
   readonly #drain: MemberDrain;
+  readonly #fence: RemovalFence;
   readonly #deps: CrdtServiceDeps;
   readonly #files: JournalFiles | undefined;
   #open: OpenCrdts | null = null;
@@ -115,7 +118,8 @@ class CrdtService implements NodeService {
   constructor(deps: CrdtServiceDeps, files: JournalFiles | undefined) {
     this.#deps = deps;
     this.#files = files;
-    this.#drain = new MemberDrain(deps, () => this.#opening);
+    this.#fence = new RemovalFence(deps, files?.leaving);
+    this.#drain = new MemberDrain(deps, this.#fence, () => this.#opening);
     this.#requests = new CrdtRequests(deps, this.#drain, files === undefined ? null : () => this.#openSoon());
   }
 
@@ -126,6 +130,7 @@ class CrdtService implements NodeService {
   /** Reads the data that this node already has, and that of its predecessor. */
   async start(): Promise<void> {
     const files = this.#files;
+    this.#fence.restore(CLOSED_MS);
     const inherited = files?.inherited?.() ?? null;
     if (files === undefined || (!files.exists() && files.hadMark !== true && inherited === null)) return;
     const waiting = new Promise<void>((resolve) => (this.#onWaiting = resolve));
@@ -256,6 +261,7 @@ class CrdtService implements NodeService {
 
   /** Called in each turn: carries out the cluster's decisions. */
   turn(): void {
+    this.#fence.turn();
     const open = this.#open;
     if (open === null) return;
     open.decisions.turn();

@@ -11,10 +11,11 @@ import type { CommonDeps } from '../../../node/common-deps.ts';
 import { type WaitLimits, waitUntil } from '../../../node/loop/turn-loop.ts';
 import type { StoredCrdts } from './crdt-files.ts';
 import { type AntiEntropy, crdtPeers, type AntiEntropyDeps } from './anti-entropy.ts';
+import type { RemovalFence } from './removal-fence.ts';
 
-/** How long a member accepts no changes after it was asked. The request is repeated while the leader waits. */
-const CLOSED_MS = 20_000;
-/** How long a leader that removes itself accepts no changes after others have all its data. */
+/** The least time for which a member accepts no changes after it was asked. The request is repeated while the leader waits. */
+export const CLOSED_MS = 20_000;
+/** The least time for which a leader that removes itself accepts no changes after others have all its data. */
 const LEAVING_MS = 10_000;
 
 export type MemberDrainDeps = AntiEntropyDeps & Pick<CommonDeps, 'loop' | 'liveness'>;
@@ -27,6 +28,7 @@ type SyncedData = StoredCrdts & { readonly sync: AntiEntropy };
  */
 export class MemberDrain {
   readonly #deps: MemberDrainDeps;
+  readonly #fence: RemovalFence;
   readonly #opening: () => Promise<SyncedData> | null;
   /**
    * On the leader: members that are being removed, each with the question that describes its data. That is empty if it
@@ -35,19 +37,19 @@ export class MemberDrain {
   readonly #leaving = new Map<NodeId, Uint8Array | null>();
   /** When they were last told to accept no changes. */
   #askedMs = -Infinity;
-  #closedUntilMs = -Infinity;
   /** How often a leader has given up removing this node. */
   #reopenings = 0;
 
   /** @param opening returns null as long as this node has never heard of CRDT data */
-  constructor(deps: MemberDrainDeps, opening: () => Promise<SyncedData> | null) {
+  constructor(deps: MemberDrainDeps, fence: RemovalFence, opening: () => Promise<SyncedData> | null) {
     this.#deps = deps;
+    this.#fence = fence;
     this.#opening = opening;
   }
 
   /** Whether this node accepts no changes, because it is being removed. */
   get isClosed(): boolean {
-    return this.#deps.runtime.now() < this.#closedUntilMs;
+    return this.#fence.isClosed;
   }
 
   /**
@@ -74,7 +76,7 @@ export class MemberDrain {
    */
   async collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
     if (leaving.length === 0) return;
-    const { id: own, loop } = this.#deps;
+    const { id: own } = this.#deps;
     const others = leaving.filter((id) => id !== own);
     for (const id of others) this.#leaving.set(id, null);
     this.#askedMs = -Infinity;
@@ -83,7 +85,7 @@ export class MemberDrain {
       if (this.#opening() === null) await this.#askIfAny(waiting);
       const opening = this.#opening();
       if (opening === null) {
-        if (leaving.includes(own)) this.#closedUntilMs = loop.now + LEAVING_MS;
+        if (leaving.includes(own)) this.#fence.close(LEAVING_MS, { hasData: false });
         return;
       }
       const open = await opening;
@@ -104,11 +106,13 @@ export class MemberDrain {
     if (this.#leaving.has(member)) this.#leaving.set(member, question);
   }
 
-  /** Handles `mergedClose`: refuses changes for a time, and tells the leader which data it must fetch. */
+  /** Handles `mergedClose`: refuses changes, and tells the leader which data it must fetch. */
   async close(leader: NodeId, forMs: number): Promise<void> {
     const { loop, registry, transport } = this.#deps;
-    this.#closedUntilMs = loop.now + forMs;
-    if (forMs === 0) this.#reopenings++;
+    if (forMs === 0) {
+      this.#fence.open();
+      this.#reopenings++;
+    } else this.#fence.close(forMs, { hasData: this.#opening() !== null });
     const reopenings = this.#reopenings;
     const open = await this.#opening();
     const question = open?.data.question();
@@ -175,17 +179,16 @@ export class MemberDrain {
 
   /** Resolves when a member that stays has all data of this node. */
   async #leave(sync: AntiEntropy, leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
-    const { core, loop } = this.#deps;
+    const { core } = this.#deps;
     const staying = (): NodeId[] =>
       crdtPeers(this.#deps).filter((peer) => isMember(core.config, peer) && !leaving.includes(peer));
     const hasHeir = (): boolean => staying().some((peer) => sync.isEqual(peer));
-    this.#closedUntilMs = Infinity;
+    this.#fence.close(Infinity, { hasData: true });
     for (const peer of staying()) sync.ask(peer);
     try {
       await this.#until(hasHeir, waiting, "for another node to receive all of this node's CRDT data");
     } finally {
-      // Once it is removed, it accepts no changes anyway.
-      this.#closedUntilMs = loop.now + LEAVING_MS;
+      this.#fence.close(LEAVING_MS, { hasData: true });
     }
   }
 }
