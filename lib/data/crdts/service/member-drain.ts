@@ -85,7 +85,7 @@ export class MemberDrain {
       if (this.#opening() === null) await this.#askIfAny(waiting);
       const opening = this.#opening();
       if (opening === null) {
-        if (leaving.includes(own)) this.#fence.close(LEAVING_MS, { hasData: false });
+        if (leaving.includes(own)) this.#fence.close(own, LEAVING_MS);
         return;
       }
       const open = await opening;
@@ -95,6 +95,7 @@ export class MemberDrain {
       if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
     } catch (error) {
       this.#closeMembers(0);
+      this.#fence.cancel(own);
       throw error;
     } finally {
       this.#leaving.clear();
@@ -110,9 +111,9 @@ export class MemberDrain {
   async close(leader: NodeId, forMs: number): Promise<void> {
     const { loop, registry, transport } = this.#deps;
     if (forMs === 0) {
-      this.#fence.open();
+      this.#fence.cancel(leader);
       this.#reopenings++;
-    } else this.#fence.close(forMs, { hasData: this.#opening() !== null });
+    } else this.#fence.close(leader, forMs);
     const reopenings = this.#reopenings;
     const open = await this.#opening();
     const question = open?.data.question();
@@ -179,16 +180,16 @@ export class MemberDrain {
 
   /** Resolves when a member that stays has all data of this node. */
   async #leave(sync: AntiEntropy, leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
-    const { core } = this.#deps;
+    const { core, id: own } = this.#deps;
     const staying = (): NodeId[] =>
       crdtPeers(this.#deps).filter((peer) => isMember(core.config, peer) && !leaving.includes(peer));
     const hasHeir = (): boolean => staying().some((peer) => sync.isEqual(peer));
-    this.#fence.close(Infinity, { hasData: true });
+    this.#fence.close(own, Infinity);
     for (const peer of staying()) sync.ask(peer);
     try {
       await this.#until(hasHeir, waiting, "for another node to receive all of this node's CRDT data");
     } finally {
-      this.#fence.close(LEAVING_MS, { hasData: true });
+      this.#fence.close(own, LEAVING_MS);
     }
   }
 }

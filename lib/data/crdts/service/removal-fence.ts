@@ -1,10 +1,14 @@
 import { isMember } from '../../../core/quorum.ts';
+import type { NodeId } from '../../../core/types.ts';
 import type { LeavingMark } from '../../../log/directory/journal-files.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import { type BarrierDeps, readBarrier } from '../../../node/requests/catch-up.ts';
 
 export type RemovalFenceDeps = BarrierDeps &
   Pick<CommonDeps, 'id' | 'core' | 'runtime' | 'logger' | 'electionTimeoutMs'>;
+
+/** Stands for the leaders that closed the fence before a restart. No node has this ID. */
+const UNKNOWN_LEADER = 0;
 
 /**
  * Keeps a member from accepting changes after it has handed over its CRDTs. Neither time nor a restart alone may end that:
@@ -20,7 +24,8 @@ export class RemovalFence {
   readonly #mark: LeavingMark | undefined;
   /** Until this time, a leader may rely on the fence, although its configuration does not show a removal yet. */
   #untilMs = -Infinity;
-  #needsProof = false;
+  /** The leaders that may rely on the fence. A deposed one may give up after its successor has removed this node. */
+  readonly #leaders = new Set<NodeId>();
   #isMarked = false;
   #isChecking = false;
 
@@ -30,23 +35,19 @@ export class RemovalFence {
   }
 
   get isClosed(): boolean {
-    return this.#needsProof || this.#deps.runtime.now() < this.#untilMs;
+    return this.#leaders.size > 0;
   }
 
   /** Closes the fence for at least `forMs` if it was closed when the node stopped. */
   restore(forMs: number): void {
     this.#isMarked = this.#mark?.exists() === true;
-    if (this.#isMarked) this.close(forMs, { hasData: true });
+    if (this.#isMarked) this.close(UNKNOWN_LEADER, forMs);
   }
 
-  /**
-   * Closes the fence for at least `forMs`. A node without CRDT data gets no file, and needs no proof afterwards: its
-   * successor can merge its first changes (`Inheritance`).
-   */
-  close(forMs: number, { hasData }: { readonly hasData: boolean }): void {
+  /** Closes the fence for a removal that `leader` carries out. No read opens it within `forMs`. */
+  close(leader: NodeId, forMs: number): void {
     this.#untilMs = this.#deps.runtime.now() + forMs;
-    if (!hasData) return;
-    this.#needsProof = true;
+    this.#leaders.add(leader);
     if (this.#isMarked) return;
     try {
       this.#mark?.set();
@@ -61,10 +62,15 @@ export class RemovalFence {
     }
   }
 
-  open(): void {
+  /** Called when `leader` has given up its removal before it proposed a configuration. */
+  cancel(leader: NodeId): void {
+    if (this.#leaders.delete(leader) && !this.isClosed) this.#open();
+  }
+
+  #open(): void {
     this.#untilMs = -Infinity;
-    if (!this.#needsProof) return;
-    this.#needsProof = this.#isMarked = false;
+    this.#leaders.clear();
+    this.#isMarked = false;
     try {
       this.#mark?.clear();
     } catch (err) {
@@ -77,7 +83,7 @@ export class RemovalFence {
 
   /** Called in each turn: opens the fence if its time is over and the removal has failed. */
   turn(): void {
-    if (!this.#needsProof || this.#isChecking) return;
+    if (!this.isClosed || this.#isChecking) return;
     if (this.#deps.runtime.now() >= this.#untilMs && this.#isSettledMember()) void this.#check();
   }
 
@@ -93,7 +99,7 @@ export class RemovalFence {
     this.#isChecking = false;
     // The read proves nothing about a removal that has begun since.
     if (loop.stopped || this.#untilMs !== untilMs) return;
-    if (isCurrent && this.#isSettledMember()) this.open();
+    if (isCurrent && this.#isSettledMember()) this.#open();
     else this.#untilMs = deadlineMs;
   }
 

@@ -10,11 +10,11 @@ const PAST_CLOSURE_MS = 25_000;
 const REFUSAL = /this node is being removed/;
 
 class Rig extends Simulation {
-  static async start(): Promise<Rig> {
+  static async start({ nodes = 3, hasData = true } = {}): Promise<Rig> {
     const options = { heartbeatMs: 100, electionTimeoutMs: 1000 };
-    const rig = new Rig({ seed: 1, nodes: 3, machine: () => new StackMachine(), options });
+    const rig = new Rig({ seed: 1, nodes, machine: () => new StackMachine(), options });
     await rig.run(3000);
-    await rig.like(rig.leader!);
+    if (hasData) await rig.like(rig.leader!);
     await rig.run(1000);
     return rig;
   }
@@ -45,8 +45,8 @@ class Rig extends Simulation {
     }
   }
 
-  isolate(node: SimNode): void {
-    for (const { id } of this.nodes.filter((other) => other !== node)) {
+  isolate(node: SimNode, from: readonly SimNode[] = this.nodes): void {
+    for (const { id } of from.filter((other) => other !== node)) {
       this.network.cut(node.id, id);
       this.network.cut(id, node.id);
     }
@@ -60,21 +60,22 @@ class Rig extends Simulation {
 }
 
 for (const role of ['follower', 'leader'])
-  t.test(`a ${role} that does not learn of its removal accepts no more changes`, async (t) => {
-    const rig = await Rig.start();
-    const gone = rig.member(role);
-    const others = rig.nodes.filter((node) => node !== gone);
-    await rig.remove(gone, () => others.some(({ core }) => core.config.outgoing.length > 0));
-    rig.isolate(gone);
-    await rig.run(PAST_CLOSURE_MS);
-    t.strictSame([rig.leader!.core.config.members.length, gone.core.config.members.length], [2, 3]);
-    t.match(await rig.like(gone), REFUSAL, 'after a long partition');
-    await rig.powerCycle(gone);
-    t.match(await rig.like(gone), REFUSAL, 'after a restart');
-    await rig.run(PAST_CLOSURE_MS);
-    t.match(await rig.like(gone), REFUSAL, 'long after a restart');
-    t.equal(await rig.like(rig.leader!), 2);
-  });
+  for (const hasData of [true, false])
+    t.test(`a ${role} that misses its removal accepts no changes; earlier data: ${hasData}`, async (t) => {
+      const rig = await Rig.start({ hasData });
+      const gone = rig.member(role);
+      const others = rig.nodes.filter((node) => node !== gone);
+      await rig.remove(gone, () => others.some(({ core }) => core.config.outgoing.length > 0));
+      rig.isolate(gone);
+      await rig.run(PAST_CLOSURE_MS);
+      t.strictSame([rig.leader!.core.config.members.length, gone.core.config.members.length], [2, 3]);
+      t.match(await rig.like(gone), REFUSAL, 'after a long partition');
+      await rig.powerCycle(gone);
+      t.match(await rig.like(gone), REFUSAL, 'after a restart');
+      await rig.run(PAST_CLOSURE_MS);
+      t.match(await rig.like(gone), REFUSAL, 'long after a restart');
+      t.equal(await rig.like(rig.leader!), hasData ? 2 : 1);
+    });
 
 for (const restarts of [false, true])
   t.test(`a member accepts changes again if its removal fails; restart: ${restarts}`, async (t) => {
@@ -106,4 +107,24 @@ t.test('a member accepts changes at once if the leader gives up its removal', as
   t.equal(await rig.like(member), 2);
   await rig.powerCycle(member);
   t.equal(await rig.like(member), 3);
+});
+
+t.test('a deposed leader that gives up does not cancel the removal by its successor', async (t) => {
+  const rig = await Rig.start({ nodes: 5 });
+  const [deposed, gone] = [rig.leader!, rig.member('follower')];
+  const others = rig.nodes.filter((node) => node !== deposed && node !== gone);
+  rig.isolate(deposed, others);
+  await rig.like(deposed);
+  const abort = new AbortController();
+  const target = { voters: others.map(({ id }) => id) };
+  deposed.run(() => void deposed.raft!.reconfigure(target, { signal: abort.signal }).catch(() => undefined));
+  await rig.run(5000);
+  await rig.remove(gone, () => others.some(({ core }) => core.config.outgoing.length > 0));
+  rig.isolate(gone, others);
+  await rig.run(2000);
+  deposed.run(() => abort.abort());
+  await rig.run(300);
+  t.equal(rig.leader!.core.config.members.length, 4);
+  t.match(await rig.like(gone), REFUSAL);
+  t.equal(await rig.like(deposed), 3, 'the deposed leader knows that it has not removed itself');
 });
