@@ -38,6 +38,13 @@ t.test('three nodes', async (t) => {
     await cluster.until('the old leader to give up', () => roleOf(leader) !== 'leader');
     t.match(await lost, /^(OUTCOME_UNKNOWN|TIMEOUT) unknown$|^NO_LEADER not_applied$/);
     t.equal(await stale, 'not_applied');
+    // The old leader may still forward the push that timed out, but it cannot take effect after its client's next write.
+    cluster.heal();
+    await direct.push('s', 'after');
+    const values: unknown[] = [];
+    while ((await client.size('s')) > 0) values.unshift(await client.pop('s'));
+    const late = (await lost).endsWith('unknown') && values.includes('lost?') ? ['lost?'] : [];
+    t.strictSame(values, ['before', 'meanwhile', ...late, 'after']);
     await healed();
   });
 
