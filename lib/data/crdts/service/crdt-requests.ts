@@ -15,7 +15,7 @@ import type { MemoryGuard } from '../../../node/shortage/memory-guard.ts';
 import type { SpaceGuard } from '../../../node/shortage/space-guard.ts';
 import { type Recipient, recipientOf, Replies, type Sink } from '../../../node/loop/replies.ts';
 import { HeldAnswers } from './held-answers.ts';
-import type { MemberDrain } from './member-drain.ts';
+import type { RemovalFence } from './removal-fence.ts';
 import { emptyCrdts, type CrdtState, type StoredCrdts } from './crdt-files.ts';
 import type { AntiEntropy } from './anti-entropy.ts';
 import { writeAnswer } from './remembered-keys.ts';
@@ -83,7 +83,7 @@ type OpenData = StoredCrdts & {
 export class CrdtRequests {
   readonly replies: Replies;
   readonly #deps: CrdtRequestsDeps;
-  readonly #drain: Pick<MemberDrain, 'isClosed'>;
+  readonly #fence: Pick<RemovalFence, 'isClosed'>;
   readonly #openSoon: (() => void) | null;
   #open: OpenData | null = null;
   /** Answers reads until the data is open. It is kept, because making one takes over 100 KB. */
@@ -101,9 +101,9 @@ export class CrdtRequests {
   #unheard: { ids: readonly NodeId[]; bytes: Uint8Array } = { ids: [], bytes: encodeValue([]) };
 
   /** @param openSoon opens the files; null if this node can have none */
-  constructor(deps: CrdtRequestsDeps, drain: Pick<MemberDrain, 'isClosed'>, openSoon: (() => void) | null) {
+  constructor(deps: CrdtRequestsDeps, fence: Pick<RemovalFence, 'isClosed'>, openSoon: (() => void) | null) {
     this.#deps = deps;
-    this.#drain = drain;
+    this.#fence = fence;
     this.#openSoon = openSoon;
     this.replies = new Replies(deps.id);
   }
@@ -123,7 +123,7 @@ export class CrdtRequests {
   get refusal(): WriteRefusal | null {
     const { space } = this.#deps;
     if (this.#isClosed) return STOPPING;
-    if (this.#drain.isClosed) return LEAVING;
+    if (this.#fence.isClosed) return LEAVING;
     if (this.#obstacle !== null) return this.#obstacle;
     if (this.#open?.compaction?.isUnsaved === true) return UNSAVED;
     return this.#whyNotMember() ?? (space.low ? DISK_LOW : null);

@@ -120,7 +120,7 @@ class CrdtService implements NodeService {
     this.#files = files;
     this.#fence = new RemovalFence(deps, files?.leaving);
     this.#drain = new MemberDrain(deps, this.#fence, () => this.#opening);
-    this.#requests = new CrdtRequests(deps, this.#drain, files === undefined ? null : () => this.#openSoon());
+    this.#requests = new CrdtRequests(deps, this.#fence, files === undefined ? null : () => this.#openSoon());
   }
 
   memoryBytes(): number {

@@ -47,11 +47,6 @@ export class MemberDrain {
     this.#opening = opening;
   }
 
-  /** Whether this node accepts no changes, because it is being removed. */
-  get isClosed(): boolean {
-    return this.#fence.isClosed;
-  }
-
   /**
    * Refuses the removal of members whose changes `collect` could not get. If no node is known to have CRDT data, a
    * member that is down is taken to have none either: clusters that never use it must be able to remove dead members.

@@ -34,6 +34,7 @@ export class RemovalFence {
     this.#mark = mark;
   }
 
+  /** Whether this node accepts no changes, because it is being removed. */
   get isClosed(): boolean {
     return this.#leaders.size > 0;
   }
