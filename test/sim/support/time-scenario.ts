@@ -99,6 +99,7 @@ class TimeScenario {
     const earliestMs = simulation.nowMs + lastsMs - EARLY_MS;
     await this.#done(client.queue('delayed').push(0, { delayMs: lastsMs }));
     await this.#done(client.map('lives').put('key', 0, { ttlMs: lastsMs }));
+    const writtenIndex = simulation.leader!.core.commitIndex;
     const dueMs = simulation.nowMs + lastsMs;
     await client.close();
     simulation.trace(`fault: ${fault}`);
@@ -111,6 +112,11 @@ class TimeScenario {
       if (simulation.nowMs < earliestMs && this.#isCurrent())
         assert.notDeepEqual(this.#left()?.includes(0), true, 'ended early');
     }
+    // A leader that is still replaying its log could have neither the job nor the key yet.
+    assert.ok(
+      (simulation.leader?.raft!.state.appliedIndex ?? 0) >= writtenIndex,
+      'no leader has applied the writes',
+    );
     // The entry of a cron tick may be uncommitted right now (seed 14200066). What is due must have been applied before it.
     assert.deepEqual(this.#left(), [0, 0], 'a delay or a time to live has not ended');
   }
