@@ -2,7 +2,8 @@ import fs from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { promisify } from 'node:util';
-import { Worker } from 'node:worker_threads';
+import { type MessagePort, Worker } from 'node:worker_threads';
+import { withPrivatePort } from '../../util/private-port.ts';
 
 interface Results {
   open: number;
@@ -39,16 +40,16 @@ export const inPool = (async (name: Name, ...args: unknown[]) => {
 /** The program is text, so that it needs no file in a bundled app. It hands buffers back, since it seldom collects garbage. */
 const PROGRAM = `
 const fs = process.getBuiltinModule('node:fs');
-const { parentPort } = process.getBuiltinModule('node:worker_threads');
-parentPort.on('message', ([name, args]) => {
+const { workerData: port } = process.getBuiltinModule('node:worker_threads');
+port.on('message', ([id, name, args]) => {
   try {
     let result = fs[name + 'Sync'](...args);
     if (name === 'readdir') result = result.map((entry) => entry.name + (entry.isDirectory() ? '/' : ''));
     if (name === 'stat') result = { dev: result.dev, mtimeMs: result.mtimeMs };
     const large = [result, ...args].filter((each) => each?.byteLength > Buffer.poolSize);
-    parentPort.postMessage({ result }, large.map(({ buffer }) => buffer));
+    port.postMessage({ id, result }, large.map(({ buffer }) => buffer));
   } catch ({ code, message }) {
-    parentPort.postMessage({ failure: { code, message } });
+    port.postMessage({ id, failure: { code, message } });
   }
 });`;
 const IDLE_MS = 20_000;
@@ -56,8 +57,14 @@ const IDLE_MS = 20_000;
 const HUNG_MS = 10_000;
 
 interface Reply {
+  readonly id: number;
   readonly result?: unknown;
   readonly failure?: { readonly code?: string; readonly message: string };
+}
+
+interface Thread {
+  readonly worker: Worker;
+  readonly port: MessagePort;
 }
 
 /**
@@ -65,39 +72,49 @@ interface Reply {
  * block Node's thread pool, and with it the app's own file reads and DNS lookups.
  */
 export function onOwnThread(): FileCalls {
-  const waiting: ((reply: Reply) => void)[] = [];
-  let worker: Worker | null = null;
+  const waiting = new Map<number, (reply: Reply) => void>();
+  let lastId = 0;
+  let thread: Thread | null = null;
   let idle: NodeJS.Timeout | undefined;
   let busySinceMs = 0;
 
-  const start = (): Worker => {
-    const started = new Worker(PROGRAM, { eval: true, execArgv: [], env: {}, name: 'cordwood-backup' });
+  const start = (): Thread => {
+    const options = { eval: true, execArgv: [], env: {}, name: 'cordwood-backup' };
+    const started = withPrivatePort(
+      (port) => new Worker(PROGRAM, { ...options, workerData: port, transferList: [port] }),
+    );
+    const { worker, port } = started;
     const end = (): void => {
-      if (worker !== started) return;
-      worker = null;
-      void started.terminate();
-      for (const settle of waiting.splice(0))
-        settle({ failure: { message: 'the backup I/O thread has exited' } });
+      if (thread !== started) return;
+      thread = null;
+      void worker.terminate();
+      for (const [id, settle] of waiting)
+        settle({ id, failure: { message: 'the backup I/O thread has exited' } });
+      waiting.clear();
     };
-    started.on('message', (reply: Reply) => {
+    port.on('message', (reply: Reply) => {
       busySinceMs = performance.now();
-      waiting.shift()?.(reply);
-      if (waiting.length > 0) return;
-      started.unref();
+      waiting.get(reply.id)?.(reply);
+      waiting.delete(reply.id);
+      if (waiting.size > 0) return;
+      worker.unref();
       idle = setTimeout(end, IDLE_MS).unref();
     });
-    return started.on('error', end).on('exit', end);
+    port.unref();
+    worker.on('error', end).on('exit', end);
+    return started;
   };
 
   return (async (name: Name, ...args: unknown[]) => {
-    if (waiting.length === 0) busySinceMs = performance.now();
+    if (waiting.size === 0) busySinceMs = performance.now();
     else if (name !== 'close' && performance.now() - busySinceMs > HUNG_MS)
       throw new Error('the file system is not responding: check the mount');
     clearTimeout(idle);
-    worker ??= start();
-    worker.ref();
-    worker.postMessage([name, args]);
-    const { result, failure } = await new Promise<Reply>((resolve) => waiting.push(resolve));
+    thread ??= start();
+    thread.worker.ref();
+    const id = ++lastId;
+    thread.port.postMessage([id, name, args]);
+    const { result, failure } = await new Promise<Reply>((resolve) => waiting.set(id, resolve));
     if (failure !== undefined) throw Object.assign(new Error(failure.message), failure);
     return result;
   }) as FileCalls;

@@ -1,4 +1,3 @@
-import type { MessagePort } from 'node:worker_threads';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { LocalChannel } from '../../client/link/local-channel.ts';
 import type { Backup } from '../../node/api/backup.ts';
@@ -33,7 +32,7 @@ const MAX_NOTICES = 10_000;
 type Notice = (...args: unknown[]) => Promise<unknown>;
 
 /** Runs a node in this worker thread, for the program at the other end of `port`. */
-export function hostNode(port: MessagePort, { blocking, memory }: NodeThreadData, starters: Starters): void {
+export function hostNode({ port, blocking, memory }: NodeThreadData, starters: Starters): void {
   const channels = new Map<number, LocalChannel>();
   const servers = new Map<number, Server>();
   const backups = new Map<number, { backup: Backup; pieces: AsyncIterator<Uint8Array> }>();

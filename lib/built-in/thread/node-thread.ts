@@ -1,5 +1,5 @@
 import { channel } from 'node:diagnostics_channel';
-import { MessageChannel, SHARE_ENV, Worker } from 'node:worker_threads';
+import { MessageChannel, type MessagePort, SHARE_ENV, Worker } from 'node:worker_threads';
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
@@ -12,6 +12,7 @@ import { LeaderTasks } from '../../node/members/leader-tasks.ts';
 import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
+import { withPrivatePort } from '../../util/private-port.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 import { warnProcess } from '../../util/warn-once.ts';
 import type { NodeSide, NodeThreadData, ProgramSide, Views } from './sides.ts';
@@ -48,16 +49,20 @@ export class NodeThread {
     const { port1, port2 } = new MessageChannel();
     const bell = new Int32Array(new SharedArrayBuffer(4));
     const memory = lendMemoryShare();
-    const workerData: NodeThreadData = { blocking: { port: port2, bell }, memory: memory.share };
+    const data: Omit<NodeThreadData, 'port'> = { blocking: { port: port2, bell }, memory: memory.share };
     let worker: Worker;
+    let port: MessagePort;
     try {
-      worker = new Worker(source, {
-        ...(typeof source === 'string' && { eval: true, execArgv: [] }),
-        workerData,
-        transferList: [port2],
-        env: SHARE_ENV,
-        name: 'cordwood-node',
-      });
+      ({ worker, port } = withPrivatePort(
+        (theirs) =>
+          new Worker(source, {
+            ...(typeof source === 'string' && { eval: true, execArgv: [] }),
+            workerData: { ...data, port: theirs },
+            transferList: [theirs, port2],
+            env: SHARE_ENV,
+            name: 'cordwood-node',
+          }),
+      ));
     } catch (error) {
       memory.release();
       throw error;
@@ -81,7 +86,7 @@ export class NodeThread {
         void this.stop();
       },
     };
-    this.link = new ThreadLink(worker, { port: port1, bell }, offered);
+    this.link = new ThreadLink(port, { port: port1, bell }, offered);
     this.link.onBytes = (id, bytes) => this.#channels.get(id)?.onData(bytes);
     let cause: unknown = new Error('it exited');
     worker.on('error', (error) => (cause = error));

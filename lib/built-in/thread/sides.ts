@@ -1,4 +1,5 @@
 /** What the thread of a program and the thread of its node offer each other. */
+import type { MessagePort } from 'node:worker_threads';
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import type { WorkPhase } from '../../../protocol/peer/peer-report.ts';
 import type { Backup, BackupOptions } from '../../node/api/backup.ts';
@@ -17,6 +18,7 @@ export type Node = EngineNode & { merged(): ServiceStatus | null };
 
 /** What a node's thread is started with. */
 export interface NodeThreadData {
+  readonly port: MessagePort;
   readonly blocking: BlockingWay;
   readonly memory: MemoryShare;
 }

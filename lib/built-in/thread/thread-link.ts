@@ -1,5 +1,5 @@
 import { performance } from 'node:perf_hooks';
-import { type MessagePort, receiveMessageOnPort, type Worker } from 'node:worker_threads';
+import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Lent, pack, unpack } from './crossing.ts';
@@ -33,7 +33,7 @@ const STREAM_ID_BYTES = 4;
 export class ThreadLink<Other extends Offer<Other>> {
   /** Gets the bytes that the other thread has sent. */
   onBytes: (stream: number, bytes: Uint8Array) => void = () => undefined;
-  readonly #port: MessagePort | Worker;
+  readonly #port: MessagePort;
   readonly #blocking: BlockingWay;
   readonly #offered: Map<string | number, (...args: never[]) => unknown>;
   readonly #waiting = new Map<number, (result: Result) => void>();
@@ -41,7 +41,7 @@ export class ThreadLink<Other extends Offer<Other>> {
   #lastId = 0;
   #end: Error | null = null;
 
-  constructor(port: MessagePort | Worker, blocking: BlockingWay, offered: object) {
+  constructor(port: MessagePort, blocking: BlockingWay, offered: object) {
     this.#port = port;
     this.#blocking = blocking;
     this.#offered = new Map(Object.entries(offered as Offer<Record<string, unknown>>));

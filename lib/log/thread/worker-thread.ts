@@ -5,6 +5,7 @@ import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
 import path from 'node:path';
 import { Piscina } from 'piscina';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { withPrivatePort } from '../../util/private-port.ts';
 import { makeRoomForThread, refillReserve } from '../disk/descriptor-reserve.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { pageProgram } from './page-program.ts';
@@ -180,11 +181,14 @@ interface TaskThread {
 }
 
 /**
- * A thread whose program is given as text, so it needs no file. The program takes its task as the first message and
- * answers when the task has ended.
+ * A thread whose program is given as text, so it needs no file. The program takes its only task from the port in
+ * `workerData`, and answers there when the task has ended.
  */
 function newTextThread(name: WorkerName, program: string): TaskThread {
-  const worker = new Worker(program, { eval: true, execArgv: [], name: `cordwood-${name}` });
+  const options = { eval: true, execArgv: [], name: `cordwood-${name}` };
+  const { worker, port: control } = withPrivatePort(
+    (port) => new Worker(program, { ...options, workerData: port, transferList: [port] }),
+  );
   const died = new Promise<never>((_, reject) => {
     worker.on('error', reject);
     worker.on('exit', () => reject(new Error('it exited')));
@@ -194,8 +198,8 @@ function newTextThread(name: WorkerName, program: string): TaskThread {
   const run = (task: object, port: MessagePort): Promise<void> =>
     new Promise((resolve) => {
       worker.ref();
-      worker.once('message', () => resolve());
-      worker.postMessage({ ...task, port }, [port]);
+      control.once('message', () => resolve());
+      control.postMessage({ ...task, port }, [port]);
     });
   return { run, died, destroy: () => worker.terminate() };
 }

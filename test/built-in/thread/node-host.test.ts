@@ -25,7 +25,7 @@ t.test('options, log lines and errors cross between the threads, and lines are b
     throw new CordwoodError('LOG_FAILED', 'outer', { outcome: 'unknown', cause });
   };
   const memory = { table: new Int32Array(2), row: 0 };
-  hostNode(port2, { blocking, memory }, { startNode, startServer: startNode });
+  hostNode({ port: port2, blocking, memory }, { startNode, startServer: startNode });
 
   const lines: object[] = [];
   const log = (fields: object): void => void lines.push(fields);

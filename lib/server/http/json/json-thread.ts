@@ -1,9 +1,10 @@
 import { extname } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { Worker } from 'node:worker_threads';
+import { type MessagePort, Worker } from 'node:worker_threads';
 import { copyOf } from '../../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { checkWorkingDirectory } from '../../../log/working-directory.ts';
+import { withPrivatePort } from '../../../util/private-port.ts';
 import { jsonProgram } from './json-program.ts';
 import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
 
@@ -74,40 +75,48 @@ function resultOf(answer: JsonAnswer): ReadJson | Uint8Array {
 
 class JsonThread {
   readonly #worker: Worker;
-  /** The thread answers in the order of the requests. */
-  readonly #waiting: ((answer: JsonAnswer | null) => void)[] = [];
+  readonly #port: MessagePort;
+  /** By request ID. */
+  readonly #waiting = new Map<number, (answer: JsonAnswer | null) => void>();
+  #lastId = 0;
   #idle: NodeJS.Timeout | undefined;
 
   constructor() {
     checkWorkingDirectory();
-    const options = { eval: jsonProgram !== null, execArgv: [], name: THREAD_NAME, workerData: THREAD_NAME };
+    const options = { eval: jsonProgram !== null, execArgv: [], name: THREAD_NAME };
     const source = jsonProgram ?? new URL(`./json-worker${extname(import.meta.url)}`, import.meta.url);
-    this.#worker = new Worker(source, options);
-    this.#worker.on('message', (answer: JsonAnswer) => {
-      this.#waiting.shift()?.(answer);
-      if (this.#waiting.length > 0) return;
+    ({ worker: this.#worker, port: this.#port } = withPrivatePort(
+      (port) => new Worker(source, { ...options, workerData: { [THREAD_NAME]: port }, transferList: [port] }),
+    ));
+    this.#port.on('message', (answer: JsonAnswer) => {
+      this.#waiting.get(answer.id)?.(answer);
+      this.#waiting.delete(answer.id);
+      if (this.#waiting.size > 0) return;
       this.#worker.unref();
       this.#idle = setTimeout(() => this.#end(), IDLE_MS).unref();
     });
+    this.#port.unref();
     // 'exit' follows.
     this.#worker.on('error', () => {});
     this.#worker.on('exit', () => this.#end());
   }
 
   /** Resolves to null if the thread ends first. */
-  ask(request: JsonRequest): Promise<JsonAnswer | null> {
-    this.#worker.postMessage(request, [request.view.buffer as ArrayBuffer]);
+  ask(request: Omit<JsonRequest, 'id'>): Promise<JsonAnswer | null> {
+    const id = ++this.#lastId;
+    this.#port.postMessage({ id, ...request }, [request.view.buffer as ArrayBuffer]);
     clearTimeout(this.#idle);
     // The process stays alive for the result, and only for that.
     this.#worker.ref();
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    return new Promise((resolve) => this.#waiting.set(id, resolve));
   }
 
   #end(): void {
     // Another thread may already be working when this one has ended.
     if (current === this) current = null;
     void this.#worker.terminate();
-    for (const resolve of this.#waiting.splice(0)) resolve(null);
+    for (const resolve of this.#waiting.values()) resolve(null);
+    this.#waiting.clear();
   }
 }
 

@@ -1,4 +1,4 @@
-import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { type MessagePort, workerData } from 'node:worker_threads';
 import { jsonToMsgpack, type ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { msgpackToJson } from '../../../../protocol/msgpack/json-writer.ts';
 
@@ -21,15 +21,18 @@ export const conversions: {
 /* Bytes travel as a `DataView`, see `PortBytes`: in a `Uint8Array`, each MB would block a node on Deno for a second. */
 
 export interface JsonRequest {
+  /** The answer repeats it. */
+  readonly id: number;
   readonly name: keyof typeof conversions;
   readonly view: DataView;
   readonly rest: readonly unknown[];
 }
 
 /** `depth` is set for a `read`. */
-export type JsonAnswer =
+export type JsonAnswer = { readonly id: number } & (
   | { readonly view: DataView; readonly depth?: number }
-  | { readonly problem: { readonly name: string; readonly message: string } };
+  | { readonly problem: { readonly name: string; readonly message: string } }
+);
 
 /**
  * Converts text from the encoding that `label` names to UTF-8.
@@ -47,7 +50,7 @@ function recode(bytes: Uint8Array, label: string): Uint8Array {
 }
 
 function serve(port: MessagePort): void {
-  port.on('message', ({ name, view, rest }: JsonRequest) => {
+  port.on('message', ({ id, name, view, rest }: JsonRequest) => {
     try {
       const result = (conversions[name] as (...args: unknown[]) => ReadJson | Uint8Array)(
         new Uint8Array(view.buffer),
@@ -55,14 +58,15 @@ function serve(port: MessagePort): void {
       );
       const { bytes, ...more } = 'bytes' in result ? result : { bytes: result };
       const { buffer, byteOffset, length } = bytes;
-      const answer = { view: new DataView(buffer, byteOffset, length), ...more };
+      const answer = { id, view: new DataView(buffer, byteOffset, length), ...more };
       port.postMessage(answer, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
     } catch (error) {
       const { name, message } = error as Error;
-      port.postMessage({ problem: { name, message } });
+      port.postMessage({ id, problem: { name, message } });
     }
   });
 }
 
-// A server may itself run in a thread of its program, whose port is not ours.
-if (workerData === THREAD_NAME) serve(parentPort!);
+// A server also imports this file, and may itself run in a thread of its program.
+const requests = (workerData as Record<string, MessagePort | undefined> | null)?.[THREAD_NAME];
+if (requests !== undefined) serve(requests);

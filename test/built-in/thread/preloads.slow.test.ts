@@ -1,0 +1,61 @@
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import t from '../../support/tap.ts';
+import { distDirectory } from '../../support/built.ts';
+import { type Finished, start } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
+
+/** Uses every kind of thread: those of the log, snapshots, backups and JSON, and with `thread` that of the node. */
+const PROGRAM = `
+import { mkdirSync, readdirSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client, RaftNode } from 'cordwood';
+import { startServer } from 'cordwood/server';
+mkdirSync('backup');
+const thread = process.argv[2] === 'true';
+const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: 'data', thread, backupTo: { url: 'backup' } });
+await node.ready();
+const server = await startServer({ node, listen: { port: 0 } });
+const client = Client.local(node, { timeoutMs: 60_000 });
+const owners = await Promise.all(['ann', 'bob', 'cat'].map(async (owner) => {
+  const body = JSON.stringify({ value: { owner, text: 'x'.repeat(100_000) } });
+  await fetch(\`http://\${server.address}/v1/stacks/\${owner}/push\`, { method: 'POST', body, headers: { 'content-type': 'application/json' } });
+  return (await client.stack(owner).top()).owner;
+}));
+await node.takeSnapshot();
+const hasBase = () => readdirSync('backup', { recursive: true }).some((name) => /bases./.test(name));
+while (!hasBase()) await sleep(20);
+await node.close();
+console.log(owners.join(' '));
+process.exit();`;
+
+interface Run {
+  /** By file name. */
+  readonly files?: Record<string, string>;
+  readonly flags?: readonly string[];
+  readonly nodeOptions?: string;
+  readonly thread?: boolean;
+}
+
+/** Runs against the built package, because only there do threads start from text. */
+function runProgram(
+  directory: string,
+  { files, flags = [], nodeOptions = '', thread = false }: Run,
+): Promise<Finished> {
+  mkdirSync(path.join(directory, 'node_modules'));
+  symlinkSync(path.dirname(distDirectory()), path.join(directory, 'node_modules/cordwood'), 'junction');
+  for (const [name, text] of Object.entries({ 'program.mjs': PROGRAM, ...files }))
+    writeFileSync(path.join(directory, name), text);
+  const env = { ...process.env, NODE_OPTIONS: nodeOptions };
+  return start(process.execPath, [...flags, 'program.mjs', String(thread)], { cwd: directory, env }).finished;
+}
+
+t.test('messages that others post to parentPort are not taken for answers', async (t) => {
+  const agent = `
+    const { parentPort } = require('node:worker_threads');
+    for (const message of [null, { id: 1, kind: 'answer' }, new Uint8Array(2)]) parentPort?.postMessage(message);`;
+  for (const thread of [false, true]) {
+    const run = { files: { 'agent.cjs': agent }, nodeOptions: '--require ./agent.cjs', thread };
+    t.match(await runProgram(testDir(t), run), { code: 0, stdout: 'ann bob cat\n' });
+  }
+});
