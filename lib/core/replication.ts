@@ -175,6 +175,9 @@ export function handleHeartbeatAck(s: CoreState, from: NodeId, m: HeartbeatAck):
   quiesceOnceAnswered(s);
   // Rounds that left before a probe say nothing about its loss, and each would repeat it. A follower in quarantine names no round.
   if (m.readSeq >= pr.probeRound || m.readSeq === 0) pr.paused = false;
+  // A follower in quarantine repeats neither time nor round, and may ignore appends. If it seems complete, an ack from before its crash has
+  // ended the probe. It could then rebuild its log, and never compare it with the leader's, so it would commit nothing.
+  if (m.sentAtMs === 0 && m.readSeq === 0 && pr.match >= s.log.lastIndex) pr.becomeProbe(pr.match + 1);
   // Nothing else reveals a lost append or ack, so make the follower report its position.
   if (pr.state !== 'replicate' || pr.match >= s.log.lastIndex || pr.lacksOnlyHeld) return;
   // The entry that the follower should have is compacted away, and its term with it, so there is nothing to ask by. The

@@ -65,6 +65,13 @@ t.test(
 );
 
 t.test(
+  'core-repair seed 13700304: a late ack from before a crash ended the probe of a damaged log',
+  async (t) => {
+    t.ok(coreRepairChaos(13700304).committed > 0);
+  },
+);
+
+t.test(
   'maps seed 4122600291: the last client wrote before a follower had seen that its disk has room',
   async (t) => {
     t.ok((await mapChaos(4122600291)).operations > 0);

@@ -382,8 +382,8 @@ export class ModelNode {
 
   #send(to: NodeId, sent: Receive['message']): void {
     const { log } = this;
-    // Only leases and quiescence use the time, and it would make equal messages differ.
-    const message = 'sentAtMs' in sent ? { ...sent, sentAtMs: 0 } : sent;
+    // The time would make equal messages differ. It is not 0, because an ack with 0 comes from a node in quarantine.
+    const message = sent.kind === 'heartbeat' ? { ...sent, sentAtMs: 1 } : sent;
     if (message.kind === 'append' && log.at(message.prevIndex).term !== message.prevTerm)
       throw new Violation(
         'log matching',

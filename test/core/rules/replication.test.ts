@@ -245,6 +245,22 @@ rule('a leader confirms a read with the acks of its round', {
   },
 });
 
+rule('a leader probes a follower that answers a heartbeat', {
+  holds: (n) => n.core.progressOf(1)?.state === 'probe',
+  yes: {
+    'from quarantine, although it seems to have all entries': (n) => n.lead().tick().heartbeatAck(1, 0),
+  },
+  no: {
+    'with the time of that heartbeat': (n) => n.lead().tick().heartbeatAck(1, 1),
+    'from quarantine, while entries are on their way to it': (n) =>
+      n
+        .lead()
+        .do((core) => core.propose(10))
+        .flush()
+        .heartbeatAck(1, 0),
+  },
+});
+
 rule('a leader sends heartbeats for a read', {
   holds: (n) => n.do((core) => core.readIndex(7)).sends({ kind: 'heartbeat' }),
   yes: {
