@@ -1,3 +1,4 @@
+import { invariant } from '../../core/invariant.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -7,7 +8,7 @@ export type LogNews = Required<
   Pick<LogEvents, 'onDurable' | 'onFailure' | 'onDamage' | 'onSpace' | 'onUnsynced'>
 >;
 
-/** The log and the transport need their listeners before there is a node that could be one. This stands in for it. */
+/** Receives the events of the log and the transport, which are opened before the node that handles those events has started. */
 export class EarlyEvents {
   readonly #logger: Logger;
   #log: LogNews | null = null;
@@ -19,41 +20,57 @@ export class EarlyEvents {
   }
 
   /**
-   * The log's reports are kept. It works while a large snapshot is restored: it makes room ahead, checks the disk and
-   * reads what is at rest, and it reports each thing only once. A node that missed a failure would run although its
-   * writes never become durable, and one that missed how little space there is would accept writes.
+   * Every report of the log is kept, because the log makes it only once. A node that missed a failure would run although its
+   * writes never become durable, and one that missed a shortage of space would accept writes. The node can also write before
+   * its services have started: a page write causes a turn, in which the only voter votes for itself and awaits that fsync.
    */
   readonly ofLog: LogNews = {
-    // Nothing is appended before there is a node.
-    onDurable: (ticket, forMs, acked) => this.#log?.onDurable(ticket, forMs, acked),
+    onDurable: (ticket, forMs, acked) => {
+      // The usual case allocates no closure.
+      if (this.#log !== null) this.#log.onDurable(ticket, forMs, acked);
+      else this.#keepDurable(ticket, forMs, acked);
+    },
     onFailure: (error) => this.#keep((listener) => listener.onFailure(error)),
     onDamage: (damage) => this.#keep((listener) => listener.onDamage(damage)),
     onSpace: (space) => this.#keep((listener) => listener.onSpace(space)),
     onUnsynced: (where) => this.#keep((listener) => listener.onUnsynced(where)),
   };
 
-  /** Nothing needs to be kept here, because the transport learns only afterwards which peers to connect to. */
+  /** The transport learns its peers only after `passPeersTo`. Before that, it can only receive a stranger's handshake. */
   readonly ofPeers: TransportEvents = {
-    onFrame: (peer, lane, bytes, start, end) => this.#peers?.onFrame(peer, lane, bytes, start, end),
+    onFrame: (peer, lane, bytes, start, end) => this.#peerListener().onFrame(peer, lane, bytes, start, end),
+    // This event only makes the node check its own connection to that peer, and it has none yet.
     onRedialled: (peer, lane) => this.#peers?.onRedialled(peer, lane),
-    onUp: (peer, lane) => this.#peers?.onUp(peer, lane),
-    onDown: (peer, lane) => this.#peers?.onDown(peer, lane),
-    onRefused: (peer) => this.#peers?.onRefused(peer),
-    onTurnedAway: (peer, code, message) => this.#peers?.onTurnedAway(peer, code, message),
+    onUp: (peer, lane) => this.#peerListener().onUp(peer, lane),
+    onDown: (peer, lane) => this.#peerListener().onDown(peer, lane),
+    onRefused: (peer) => this.#peerListener().onRefused(peer),
+    onTurnedAway: (peer, code, message) => this.#peerListener().onTurnedAway(peer, code, message),
     onRejected: (peer, code, message) => {
       if (this.#peers === null) this.#logger.warn({ peer, code }, message);
       else this.#peers.onRejected(peer, code, message);
     },
   };
 
-  /** Passes the log's earlier reports to `listener`, and then all further ones. */
+  /** Passes the log's earlier reports to `listener` in their order, and then all further ones. */
   passLogTo(listener: LogNews): void {
+    invariant(this.#log === null, 'INTERNAL', 'the log already has a listener');
     this.#log = listener;
     for (const report of this.#kept.splice(0)) report(listener);
   }
 
   passPeersTo(listener: Required<TransportEvents>): void {
+    invariant(this.#peers === null, 'INTERNAL', 'the transport already has a listener');
     this.#peers = listener;
+  }
+
+  #peerListener(): Required<TransportEvents> {
+    const peers = this.#peers;
+    invariant(peers !== null, 'INTERNAL', 'the transport has reported on a peer before the node has started');
+    return peers;
+  }
+
+  #keepDurable(ticket: number, forMs: number, acked: number): void {
+    this.#keep((listener) => listener.onDurable(ticket, forMs, acked));
   }
 
   #keep(report: (listener: LogNews) => void): void {

@@ -5,6 +5,12 @@ import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { Lane } from '../../../protocol/constants.ts';
+import { SERVICE, type ServiceDefinition } from '../../../lib/node/services/node-service.ts';
+import { EarlyEvents } from '../../../lib/node/start/early-events.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { loggerTo } from '../../../lib/util/logger.ts';
+import { pause } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { MIN_FREE_BYTES } from '../support/memory-cluster.ts';
 import { memoryEnvironment } from '../support/memory-environment.ts';
@@ -62,4 +68,38 @@ t.test('damage that was found before the node existed is repaired by a snapshot'
   await until('a new snapshot', () => node.status().snapshotIndex > 0);
   await node.close();
   t.equal(node.failure, null);
+});
+
+t.test('a node whose vote becomes durable while its services start still leads', async (t) => {
+  let termAtStart = 0;
+  const slowStarter: ServiceDefinition = {
+    name: 'slow-starter',
+    create: (node) => ({
+      start: async () => {
+        // As a page write does.
+        node.wake();
+        await pause(node.runtime, 5000);
+        termAtStart = node.core.term;
+      },
+    }),
+  };
+  const machine = (): StackMachine => Object.assign(new StackMachine(), { [SERVICE]: slowStarter });
+  const simulation = new Simulation({ seed: 1, nodes: 1, machine });
+  await simulation.run(20_000);
+  t.equal(termAtStart, 1, 'the node has voted during the start');
+  const pushed = simulation.client().push('woodpile', 'oak').catch(String);
+  await simulation.run(20_000);
+  t.equal(await pushed, 1);
+});
+
+t.test('an event about a peer before the start is a fault, and is not dropped', async (t) => {
+  const { ofPeers } = new EarlyEvents(loggerTo(() => undefined));
+  const events = [
+    () => ofPeers.onFrame(2, Lane.control, new Uint8Array(16), 0, 16),
+    () => ofPeers.onUp(2, Lane.control),
+    () => ofPeers.onDown(2, Lane.control),
+    () => ofPeers.onRefused(2),
+    () => ofPeers.onTurnedAway!(2, 'UNKNOWN_PEER', ''),
+  ];
+  for (const event of events) t.throws(event, /before the node has started/);
 });
