@@ -67,6 +67,7 @@ export const FindingCodes = [
   'MERGED_DAMAGED',
   'MERGED_OLDER',
   'MERGED_DIFFERS',
+  'MERGED_CLOSED',
   // members
   'CHANGING',
   'QUORUM',

@@ -32,6 +32,8 @@ export const PeerFeature = {
   room: 'room',
   /** The node answers `mergedClose` with `mergedClosed`, and understands that answer. */
   closed: 'closed',
+  /** The node understands `mergedReopen`. */
+  reopen: 'reopen',
   /** The node answers `repairQuestion`, and understands `repairNotice`. */
   repair: 'repair',
   /** The node answers `entriesQuestion`. */

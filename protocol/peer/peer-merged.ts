@@ -14,8 +14,9 @@ export function encodeMerged(
     | typeof PeerKind.mergedClosed
     | typeof PeerKind.mergedKeys,
   parts: readonly Uint8Array[],
+  handOver = 0,
 ): void {
-  const start = beginPeerFrame(out, kind);
+  const start = beginPeerFrame(out, kind, handOver);
   for (const part of parts) out.bytes(part);
   sealPeerFrame(out, start);
 }
@@ -30,9 +31,17 @@ export function decodeMerged(bytes: Uint8Array, start: number, end: number): num
   return start + PEER_HEADER_BYTES;
 }
 
-/** Asks a member to accept no changes of CRDTs for `forMs`; 0: it may accept them again. */
-export function encodeMergedClose(out: ByteWriter, forMs: number): void {
-  sealPeerFrame(out, beginPeerFrame(out, PeerKind.mergedClose, 0, forMs));
+/** Asks a member to accept no changes of CRDTs for at least `forMs`; 0 cancels the hand-over. */
+export function encodeMergedClose(out: ByteWriter, forMs: number, handOver = 0): void {
+  sealPeerFrame(out, beginPeerFrame(out, PeerKind.mergedClose, handOver, forMs));
+}
+
+/** A leader numbers its hand-overs from 1 to this, and then begins again. */
+export const MAX_HAND_OVER = 255;
+
+/** Returns the hand-over to which a `mergedClose` or `mergedClosed` belongs. Versions up to 0.9 always send 0. */
+export function handOverOf(bytes: Uint8Array, start: number): number {
+  return bytes[start + 5]!;
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
@@ -41,6 +50,23 @@ export function decodeMergedClose(bytes: Uint8Array, start: number, end: number)
   const forMs = readU32(bytes, start + 12);
   if (end - start !== PEER_HEADER_BYTES || forMs > MAX_CLOSED_MS) throw peerError('mergedClose is malformed');
   return forMs;
+}
+
+/** A member's request to accept changes again, or the leader's grant of that request. */
+export interface MergedReopen {
+  readonly isGranted: boolean;
+  readonly requestId: number;
+}
+
+export function encodeMergedReopen(out: ByteWriter, { isGranted, requestId }: MergedReopen): void {
+  sealPeerFrame(out, beginPeerFrame(out, PeerKind.mergedReopen, isGranted ? 1 : 0, requestId));
+}
+
+/** @throws CordwoodError `PROTOCOL_ERROR` */
+export function decodeMergedReopen(bytes: Uint8Array, start: number, end: number): MergedReopen {
+  checkPeerFrame(bytes, start, end, end);
+  if (end - start !== PEER_HEADER_BYTES) throw peerError('mergedReopen is malformed');
+  return { isGranted: bytes[start + 5] === 1, requestId: readU32(bytes, start + 12) };
 }
 
 /** Follows CRDT data on a lane. The receiver confirms it on the control lane. */

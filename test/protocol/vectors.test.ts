@@ -675,6 +675,7 @@ golden(
     }),
     peer('snapshotChunk', { leaderTerm: 6, index: 900, term: 5, offset: 262_144, content: '000102' }),
     peer('snapshotAck', { currentTerm: 6, index: 900, term: 5, nextOffset: 262_147, status: 0 }),
+    peer('mergedReopen', { isGranted: true, requestId: 77 }),
   ],
   codec.encodePeerFrame,
   codec.decodePeerFrame,

@@ -3,6 +3,7 @@ import { attempt } from '../disk/disk-error.ts';
 import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 import type { LogEvents, LogStore } from '../log-store.ts';
 import { IDENTITY_FILE, readIdentity } from './identity.ts';
+import type { LeavingMark } from './leaving-mark.ts';
 import { type SalvagedJournal, salvageJournal } from './salvage-log.ts';
 
 /** The directory of a removed node is kept beside that of its successor, under the same name with this ending. */
@@ -10,7 +11,6 @@ export const REMOVED_SUFFIX = '.removed';
 /** A file in the removed node's directory: its successor has dealt with the journal. */
 const INHERITED_FILE = 'inherited';
 const GAP_FILE = 'journal-gap';
-const LEAVING_FILE = 'journal-leaving';
 
 /** The place of a node's journal (journal-format.ts). */
 export interface JournalFiles {
@@ -46,25 +46,6 @@ export function journalGap(disk: Disk, directory: string): JournalGap {
       }
     },
     write: (gap) => void attempt(() => replaceSmallFile(disk, directory, GAP_FILE, Buffer.from(`${gap}\n`))),
-  };
-}
-
-/** Records that the node has handed over its journal for a removal. Both changes are durable, and throw the disk's errors. */
-export interface LeavingMark {
-  exists(): boolean;
-  set(): void;
-  clear(): void;
-}
-
-export function leavingMark(disk: Disk, directory: string): LeavingMark {
-  const path = `${directory}/${LEAVING_FILE}`;
-  return {
-    exists: () => attempt(() => disk.exists(path)) ?? true,
-    set: () => replaceSmallFile(disk, directory, LEAVING_FILE, new Uint8Array(0)),
-    clear: () => {
-      if (disk.exists(path)) disk.unlink(path);
-      disk.syncDirectory(directory);
-    },
   };
 }
 

@@ -130,3 +130,17 @@ export function syncNames(fd: number, directory: string): Error | null {
     return named as Error;
   }
 }
+
+/** Makes the names in a directory durable, as far as its file system can, without blocking the event loop. */
+export async function syncDirectoryLater(directory: string): Promise<void> {
+  // Windows cannot open a directory as a file.
+  if (process.platform === 'win32') return;
+  const handle = await fs.promises.open(directory, 'r');
+  try {
+    await handle.sync();
+  } catch (error) {
+    if (!NO_SUCH_OPERATION.has(diskErrorCode(error))) throw withPath(error, directory);
+  } finally {
+    await handle.close();
+  }
+}

@@ -121,7 +121,7 @@ export class MembershipChange {
     if (dryRun === true) return this.#result(plan, false, true);
     if (force !== true) this.#deps.services.checkRemoval(removedBy(plan, core.config));
     if (plan.needsQuorums) await this.#activateQuorums();
-    await this.#carryOut(plan, members);
+    await this.#execute(plan, members);
     return this.#result(plan, true, true);
   }
 
@@ -212,7 +212,7 @@ export class MembershipChange {
       throw new CordwoodError('NOT_LEADER', 'leadership was lost; no voter was changed');
   }
 
-  async #carryOut(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
+  async #execute(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
     const { core, loop } = this.#deps;
     if (plan.joining.length > 0) {
       const old = core.config;
@@ -234,15 +234,21 @@ export class MembershipChange {
   async #changeVoters(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
     const { core, quiescence, liveness, loop, services } = this.#deps;
     for (const id of plan.promoted) await this.#catchUp(id);
-    // Not earlier: the new nodes may be the only ones that stay, and members refuse changes only for a short time.
-    if (this.#options.force !== true)
-      await services.prepareRemoval(removedBy(plan, core.config), this.#waiting);
-    await quiescence.confirmLiveness(this.#options.signal);
-    mustLead(core);
-    // Check again, because time has passed since the plan was made.
-    if (this.#options.force !== true) checkVoters(plan, core.config, (id) => liveness.canVote(id));
-    if (isInForce(core, plan)) return;
-    await changeConfig(core, loop, { ...plan, members }, await this.#baseIndex(), this.#waiting);
+    const isForced = this.#options.force === true;
+    for (;;) {
+      mustLead(core);
+      const { term } = core;
+      // The hand-over comes after the catch-up, because the new nodes may be the only ones that stay.
+      if (!isForced) await services.prepareRemoval(removedBy(plan, core.config), this.#waiting);
+      await quiescence.confirmLiveness(this.#options.signal);
+      mustLead(core);
+      // Check again, because time has passed since the plan was made.
+      if (!isForced) checkVoters(plan, core.config, (id) => liveness.canVote(id));
+      if (isInForce(core, plan)) return;
+      const baseIndex = await this.#baseIndex();
+      // A hand-over holds only in its term: a leader in between may have let the members accept changes again.
+      if (core.term === term) return changeConfig(core, loop, { ...plan, members }, baseIndex, this.#waiting);
+    }
   }
 
   /**

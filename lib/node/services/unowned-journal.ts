@@ -4,6 +4,7 @@ import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import {
   decodeMergedClose,
   decodeMergedProbe,
+  decodeMergedReopen,
   encodeMerged,
   encodeMergedProbe,
 } from '../../../protocol/peer/peer-merged.ts';
@@ -13,6 +14,7 @@ import { type Finding, warning } from '../../util/finding.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { NodeService, ServiceDefinition, ServiceDeps } from './node-service.ts';
+import { answerReopen } from './stays-member.ts';
 
 const ADVICE = "start the node with the RaftNode of 'cordwood', which includes CRDTs";
 
@@ -35,6 +37,7 @@ class UnownedJournal implements NodeService {
       PeerKind.mergedClosed,
       PeerKind.mergedProbe,
       PeerKind.mergedKeys,
+      PeerKind.mergedReopen,
     ],
     handle: this.#handlePeerFrame.bind(this),
   };
@@ -86,6 +89,9 @@ class UnownedJournal implements NodeService {
     } else if (kind === PeerKind.mergedClose) {
       if (decodeMergedClose(bytes, start, end) > 0)
         transport.send(from, Lane.control, peerFrame(encodeMerged, PeerKind.mergedClosed, []));
+    } else if (kind === PeerKind.mergedReopen) {
+      const { isGranted, requestId } = decodeMergedReopen(bytes, start, end);
+      if (!isGranted) void answerReopen(this.#node, from, requestId);
     } else this.#holders.add(from);
     transport.flush();
   }

@@ -8,7 +8,8 @@ import { RecentChanges } from '../snapshots/recent-changes.ts';
 import { UnreadJournals } from '../../log/directory/unread-journals.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
-import { inheritedJournal, journalGap, leavingMark } from '../../log/directory/journal-files.ts';
+import { inheritedJournal, journalGap } from '../../log/directory/journal-files.ts';
+import { systemLeavingMark } from '../../log/directory/leaving-mark.ts';
 import { waitingDisk } from '../../log/directory/waiting-disk.ts';
 import { keepDescriptors } from '../../log/disk/descriptor-reserve.ts';
 import { outlastFault } from '../../log/disk/fault-wait.ts';
@@ -161,7 +162,7 @@ export async function openSystemEnvironment(
         open: (events) => openJournalStore({ directory, events, sizes: { lowSpaceBytes } }),
         hadMark: hasJournalMark(disk, directory.path, directory.owner),
         gap: journalGap(disk, directory.path),
-        leaving: leavingMark(disk, directory.path),
+        leaving: systemLeavingMark(disk, directory.path),
         // These files have failed before, so a start does not wait for them.
         unread: new UnreadJournals(new NodeDisk(), directory.path, directory.owner),
         inherited: () => inheritedJournal(disk, directory.path, identity.clusterId),

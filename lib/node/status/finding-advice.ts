@@ -96,6 +96,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Check the disk of node ${node}.`,
   ],
   MERGED_OLDER: () => ['No action is needed: the other nodes send the missing CRDT changes.'],
+  MERGED_CLOSED: ({ node }) => [
+    `To remove node ${node}, repeat the removal. Otherwise, make sure that it reaches a leader that runs the same version.`,
+  ],
   MERGED_DIFFERS: ({ node, about }) => [
     `Restart node ${node} and node ${about}, one after the other.`,
     'If the problem recurs, check both hosts for faulty memory.',

@@ -200,6 +200,8 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return written((out) =>
         encodeMessages(out, { ...rest, messages: (rest['messages'] as string[]).map(unhex) } as never),
       );
+    case 'mergedReopen':
+      return written((out) => merged.encodeMergedReopen(out, rest as never));
     case 'mergedProbe':
       return written((out) => merged.encodeMergedProbe(out, rest as never));
     case 'clock':
@@ -290,6 +292,8 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       const frame = decodeMessages(bytes, 0, end);
       return { kind: 'messages', ...frame, messages: frame.messages.map(hex) };
     }
+    case PeerKind.mergedReopen:
+      return { kind: 'mergedReopen', ...merged.decodeMergedReopen(bytes, 0, end) };
     case PeerKind.mergedProbe:
       return { kind: 'mergedProbe', ...merged.decodeMergedProbe(bytes, 0, end) };
     case PeerKind.clock:

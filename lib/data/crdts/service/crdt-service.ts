@@ -8,7 +8,9 @@ import {
   decodeMerged,
   decodeMergedClose,
   decodeMergedProbe,
+  decodeMergedReopen,
   encodeMergedProbe,
+  handOverOf,
 } from '../../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../../core/types.ts';
 import type { JournalFiles } from '../../../log/directory/journal-files.ts';
@@ -41,7 +43,7 @@ import { CrdtRequests, type CrdtRequestsDeps, NO_ROOM } from './crdt-requests.ts
 import { AntiEntropy, crdtPeers, IGNORED_CHANGES, OLDER_COPY } from './anti-entropy.ts';
 import { resumeCrdts, salvageCrdts } from './salvage-crdts.ts';
 
-/** How often a node looks whether its disk is still full. */
+/** The interval at which a node checks whether its disk is still full. */
 const ROOM_EVERY_MS = 500;
 
 /** Stores and replicates the CRDTs of a node. */
@@ -77,6 +79,7 @@ class CrdtService implements NodeService {
       PeerKind.mergedClosed,
       PeerKind.mergedProbe,
       PeerKind.mergedKeys,
+      PeerKind.mergedReopen,
     ],
     handle: this.#handlePeerFrame.bind(this),
   };
@@ -108,7 +111,7 @@ class CrdtService implements NodeService {
   /** Null as long as this node has never heard of CRDT data. */
   #opening: Promise<OpenCrdts> | null = null;
   readonly #inheritances: Inheritance[] = [];
-  /** Lets the start of the node go on while the journal waits for room, or for a copy. */
+  /** Lets the node finish its start while the journal waits for disk space, or for a member with a copy. */
   #onWaiting: () => void = () => undefined;
   /** Whether a member has shown that its own journal is open, and not empty. */
   #hasMetCopy = false;
@@ -154,11 +157,14 @@ class CrdtService implements NodeService {
       else transport.send(from, Lane.control, peerFrame(encodeMergedProbe, { lane, confirms: true }));
       transport.flush();
     } else if (kind === PeerKind.mergedClose) {
-      this.#drain.close(from, decodeMergedClose(bytes, start, end)).catch(this.#failed);
+      const forMs = decodeMergedClose(bytes, start, end);
+      this.#drain.close(from, handOverOf(bytes, start), forMs).catch(this.#failed);
+    } else if (kind === PeerKind.mergedReopen) {
+      this.#fence.handleReopen(from, decodeMergedReopen(bytes, start, end));
     } else if (kind === PeerKind.mergedClosed) {
       const question = copyOf(bytes, decodeMerged(bytes, start, end), end);
       if (question.length > 0) this.#openSoon();
-      this.#drain.answered(from, question);
+      this.#drain.answered(from, handOverOf(bytes, start), question);
     } else if (sync !== undefined) sync.handle(from, kind, bytes, start, end);
     else {
       // Another node has CRDT data. This one requests it once its journal is open.
@@ -225,6 +231,7 @@ class CrdtService implements NodeService {
 
   /** Yields the problems with the CRDT data since the start of the node. */
   *findings(): Generator<Finding> {
+    yield* this.#fence.findings();
     const { obstacle } = this.#requests;
     if (obstacle !== null && obstacle !== NO_ROOM) yield problem('disk', 'MERGED_DAMAGED', obstacle.message);
     if (this.#open === null) return;
@@ -259,7 +266,7 @@ class CrdtService implements NodeService {
     return (this.#open ?? this.#lastOpen)?.sync.isCatchingUp() ?? this.#opening !== null;
   }
 
-  /** Called in each turn: carries out the cluster's decisions. */
+  /** Called in each turn: applies the cluster's decisions, and merges inherited journals. */
   turn(): void {
     this.#fence.turn();
     const open = this.#open;
@@ -271,7 +278,7 @@ class CrdtService implements NodeService {
 
   /** Drops a name on all nodes. See `CrdtDecisions.drop`. */
   async #drop(what: Uint8Array, since: number | undefined): Promise<void> {
-    // Files would pass for a sign that the cluster has accepted this node.
+    // Only the leader may create the journal here: its files count as proof that the cluster has accepted this node.
     if (this.#deps.core.role !== 'leader')
       throw new CordwoodError('NOT_LEADER', 'this node is not the leader');
     // Even if this node has no CRDT data, another one may have the name, and would bring it back.
@@ -295,6 +302,7 @@ class CrdtService implements NodeService {
     const { runtime, space } = this.#deps;
     this.#closed.abort();
     this.#requests.close();
+    await this.#fence.recorded();
     await this.#opening?.catch(() => undefined);
     const open = this.#open;
     if (open === null) return;
@@ -343,7 +351,10 @@ class CrdtService implements NodeService {
     this.#opening.catch(this.#failed);
   }
 
-  /** A cluster's first CRDT may come while one disk is full, or one process has no descriptors. That node must go on, and be able to restart. */
+  /**
+   * Opens the journal, and retries while the disk is full or the process has no file descriptors. The cluster's first CRDT
+   * change may arrive at such a time, and must neither stop this node nor prevent its restart.
+   */
   async #openStore(files: JournalFiles, events: LogEvents): Promise<LogStore> {
     const { logger, runtime, space } = this.#deps;
     const { signal } = this.#closed;
@@ -407,7 +418,7 @@ class CrdtService implements NodeService {
     });
     // Every start writes as a new replica, so no change number is ever used twice.
     const words = Uint32Array.of(runtime.random(), runtime.random(), runtime.random());
-    // What is missing may come back. See `Question.mayRegain`.
+    // An operator may restore the missing part of the journal later. See `Question.mayRegain`.
     const isIncomplete = (store.recovery.damage ?? store.recovery.doubt) !== null;
     const gap = isIncomplete ? words[0]! : (files.gap?.read() ?? null);
     if (gap !== null) words[0] = gap;
@@ -439,7 +450,7 @@ class CrdtService implements NodeService {
     const sync = new AntiEntropy(deps, stored, (member, question) => {
       decisions.heard(member, question);
       // Earlier versions answer `mergedClose` only with an ordinary question.
-      if (!deps.registry.supports(member, PeerFeature.closed)) this.#drain.answered(member, question);
+      if (!deps.registry.supports(member, PeerFeature.closed)) this.#drain.answered(member, 0, question);
     });
     const decisions: CrdtDecisions = new CrdtDecisions(deps, stored, sync);
     const compaction: JournalCompaction = new JournalCompaction(stored, deps);

@@ -2,7 +2,7 @@ import { Lane, PeerKind } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { peerFrame } from '../../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../../protocol/peer/peer-handshake.ts';
-import { encodeMerged, encodeMergedClose } from '../../../../protocol/peer/peer-merged.ts';
+import { encodeMerged, encodeMergedClose, MAX_HAND_OVER } from '../../../../protocol/peer/peer-merged.ts';
 import { isMember } from '../../../core/quorum.ts';
 import type { NodeId } from '../../../core/types.ts';
 import { MERGED } from '../../../machine/features.ts';
@@ -37,8 +37,8 @@ export class MemberDrain {
   readonly #leaving = new Map<NodeId, Uint8Array | null>();
   /** When they were last told to accept no changes. */
   #askedMs = -Infinity;
-  /** How often a leader has given up removing this node. */
-  #reopenings = 0;
+  /** The number of this node's latest hand-over. A member may have accepted changes since it answered an earlier one. */
+  #handOver = 0;
 
   /** @param opening returns null as long as this node has never heard of CRDT data */
   constructor(deps: MemberDrainDeps, fence: RemovalFence, opening: () => Promise<SyncedData> | null) {
@@ -75,50 +75,51 @@ export class MemberDrain {
     const others = leaving.filter((id) => id !== own);
     for (const id of others) this.#leaving.set(id, null);
     this.#askedMs = -Infinity;
+    this.#handOver = (this.#handOver % MAX_HAND_OVER) + 1;
     try {
       // One of them may just have accepted the cluster's first change.
       if (this.#opening() === null) await this.#askIfAny(waiting);
       const opening = this.#opening();
-      if (opening === null) {
-        if (leaving.includes(own)) this.#fence.close(own, LEAVING_MS);
-        return;
-      }
-      const open = await opening;
-      this.mustReach(others);
-      if (others.length > 0) await this.#fetch(open, waiting);
-      // This node comes last, because it passes on what it has fetched from the others.
-      if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
+      if (opening !== null) {
+        const open = await opening;
+        this.mustReach(others);
+        if (others.length > 0) await this.#fetch(open, waiting);
+        // This node comes last, because it passes on what it has fetched from the others.
+        if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
+      } else if (leaving.includes(own)) this.#fence.close(own, this.#handOver, LEAVING_MS);
+      if (leaving.includes(own)) await this.#await(this.#fence.recorded(), waiting, "for this node's disk");
     } catch (error) {
       this.#closeMembers(0);
-      this.#fence.cancel(own);
+      this.#fence.cancel(own, this.#handOver);
       throw error;
     } finally {
       this.#leaving.clear();
     }
   }
 
-  /** Called with the answer of a member to `mergedClose`. */
-  answered(member: NodeId, question: Uint8Array): void {
-    if (this.#leaving.has(member)) this.#leaving.set(member, question);
+  /** Called with the answer of a member to `mergedClose`. `handOver` is 0 if the member's version does not repeat it. */
+  answered(member: NodeId, handOver: number, question: Uint8Array): void {
+    const isCurrent = handOver === this.#handOver || handOver === 0;
+    if (isCurrent && this.#leaving.has(member)) this.#leaving.set(member, question);
   }
 
   /** Handles `mergedClose`: refuses changes, and tells the leader which data it must fetch. */
-  async close(leader: NodeId, forMs: number): Promise<void> {
+  async close(leader: NodeId, handOver: number, forMs: number): Promise<void> {
     const { loop, registry, transport } = this.#deps;
-    if (forMs === 0) {
-      this.#fence.cancel(leader);
-      this.#reopenings++;
-    } else this.#fence.close(leader, forMs);
-    const reopenings = this.#reopenings;
+    if (forMs === 0) this.#fence.cancel(leader, handOver);
+    else this.#fence.close(leader, handOver, forMs);
+    const { openings } = this.#fence;
+    // The leader may rely on the answer after this node has restarted.
+    await this.#fence.recorded();
     const open = await this.#opening();
     const question = open?.data.question();
     open?.sync.ask(leader, question);
     await open?.journal.synced();
     // If this node has accepted changes again meanwhile, the question may not cover them.
-    if (forMs === 0 || reopenings !== this.#reopenings) return;
+    if (forMs === 0 || openings !== this.#fence.openings) return;
     if (loop.stopped || !registry.supports(leader, PeerFeature.closed)) return;
     const content = question === undefined ? [] : [question];
-    transport.send(leader, Lane.control, peerFrame(encodeMerged, PeerKind.mergedClosed, content));
+    transport.send(leader, Lane.control, peerFrame(encodeMerged, PeerKind.mergedClosed, content, handOver));
     transport.flush();
   }
 
@@ -141,12 +142,17 @@ export class MemberDrain {
     const has = (last: Uint8Array | null): boolean =>
       last !== null && (last.length === 0 || !data.compare(last).leads);
     await this.#until(() => [...this.#leaving.values()].every(has), waiting);
-    let isSynced = false;
-    void journal.synced().then(() => {
-      isSynced = true;
+    await this.#await(journal.synced(), waiting);
+  }
+
+  /** Like `#until`, for a promise that never rejects. */
+  #await(promise: Promise<void>, waiting: WaitLimits, what?: string): Promise<void> {
+    let isResolved = false;
+    void promise.then(() => {
+      isResolved = true;
       this.#deps.loop.wake();
     });
-    await this.#until(() => isSynced, waiting);
+    return this.#until(() => isResolved, waiting, what);
   }
 
   /** Waits until `isDone` returns true, and keeps all leaving members from accepting changes meanwhile. */
@@ -169,7 +175,8 @@ export class MemberDrain {
     const { loop, transport } = this.#deps;
     this.#askedMs = loop.now;
     for (const id of crdtPeers(this.#deps))
-      if (this.#leaving.has(id)) transport.send(id, Lane.control, peerFrame(encodeMergedClose, forMs));
+      if (this.#leaving.has(id))
+        transport.send(id, Lane.control, peerFrame(encodeMergedClose, forMs, this.#handOver));
     transport.flush();
   }
 
@@ -179,12 +186,12 @@ export class MemberDrain {
     const staying = (): NodeId[] =>
       crdtPeers(this.#deps).filter((peer) => isMember(core.config, peer) && !leaving.includes(peer));
     const hasHeir = (): boolean => staying().some((peer) => sync.isEqual(peer));
-    this.#fence.close(own, Infinity);
+    this.#fence.close(own, this.#handOver, Infinity);
     for (const peer of staying()) sync.ask(peer);
     try {
       await this.#until(hasHeir, waiting, "for another node to receive all of this node's CRDT data");
     } finally {
-      this.#fence.close(own, LEAVING_MS);
+      this.#fence.close(own, this.#handOver, LEAVING_MS);
     }
   }
 }

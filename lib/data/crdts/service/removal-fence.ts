@@ -1,112 +1,158 @@
+import { Lane } from '../../../../protocol/constants.ts';
+import { peerFrame } from '../../../../protocol/peer/peer-frame.ts';
+import { PeerFeature } from '../../../../protocol/peer/peer-handshake.ts';
+import { encodeMergedReopen, type MergedReopen } from '../../../../protocol/peer/peer-merged.ts';
 import { isMember } from '../../../core/quorum.ts';
 import type { NodeId } from '../../../core/types.ts';
-import type { LeavingMark } from '../../../log/directory/journal-files.ts';
+import { LEAVING_FILE, type LeavingMark } from '../../../log/directory/leaving-mark.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
-import { type BarrierDeps, readBarrier } from '../../../node/requests/catch-up.ts';
+import { GrowingPause } from '../../../node/members/growing-pause.ts';
+import { answerReopen, type StayDeps, staysMember } from '../../../node/services/stays-member.ts';
+import { type Finding, warning } from '../../../util/finding.ts';
 
-export type RemovalFenceDeps = BarrierDeps &
-  Pick<CommonDeps, 'id' | 'core' | 'runtime' | 'logger' | 'electionTimeoutMs'>;
+export type RemovalFenceDeps = StayDeps & Pick<CommonDeps, 'id' | 'runtime' | 'logger' | 'registry'>;
 
 /** Stands for the leaders that closed the fence before a restart. No node has this ID. */
 const UNKNOWN_LEADER = 0;
 
 /**
- * Keeps a member from accepting changes after it has handed over its CRDTs. Neither time nor a restart alone may end that:
+ * Keeps a member from accepting CRDT changes after it has handed over its data for a removal. Without the fence:
  *
- * 1. The leader fetches the member's changes, and removes the member.
- * 2. The member is partitioned before that configuration arrives, so it still considers itself a member.
- * 3. It acknowledges a change, which no node will ever fetch.
+ * 1. The leader fetches the member's changes, and appends the configuration that removes the member.
+ * 2. That entry does not reach the member, or is not committed yet.
+ * 3. The member acknowledges a change, which no node will ever fetch.
  *
- * The fence therefore opens only if the leader gives up, or a linearizable read shows that the member was not removed.
+ * Neither time, nor a restart, nor a linearizable read shows the member that step 1 has not happened. Only a leader knows,
+ * so the fence opens in two cases:
+ *
+ * - Every leader that has closed it has cancelled its hand-over, without proposing the removal.
+ * - The current leader grants a request that the member made after the last `close`. `staysMember` has the argument.
  */
 export class RemovalFence {
   readonly #deps: RemovalFenceDeps;
   readonly #mark: LeavingMark | undefined;
-  /** Until this time, a leader may rely on the fence, although its configuration does not show a removal yet. */
-  #untilMs = -Infinity;
-  /** The leaders that may rely on the fence. A deposed one may give up after its successor has removed this node. */
-  readonly #leaders = new Set<NodeId>();
+  /** The leaders that may rely on the fence, each with the number of its latest hand-over. */
+  readonly #handOvers = new Map<NodeId, number>();
+  /** The member has promised to stay closed until then. Leaders up to version 0.9 rely on that, even across terms. */
+  #promisedMs = -Infinity;
+  /** Identifies the requests to reopen since the last `close`; null if there was none. */
+  #requestId: number | null = null;
+  readonly #pause: GrowingPause;
+  /** Whether the mark exists once all its writes have ended. */
   #isMarked = false;
-  #isChecking = false;
+  /** The last write of the mark. Each write waits for the previous one, and none rejects. */
+  #writing: Promise<void> = Promise.resolve();
+  #openings = 0;
 
   constructor(deps: RemovalFenceDeps, mark: LeavingMark | undefined) {
     this.#deps = deps;
     this.#mark = mark;
+    this.#pause = new GrowingPause({ first: 1, growth: 2, max: 8 }, deps.electionTimeoutMs);
   }
 
   /** Whether this node accepts no changes, because it is being removed. */
   get isClosed(): boolean {
-    return this.#leaders.size > 0;
+    return this.#handOvers.size > 0;
+  }
+
+  /** How often the fence has opened. A description of the data is complete only until this number changes. */
+  get openings(): number {
+    return this.#openings;
+  }
+
+  /** Resolves when the disk has the present state of the fence, or has failed to store it. */
+  recorded(): Promise<void> {
+    return this.#writing;
   }
 
   /** Closes the fence for at least `forMs` if it was closed when the node stopped. */
   restore(forMs: number): void {
     this.#isMarked = this.#mark?.exists() === true;
-    if (this.#isMarked) this.close(UNKNOWN_LEADER, forMs);
+    if (this.#isMarked) this.close(UNKNOWN_LEADER, 0, forMs);
   }
 
-  /** Closes the fence for a removal that `leader` carries out. No read opens it within `forMs`. */
-  close(leader: NodeId, forMs: number): void {
-    this.#untilMs = this.#deps.runtime.now() + forMs;
-    this.#leaders.add(leader);
-    if (this.#isMarked) return;
-    try {
-      this.#mark?.set();
-      this.#isMarked = true;
-    } catch (err) {
-      // A failing disk is a common reason for a removal, so it must not prevent one.
-      this.#deps.logger.warn(
-        { err },
-        'this node cannot record that it is being removed. Do not restart it after the removal: ' +
-          'it could accept CRDT changes that no member receives',
-      );
+  /** Closes the fence for a hand-over to `leader`. The member does not ask to reopen it within `forMs`. */
+  close(leader: NodeId, handOver: number, forMs: number): void {
+    this.#handOvers.set(leader, handOver);
+    this.#promisedMs = this.#deps.runtime.now() + forMs;
+    this.#requestId = null;
+    this.#pause.reset();
+    this.#record(true);
+  }
+
+  /** Called when `leader` has given up a hand-over. A deposed leader may do so after its successor has removed this node. */
+  cancel(leader: NodeId, handOver: number): void {
+    if (this.#handOvers.get(leader) !== handOver) return;
+    this.#handOvers.delete(leader);
+    if (!this.isClosed) this.#open();
+  }
+
+  /** Handles the frame `mergedReopen`: a member's request, or the leader's grant. */
+  handleReopen(from: NodeId, { isGranted, requestId }: MergedReopen): void {
+    if (!isGranted) void answerReopen(this.#deps, from, requestId);
+    else if (requestId === this.#requestId) this.#open();
+  }
+
+  /** Called in each turn: asks the leader whether this node may accept changes again. */
+  turn(): void {
+    if (!this.isClosed) return;
+    const { core, id, registry, runtime, transport } = this.#deps;
+    const nowMs = runtime.now();
+    if (nowMs < this.#promisedMs || !this.#pause.isOver(nowMs) || !isMember(core.config, id)) return;
+    if (core.leader !== id && !registry.supports(core.leader, PeerFeature.reopen)) return;
+    this.#pause.begin(nowMs);
+    // Random, because the grant of a request from before a restart must not match.
+    const requestId = (this.#requestId ??= runtime.random());
+    if (core.leader === id) {
+      void staysMember(this.#deps, id).then((stays) => {
+        if (stays) this.handleReopen(id, { isGranted: true, requestId });
+      });
+      return;
     }
+    transport.send(core.leader, Lane.control, peerFrame(encodeMergedReopen, { isGranted: false, requestId }));
+    transport.flush();
   }
 
-  /** Called when `leader` has given up its removal before it proposed a configuration. */
-  cancel(leader: NodeId): void {
-    if (this.#leaders.delete(leader) && !this.isClosed) this.#open();
+  *findings(): Generator<Finding> {
+    const { core, id, registry } = this.#deps;
+    // A node that knows of its removal has a finding for that.
+    if (!this.isClosed || !isMember(core.config, id)) return;
+    const { leader } = core;
+    const isOlder = leader !== 0 && leader !== id && !registry.supports(leader, PeerFeature.reopen);
+    yield warning(
+      'members',
+      'MERGED_CLOSED',
+      'this node refuses CRDT changes, because it has handed over its CRDTs for its removal. It accepts changes ' +
+        'again when the leader confirms that the removal has failed' +
+        (isOlder ? `; node ${leader} leads, and its version is too old to confirm that` : ''),
+    );
   }
 
   #open(): void {
-    this.#untilMs = -Infinity;
-    this.#leaders.clear();
-    this.#isMarked = false;
-    try {
-      this.#mark?.clear();
-    } catch (err) {
-      this.#deps.logger.warn(
-        { err },
-        'this node cannot record that its removal has failed. After a restart, it needs a leader before it accepts CRDT changes',
-      );
-    }
+    if (this.#deps.loop.stopped) return;
+    this.#handOvers.clear();
+    this.#requestId = null;
+    this.#openings++;
+    this.#record(false);
   }
 
-  /** Called in each turn: opens the fence if its time is over and the removal has failed. */
-  turn(): void {
-    if (!this.isClosed || this.#isChecking) return;
-    if (this.#deps.runtime.now() >= this.#untilMs && this.#isSettledMember()) void this.#check();
-  }
-
-  async #check(): Promise<void> {
-    const { electionTimeoutMs, loop } = this.#deps;
-    const untilMs = this.#untilMs;
-    const deadlineMs = loop.now + electionTimeoutMs;
-    this.#isChecking = true;
-    const isCurrent = await readBarrier(this.#deps, { deadlineMs }).then(
-      () => true,
-      () => false,
-    );
-    this.#isChecking = false;
-    // The read proves nothing about a removal that has begun since.
-    if (loop.stopped || this.#untilMs !== untilMs) return;
-    if (isCurrent && this.#isSettledMember()) this.#open();
-    else this.#untilMs = deadlineMs;
-  }
-
-  #isSettledMember(): boolean {
-    const { core, id } = this.#deps;
-    const isSettled = core.config.outgoing.length === 0 && core.configIndex <= core.commitIndex;
-    return core.leader !== 0 && isSettled && isMember(core.config, id);
+  /** A failing disk is a common reason for a removal, so it must neither block the event loop nor prevent the removal. */
+  #record(isClosed: boolean): void {
+    const mark = this.#mark;
+    if (mark === undefined || isClosed === this.#isMarked) return;
+    this.#isMarked = isClosed;
+    this.#writing = this.#writing
+      .then(() => (isClosed ? mark.set() : mark.clear()))
+      .catch((err: unknown) => {
+        // The next `close` tries again.
+        if (isClosed) this.#isMarked = false;
+        this.#deps.logger.warn(
+          { err, needsOperator: isClosed },
+          isClosed
+            ? `this node cannot create the file ${LEAVING_FILE}, which records that it is being removed. Do not restart ` +
+                'it after the removal: it could accept CRDT changes that no member receives'
+            : `this node cannot delete the file ${LEAVING_FILE}. After a restart, it needs a leader before it accepts CRDT changes`,
+        );
+      });
   }
 }

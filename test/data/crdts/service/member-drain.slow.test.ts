@@ -1,6 +1,9 @@
 // @shares-process
 // Nobody fetches the changes that a member accepts after it has handed over its data for a removal.
 import t from '../../../support/tap.ts';
+import { Lane, PeerKind } from '../../../../protocol/constants.ts';
+import { peerFrame, peerFrameKind } from '../../../../protocol/peer/peer-frame.ts';
+import { encodeMergedReopen } from '../../../../protocol/peer/peer-merged.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
@@ -50,6 +53,52 @@ class Rig extends Simulation {
       this.network.cut(node.id, id);
       this.network.cut(id, node.id);
     }
+  }
+
+  /** Withholds the frames of these kinds from `node`. The result delivers those of one kind, or ends the withholding. */
+  withhold(node: SimNode, kinds: readonly number[]): { deliver(kind: number): number; end(): void } {
+    const transport = node.listening!;
+    const arrived = transport.arrived.bind(transport);
+    const held: { kind: number; deliver(): void }[] = [];
+    transport.arrived = (from, lane, frames, bytes) => {
+      const others = frames.filter((frame) => !kinds.includes(peerFrameKind(frame, 0)));
+      for (const frame of frames.filter((each) => !others.includes(each)))
+        held.push({ kind: peerFrameKind(frame, 0), deliver: () => arrived(from, lane, [frame]) });
+      arrived(from, lane, others, bytes);
+    };
+    return {
+      deliver: (kind) => {
+        const due = held.splice(0).filter((frame) => frame.kind === kind);
+        for (const frame of due) frame.deliver();
+        return due.length;
+      },
+      end: () => void (transport.arrived = arrived),
+    };
+  }
+
+  /** Begins a removal. `end` becomes `done`, or the code of the error. */
+  beginRemoval(gone: SimNode): { end?: string; abort(): void } {
+    const leader = this.leader!;
+    const voters = leader.core.config.voters.filter((id) => id !== gone.id);
+    const controller = new AbortController();
+    const removal: { end?: string; abort(): void } = { abort: () => leader.run(() => controller.abort()) };
+    leader.run(() => {
+      void leader.raft!.reconfigure({ voters }, { signal: controller.signal, timeoutMs: 600_000 }).then(
+        () => (removal.end = 'done'),
+        (error: unknown) => (removal.end = (error as { code: string }).code),
+      );
+    });
+    return removal;
+  }
+
+  /** Resolves when `member` has closed its fence, and has answered. */
+  async handOverOf(member: SimNode): Promise<void> {
+    await this.until('the hand-over', () => member.raft!.merged()!.refusal !== null, 5000);
+    await this.run(100);
+  }
+
+  findingsOf(node: SimNode): string[] {
+    return node.raft!.explain().findings.map(({ code }) => code);
   }
 
   async powerCycle(node: SimNode): Promise<void> {
@@ -127,4 +176,114 @@ t.test('a deposed leader that gives up does not cancel the removal by its succes
   t.equal(rig.leader!.core.config.members.length, 4);
   t.match(await rig.like(gone), REFUSAL);
   t.equal(await rig.like(deposed), 3, 'the deposed leader knows that it has not removed itself');
+});
+
+const DATA = [PeerKind.mergedChanges, PeerKind.mergedQuestion];
+
+for (const givesUp of [false, true])
+  t.test(
+    `a removal that is in the log, but not committed, keeps the member closed; given up: ${givesUp}`,
+    async (t) => {
+      const rig = await Rig.start();
+      const leader = rig.leader!;
+      const [gone, other] = rig.nodes.filter((node) => node !== leader) as [SimNode, SimNode];
+      // Heartbeats and reads still work.
+      const links = [gone, other].map((node) => rig.withhold(node, [PeerKind.append]));
+      const removal = rig.beginRemoval(gone);
+      await rig.until('the proposal', () => leader.core.config.outgoing.length > 0, 5000);
+      if (givesUp) removal.abort();
+      await rig.run(2 * PAST_CLOSURE_MS);
+      t.strictSame([rig.leader?.id, gone.core.config.outgoing], [leader.id, []]);
+      t.match(await rig.like(gone), REFUSAL);
+      t.ok(rig.findingsOf(gone).includes('MERGED_CLOSED'));
+      links[1]!.end();
+      await rig.until('the removal', () => rig.leader?.core.config.members.length === 2, 30_000);
+      t.equal(await rig.like(rig.leader!), 2);
+    },
+  );
+
+t.test(
+  'a member stays closed while a leader that cannot renew the hand-over may still remove it',
+  async (t) => {
+    const rig = await Rig.start();
+    const [leader, member] = [rig.leader!, rig.member('follower')];
+    const answers = rig.withhold(leader, [PeerKind.mergedClosed]);
+    const removal = rig.beginRemoval(member);
+    await rig.handOverOf(member);
+    rig.withhold(member, [PeerKind.mergedClose]);
+    await rig.run(2 * PAST_CLOSURE_MS);
+    t.match(await rig.like(member), REFUSAL);
+    removal.abort();
+    answers.end();
+    await rig.run(10_000);
+    t.equal(await rig.like(member), 2, 'the leader opens the fence although its cancellation was lost');
+    t.notOk(rig.findingsOf(member).includes('MERGED_CLOSED'));
+  },
+);
+
+for (const between of ['a cancellation', 'another leader'])
+  t.test(`the answer to an earlier hand-over removes nobody after ${between}`, async (t) => {
+    const rig = await Rig.start();
+    const leader = rig.leader!;
+    const [member, other] = rig.nodes.filter((node) => node !== leader) as [SimNode, SimNode];
+    const answers = rig.withhold(leader, [PeerKind.mergedClosed, ...DATA]);
+    const data = rig.withhold(other, DATA);
+    const transfer = async (from: SimNode, to: SimNode): Promise<void> => {
+      from.run(() => void from.raft!.transferLeadership(to.id));
+      await rig.until('the transfer', () => rig.leader === to && to.core.termCommitted, 5000);
+    };
+    let removal = rig.beginRemoval(member);
+    await rig.handOverOf(member);
+    if (between === 'a cancellation') removal.abort();
+    await rig.run(100);
+    const requests = rig.withhold(member, [PeerKind.mergedClose]);
+    if (between === 'another leader') {
+      await transfer(leader, other);
+      await rig.run(PAST_CLOSURE_MS);
+    }
+    t.equal(await rig.like(member), 2);
+    if (between === 'another leader') await transfer(other, leader);
+    else removal = rig.beginRemoval(member);
+    await rig.run(100);
+    t.equal(answers.deliver(PeerKind.mergedClosed), 1);
+    await rig.run(3000);
+    t.equal(leader.core.config.members.length, 3);
+    for (const link of [answers, data, requests]) link.end();
+    await rig.until('the removal', () => removal.end !== undefined, 30_000);
+    t.strictSame([removal.end, await rig.like(leader)], ['done', 3]);
+  });
+
+t.test('a grant from before a later hand-over does not open the fence', async (t) => {
+  const rig = await Rig.start();
+  const [leader, member] = [rig.leader!, rig.member('follower')];
+  const answers = rig.withhold(leader, [PeerKind.mergedClosed]);
+  const first = rig.beginRemoval(member);
+  await rig.handOverOf(member);
+  const toMember = rig.withhold(member, [PeerKind.mergedClose]);
+  first.abort();
+  await rig.run(100);
+  toMember.end();
+  const grants = rig.withhold(member, [PeerKind.mergedReopen]);
+  await rig.run(PAST_CLOSURE_MS);
+  answers.end();
+  await rig.remove(member, () => leader.core.config.outgoing.length > 0);
+  rig.isolate(member);
+  t.ok(grants.deliver(PeerKind.mergedReopen) > 0);
+  t.match(await rig.like(member), REFUSAL);
+});
+
+t.test('a deposed leader that has not noticed its successor grants nothing', async (t) => {
+  const rig = await Rig.start({ nodes: 5 });
+  const [deposed, gone] = [rig.leader!, rig.member('follower')];
+  const others = rig.nodes.filter((node) => node !== deposed && node !== gone);
+  const grants = rig.withhold(gone, [PeerKind.mergedReopen]);
+  const [request] = peerFrame(encodeMergedReopen, { isGranted: false, requestId: 7 });
+  const ask = async (): Promise<number> => {
+    deposed.listening!.arrived(gone.id, Lane.control, [Uint8Array.from(request!)]);
+    await rig.run(500);
+    return grants.deliver(PeerKind.mergedReopen);
+  };
+  t.equal(await ask(), 1, 'it grants the request while it has a quorum');
+  rig.isolate(deposed, others);
+  t.strictSame([await ask(), deposed.core.role], [0, 'leader']);
 });
