@@ -1,7 +1,7 @@
 import type { Result } from '../../protocol/operations/operation.ts';
 import { jsonOf, stringOf } from '../../lib/operations/encoded-value.ts';
 import type { OperationRequest } from '../../lib/operations/operation-request.ts';
-import { emptyText, itemsOf } from '../../lib/operations/run-operation.ts';
+import { emptyText, listOf } from '../../lib/operations/run-operation.ts';
 import { jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import { oneLine } from '../../lib/util/text.ts';
 
@@ -15,7 +15,7 @@ export function lineReply(request: OperationRequest, result: Result | null, isJs
 /** What would take several lines, or look like a failure, is shown as JSON. */
 function textOf(request: OperationRequest, result: Result): string {
   const { operation, view } = request;
-  if (operation.lists !== undefined) return jsonText(itemsOf(operation, result));
+  if (operation.lists !== undefined) return jsonText(listOf(operation, result));
   if (result['values'] instanceof Uint8Array) return jsonOf(result['values']);
   const only = view.only === undefined ? undefined : result[view.only];
   if (typeof only === 'number') return String(only);

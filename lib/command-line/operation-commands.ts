@@ -1,7 +1,9 @@
 import { Argument, type Command, Option } from 'commander';
+import { convertList, ESCAPED_LINES, JSON_LINES, listLength, RAW_LINES } from '../operations/encoded-list.ts';
+import { valueBytes } from '../operations/encoded-value.ts';
 import { type OperationRequest, parseField, requestOf, viewOf } from '../operations/operation-request.ts';
 import { eachPage, emptyText, itemsOf, runWhole } from '../operations/run-operation.ts';
-import { bareValues, jsonText, shownOf, textLines } from '../operations/show-result.ts';
+import { bareList, bareValue, jsonText, shownOf, textLines } from '../operations/show-result.ts';
 import { addValues, flagOf, type Syntax, type Vocabulary, wordOf } from '../operations/words.ts';
 import { oneLine } from '../util/text.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
@@ -159,21 +161,31 @@ export async function runCommand(
       return;
     }
     const pagesOf = dataTypeOf(operation)?.commandPages?.[operation.name] ?? eachPage;
-    for await (const page of pagesOf(client, request, call)) {
-      const lines = isJson ? itemsOf(request.operation, page!).map(jsonText) : textLines(request, page!);
-      if (!(await printOn(lines))) return;
-    }
+    for await (const page of pagesOf(client, request, call))
+      if (!(await printOn(linesOf(request, page!, isJson)))) return;
   });
+}
+
+/** An element of the result may have several lines. */
+function linesOf(request: OperationRequest, page: Result, isJson: boolean): string[] {
+  const list = bareList(request, page);
+  if (list === null)
+    return isJson ? itemsOf(request.operation, page).map(jsonText) : textLines(request, page);
+  const lines = convertList(list, isJson ? JSON_LINES : ESCAPED_LINES);
+  return lines.length === 0 ? [] : [lines.toString(undefined, 0, lines.length - 1)];
 }
 
 function print(request: OperationRequest, result: Result | null, { json, raw }: OperationOptions): void {
   const { removes, unless, confirms } = request.operation;
-  const values = result && bareValues(request, result);
-  const isEmpty = result === null || values?.length === 0;
+  const list = result && bareList(request, result);
+  const isEmpty = result === null || (list !== null && listLength(list) === 0);
   if (result !== null) {
     const taken = isEmpty ? undefined : removes;
+    const value = bareValue(request, result);
     if (json === true) printLine(jsonText(shownOf(request, result)), taken);
-    else if (values !== null) printValues(values, raw === true && 'value' in result ? '' : '\n', taken);
+    else if (list !== null) printValues(convertList(list, RAW_LINES), taken);
+    else if (value !== null)
+      printValues(Buffer.concat([valueBytes(value), Buffer.from(raw === true ? '' : '\n')]), taken);
     else printLine(textLines(request, result).join('\n'), taken);
     const remark = json === true ? undefined : request.operation.remark?.(result);
     if (remark !== undefined) printError(remark);

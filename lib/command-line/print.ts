@@ -1,5 +1,4 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
-import { valueBytes } from '../operations/encoded-value.ts';
 import { oneLine } from '../util/text.ts';
 import { ExitCode } from './exit-codes.ts';
 
@@ -40,12 +39,11 @@ export function printOn(lines: readonly string[]): Promise<boolean> {
 }
 
 /**
- * Prints values that a user asked for, each followed by `end`. They are escaped only on a terminal.
+ * Prints values that a user asked for. They are escaped only on a terminal.
  *
  * @param what set if the command has taken them
  */
-export function printValues(values: readonly Uint8Array[], end: string, what?: Taken): void {
-  const bytes = Buffer.concat(values.flatMap((value) => [valueBytes(value), Buffer.from(end)]));
+export function printValues(bytes: Buffer, what?: Taken): void {
   print(process.stdout.isTTY ? visibleText(bytes.toString()) : bytes, what);
 }
 

@@ -1,8 +1,14 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { asBuffer, ByteWriter, copyBytes } from '../../protocol/byte-writer.ts';
 import { msgpackToJson } from '../../protocol/msgpack/json-writer.ts';
-import { writeArrayHeader, writeTextHeader } from '../../protocol/msgpack/msgpack-write.ts';
+import {
+  writeArrayHeader,
+  writeBinary,
+  writeString,
+  writeTextHeader,
+} from '../../protocol/msgpack/msgpack-write.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { writeStrBytes } from '../bytes/msgpack-in-place.ts';
 import { eachElement } from '../machine/shared/operation-codec.ts';
 
 /*
@@ -23,12 +29,12 @@ export function isBinary(value: Uint8Array): boolean {
   return value[0]! >= 0xc4 && value[0]! <= 0xc6;
 }
 
-/** Returns where the content of a str or bin value begins; 0 for any other value. */
-export function contentStart(value: Uint8Array): number {
-  const type = value[0]!;
-  if (type >= 0xa0 && type < 0xc0) return 1;
-  if (type >= 0xd9 && type <= 0xdb) return 1 + (1 << (type - 0xd9));
-  return isBinary(value) ? 1 + (1 << (type - 0xc4)) : 0;
+/** Returns where the content of the str or bin value at `at` begins; `at` itself for any other value. */
+export function contentStart(bytes: Uint8Array, at = 0): number {
+  const type = bytes[at]!;
+  if (type >= 0xa0 && type < 0xc0) return at + 1;
+  if (type >= 0xd9 && type <= 0xdb) return at + 1 + (1 << (type - 0xd9));
+  return type >= 0xc4 && type <= 0xc6 ? at + 1 + (1 << (type - 0xc4)) : at;
 }
 
 /** Decodes the value in `bytes` as far as plain text needs it. */
@@ -79,6 +85,18 @@ export function textValue(content: string | Uint8Array): Uint8Array {
   if (isString) value.write(content, header.position, length === content.length ? 'latin1' : 'utf8');
   else value.set(content, header.position);
   return value;
+}
+
+/** Returns the encoded list of several words, each as `textValue` encodes it. */
+export function textValues(words: readonly (string | Uint8Array)[]): Uint8Array {
+  const out = new ByteWriter(words.reduce((sum, { length }) => sum + length + 2, 16));
+  writeArrayHeader(out, words.length);
+  for (const word of words) {
+    if (typeof word === 'string') writeString(out, word.toWellFormed());
+    else if (isUtf8(word)) writeStrBytes(out, word, 0, word.length);
+    else writeBinary(out, word);
+  }
+  return out.buffer.subarray(0, out.position);
 }
 
 /** Returns the msgpack array of encoded values. */

@@ -76,7 +76,7 @@ function readerOf({ answers, answered, confirms }: Operation): OperationPlan['re
 }
 
 /** A result lasts only until its reply is written, so it may keep a slab of Node's pool alive. */
-function pooledCopyOf(bytes: Uint8Array, start: number, end: number): Buffer {
+export function pooledCopyOf(bytes: Uint8Array, start: number, end: number): Buffer {
   const copy = Buffer.allocUnsafe(end - start);
   copyBytes(bytes, start, end, copy, 0);
   return copy;

@@ -1,6 +1,6 @@
 import type { Datum, Fields, Result } from '../../protocol/operations/operation.ts';
 import { oneLine } from '../util/text.ts';
-import { arrayItems, jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
+import { jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
 import type { OperationRequest, Template } from './operation-request.ts';
 import { itemsOf } from './run-operation.ts';
 
@@ -65,23 +65,24 @@ export function jsonText(datum: Datum): string {
     .join('');
 }
 
-/** Returns the stored values of a result whose text is nothing but these, so that they are passed on unchanged. */
-export function bareValues(
-  { view: { only } }: OperationRequest,
-  { value, values }: Result,
-): Uint8Array[] | null {
-  if (only === 'value' && value instanceof Uint8Array) return [value];
-  return only === 'values' ? arrayItems(values as Uint8Array) : null;
+/** Returns the stored value of a result whose text is nothing but that, so that it is passed on unchanged. */
+export function bareValue({ view: { only } }: OperationRequest, { value }: Result): Uint8Array | null {
+  return only === 'value' && value instanceof Uint8Array ? value : null;
+}
+
+/** Returns the encoded list of a result whose text is nothing but its values. */
+export function bareList({ operation, view: { only } }: OperationRequest, result: Result): Uint8Array | null {
+  const name = only === 'values' ? only : operation.lists;
+  const list = name === undefined ? null : result[name];
+  return list instanceof Uint8Array ? list : null;
 }
 
 /**
- * Returns the text of a result: a line, or one for each item of a list. Control characters are escaped,
- * unless `cell` is `plainText`.
+ * Returns the text of a result that is not a `bareList`: a line, or one for each item of a list. Control characters are
+ * escaped, unless `cell` is `plainText`.
  */
 export function textLines(request: OperationRequest, result: Result, cell: Cell = cellOf): string[] {
   const { operation, fields, view } = request;
-  const bare = bareValues(request, result);
-  if (bare !== null) return bare.map(cell);
   if (operation.lists === undefined) return [filled(view.template!, result, cell, fields)];
   return itemsOf(operation, result).map((item) => {
     if (typeof item !== 'object' || item instanceof Uint8Array) return cell(item);

@@ -1,7 +1,7 @@
 import { type Field, flag as flagField, wordOf } from '../../protocol/operations/fields.ts';
 import type { Operation } from '../../protocol/operations/operation.ts';
 import { nearName } from '../util/text.ts';
-import { arrayOf, textValue } from './encoded-value.ts';
+import { arrayOf, textValue, textValues } from './encoded-value.ts';
 import { bytesOf, charsOf, type Keyword, keywordOf, lineWords, textOf, type Word } from './line-words.ts';
 import {
   type Api,
@@ -86,7 +86,7 @@ function valueOf(word: Word, isJson: boolean): Uint8Array {
 }
 
 function valuesOf(words: readonly Word[], isJson: boolean): Uint8Array {
-  return arrayOf(words.map((word) => valueOf(word, isJson)));
+  return isJson ? arrayOf(words.map((word) => valueOf(word, true))) : textValues(words);
 }
 
 const byWords = (all: readonly Syntax[]): ReadonlyMap<string, Syntax> =>

@@ -1,4 +1,5 @@
 import { Buffer, isUtf8 } from 'node:buffer';
+import { asBuffer, ByteWriter } from '../byte-writer.ts';
 
 const KEPT_BYTES = 65_536;
 /** If a key is a map, its JSON text is written as a string, and each such level doubles its backslashes. */
@@ -9,12 +10,25 @@ const ESCAPES = Uint8Array.of(...[0, 0, 0, 0, 0, 0, 0, 0, 0x62, 0x74, 0x6e, 0, 0
 /** A byte order mark at the beginning of a string is part of it. */
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
-// The state of the one conversion that is in progress.
-let source: Buffer = Buffer.alloc(0);
+const NO_BYTES: Buffer = Buffer.alloc(0);
+const DAY_SECONDS = 86_400;
+/** The range of a `Date`. */
+const MAX_SECONDS = 8.64e12;
+
+/** The output of `msgpackToJson`. */
+const own = new ByteWriter(KEPT_BYTES);
+
+// The state of the one conversion that is in progress. `out` and `to` stand for the buffer and position of `writer`.
+let source = NO_BYTES;
 let at = 0;
-let out: Buffer<ArrayBuffer> = Buffer.allocUnsafeSlow(KEPT_BYTES);
+let writer = own;
+let out = NO_BYTES;
 let to = 0;
 let keyDepth = 0;
+
+/** The day of the last timestamp, and its text up to the `T`. Formatting a date takes ten times as long as its time. */
+let lastDay = NaN;
+let lastDayText = '';
 
 /**
  * Converts the msgpack value in `bytes` to JSON text in UTF-8, with `before` and `after` around it. Decoding the value
@@ -25,40 +39,70 @@ let keyDepth = 0;
  * The bytes must have passed `skipValue`: they are one whole value, nested no deeper than that function allows.
  */
 export function msgpackToJson(bytes: Uint8Array, before = '', after = ''): Buffer<ArrayBuffer> {
-  source = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  at = 0;
-  to = 0;
-  keyDepth = 0;
-  if (source.length > KEPT_BYTES) out = Buffer.allocUnsafeSlow(2 * source.length);
-  putUtf8(before);
-  value();
-  putUtf8(after);
-  // Releases the value's memory.
-  source = Buffer.alloc(0);
-  if (out.length <= KEPT_BYTES) return Buffer.from(out.subarray(0, to));
-  const text = out.subarray(0, to);
-  out = Buffer.allocUnsafeSlow(KEPT_BYTES);
+  if (bytes.length > KEPT_BYTES) own.leave(2 * bytes.length);
+  else own.clear();
+  appendText(own, before);
+  appendJson(own, asBuffer(bytes), 0);
+  appendText(own, after);
+  const text = own.buffer.subarray(0, own.position) as Buffer<ArrayBuffer>;
+  if (own.buffer.length <= KEPT_BYTES) return Buffer.from(text);
+  own.leave(KEPT_BYTES);
   return text;
+}
+
+/** Like `msgpackToJson`, but appends the JSON of the value that begins at `start` to `target`. */
+export function appendJson(target: ByteWriter, bytes: Buffer, start: number): void {
+  if (appendShortAscii(target, bytes, start)) return;
+  source = bytes;
+  at = start;
+  writer = target;
+  out = target.buffer;
+  to = target.position;
+  keyDepth = 0;
+  value();
+  target.position = to;
+  // Releases the memory of the value and its text.
+  source = out = NO_BYTES;
+  writer = own;
+}
+
+/** The fast path for most values of a list. Returns false, with nothing written, unless the value is short text without escapes. */
+function appendShortAscii(target: ByteWriter, bytes: Buffer, start: number): boolean {
+  const type = bytes[start++]!;
+  if ((type & 0xe0) !== 0xa0 && type !== 0xd9) return false;
+  const length = type === 0xd9 ? bytes[start++]! : type & 0x1f;
+  target.ensure(length + 2);
+  const { buffer } = target;
+  let { position } = target;
+  buffer[position++] = 0x22;
+  for (const end = start + length; start < end; start++) {
+    const code = bytes[start]!;
+    if (code < 0x20 || code > 0x7f || code === 0x22 || code === 0x5c) return false;
+    buffer[position++] = code;
+  }
+  buffer[position] = 0x22;
+  target.position = position + 1;
+  return true;
+}
+
+/** Appends any text as UTF-8. What surrounds a value may be a user's, such as the key of an entry or the group of a job. */
+export function appendText(target: ByteWriter, text: string): void {
+  if (text === '') return;
+  target.ensure(Buffer.byteLength(text));
+  target.position += target.buffer.write(text, target.position);
 }
 
 function ensure(bytes: number): void {
   if (to + bytes <= out.length) return;
-  const larger = Buffer.allocUnsafeSlow(Math.max(to + bytes, 2 * out.length));
-  out.copy(larger, 0, 0, to);
-  out = larger;
+  writer.position = to;
+  writer.ensure(bytes);
+  out = writer.buffer;
 }
 
 /** Writes text that must be ASCII. */
 function put(text: string): void {
   ensure(text.length);
   for (let i = 0; i < text.length; i++) out[to++] = text.charCodeAt(i);
-}
-
-/** Writes any text. What surrounds a value may be a user's, such as the key of an entry or the group of a job. */
-function putUtf8(text: string): void {
-  if (text === '') return;
-  ensure(Buffer.byteLength(text));
-  to += out.write(text, to);
 }
 
 function byte(code: number): void {
@@ -198,19 +242,14 @@ function quoted(text: Buffer, start: number, end: number): void {
 
 function extension(bytes: number): void {
   const type = source.readInt8(at++);
-  const time = type === -1 ? timestamp(bytes) : null;
-  if (time !== null) {
-    at += bytes;
-    put(`"${time}"`);
-    return;
-  }
+  if (type === -1 && timestamp(bytes)) return;
   put(`{"$ext":[${type},"`);
   base64(bytes);
   put('"]}');
 }
 
-/** Returns a timestamp extension (4, 8 or 12 bytes) in ISO 8601, down to its nanoseconds; null if it is not one. */
-function timestamp(bytes: number): string | null {
+/** Writes a timestamp extension (4, 8 or 12 bytes) in ISO 8601, down to its nanoseconds. Returns false if it is not one. */
+function timestamp(bytes: number): boolean {
   let seconds: number;
   let nanoseconds = 0;
   if (bytes === 4) seconds = source.readUInt32BE(at);
@@ -220,10 +259,30 @@ function timestamp(bytes: number): string | null {
   } else if (bytes === 12) {
     nanoseconds = source.readUInt32BE(at);
     seconds = Number(source.readBigInt64BE(at + 4));
-  } else return null;
-  const date = new Date(seconds * 1000);
-  if (Number.isNaN(date.getTime()) || nanoseconds > 999_999_999) return null;
-  const fraction = String(nanoseconds).padStart(9, '0');
-  const shown = fraction.endsWith('000000') ? fraction.slice(0, 3) : fraction;
-  return date.toISOString().replace(/\.\d+Z$/, `.${shown}Z`);
+  } else return false;
+  if (Math.abs(seconds) > MAX_SECONDS || nanoseconds > 999_999_999) return false;
+  at += bytes;
+  const day = Math.floor(seconds / DAY_SECONDS);
+  if (day !== lastDay) {
+    lastDay = day;
+    lastDayText = new Date(1000 * seconds).toISOString().slice(0, -'00:00:00.000Z'.length);
+  }
+  const time = (seconds - day * DAY_SECONDS) | 0;
+  byte(0x22);
+  put(lastDayText);
+  digits((time / 3600) | 0, 2, 0x3a);
+  digits(((time / 60) | 0) % 60, 2, 0x3a);
+  digits(time % 60, 2, 0x2e);
+  if (nanoseconds % 1_000_000 === 0) digits(nanoseconds / 1_000_000, 3, 0x5a);
+  else digits(nanoseconds, 9, 0x5a);
+  byte(0x22);
+  return true;
+}
+
+/** Writes a number with leading zeros, and then the character `next`. */
+function digits(number: number, count: number, next: number): void {
+  ensure(count + 1);
+  for (let i = count - 1; i >= 0; i--, number = (number / 10) | 0) out[to + i] = 0x30 + (number % 10);
+  to += count;
+  out[to++] = next;
 }

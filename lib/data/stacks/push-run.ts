@@ -1,8 +1,10 @@
 import { isUtf8 } from 'node:buffer';
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import { MAX_STACK_NAME_BYTES, StackOp } from './operations.ts';
 import { writeBinary, writeTextHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { writeWideArrayHeader } from '../../bytes/msgpack-in-place.ts';
+import { copyWords } from '../../bytes/short-copy.ts';
 import type { Client } from '../../client/client.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { FastPath } from '../../server/resp/data-commands.ts';
@@ -11,7 +13,12 @@ import { failureLine, type RespReply } from '../../server/resp/reply.ts';
 
 /** A command that is too large for the node would fail all others of its run. */
 const MAX_VALUE_BYTES = 16 << 10;
+/** The values of a command are shorter in msgpack than in RESP. This allows for the rest of its frame. */
+const FRAME_OVERHEAD_BYTES = 2048;
+/** Longer bounds are not kept for the next run. */
+const KEPT_BOUNDS = 8192;
 const LOWER_CASE = 0x20;
+const MAX_HEADER_BYTES = 5;
 const ARRAY_OF_THREE = 0x93;
 
 /**
@@ -20,8 +27,9 @@ const ARRAY_OF_THREE = 0x93;
  */
 export class PushRun implements FastPath {
   readonly #parser: RespParser;
-  /** For each push: where its name begins and ends in the parser's buffer, and the same for its value. */
-  readonly #bounds: number[] = [];
+  /** For each push: its number of values, and where its name and each value begin and end in the parser's buffer. */
+  #bounds: number[] = [];
+  #boundsEnd = 0;
   /** For each push, its place in `#bounds`. */
   #places: number[] = [];
 
@@ -33,39 +41,53 @@ export class PushRun implements FastPath {
     return this.#places.length;
   }
 
-  /** Adds the parser's command if it is `push` or `LPUSH` with a name in ASCII and one small value. */
+  /** Adds the parser's command if it is `push` with one small value, or `LPUSH` also with several, and has a name in ASCII. */
   add(): boolean {
     const parser = this.#parser;
-    if (parser.count !== 3 || parser.isTyped) return false;
+    const { count } = parser;
+    if (count < 3 || parser.isTyped) return false;
     const { buffer } = parser;
     const name = parser.startOf(1);
     const nameEnd = parser.endOf(1);
     if (!isPush(buffer, parser.startOf(0), parser.endOf(0)) || !isAscii(buffer, name, nameEnd)) return false;
     // A name that begins with a dash may be an option.
     if (nameEnd === name || nameEnd - name > MAX_STACK_NAME_BYTES || buffer[name] === 0x2d) return false;
-    if (parser.endOf(2) - parser.startOf(2) > MAX_VALUE_BYTES) return false;
-    const place = 4 * this.#places.length;
-    this.#places.push(place);
-    this.#bounds[place] = name;
-    this.#bounds[place + 1] = nameEnd;
-    this.#bounds[place + 2] = parser.startOf(2);
-    this.#bounds[place + 3] = parser.endOf(2);
+    if (count === 3) {
+      if (parser.endOf(2) - parser.startOf(2) > MAX_VALUE_BYTES) return false;
+    } else {
+      // Further words of `push` may be options.
+      const isLpush = parser.endOf(0) - parser.startOf(0) === 'lpush'.length;
+      if (!isLpush || parser.bytes + FRAME_OVERHEAD_BYTES > parser.maxBytes) return false;
+    }
+    const bounds = this.#bounds;
+    let at = this.#boundsEnd;
+    this.#places.push(at);
+    bounds[at++] = count - 2;
+    for (let word = 1; word < count; word++) {
+      bounds[at++] = parser.startOf(word);
+      bounds[at++] = parser.endOf(word);
+    }
+    this.#boundsEnd = at;
     return true;
   }
 
   /** Forgets the pushes. */
   clear(): void {
     this.#places = [];
+    this.#boundsEnd = 0;
+    if (this.#bounds.length > KEPT_BOUNDS) this.#bounds = [];
   }
 
   send(client: Client, timeoutMs: number, onReplies: (replies: readonly RespReply[]) => void): void {
     const places = this.#places;
-    this.clear();
-    if (places.length > 1 || timeoutMs !== client.defaultTimeoutMs) {
+    if (places.length > 1 || timeoutMs !== client.defaultTimeoutMs)
       void this.#sendMany(client, timeoutMs, places).then(onReplies);
-      return;
-    }
-    // A push between other commands, as in a capped list, joins their batch. That requires a call without options.
+    else this.#sendOnly(client, onReplies);
+    this.clear();
+  }
+
+  /** A push between other commands, as in a capped list, joins their batch. That requires a call without options. */
+  #sendOnly(client: Client, onReplies: (replies: readonly RespReply[]) => void): void {
     const settle = (size: unknown): void => {
       if (size instanceof Promise) void size.catch(failureLine).then(settle);
       else onReplies([size as RespReply]);
@@ -74,7 +96,7 @@ export class PushRun implements FastPath {
     maker.makeFor(
       settle,
       routes.command,
-      this.#bounds[3]! - this.#bounds[0]!,
+      this.#bounds[this.#boundsEnd - 1]! - this.#bounds[1]!,
       this.#writeOnly,
       decodeAnswerValue,
     );
@@ -101,16 +123,38 @@ export class PushRun implements FastPath {
   readonly #writePush = (out: ByteWriter, place: number): void => {
     const { buffer } = this.#parser;
     const bounds = this.#bounds;
-    const value = bounds[place + 2]!;
-    const valueEnd = bounds[place + 3]!;
-    out.u8(ARRAY_OF_THREE).u8(StackOp.push);
-    writeText(out, buffer, bounds[place]!, bounds[place + 1]!);
-    const isText =
-      (valueEnd - value <= 128 && isAscii(buffer, value, valueEnd)) ||
-      isUtf8(buffer.subarray(value, valueEnd));
-    if (isText) writeText(out, buffer, value, valueEnd);
-    else writeBinary(out, buffer.subarray(value, valueEnd));
+    const count = bounds[place]!;
+    out.u8(ARRAY_OF_THREE).u8(count === 1 ? StackOp.push : StackOp.pushMany);
+    writeText(out, buffer, bounds[place + 1]!, bounds[place + 2]!);
+    if (count === 1) writeWord(out, buffer, bounds[place + 3]!, bounds[place + 4]!);
+    else writeWords(out, buffer, bounds, place + 3, count);
   };
+}
+
+/** Writes the encoded list of `count` words, whose bounds begin at `first`. */
+function writeWords(out: ByteWriter, bytes: Buffer, bounds: number[], first: number, count: number): void {
+  const last = first + 2 * count - 1;
+  const [start, end] = [bounds[first]!, bounds[last]!];
+  // Only ASCII stands between the words, so one check covers them all.
+  const isAllText = isUtf8(bytes.subarray(start, end));
+  const view = viewOf(bytes);
+  writeWideArrayHeader(out, count);
+  out.ensure(end - start + MAX_HEADER_BYTES);
+  for (let at = first; at < last; at += 2) {
+    const from = bounds[at]!;
+    const to = bounds[at + 1]!;
+    if (isAllText) {
+      writeTextHeader(out, to - from);
+      copyWords(view, from, to, out.view, out.position);
+      out.position += to - from;
+    } else writeWord(out, bytes, from, to);
+  }
+}
+
+function writeWord(out: ByteWriter, bytes: Buffer, start: number, end: number): void {
+  const isText = (end - start <= 128 && isAscii(bytes, start, end)) || isUtf8(bytes.subarray(start, end));
+  if (isText) writeText(out, bytes, start, end);
+  else writeBinary(out, bytes.subarray(start, end));
 }
 
 function writeText(out: ByteWriter, bytes: Buffer, start: number, end: number): void {

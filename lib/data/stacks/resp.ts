@@ -1,9 +1,10 @@
-import { MAX_ADMIN_WAIT_MS, Status } from '../../../protocol/constants.ts';
+import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { integer, MAX_INTEGER } from '../../../protocol/operations/fields.ts';
 import type { Datum, Fields } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
+import { eachElement } from '../../machine/shared/operation-codec.ts';
 import {
   malformed,
   millisecondsOf,
@@ -11,8 +12,10 @@ import {
   parseField,
   requestOf,
 } from '../../operations/operation-request.ts';
+import { listBytes, listLength } from '../../operations/encoded-list.ts';
+import { arrayItems, contentStart } from '../../operations/encoded-value.ts';
 import { headOf, textOf, type Word } from '../../operations/line-words.ts';
-import { itemsOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
+import type { RunOptions } from '../../operations/run-operation.ts';
 import { parseArguments } from '../../operations/words.ts';
 import {
   type Command,
@@ -20,12 +23,14 @@ import {
   operationCommand,
   type RespContext,
   type RespExtension,
+  listTooLarge,
+  MAX_LIST_BYTES,
   VALUE_OVERHEAD_BYTES,
 } from '../../server/resp/data-commands.ts';
-import { NO_LIST, OK } from '../../server/resp/reply.ts';
-import { StackLevel, StackOp, Stacks, wholeRangeLimit } from './operations.ts';
+import { NO_LIST, OK, ValueList } from '../../server/resp/reply.ts';
+import { depthsOf, MAX_RESULT_BYTES, StackLevel, StackOp, Stacks } from './operations.ts';
 import { PushRun } from './push-run.ts';
-import { pageOf } from './runs.ts';
+import { range } from './runs.ts';
 
 export const fastPath: NonNullable<RespExtension['fastPath']> = {
   names: /^l?push$/i,
@@ -47,6 +52,8 @@ export const commands: NonNullable<RespExtension['commands']> = {
   del,
   blpop,
 };
+
+export const lists: NonNullable<RespExtension['lists']> = new Map([[Stacks.range, wholeRange]]);
 
 const ONE_END = 'a list is a stack here, and changes only at its left end';
 
@@ -106,6 +113,8 @@ function popOf(context: RespContext, name: string, more?: Fields): Command {
 
 /** One pop stops at 1 MiB, so a count may take several. A reply is put together in memory, so it ends here. */
 const MAX_REPLY_BYTES = 16 << 20;
+/** The reply with that many bytes of one-byte values would exceed `maxOutputBytes`, and the values would be lost. */
+const MAX_POPPED_VALUES = 8 << 20;
 
 function lpop(args: readonly Word[], context: RespContext): Command {
   if (args.length === 1) return popOf(context, nameIn(args[0]!));
@@ -128,17 +137,19 @@ function lpopMany(args: readonly Word[], context: RespContext): Command {
   const pop = (more: Fields): Command => popOf(context, name, more);
   const first = pop({ count });
   const run: Command['run'] = async (client, call) => {
-    let values = ((await first.run(client, call)) ?? []) as Uint8Array[];
-    let bytes = 0;
-    for (let piece = values; piece.length > 0 && values.length < count;) {
-      bytes += piece.reduce((sum, { length }) => sum + length, 0);
-      if (bytes > MAX_REPLY_BYTES) break;
+    const pieces: Uint8Array[] = [];
+    let [popped, bytes] = [0, 0];
+    let piece = (await first.run(client, call)) as ValueList | null;
+    while (piece !== null && piece.count > 0) {
+      pieces.push(piece.parts[0]!);
+      popped += piece.count;
+      bytes += listBytes(piece.parts[0]!);
+      if (popped === count || bytes > MAX_REPLY_BYTES || popped > MAX_POPPED_VALUES) break;
       // What has been popped exists nowhere else, so it is returned whatever becomes of the rest.
-      const rest = pop({ count: count - values.length }).run(client, call);
-      piece = ((await rest.catch(() => null)) ?? []) as Uint8Array[];
-      values = values.concat(piece);
+      const rest = pop({ count: count - popped }).run(client, call);
+      piece = (await rest.catch(() => null)) as ValueList | null;
     }
-    return values.length === 0 ? NO_LIST : values;
+    return popped === 0 ? NO_LIST : new ValueList(pieces);
   };
   return { ...first, way: 'alone', run };
 }
@@ -180,61 +191,117 @@ function lindex(args: readonly Word[]): Command {
   const top = operationCommand(requestOf(Stacks.top, { name }));
   // The permission for `top` is enough for index 0. Any other index is one query, too.
   if (index === 0) return top;
-  return {
-    ...top,
-    run: async (client, call) => (await readRange(client, call, name, index, index))[0] ?? null,
+  const run: Command['run'] = async (client, call) => {
+    const { parts, count } = await readLrange(client, call, { name, start: index, stop: index });
+    return count === 0 ? null : arrayItems(parts[0]!)[0]!;
   };
+  return { ...top, run };
 }
-
-/** How often `LRANGE` begins a range of several pages, if other clients remove its values meanwhile. */
-const RANGE_ATTEMPTS = 3;
 
 function lrange(args: readonly Word[]): Command {
   if (args.length !== 3) throw malformed('usage: LRANGE NAME START STOP');
-  const [name, start, stop] = [nameIn(args[0]!), indexIn(args[1]!), indexIn(args[2]!)];
-  const run: Command['run'] = async (client, call) => {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await readRange(client, call, name, start, stop);
-      } catch (error) {
-        if (attempt === RANGE_ATTEMPTS || !CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
-      }
-    }
+  const fields = { name: nameIn(args[0]!), start: indexIn(args[1]!), stop: indexIn(args[2]!) };
+  // A range within the limit is one query, so it may join other reads.
+  return {
+    right: 'read',
+    way: 'read',
+    mayBeLarge: true,
+    run: (client, call) => readLrange(client, call, fields),
   };
-  return { ...operationCommand(requestOf(Stacks.range, { name })), run };
 }
 
-/** Asks for the whole range, because a range of one page cannot fail. A node of version 0.7.0 sends several pages. */
+const NO_VALUES = new ValueList([]);
+
+function readLrange(client: Client, call: RunOptions, fields: Fields): Promise<ValueList> {
+  return readRange(client, call, fields, listBytes, lrangeTooLarge).then(
+    (parts) => new ValueList(parts),
+    (error: unknown) => {
+      zeroIfMissing(error);
+      return NO_VALUES;
+    },
+  );
+}
+
+function lrangeTooLarge(): CordwoodError {
+  return new CordwoodError(
+    'TOO_LARGE',
+    'the range needs more than 16 MiB: read it in several smaller ranges',
+  );
+}
+
+/** The limit of `range` applies to the reply, whose exact size shows only during the conversion. */
+async function wholeRange(
+  client: Client,
+  { fields }: OperationRequest,
+  call: RunOptions,
+): Promise<ValueList> {
+  const tooLarge = (): CordwoodError => listTooLarge(Stacks.range);
+  const parts = await readRange(client, call, fields, leastTextBytes, tooLarge);
+  return new ValueList(parts, (bytes, count) => {
+    if (bytes + VALUE_OVERHEAD_BYTES * count > MAX_LIST_BYTES) throw tooLarge();
+  });
+}
+
+/** The most bytes of msgpack for one byte of JSON: `0,` may be stored as a float of nine bytes. */
+const MAX_STORED_BYTES_PER_JSON_BYTE = 5;
+
+/** Returns a lower bound for the text of a list. A small list need not be walked through for that. */
+function leastTextBytes(list: Uint8Array): number {
+  if (list.length < MAX_RESULT_BYTES / 2) return listBytes(list) / MAX_STORED_BYTES_PER_JSON_BYTE;
+  let bytes = 0;
+  eachElement(list, 0, list.length, (from, to) => {
+    bytes += contentStart(list, from) > from ? to - from : (to - from) / MAX_STORED_BYTES_PER_JSON_BYTE;
+  });
+  return bytes;
+}
+
+/** How often a range of several pages is begun, if other clients remove its values meanwhile. */
+const RANGE_ATTEMPTS = 3;
+
+/**
+ * Returns the encoded lists of a range, and refuses it from their sizes. It asks for the whole range, because a range of one
+ * page cannot fail. A node of version 0.7.0 sends several pages.
+ */
 async function readRange(
   client: Client,
   call: RunOptions,
-  name: string,
-  start: number,
-  stop: number,
-): Promise<Datum[]> {
-  const { range } = Stacks;
-  const values: Uint8Array[] = [];
-  let after: unknown = null;
-  let bytes = 0;
-  do {
-    const answer = await sendBody(
-      client,
-      range,
-      encodeValue([range.op, name, start, stop, wholeRangeLimit(), after]),
-      call,
-    );
-    if (answer.status === Status.notFound) break;
-    const page = await pageOf({ name }, answer);
-    for (const value of itemsOf(range, page)) values.push(value as Uint8Array);
-    bytes += answer.body.length;
-    if (bytes + VALUE_OVERHEAD_BYTES * values.length > MAX_REPLY_BYTES)
-      throw new CordwoodError(
-        'TOO_LARGE',
-        'the range needs more than 16 MiB: read it in several smaller ranges',
-      );
-    after = page['next'];
-  } while (after !== null);
-  return values;
+  fields: Fields,
+  sizeOf: (list: Uint8Array) => number,
+  tooLarge: () => CordwoodError,
+): Promise<Uint8Array[]> {
+  const { name, start, stop, after: first, limit = Infinity } = fields as unknown as RangeFields;
+  for (let attempt = 1; ; attempt++) {
+    const parts: Uint8Array[] = [];
+    let [count, bytes, after] = [0, 0, first as string | null | undefined];
+    try {
+      do {
+        const page = await range(
+          client,
+          { name, start, stop, after, limit: limit - count, whole: true },
+          call,
+        );
+        const values = page['values'] as Uint8Array;
+        parts.push(values);
+        count += listLength(values);
+        bytes += sizeOf(values);
+        after = page['next'] as string | null;
+        // The size of the stack says how many values the remaining pages have.
+        const [from, to] = first === undefined ? depthsOf(page['size'] as number, start, stop) : [0, count];
+        if (bytes + VALUE_OVERHEAD_BYTES * Math.min(to - from, limit) > MAX_REPLY_BYTES) throw tooLarge();
+      } while (after !== null && count < limit);
+      return parts;
+    } catch (error) {
+      if (attempt === RANGE_ATTEMPTS || !CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+    }
+  }
+}
+
+interface RangeFields {
+  readonly name: string;
+  readonly start: number;
+  readonly stop: number;
+  readonly after?: string;
+  readonly limit?: number;
 }
 
 /** Refuses a command that would finalize an upgrade, because a Redis program may have been sending it all along. */

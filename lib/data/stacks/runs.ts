@@ -1,52 +1,62 @@
-import { Limits, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
-import { arrayLength, headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
-import type { Answer } from '../../client/client-core.ts';
+import { arrayLength, headerBytes, readUint } from '../../bytes/msgpack-in-place.ts';
 import type { Client } from '../../client/client.ts';
-import { inSlices } from '../../operations/in-slices.ts';
+import { decodePlain } from '../../machine/shared/answer-value.ts';
+import { derived } from '../../operations/derived.ts';
+import { type OperationPlan, planOf, pooledCopyOf } from '../../operations/operation-plan.ts';
 import {
-  itemsOf,
-  resultOf,
+  countOf,
+  MAX_CURSOR_PAGE_LENGTH,
   type RunOptions,
-  sendBody,
   sendOperation,
 } from '../../operations/run-operation.ts';
 import { Stacks, wholeRangeLimit } from './operations.ts';
 
-const EMPTY_ARRAY = Uint8Array.of(0x90);
+const ARRAY_OF_THREE = 0x93;
+const NIL = 0xc0;
 
-/** Reads one page of a range, which with `whole` is all of it if possible. */
-export async function range(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
-  const operation = Stacks.range;
+/** Reads one page of a range, which with `whole` is all of it if possible. Its `values` are an encoded list. */
+export async function range(client: Client, fields: Fields, call: RunOptions): Promise<Result> {
+  const limit = (fields['limit'] as number | undefined) ?? Infinity;
   if (fields['whole'] === true) {
-    const { name, start = null, stop = null, after = null } = fields;
-    const limit = (fields['limit'] as number | undefined) ?? Infinity;
-    const body = encodeValue([operation.op, name, start, stop, wholeRangeLimit(limit), after]);
-    const page = await pageOf(fields, await sendBody(client, operation, body, call));
+    const page = await readPage(client, fields, wholeRangeLimit(limit), call);
     // Version 0.7.0 answers with its largest page, whatever the limit.
-    if (itemsOf(operation, page).length <= limit) return page;
+    if (countOf(Stacks.range, page) <= limit) return page;
   }
-  return sendOperation(client, operation, fields, call);
+  return readPage(client, fields, Math.min(limit, MAX_CURSOR_PAGE_LENGTH), call);
 }
 
-/** Like `resultOf` for the answer to a range, `[size, values, next]`, but separates the values without a long pause. */
-export async function pageOf(fields: Fields, answer: Answer): Promise<Result> {
-  if (answer.status !== Status.ok) return resultOf(Stacks.range, fields, answer)!;
-  const { body } = answer;
-  const listAt = msgpackEnd(body, headerBytes(body[0]!), body.length, 0);
-  let at = listAt + headerBytes(body[listAt]!);
-  function* eachValue(): Generator<Uint8Array> {
-    for (let left = arrayLength(body, listAt, body.length); left > 0; left--) {
-      const start = at;
-      at = msgpackEnd(body, at, body.length, Limits.maxValueDepth);
-      if (at < 0) throw new CordwoodError('PROTOCOL_ERROR', 'the answer to a range has an invalid value');
-      yield body.subarray(start, at);
-    }
-  }
-  const values: Uint8Array[] = [];
-  for await (const slice of inSlices(eachValue())) values.push(...slice);
-  const withoutValues = Buffer.concat([body.subarray(0, listAt), EMPTY_ARRAY, body.subarray(at)]);
-  return { ...resultOf(Stacks.range, fields, { ...answer, body: withoutValues }), values };
+function readPage(client: Client, fields: Fields, limit: number, call: RunOptions): Promise<Result> {
+  const { name, start, stop, after } = fields;
+  const sent = { name, start, stop, limit, after };
+  return sendOperation(client, Stacks.range, sent, call, pagePlanOf(Stacks.range)) as Promise<Result>;
+}
+
+const pagePlanOf = derived((operation: typeof Stacks.range): OperationPlan => ({
+  ...planOf(operation),
+  isPaged: false,
+  readResult: decodePage,
+}));
+
+/** Reads `[size, values, next]`. */
+function decodePage(bytes: Uint8Array, start: number, end: number): ReturnType<OperationPlan['readResult']> {
+  if (arrayLength(bytes, start, end) < 3) throw notPage();
+  const sizeAt = start + headerBytes(bytes[start]!);
+  const size = readUint(bytes, sizeAt, end);
+  const listAt = skipValue(bytes, sizeAt, end);
+  if (size < 0 || arrayLength(bytes, listAt, end) < 0) throw notPage();
+  // A cursor is ASCII, so this last byte can only be a `next` of nil. Then the values need not be walked through.
+  if (bytes[start] === ARRAY_OF_THREE && bytes[end - 1] === NIL)
+    return { size, values: pooledCopyOf(bytes, listAt, end - 1), next: null };
+  const nextAt = skipValue(bytes, listAt, end);
+  const nextEnd = nextAt < 0 ? -1 : skipValue(bytes, nextAt, end);
+  const next = nextEnd < 0 ? undefined : decodePlain(bytes, nextAt, nextEnd);
+  if (next !== null && typeof next !== 'string') throw notPage();
+  return { size, values: pooledCopyOf(bytes, listAt, nextAt), next };
+}
+
+function notPage(): CordwoodError {
+  return new CordwoodError('PROTOCOL_ERROR', 'the response is not a page of a range');
 }

@@ -9,6 +9,7 @@ import type { AuthContext } from '../access/auth-context.ts';
 import { ForgottenChoices } from '../access/forgotten-choices.ts';
 import { RateLimits } from '../access/rate-limits.ts';
 import { Renewals } from '../access/renewals.ts';
+import { Conversions } from '../conversions.ts';
 import type { ServerLog } from '../server-log.ts';
 import { resolveLimits, type ServerLimits } from '../limits.ts';
 import { FrameTotals, HttpTotals } from '../metrics/server-counts.ts';
@@ -49,6 +50,7 @@ export class ServerState {
   /** The part of `input` that RESP has read ahead of a rate, by caller. It stays far below what would close connections. */
   readonly readAhead: FairShares;
   readonly output: OutputBudget;
+  readonly conversions: Conversions;
   readonly turns: ReadTurns;
   readonly rates: RateLimits;
   readonly renewals: Renewals;
@@ -86,6 +88,7 @@ export class ServerState {
     this.readAhead = new FairShares(limits.maxTotalInputBytes / 8, limits.maxTotalInputBytes / 64);
     this.input = new Budget(limits.maxTotalInputBytes, 'incomplete requests are buffered');
     this.output = new OutputBudget(limits);
+    this.conversions = new Conversions(limits);
     this.turns = new ReadTurns(this.node, limits.maxUnansweredRequests);
     this.renewals = new Renewals(dataTypes);
     this.rates = new RateLimits(

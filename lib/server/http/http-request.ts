@@ -4,6 +4,7 @@ import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
 import type { RunOptions } from '../../operations/run-operation.ts';
+import type { Conversions } from '../conversions.ts';
 import type { ServerLimits } from '../limits.ts';
 import { type Form, formOf } from './content-types.ts';
 
@@ -18,6 +19,8 @@ export class Request {
   readonly incoming: IncomingMessage;
   /** Carries out what the request asks of the data, within the caller's scope. */
   client!: Client;
+  /** Converts its result into the reply. */
+  conversions!: Conversions;
   /** See `Waiter.ownClient`. */
   ownClient: (() => Client) | undefined;
   /** The namespace that the request names. */

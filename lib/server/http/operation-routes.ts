@@ -1,7 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Datum, Operation, Operations, Result } from '../../../protocol/operations/operation.ts';
-import { inSlices } from '../../operations/in-slices.ts';
 import {
   malformed,
   type OperationRequest,
@@ -9,21 +8,14 @@ import {
   requestOf,
 } from '../../operations/operation-request.ts';
 import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-operation.ts';
-import {
-  bareValues,
-  cellOf,
-  jsonPieces,
-  plainText,
-  shownOf,
-  textLines,
-} from '../../operations/show-result.ts';
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
-import { writeJson } from './json/json-thread.ts';
-import { type Form, JSON_TYPE, TEXT } from './content-types.ts';
-import { emptyReply, errorReply, type Reply, valueReply } from './http-reply.ts';
+import type { Release } from '../conversions.ts';
+import type { Form } from './content-types.ts';
+import { emptyReply, errorReply, type Reply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
+import { replyNow, replySteps, replyWeightOf } from './result-reply.ts';
 
 /* The HTTP routes of a table of operations. */
 
@@ -168,15 +160,28 @@ export function decoded(segment: string): string {
   }
 }
 
-/** Carries out a request, and replies in the form that it asks for, or in the `usual` one. */
-export async function answer(
+/** A request whose result is due. */
+interface Answering {
+  readonly request: Request;
+  readonly asked: OperationRequest;
+  readonly form: Form;
+  readonly after: Refinement['after'];
+}
+
+/** Executes a request, and replies in the form that it asks for, or in the `usual` one. */
+export function answer(
   request: Request,
   asked: OperationRequest,
   usual: Form,
   after?: Refinement['after'],
 ): Promise<Reply> {
+  return execute({ request, asked, form: formOf(request, asked, usual), after }, null);
+}
+
+/** @param reserved the memory for the result, if an earlier attempt has waited for it */
+async function execute(answering: Answering, reserved: Release | null): Promise<Reply> {
+  const { request, asked, form } = answering;
   const { operation, fields } = asked;
-  const form = formOf(request, asked, usual);
   const stored = (fields['value'] ?? fields['values']) as Uint8Array | undefined;
   // A large value is converted, sent, checked and stored. The node does other work in between, or these steps add up.
   if (stored !== undefined && stored.length > LARGE_BYTES) await setImmediate();
@@ -191,8 +196,46 @@ export async function answer(
     return errorReply(operation.conflictStatus, error.code, error.message);
   }
   if (result === null) return emptyReply;
-  let reply = replyOf(asked, result, form);
-  if (reply instanceof Promise) reply = await reply;
+  const { conversions } = request;
+  const bytes = replyWeightOf(asked, result, form);
+  if (conversions.admitsNow(bytes)) {
+    const reply = replyNow(asked, result, form);
+    return completed(answering, result, reply instanceof Promise ? await reply : reply);
+  }
+  const release = reserved ?? conversions.tryReserve(bytes);
+  // Nothing is awaited from here on, so that this function does not keep a dropped result.
+  if (release === null && operation.right === 'read' && !('waitMs' in fields))
+    return readAgain(answering, bytes);
+  const reply = convert(answering, result, release ?? conversions.reserve(bytes));
+  return operation.right === 'write' ? conversions.ofWrite(reply) : reply;
+}
+
+async function readAgain(answering: Answering, bytes: number): Promise<Reply> {
+  const { conversions, incoming } = answering.request;
+  const release = await conversions.reserve(bytes);
+  try {
+    if (incoming.socket.destroyed) throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
+    return await execute(answering, release);
+  } finally {
+    release();
+  }
+}
+
+async function convert(
+  answering: Answering,
+  result: Result,
+  reserved: Release | Promise<Release>,
+): Promise<Reply> {
+  const { request, asked, form } = answering;
+  const release = await reserved;
+  try {
+    return completed(answering, result, await request.conversions.run(replySteps(asked, result, form)));
+  } finally {
+    release();
+  }
+}
+
+function completed({ request, after }: Answering, result: Result, reply: Reply): Reply {
   const { next = null } = result;
   if (next !== null) reply = { ...reply, headers: { link: `<${linkAfter(next, request)}>; rel="next"` } };
   return after?.(request, result, reply) ?? reply;
@@ -217,66 +260,6 @@ function formOf(request: Request, { view }: OperationRequest, usual: Form): Form
   if (format === null) return view.isJson === true ? 'json' : request.form(usual);
   if (format === 'json' || format === 'text') return format;
   throw malformed('format must be json or text');
-}
-
-function replyOf(asked: OperationRequest, result: Result, form: Form): Reply | Promise<Reply> {
-  const { lists } = asked.operation;
-  if (lists !== undefined && asked.fields['whole'] === true)
-    return wholeListReply(asked, result, lists, form);
-  if (form === 'json' || (form === 'bytes' && lists !== undefined))
-    return jsonBytes(shownOf(asked, result), '', '\n').then((body) => ({
-      status: 200,
-      type: JSON_TYPE,
-      body,
-    }));
-  if ('value' in result) {
-    const [value] = bareValues(asked, result) ?? [];
-    if (value !== undefined) return valueReply(form, value);
-  }
-  // A name is answered exactly as it was sent, except among other columns.
-  const lines = textLines(asked, result, asked.view.isJson === true ? cellOf : plainText);
-  return { status: 200, type: TEXT, body: lines.reduce((text, line) => `${text}${line}\n`, '') };
-}
-
-/** Gives the same reply as for a page, but converts the items a slice at a time. */
-async function wholeListReply(
-  asked: OperationRequest,
-  result: Result,
-  list: string,
-  form: Form,
-): Promise<Reply> {
-  const chunks: Uint8Array[] = [];
-  const slices = inSlices(result[list] as readonly Datum[]);
-  if (form === 'text') {
-    for await (const slice of slices)
-      chunks.push(Buffer.from(`${textLines(asked, { [list]: slice }, cellOf).join('\n')}\n`));
-    return { status: 200, type: TEXT, body: Buffer.concat(chunks) };
-  }
-  for await (const slice of slices) {
-    if (chunks.length > 0) chunks.push(Buffer.from(','));
-    chunks.push(Buffer.from(await jsonBytes(slice, '', '')).subarray(1, -1));
-  }
-  const outer = Buffer.from(await jsonBytes(shownOf(asked, { ...result, [list]: [] }), '', '\n'));
-  const at = outer.indexOf('[]', outer.indexOf(`"${list}"`)) + 1;
-  return {
-    status: 200,
-    type: JSON_TYPE,
-    body: Buffer.concat([outer.subarray(0, at), ...chunks, outer.subarray(at)]),
-  };
-}
-
-/** Returns the JSON of a result between two texts. Large values are converted by another thread. */
-export async function jsonBytes(datum: Datum, before: string, after: string): Promise<string | Uint8Array> {
-  const pieces = jsonPieces(datum);
-  pieces[0] = before + (pieces[0] as string);
-  const last = (pieces.pop() as string) + after;
-  if (pieces.length === 0) return last;
-  const chunks: Uint8Array[] = [];
-  for (let i = 0; i < pieces.length; i += 2)
-    chunks.push(
-      await writeJson(pieces[i + 1] as Uint8Array, pieces[i] as string, i + 2 === pieces.length ? last : ''),
-    );
-  return chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks);
 }
 
 function linkAfter(next: Datum, { segments, query, namespace }: Request): string {

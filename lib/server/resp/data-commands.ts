@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import { type Right, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { type Datum, hasCursor, type Result } from '../../../protocol/operations/operation.ts';
+import { hasCursor, type Operation, type Result } from '../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/client.ts';
@@ -14,8 +14,7 @@ import type { NamedCall } from '../../machine/state-machine.ts';
 import { nearName } from '../../util/text.ts';
 import { type DataType, operationsOf } from '../../operations/data-type.ts';
 import { bytesOf, headOf, type Word } from '../../operations/line-words.ts';
-import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
-import { inSlices } from '../../operations/in-slices.ts';
+import { scalarOf } from '../../operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
 import { planOf } from '../../operations/operation-plan.ts';
 import { type PipelineWay, wayOf } from '../../operations/pipeline-way.ts';
@@ -23,7 +22,8 @@ import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operatio
 import { shownOf } from '../../operations/show-result.ts';
 import { KEY_FLAGS, parseWords, usageOf, usageWithOptions, Vocabulary } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
-import { Line, OK, type RespReply, writeReply } from './reply.ts';
+import type { Conversions, Release } from '../conversions.ts';
+import { Converted, itemSteps, Line, OK, type RespReply, ValueList } from './reply.ts';
 import type { RespParser } from './resp-parser.ts';
 
 /** A command that has been understood. It holds nothing of the bytes that it came in. */
@@ -40,18 +40,27 @@ export interface Command {
   run(client: Client, call: CommandCall): Promise<RespReply>;
 }
 
-export type CommandCall = RunOptions & { readonly waiter?: Waiter | undefined };
+export type CommandCall = RunOptions & {
+  readonly waiter?: Waiter | undefined;
+  /** For a command that converts its reply itself. */
+  readonly conversions: Conversions;
+  readonly version: 2 | 3;
+};
 
 /** What RESP does for a data type beyond its table. */
 export interface RespExtension {
   /** Redis commands that mean exactly the same here, by their names in lower case. */
   readonly commands?: Readonly<Record<string, (args: readonly Word[], context: RespContext) => Command>>;
+  /** Reads all of a list whose pages are encoded lists. */
+  readonly lists?: ReadonlyMap<Operation, ReadList>;
   /** What to tell the users of Redis commands that are refused. It takes precedence over `DataType.insteadOfRedis`. */
   readonly advice?: readonly (readonly [names: RegExp, text: string])[];
   /** Returns advice if a request must be refused, because its words are a Redis command with another meaning. */
   readonly objectionTo?: (request: OperationRequest) => string | undefined;
   readonly fastPath?: { readonly names: RegExp; create(parser: RespParser): FastPath };
 }
+
+type ReadList = (client: Client, request: OperationRequest, call: CommandCall) => Promise<RespReply>;
 
 /** What the Redis commands of a data type are built from. */
 export interface RespContext {
@@ -87,6 +96,7 @@ export class DataCommands {
   readonly #context: RespContext;
   readonly #advice: NonNullable<RespExtension['advice']>;
   readonly #objections: readonly NonNullable<RespExtension['objectionTo']>[];
+  readonly #lists: NonNullable<RespExtension['lists']>;
   readonly #others: ReadonlyMap<string, NonNullable<RespExtension['commands']>[string]>;
 
   constructor(node: Requests, extensions: ReadonlyMap<DataType, RespExtension>) {
@@ -96,6 +106,7 @@ export class DataCommands {
     this.#callNames = new Set(calls.map(({ part, name }) => commandNameOf(Buffer.from(part?.name ?? name))));
     this.#advice = [...extensions.values()].flatMap(({ advice = [] }) => advice);
     this.#objections = [...extensions.values()].flatMap(({ objectionTo }) => objectionTo ?? []);
+    this.#lists = new Map([...extensions.values()].flatMap(({ lists = [] }) => [...lists]));
     this.#vocabulary = new Vocabulary(operationsOf(this.#types));
     const active = new Set<Uint8Array>();
     this.#context = {
@@ -139,7 +150,10 @@ export class DataCommands {
       const advice = objectionTo(request);
       if (advice !== undefined) return notRedis(name, `${advice}; `);
     }
-    return operationCommand(request);
+    const command = operationCommand(request);
+    const { operation } = request;
+    if (operation.pagedBy === undefined) return command;
+    return listCommand(command, request, this.#lists.get(operation) ?? wholeList);
   }
 
   /** Returns the request if `words` renew a lease, and have no mistake. */
@@ -203,17 +217,16 @@ export function isWord(word: Word | undefined, text: string): boolean {
   return word?.length === Buffer.byteLength(text) && word.toString().toLowerCase() === text.toLowerCase();
 }
 
-/** Returns the command that executes a request. `reply` replaces the usual reply to a result. */
+/** Returns the command that executes a request without pages. `reply` replaces the usual reply to a result. */
 export function operationCommand(request: OperationRequest, reply?: RespReply): Command {
-  const command: Command = new OperationCommand(request, reply);
-  return request.operation.pagedBy === undefined ? command : listCommand(command, request);
+  return new OperationCommand(request, reply);
 }
 
-function listCommand(command: Command, request: OperationRequest): Command {
+function listCommand(command: Command, request: OperationRequest, read: ReadList): Command {
   return {
     ...command,
     run: (client, call) =>
-      wholeList(client, request, call).catch((error: unknown) => replyToMissing(request, error)),
+      read(client, request, call).catch((error: unknown) => replyToMissing(request, error)),
   };
 }
 
@@ -278,33 +291,46 @@ function replyOf(request: OperationRequest, result: Result): RespReply {
   if (answered.length === 0) return OK;
   const only = answered.length === 1 ? answered[0]!.name : request.view.only;
   if (only === undefined) return shownOf(request, result);
-  return only === 'values' ? arrayItems(result[only] as Uint8Array) : (result[only] ?? null);
+  return only === 'values' ? new ValueList([result[only] as Uint8Array]) : (result[only] ?? null);
 }
 
 /** A reply is put together in memory, and a map may hold gigabytes. */
-const MAX_LIST_BYTES = 16 << 20;
-/** An allowance for the object of each value in a range. Otherwise a reply could have millions of tiny values. */
+export const MAX_LIST_BYTES: number = 16 << 20;
+/** An allowance for each value of a range, which a client makes an object of. Otherwise a reply could have millions. */
 export const VALUE_OVERHEAD_BYTES = 32;
 
-async function wholeList(client: Client, request: OperationRequest, call: RunOptions): Promise<RespReply> {
-  const pages: (readonly Datum[])[] = [];
-  const scale = new ByteWriter();
-  let bytes = 0;
-  for await (const page of eachPage(client, request, call))
-    for await (const slice of inSlices(itemsOf(request.operation, page!))) {
-      pages.push(slice);
-      writeReply(scale, pages.at(-1)!, 2);
-      bytes +=
-        scale.position + (hasCursor(request.operation) ? VALUE_OVERHEAD_BYTES * pages.at(-1)!.length : 0);
-      scale.clear();
-      if (bytes > MAX_LIST_BYTES)
-        throw new CordwoodError(
-          'TOO_LARGE',
-          `the list is larger than 16 MiB: ${hasCursor(request.operation) ? 'read it in several smaller ranges' : 'paginate with --limit and --after'}`,
-        );
-    }
-  return pages.flat();
+export function listTooLarge(operation: Operation): CordwoodError {
+  return new CordwoodError(
+    'TOO_LARGE',
+    `the list is larger than 16 MiB: ${hasCursor(operation) ? 'read it in several smaller ranges' : 'paginate with --limit and --after'}`,
+  );
 }
+
+/** Converts each page as it arrives. A list of one page is left to the connection, like any other result. */
+async function wholeList(client: Client, request: OperationRequest, call: CommandCall): Promise<RespReply> {
+  const { operation, fields } = request;
+  const { conversions, version } = call;
+  const overheadBytes = hasCursor(operation) ? VALUE_OVERHEAD_BYTES : 0;
+  let reply: Converted | undefined;
+  let release: Release | undefined;
+  try {
+    for await (const page of eachPage(client, request, call)) {
+      const items = itemsOf(operation, page!);
+      if (reply === undefined && (page!['next'] === null || items.length === fields['limit'])) return items;
+      // A reservation is several times its size, and this reply ends at its limit.
+      release ??= await conversions.reserve(MAX_LIST_BYTES / 4);
+      reply ??= new Converted(FIRST_LIST_BYTES);
+      await conversions.run(itemSteps(reply.out, items, version));
+      reply.count = (reply.count ?? 0) + items.length;
+      if (reply.out.position + overheadBytes * reply.count > MAX_LIST_BYTES) throw listTooLarge(operation);
+    }
+    return reply!;
+  } finally {
+    release?.();
+  }
+}
+
+const FIRST_LIST_BYTES = 64 << 10;
 
 /** `deposit '{"to":"ann"}' --key K`. Without a name, the input is the whole command, as in `client.send`. */
 function ownCommand({ name, part, right }: NamedCall, args: readonly Word[]): Command {

@@ -1,9 +1,21 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type Outcome } from '../../../protocol/errors.ts';
+import { appendJson } from '../../../protocol/msgpack/json-writer.ts';
 import type { Datum } from '../../../protocol/operations/operation.ts';
+import { releaseBuffer, takeBuffer } from '../../../protocol/spare-buffers.ts';
+import { copyWords } from '../../bytes/short-copy.ts';
 import { oneLine } from '../../util/text.ts';
+import {
+  LARGE_VALUE_BYTES,
+  listLength,
+  type ListSyntax,
+  SLICE_BYTES,
+  writeList,
+} from '../../operations/encoded-list.ts';
 import { contentStart, valueBytes } from '../../operations/encoded-value.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';
+import { largeValueSteps, listSteps, weightOf } from '../conversion-steps.ts';
+import type { Steps } from '../conversions.ts';
 
 /** A reply of one line, with its first character: `+OK`, `-ERR …`. */
 export class Line {
@@ -16,8 +28,38 @@ export class Line {
   }
 }
 
+/** An array with the values of some encoded lists. */
+export class ValueList {
+  readonly parts: readonly Uint8Array[];
+  readonly count: number;
+  readonly bytes: number;
+  /** Called between the slices of a large list and at its end, with the size of the reply so far. It may throw to refuse it. */
+  readonly check: ((bytes: number, count: number) => void) | undefined;
+
+  constructor(parts: readonly Uint8Array[], check?: ValueList['check']) {
+    this.parts = parts;
+    this.count = parts.reduce((sum, part) => sum + listLength(part), 0);
+    this.bytes = parts.reduce((sum, part) => sum + part.length, 0);
+    this.check = check;
+  }
+}
+
+/** A reply that is already in RESP, except that the head of an array precedes it if `count` is set. */
+export class Converted {
+  readonly out: ByteWriter;
+  count: number | null = null;
+
+  constructor(expectedBytes: number) {
+    this.out = new ByteWriter(expectedBytes, takeBuffer, releaseBuffer);
+  }
+
+  writeHead(out: ByteWriter): void {
+    if (this.count !== null) writeHead(out, ARRAY, this.count);
+  }
+}
+
 /** What a command is answered with. Bytes are a stored value, as in `Datum`. */
-export type RespReply = Datum | Line;
+export type RespReply = Datum | Line | ValueList | Converted;
 
 export const OK: Line = new Line('+OK');
 /** In RESP2, a missing list differs from a missing value. */
@@ -46,6 +88,14 @@ export function failureLine(error: unknown): Line {
   });
 }
 
+/** Returns the size of a reply as `Conversions` counts it; 0 if writing it is only a copy. */
+export function replyWeightOf(reply: RespReply): number {
+  if (typeof reply !== 'object' || reply === null || reply instanceof Line || reply instanceof Converted)
+    return 0;
+  if (reply instanceof ValueList) return reply.bytes;
+  return reply instanceof Uint8Array && contentStart(reply) > 0 ? 0 : weightOf(reply);
+}
+
 /** Writes a reply in RESP2 or RESP3. They differ in nil, and in RESP2 a record is a list of names and values. */
 export function writeReply(out: ByteWriter, reply: RespReply, version: 2 | 3): void {
   if (typeof reply === 'number' || typeof reply === 'boolean') writeHead(out, INTEGER, Number(reply));
@@ -55,21 +105,116 @@ export function writeReply(out: ByteWriter, reply: RespReply, version: 2 | 3): v
   else if (reply instanceof Uint8Array) {
     const start = contentStart(reply);
     writeBulk(out, start === 0 ? valueBytes(reply) : reply, start);
-  } else if (Array.isArray(reply)) {
-    writeHead(out, ARRAY, reply.length);
-    for (const item of reply as Datum[]) writeReply(out, item, version);
-  } else {
-    const members = Object.entries<Datum | undefined>(reply as Record<string, Datum>).filter(
-      ([, one]) => one !== undefined,
-    );
-    if (version === 3) writeHead(out, MAP, members.length);
-    else writeHead(out, ARRAY, 2 * members.length);
-    for (const [name, member] of members) {
-      writeReply(out, name, version);
-      // A field without a value, such as the progress of a new job, is stored as nil.
-      writeReply(out, member instanceof Uint8Array && member[0] === NIL ? null : member!, version);
-    }
+  } else if (reply instanceof ValueList) {
+    writeHead(out, ARRAY, reply.count);
+    for (const part of reply.parts) writeList(out, part, BULK_STRINGS);
+  } else if (reply instanceof Converted) {
+    reply.writeHead(out);
+    out.bytes(reply.out.buffer, 0, reply.out.position);
+  } else for (const item of open(out, reply, version)) writeReply(out, item, version);
+}
+
+/** Like `writeReply`, in slices. */
+export function* replySteps(out: ByteWriter, reply: RespReply, version: 2 | 3): Steps {
+  if (reply instanceof ValueList) {
+    writeHead(out, ARRAY, reply.count);
+    const start = out.position;
+    for (const part of reply.parts)
+      for (const step of listSteps(out, part, BULK_STRINGS)) {
+        reply.check?.(out.position - start, reply.count);
+        yield step;
+      }
+    reply.check?.(out.position - start, reply.count);
+  } else if (replyWeightOf(reply) <= (reply instanceof Uint8Array ? LARGE_VALUE_BYTES : SLICE_BYTES))
+    writeReply(out, reply, version);
+  else if (reply instanceof Uint8Array) yield* largeValueSteps(out, reply, BULK_STRINGS);
+  else yield* itemSteps(out, open(out, reply as Container, version), version);
+}
+
+/** Writes the items of an array whose head is written separately. */
+export function* itemSteps(out: ByteWriter, items: readonly Datum[], version: 2 | 3): Steps {
+  for (const item of items) {
+    yield* replySteps(out, item, version);
+    yield;
   }
+}
+
+type Container = Exclude<Extract<Datum, object>, Uint8Array>;
+
+/** Writes the head of an array or record, and returns what must follow it. */
+function open(out: ByteWriter, container: Container, version: 2 | 3): readonly Datum[] {
+  if (Array.isArray(container)) {
+    writeHead(out, ARRAY, container.length);
+    return container as Datum[];
+  }
+  const items: Datum[] = [];
+  for (const [name, member] of Object.entries<Datum | undefined>(container as Record<string, Datum>))
+    // A field without a value, such as the progress of a new job, is stored as nil.
+    if (member !== undefined)
+      items.push(name, member instanceof Uint8Array && member[0] === NIL ? null : member);
+  if (version === 3) writeHead(out, MAP, items.length / 2);
+  else writeHead(out, ARRAY, items.length);
+  return items;
+}
+
+/** The head of a bulk string with a length of two digits, and the longest head. */
+const [USUAL_HEAD_BYTES, MAX_HEAD_BYTES] = [5, 13];
+
+/** A bulk string for each value: its text or bytes, or else its JSON. */
+const BULK_STRINGS: ListSyntax = {
+  separator: null,
+  isJson: false,
+  write(out, { bytes, view }, start, end) {
+    const content = contentStart(bytes, start);
+    if (content === start) {
+      writeJsonBulk(out, bytes, start);
+      return;
+    }
+    const length = end - content;
+    out.ensure(MAX_HEAD_BYTES + length + 2);
+    const to = out.view;
+    let at = out.position;
+    if (length >= 10 && length < 100) {
+      const tens = (length / 10) | 0;
+      to.setUint8(at, BULK);
+      to.setInt32(at + 1, (CRLF << 16) | 0x3030 | tens | ((length - 10 * tens) << 8), true);
+      at += USUAL_HEAD_BYTES;
+    } else {
+      writeHead(out, BULK, length);
+      at = out.position;
+    }
+    copyWords(view, content, end, to, at);
+    to.setUint16(at + length, CRLF, true);
+    out.position = at + length + 2;
+  },
+  writeLarge(out, content) {
+    writeBulk(out, content);
+    return undefined;
+  },
+};
+
+/** The length precedes the JSON, so the JSON is moved if its length has another number of digits than expected. */
+function writeJsonBulk(out: ByteWriter, bytes: Buffer, start: number): void {
+  const head = out.position;
+  out.ensure(USUAL_HEAD_BYTES);
+  const json = (out.position += USUAL_HEAD_BYTES);
+  appendJson(out, bytes, start);
+  const length = out.position - json;
+  const content = head + 3 + digitsOf(length);
+  out.ensure(MAX_HEAD_BYTES);
+  const { buffer } = out;
+  if (content < json) for (let i = 0; i < length; i++) buffer[content + i] = buffer[json + i]!;
+  else if (content > json) buffer.copyWithin(content, json, json + length);
+  out.position = head;
+  writeHead(out, BULK, length);
+  out.position += length;
+  out.u16(CRLF);
+}
+
+function digitsOf(number: number): number {
+  let digits = 1;
+  for (let power = 10; power <= number; power *= 10) digits++;
+  return digits;
 }
 
 const [INTEGER, BULK, ARRAY, MAP] = [0x3a, 0x24, 0x2a, 0x25];
@@ -81,8 +226,7 @@ function writeHead(out: ByteWriter, type: number, number: number): void {
   out.u8(type);
   if (number >>> 0 !== number) writeText(out, String(number));
   else {
-    let digits = 1;
-    for (let power = 10; power <= number; power *= 10) digits++;
+    const digits = digitsOf(number);
     out.ensure(digits);
     const { buffer, position } = out;
     for (let i = digits - 1, rest = number; i >= 0; i--, rest = (rest / 10) >>> 0)

@@ -28,6 +28,7 @@ import { isLargeReply, mayJoin } from '../../operations/pipeline-way.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
+import type { Release } from '../conversions.ts';
 import { CommandPace } from './command-pace.ts';
 import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
@@ -40,7 +41,16 @@ import {
   type FastPath,
   OperationCommand,
 } from './data-commands.ts';
-import { errorLine, failureLine, Line, type RespReply, writeReply } from './reply.ts';
+import {
+  Converted,
+  errorLine,
+  failureLine,
+  Line,
+  replySteps,
+  replyWeightOf,
+  type RespReply,
+  writeReply,
+} from './reply.ts';
 import { recordRequest } from '../audit/request-record.ts';
 import type { SharedClients } from '../shared-clients.ts';
 
@@ -48,6 +58,10 @@ import type { SharedClients } from '../shared-clients.ts';
 const MAX_FAST_WRITES = 16_384;
 const MAX_COMMANDS = 1_024;
 const MAX_LARGE_COMMANDS = 32;
+/** Reads with larger results run one at a time: the replies to all of a pipeline could exceed `maxOutputBytes`. */
+const MAX_PIPELINED_RESULT_BYTES = 256 << 10;
+/** A larger reply is sent from the buffer in which it was converted. */
+const MAX_COPIED_REPLY_BYTES = 64 << 10;
 /** What a client sends together with its login, at most. */
 const MAX_HANDSHAKE_COMMANDS = 16;
 /** With this many bytes of commands that have to wait for earlier ones, the connection is not read. */
@@ -73,6 +87,12 @@ interface Started extends Due {
   readonly ending: AbortSignal | undefined;
   /** The connection's count when it started. */
   readonly shrinkings: number;
+  readonly call: CommandCall;
+  /** A read is `postponed` until it is the oldest command, and `dropped` if a postponed one has taken its place. */
+  state: 'running' | 'postponed' | 'dropped';
+  /** For a read that was postponed: the size of its earlier result, and then the memory that it has waited for. */
+  readonly expectedBytes: number;
+  release: Release | null;
 }
 
 /**
@@ -116,6 +136,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #ended = 0;
   /** The way of the commands that may join those under way. */
   #way: Command['way'] = 'alone';
+  /** Whether the latest read had a result above `MAX_PIPELINED_RESULT_BYTES`. */
+  #readsLarge = false;
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
@@ -337,6 +359,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.#sendFastWrites();
     this.#parser.trim();
     this.#sendReplies();
+    this.#resumeRead();
     const isStopped = this.#next !== null || this.#hasInput;
     if (!isStopped) this.#rest();
     else if (this.#renewals !== null) this.#weighAhead();
@@ -402,8 +425,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     for (let others = 0; others < MAX_COMMANDS;) {
       const command = this.#next;
       if (command !== null) {
-        if (!this.#mayStart(command.way, command.mayBeLarge === true ? MAX_LARGE_COMMANDS : MAX_COMMANDS))
-          return;
+        if (!this.#mayStart(command.way, this.#maxUnderWay(command))) return;
         if (bucket !== null && !this.#pay(command, bucket)) return;
         this.#next = null;
         this.#start(command);
@@ -454,6 +476,11 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const isRecorded = this.intake.scope?.user !== undefined && this.auth!.audit !== null;
     const { isInMulti, refusal } = this.#own;
     return !isInMulti && refusal === null && !isRecorded && this.#mayStart('write', MAX_FAST_WRITES);
+  }
+
+  #maxUnderWay({ mayBeLarge, way }: Command): number {
+    if (mayBeLarge !== true) return MAX_COMMANDS;
+    return way === 'read' && this.#readsLarge ? 1 : MAX_LARGE_COMMANDS;
   }
 
   #mayStart(way: Command['way'], max: number): boolean {
@@ -515,13 +542,15 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     this.#wait = waits === true ? new AbortController() : null;
     const ending = this.#wait?.signal;
-    const { limits, commandNames } = this.server;
+    const { limits, commandNames, conversions } = this.server;
     const record = right === null ? null : recordRequest(commandNames, this.auth);
     const call = {
       timeoutMs: limits.commandTimeoutMs,
       signal: isBlockingRead(command) ? (this.#readWait = new AbortController()).signal : undefined,
       waiter: ending && this.#waiterUntil(ending),
       onCommand: record?.onCommand,
+      conversions,
+      version: this.#own.version,
     };
     const started: Started = {
       replies: null,
@@ -530,9 +559,18 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       record,
       ending,
       shrinkings: this.#shrinkings,
+      call,
+      state: 'running',
+      expectedBytes: 0,
+      release: null,
     };
     this.#expect(started, way, 1);
-    const client = this.#clients.of(this.intake.scope);
+    this.#run(started);
+  }
+
+  #run(started: Started): void {
+    const { command, call } = started;
+    const client = this.#clients.of(this.#scope);
     if (isDirect(command)) startOperation(client, command.request, call, this.#listener, started);
     else tellOutcome(command.run(client, call), this.#listener, started);
   }
@@ -544,14 +582,14 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   }
 
   #onEnd(started: Started, outcome: unknown, isError: boolean): void {
-    const { command, record, ending, shrinkings } = started;
+    if (started.state === 'dropped') return;
+    const { command, record, ending } = started;
     let reply = outcome as RespReply;
     try {
       if (isDirect(command))
         reply = isError ? command.recover(outcome) : command.replyTo(outcome as Result | null);
       else if (isError) throw outcome;
       record?.end();
-      if (command.right === 'read' && shrinkings !== this.#shrinkings) reply = errorLine(SHRUNK);
     } catch (error) {
       record?.end(error);
       if (this.#isStoppedWait(started, error)) {
@@ -564,7 +602,88 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
           : failureLine(error);
     }
     if (command.way === 'write' && command.mayBeLarge === true && isLargeReply(reply)) this.#way = 'alone';
-    this.#fill(started, [reply]);
+    const bytes = replyWeightOf(reply);
+    if (command.right === 'read' && command.mayBeLarge === true)
+      this.#readsLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
+    if (this.server.conversions.admitsNow(bytes)) this.#settle(started, reply);
+    else this.#convert(started, reply, bytes);
+  }
+
+  /** The command stays under way until its reply has been converted, so no later reply can overtake it. */
+  #convert(started: Started, reply: RespReply, bytes: number): void {
+    const { conversions } = this.server;
+    const { command, version } = started;
+    // Writes may have joined a read of a service.
+    const isRepeatable = command.right === 'read' && command.way !== 'service' && !isBlockingRead(command);
+    if (isRepeatable && bytes > MAX_PIPELINED_RESULT_BYTES) this.#way = 'alone';
+    const mustWait = isRepeatable && bytes > MAX_PIPELINED_RESULT_BYTES && !this.#isNext(started);
+    const reserved = started.release ?? (mustWait ? null : conversions.tryReserve(bytes));
+    if (reserved === null && isRepeatable) {
+      this.#postpone(started, bytes);
+      return;
+    }
+    const convert = async (): Promise<void> => {
+      started.release = reserved ?? (await conversions.reserve(bytes));
+      const converted = new Converted(bytes + (bytes >> 1));
+      await conversions.run(replySteps(converted.out, reply, version));
+      this.#settle(started, converted);
+    };
+    const done = convert().catch((error: unknown) => this.#settle(started, failureLine(error)));
+    if (command.right === 'write') void conversions.ofWrite(done);
+  }
+
+  #settle(started: Started, reply: RespReply): void {
+    started.release?.();
+    if (started.state === 'dropped') return;
+    const hasShrunk = started.command.right === 'read' && started.shrinkings !== this.#shrinkings;
+    this.#fill(started, [hasShrunk ? errorLine(SHRUNK) : reply]);
+  }
+
+  /** Whether all earlier commands have their replies, and the client is reading them. */
+  #isNext(started: Started): boolean {
+    return !this.flow.has(Hold.output) && this.#due.find(({ replies }) => replies === null) === started;
+  }
+
+  /**
+   * Drops the result of a read, to read it again when there is memory for it. The commands behind it are reads, too. They are
+   * repeated as well, or they would show an older state than it does.
+   */
+  #postpone(first: Started, bytes: number): void {
+    const due = this.#due;
+    for (let i = due.indexOf(first); i < due.length; i++) {
+      const read = due[i]!;
+      if (!isStarted(read)) continue;
+      if (read.replies !== null) {
+        this.#underWay++;
+        if (this.socket.writable) this.flow.count(1);
+      }
+      const expectedBytes = read === first ? bytes : read.expectedBytes;
+      const again: Started = {
+        ...read,
+        replies: null,
+        record: null,
+        state: 'postponed',
+        expectedBytes,
+        release: null,
+      };
+      due[i] = again;
+      read.state = 'dropped';
+    }
+    this.#way = 'alone';
+    this.#schedule(nextTick);
+  }
+
+  #resumeRead(): void {
+    const read = this.#due[0];
+    if (read === undefined || !isStarted(read) || read.state !== 'postponed' || this.flow.has(Hold.output))
+      return;
+    read.state = 'running';
+    void this.server.conversions.reserve(read.expectedBytes).then((release) => {
+      // A read that was postponed before it had a result reserves nothing.
+      if (read.expectedBytes > 0) read.release = release;
+      if (this.socket.writable) this.#run(read);
+      else release();
+    });
   }
 
   /** Keeps the place of `count` replies. */
@@ -591,15 +710,25 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     let done = 0;
     for (const { replies, version } of this.#due) {
       if (replies === null) break;
-      for (const reply of replies) writeReply(out, reply, version);
+      for (const reply of replies) {
+        if (reply instanceof Converted && reply.out.position > MAX_COPIED_REPLY_BYTES) {
+          reply.writeHead(out);
+          if (out.position > 0) this.flow.send(out);
+          this.flow.send(reply.out);
+        } else writeReply(out, reply, version);
+      }
       done++;
     }
     if (done === 0) return;
     const wasFull = this.#due.length >= MAX_COMMANDS;
     this.#due.splice(0, done);
-    this.flow.send(out);
+    if (out.position > 0) this.flow.send(out);
     if (wasFull) this.#schedule(setImmediate);
   }
+}
+
+function isStarted(due: Due): due is Started {
+  return 'command' in due;
 }
 
 function isBlockingRead(command: Command): boolean {

@@ -63,6 +63,11 @@ export class RespParser {
     return this.#input.buffer;
   }
 
+  /** Size of the largest command. */
+  get maxBytes(): number {
+    return this.#maxBytes;
+  }
+
   get isTyped(): boolean {
     return this.#typed !== null;
   }

@@ -8,7 +8,8 @@ import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { StackStream } from '../../../lib/data/stacks/state/stack-stream.ts';
 import { eachPage, itemsOf, runWhole } from '../../../lib/operations/run-operation.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
-import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { run } from '../../bin/support/run-command.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';
 import { ask } from '../../server/support/http.ts';
@@ -107,10 +108,17 @@ t.test('HTTP writes a whole range as it writes a page', async (t) => {
 
 t.test('a range and its limit work with a node that has only ordinary pages', async (t) => {
   const client = Client.local(node);
-  const query = client.query.bind(client);
-  client.query = (body, options) => {
-    const fields = decodeValue(body) as number[];
-    return query(encodeValue(fields.with(4, Math.min(fields[4]!, 100_000))), options);
+  const { requestWriter } = client;
+  const read = requestWriter.read.bind(requestWriter);
+  let queries = 0;
+  requestWriter.read = (options, bytes, decode, writeBody) => {
+    const body = new ByteWriter();
+    writeBody(body);
+    queries++;
+    const fields = decodeValue(body.take()) as number[];
+    return read(options, bytes, decode, (out) =>
+      writeValue(out, fields.with(4, Math.min(fields[4]!, 100_000))),
+    );
   };
   for (const limit of [3, 500, SIZE]) {
     const result = await runWhole(
@@ -120,6 +128,7 @@ t.test('a range and its limit work with a node that has only ordinary pages', as
     );
     t.equal(itemsOf(Stacks.range, result!).length, limit);
   }
+  t.ok(queries > 3, 'the pages were ordinary ones');
 });
 
 t.test('a whole range on disk is not copied again for each slab', async (t) => {

@@ -103,6 +103,9 @@ function writePage(
   writeWideArrayHeader(out, 0);
   let count = 0;
   for (; count < maxCount; count++) {
+    position = stream.copyShortItems(position, maxCount - count, out, header + maxBytes);
+    count += stream.copiedValues;
+    if (count === maxCount) break;
     const start = stream.itemBelow(position);
     if (start >= 0 && count > 0 && out.position - header + stream.valueBytes > maxBytes) break;
     if (start < 0 || !copyValue(stream, start, out)) {

@@ -1,7 +1,8 @@
-import { copyBytes } from '../../../../protocol/byte-writer.ts';
+import { type ByteWriter, copyBytes, viewOf } from '../../../../protocol/byte-writer.ts';
 import { Limits } from '../../../../protocol/constants.ts';
 import { crc32 } from '../../../../protocol/crc.ts';
 import { msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
+import { copyWords } from '../../../bytes/short-copy.ts';
 import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
 
 /**
@@ -69,6 +70,8 @@ export class StackStream {
   readonly end: number;
   /** The length of the value that `itemBelow` has found last. */
   valueBytes = 0;
+  /** The number of values that `copyShortItems` has copied last. */
+  copiedValues = 0;
   readonly #pool: SlabPool;
   readonly #slabAt: (place: number) => Slab;
   /** The slab that was read last, and its position. */
@@ -131,6 +134,36 @@ export class StackStream {
     }
     this.valueBytes = length;
     return position - length < this.floor ? -1 : position - length;
+  }
+
+  /**
+   * The fast path of a range: appends the values below `position` to `out`, top first, while they are valid, are shorter than
+   * 128 bytes and lie in one slab. It stops after `count` values, and before `out` passes `maxPosition`. Returns the position of the last.
+   */
+  copyShortItems(position: number, count: number, out: ByteWriter, maxPosition: number): number {
+    this.copiedValues = 0;
+    if (position <= this.floor) return position;
+    let end = this.#seek(position - 1) + 1;
+    const bytes = this.#bytes;
+    if (bytes[end - 1]! >= 0x80) return position;
+    const lowest = Math.max(0, this.floor - this.#start);
+    out.ensure(Math.min(end - lowest, 0x80 * count));
+    const from = viewOf(bytes);
+    const to = out.view;
+    let at = out.position;
+    let copied = 0;
+    for (; copied < count && end > lowest; copied++) {
+      const length = bytes[end - 1]!;
+      const start = end - 1 - length;
+      if (length >= 0x80 || start < lowest || at + length > maxPosition) break;
+      if (msgpackEnd(bytes, start, end - 1, Limits.maxValueDepth) !== end - 1) break;
+      copyWords(from, start, end - 1, to, at);
+      at += length;
+      end = start;
+    }
+    out.position = at;
+    this.copiedValues = copied;
+    return this.#start + end;
   }
 
   /** Copies `length` bytes from `position` to `target`. It begins with the last ones, because most readers move down. */

@@ -136,6 +136,7 @@ export class RequestAnswerer {
     if (this.#isAboutData(route)) this.#charge(exchange, route);
     const { maxBodyBytes } = this;
     const request = new Request(incoming, limits, this.#closing.signal);
+    request.conversions = this.#server.conversions;
     const reservation = this.#bodies.open(outgoing, request.call.timeoutMs);
     if (auth !== null) endWithRight(exchange, route, auth);
     const bodyLimits = { maxBytes: maxBodyBytes, silenceMs: limits.headersTimeoutMs };

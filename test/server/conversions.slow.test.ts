@@ -1,0 +1,215 @@
+// Large replies: they are converted in slices, wait for memory, keep their order, and survive a stop.
+import t from '../support/tap.ts';
+import { Client } from '../../lib/client/index.ts';
+import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
+import { ListCursor } from '../../lib/operations/encoded-list.ts';
+import { Conversions, type Release, type Steps } from '../../lib/server/conversions.ts';
+import { until } from '../support/until.ts';
+import { encode, RespClient } from './resp/support/resp-client.ts';
+import { ask } from './support/http.ts';
+import { serveOneNode } from './support/serve-one-node.ts';
+
+const limits = { commandTimeoutMs: 60_000 };
+const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
+  Array.from({ length: count }, (_, n) => make(n));
+const event = (id: number): object => ({ id, at: new Date(1_767_000_000_123 + 1000 * id) });
+/** Returns the reply to a range of these values as `RespClient.say` shows it. */
+const respOf = (values: unknown[]): string =>
+  [
+    `*${values.length}`,
+    ...values.map((value) => JSON.stringify(value)).map((json) => `$${json.length} ${json}`),
+  ].join(' ');
+
+type Test = Pick<typeof t, 'capture'>;
+
+/** Keeps every conversion between its first two slices until `resume` is called. */
+function pauseConversions(t: Test): { paused: () => number; resume: () => void } {
+  let resume!: () => void;
+  const resumed = new Promise<void>((resolve) => (resume = resolve));
+  let paused = 0;
+  const run = Reflect.get(Conversions.prototype, 'run');
+  t.capture(Conversions.prototype, 'run', function (this: Conversions, steps: Steps<unknown>) {
+    function* pausing(): Steps<unknown> {
+      const first = steps.next();
+      paused++;
+      yield resumed;
+      if (first.done === true) return first.value;
+      yield first.value;
+      return yield* steps;
+    }
+    return run.call(this, pausing());
+  });
+  return { paused: () => paused, resume };
+}
+
+t.test(
+  'memory is granted in order, to one oversized result at a time, and separately to pages',
+  async (t) => {
+    const conversions = new Conversions({ maxTotalOutputBytes: 256 << 20 });
+    const granted: string[] = [];
+    const reserve = async (name: string, bytes: number): Promise<Release> => {
+      const release = await conversions.reserve(bytes);
+      granted.push(name);
+      return release;
+    };
+    const first = await reserve('first', 5 << 20);
+    const [oversized, fitting] = [reserve('oversized', 16 << 20), reserve('fitting', 2 << 20)];
+    await reserve('page', 1 << 20);
+    t.equal(conversions.tryReserve(2 << 20), null);
+    first();
+    first();
+    const release = await oversized;
+    t.strictSame(granted, ['first', 'page', 'oversized']);
+    release();
+    await fitting;
+    t.equal(conversions.tryReserve(7 << 20), null, 'a repeated release has given nothing back');
+  },
+);
+
+t.test('small results are converted at once only up to a total', async (t) => {
+  const conversions = new Conversions({ maxTotalOutputBytes: Infinity });
+  t.equal(conversions.admitsNow(20_000), false);
+  t.equal(times(100, () => conversions.admitsNow(10_000)).filter(Boolean).length, 14);
+  await until('the next iteration', () => conversions.admitsNow(10_000));
+});
+
+t.test('parallel reads wait for memory, and each gets its answer', async (t) => {
+  const { node, port } = await serveOneNode(t, { limits: { ...limits, maxTotalOutputBytes: 16 << 20 } });
+  const events = times(20_000, event);
+  await Client.local(node).pushMany('s', events.toReversed());
+  const { paused, resume } = pauseConversions(t);
+  const waits = t.capture(Conversions.prototype, 'reserve', Reflect.get(Conversions.prototype, 'reserve'));
+  const clients = times(4, () => new RespClient(port));
+  const resp = clients.map((client, n) => client.say(n % 2 === 0 ? 'LRANGE s 0 -1' : 'range s'));
+  const http = times(3, () => ask(port, '/v1/stacks/s/range?whole=true'));
+  await until('six reads to wait', () => waits.calls.length === 6 && paused() > 0);
+  t.equal(paused(), 1);
+  t.equal(
+    await new RespClient(port).say('LRANGE s 0 1'),
+    respOf(events.slice(0, 2)),
+    'a small read does not wait',
+  );
+  clients[3]!.socket.destroy();
+  resume();
+  for (const reply of await Promise.all(resp.slice(0, 3))) t.ok(reply === respOf(events));
+  for (const { text } of await Promise.all(http))
+    t.ok(text === `${JSON.stringify({ size: events.length, values: events, next: null })}\n`);
+  t.ok(
+    (await clients[0]!.say('LRANGE s 0 -1')) === respOf(events),
+    'the read that was abandoned holds no memory',
+  );
+});
+
+t.test(
+  'replies in a pipeline keep their order, and never show an older state than the one before',
+  async (t) => {
+    const { node, port } = await serveOneNode(t, { limits });
+    const stack = Client.local(node).stack('s');
+    const events = times(20_000, event);
+    await stack.pushMany(events.toReversed());
+    const { paused, resume } = pauseConversions(t);
+    const replies = new RespClient(port).say(
+      'LRANGE s 0 -1',
+      'LRANGE s 0 -1',
+      'PING',
+      'size s',
+      'LRANGE s 0 0',
+      'LPOP s 2',
+      'LLEN s',
+    );
+    await until('the first conversion', () => paused() > 0);
+    await stack.push(7);
+    resume();
+    const wanted = [
+      respOf(events),
+      respOf([7, ...events]),
+      '+PONG :20001',
+      respOf([7]),
+      respOf([7, events[0]]),
+      ':19999',
+    ];
+    t.ok((await replies) === wanted.join(' '));
+  },
+);
+
+t.test('a pipeline of large reads proceeds only as fast as its client reads', async (t) => {
+  const output = { pauseOutputBytes: 1 << 20, maxOutputBytes: 4 << 20 };
+  const { node, server, port } = await serveOneNode(t, { limits: { ...limits, ...output } });
+  await Client.local(node).pushMany(
+    's',
+    times(1000, () => 'x'.repeat(1000)),
+  );
+  const client = new RespClient(port);
+  let bytes = 0;
+  client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
+  client.socket.pause().write(Buffer.concat(times(100, () => encode('LRANGE', 's', '0', '-1'))));
+  await until(
+    'a full socket',
+    () => (server as unknown as { output: { bytes: number } }).output.bytes > 1 << 20,
+  );
+  // Each of these takes an iteration of the event loop, in which another reply could be converted.
+  for (let i = 0; i < 50; i++) await Client.local(node).size('s');
+  client.socket.resume();
+  const wanted = 100 * ('*1000\r\n'.length + 1000 * ('$1000\r\n\r\n'.length + 1000));
+  await until('the replies', () => bytes === wanted || client.socket.destroyed);
+  t.equal(bytes, wanted);
+});
+
+t.test('a range past the limit is refused from its first answer, without any conversion', async (t) => {
+  const { node, port } = await serveOneNode(t, { limits });
+  const local = Client.local(node, { timeoutMs: 60_000 });
+  await local.pushMany(
+    'many',
+    times(1_100_000, () => 0),
+  );
+  await local.pushMany(
+    'escapes',
+    times(300, () => ['\0'.repeat(10_000)]),
+  );
+  const slices = t.capture(
+    ListCursor.prototype,
+    'writeSlice',
+    Reflect.get(ListCursor.prototype, 'writeSlice'),
+  );
+  const queries = t.capture(StackMachine.prototype, 'query', Reflect.get(StackMachine.prototype, 'query'));
+  const client = new RespClient(port);
+  t.match(await client.say('LRANGE many 0 -1'), /^-TOO_LARGE the range needs more than 16 MiB/);
+  t.match(await client.say('range many'), /^-TOO_LARGE the list is larger than 16 MiB/);
+  t.strictSame([queries().length, slices().length], [2, 0]);
+  t.equal(await client.say('range many --limit 2'), '*2 $1 0 $1 0');
+  t.match(
+    await client.say('range escapes'),
+    /^-TOO_LARGE the list is larger/,
+    'its limit applies to the JSON',
+  );
+});
+
+t.test('a list of several pages has all its records', async (t) => {
+  const { node, port } = await serveOneNode(t, { limits });
+  const names = times(2500, (n) => `s${1000 + n}`);
+  await Client.local(node, { timeoutMs: 60_000 }).pushMany(names.map((name) => [name, 1] as const));
+  const wanted = names.map((name) => `*4 $4 name $5 ${name} $4 size :1`);
+  t.ok((await new RespClient(port).say('list', 'PING')) === `*2500 ${wanted.join(' ')} +PONG`);
+});
+
+t.test('the node answers others between the slices of a reply', async (t) => {
+  const { node, port } = await serveOneNode(t, { limits });
+  const events = times(100_000, event);
+  await Client.local(node, { timeoutMs: 60_000 }).pushMany('s', events);
+  const slices = t.capture(
+    ListCursor.prototype,
+    'writeSlice',
+    Reflect.get(ListCursor.prototype, 'writeSlice'),
+  );
+  for (const read of [
+    () => new RespClient(port).say('LRANGE s 0 -1'),
+    () => ask(port, '/v1/stacks/s/range?whole=true'),
+    () => ask(port, '/v1/stacks/s/range?whole=true&format=text'),
+  ]) {
+    const counts: number[] = [];
+    const counting = setInterval(() => counts.push(slices().length), 0);
+    await read();
+    clearInterval(counting);
+    t.ok(counts.filter((count) => count > 0).length > 1, 'timers ran during the conversion');
+  }
+});
