@@ -4,6 +4,7 @@ import { Client, Status } from '../../lib/client/index.ts';
 import { MAX_TTL_MS } from '../../lib/client/dispatch/session-keeper.ts';
 import { SESSION_TTLS_MS } from '../../lib/machine/sessions/session.ts';
 import { Kind } from '../../protocol/constants.ts';
+import { settle } from '../node/support/snapshot-rig.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 import { ClockedClient } from './support/fake-requests.ts';
 
@@ -228,4 +229,96 @@ t.test('keep-alives are sent in time even if the requested lifetime exceeds the 
   client.runtime.advance(MAX_TTL_MS / 3 + 1);
   await client.pass(20);
   t.equal(client.requests.frames.at(-1)?.kind, Kind.keepAlive);
+});
+
+/** Returns a client with a session of ten minutes, and a function that moves only its wall clock. */
+async function suspendable(): Promise<[ClockedClient, (ms: number) => void]> {
+  const client = new ClockedClient({ stallMs: 60_000 });
+  const { runtime } = client;
+  let suspendedMs = 0;
+  runtime.wallNow = () => runtime.now() + suspendedMs;
+  await client.push('a', 1);
+  client.requests.frames.length = 0;
+  const suspend = (ms: number): void => {
+    suspendedMs += ms;
+    runtime.advance(1);
+  };
+  return [client, suspend];
+}
+
+const kindsOf = ({ requests }: ClockedClient): number[] =>
+  requests.frames.map(({ kind }) => kind).filter((kind) => kind !== Kind.ping);
+
+for (const clock of ['monotonic', 'wall'])
+  for (const hasExpired of [true, false])
+    t.test(
+      `after a gap on the ${clock} clock, writes wait for a ${hasExpired ? 'new' : 'confirmed'} session`,
+      async (t) => {
+        const [made, suspend] = await suspendable();
+        await using client = made;
+        if (hasExpired) client.requests.cluster.expireSessions();
+        if (clock === 'wall') suspend(400_000);
+        else {
+          // The overdue keep-alive timer runs first, and must not hide the gap.
+          client.runtime.wallNow = () => 0;
+          client.runtime.advance(400_000);
+        }
+        t.strictSame(await Promise.all([client.push('a', 2), client.push('a', 3)]), [2, 3]);
+        t.strictSame(
+          client.requests.frames
+            .filter(({ kind }) => kind === Kind.command)
+            .map(({ session, seq }) => [session, seq]),
+          hasExpired
+            ? [
+                [2, 1],
+                [2, 2],
+              ]
+            : [
+                [1, 2],
+                [1, 3],
+              ],
+        );
+        t.equal(kindsOf(client)[0], Kind.keepAlive);
+        client.requests.frames.length = 0;
+        await client.push('a', 4);
+        t.strictSame(kindsOf(client), [Kind.command], 'later writes do not wait');
+      },
+    );
+
+t.test('a write whose session cannot be confirmed is not sent', async (t) => {
+  const [made, suspend] = await suspendable();
+  await using client = made;
+  suspend(400_000);
+  client.requests.answers = () => false;
+  const pushing = client.push('a', 2, { timeoutMs: 5200 });
+  await Promise.all([t.rejects(pushing, { code: 'TIMEOUT', outcome: 'not_applied' }), client.pass(5300)]);
+  t.strictSame(kindsOf(client), [Kind.keepAlive, Kind.keepAlive]);
+});
+
+t.test('a confirmation that has waited through another freeze is repeated', async (t) => {
+  const [made, suspend] = await suspendable();
+  await using client = made;
+  suspend(400_000);
+  client.requests.delayMs = 10;
+  const pushing = client.push('a', 2);
+  await settle();
+  suspend(400_000);
+  await client.pass(50);
+  t.equal(await pushing, 2);
+  t.strictSame(kindsOf(client), [Kind.keepAlive, Kind.keepAlive, Kind.command]);
+});
+
+t.test('a client that was only idle writes at once, and reads no clock for each write', async (t) => {
+  const [made] = await suspendable();
+  await using client = made;
+  for (let i = 0; i < 9; i++) {
+    client.runtime.advance(100_000);
+    await settle();
+  }
+  client.requests.frames.length = 0;
+  let readings = 0;
+  client.runtime.wallNow = () => (readings++, client.runtime.now());
+  for (let i = 0; i < 20; i++) await client.push('a', i);
+  t.strictSame(new Set(kindsOf(client)), new Set([Kind.command]));
+  t.equal(readings, 1);
 });
