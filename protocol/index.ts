@@ -51,6 +51,7 @@ export {
   frameRequestId,
   isWriteKind,
   type LeaderHint,
+  type MemberAddress,
   negotiateVersion,
   type OpenSessionOptions,
   type Levels,

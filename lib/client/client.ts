@@ -64,7 +64,7 @@ export class Client extends ClientCore {
   protected static async connectAs<Made extends Client>(
     Class: Subclass<Made>,
     options: ClientOptions,
-    openChannel: OpenChannel = (address, tls) => new TcpChannel(address, tls),
+    openChannel: OpenChannel = (address, tls, silentIps) => new TcpChannel(address, tls, silentIps),
   ): Promise<Made> {
     const client = new Class(options, openChannel);
     await client.firstConnection(options.signal);

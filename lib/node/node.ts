@@ -1,4 +1,4 @@
-import type { Levels } from '../../protocol/client/client-codec.ts';
+import type { Levels, MemberAddress } from '../../protocol/client/client-codec.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { RaftCore } from '../core/raft-core.ts';
@@ -176,6 +176,16 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   /** @internal See `Requests.onLevels`. */
   onLevels(listener: () => void): () => void {
     return this.#driver.levelWatch.on(listener);
+  }
+
+  /** @internal See `Requests.memberAddresses`. */
+  get memberAddresses(): readonly MemberAddress[] {
+    return this.#driver.leaderWatch.members;
+  }
+
+  /** @internal See `Requests.onMemberAddresses`. */
+  onMemberAddresses(listener: () => void): () => void {
+    return this.#driver.leaderWatch.onMembers(listener);
   }
 
   get saturated(): boolean {

@@ -176,10 +176,12 @@ class ClientServer extends ServerState implements Server {
       for (const connection of this.#connections) connection.tellLeader(leader);
     });
     this.#stops.push(stopLeaderNews);
-    const stopLevelNews = this.node.onLevels?.(() => {
+    // A `leader` frame also carries the levels and the members.
+    const tellAgain = (): void => {
       for (const connection of this.#connections) connection.tellLeader(this.node.leader);
-    });
-    if (stopLevelNews !== undefined) this.#stops.push(stopLevelNews);
+    };
+    for (const stop of [this.node.onLevels?.(tellAgain), this.node.onMemberAddresses?.(tellAgain)])
+      if (stop !== undefined) this.#stops.push(stop);
     if (this.options.privateAuth === undefined) {
       this.#reportProblems();
       this.#recordReloads();

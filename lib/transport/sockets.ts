@@ -1,5 +1,6 @@
+import dns from 'node:dns';
 import { once } from 'node:events';
-import { connect, createServer, isIP, type Server, Socket } from 'node:net';
+import { connect, createServer, isIP, type LookupFunction, type Server, Socket } from 'node:net';
 import { connect as connectSecurely, type SecureContext, type TLSSocket } from 'node:tls';
 
 import type { Address } from '../../protocol/address.ts';
@@ -44,6 +45,30 @@ const NAME_FAULTS: Readonly<Record<string, string>> = {
   EAI_AGAIN: 'the DNS servers do not answer (EAI_AGAIN)',
 };
 
+/** An address to connect to. */
+export interface Destination extends Address {
+  /** If the host name has several IP addresses, these are tried after the others, and in this order. */
+  readonly lastIps?: readonly string[];
+}
+
+/** Returns the socket option that applies `Destination.lastIps`. */
+function lookupOption(lastIps: readonly string[] = []): { lookup?: LookupFunction } {
+  if (lastIps.length === 0) return {};
+  return {
+    lookup(host, options, callback) {
+      dns.lookup(host, { ...options, all: true }, (error, found) => {
+        if (error) {
+          callback(error, []);
+          return;
+        }
+        const ips = found.toSorted((a, b) => lastIps.indexOf(a.address) - lastIps.indexOf(b.address));
+        if (options.all === true) callback(null, ips);
+        else callback(null, ips[0]?.address ?? '', ips[0]?.family);
+      });
+    },
+  };
+}
+
 /**
  * Connects to a port of a node. With `onBytes`, the connection is read into the buffer that all sockets share, and
  * there are no `data` events; the bytes are valid only during the call.
@@ -51,10 +76,15 @@ const NAME_FAULTS: Readonly<Record<string, string>> = {
  * @example
  * const socket = dial('client', { host: '127.0.0.1', port: 12380 }, (bytes) => splitter.push(bytes, onFrame));
  */
-export function dial(kind: PortKind, { host, port }: Address, onBytes?: (bytes: Buffer) => void): Socket {
+export function dial(
+  kind: PortKind,
+  { host, port, lastIps }: Destination,
+  onBytes?: (bytes: Buffer) => void,
+): Socket {
   return connect({
     host,
     port,
+    ...lookupOption(lastIps),
     noDelay: true,
     keepAlive: true,
     keepAliveInitialDelay: PORTS[kind].dialled.keepAliveMs,
@@ -68,13 +98,14 @@ export function dial(kind: PortKind, { host, port }: Address, onBytes?: (bytes: 
  */
 export function dialSecurely(
   kind: PortKind,
-  { host, port }: Address,
+  { host, port, lastIps }: Destination,
   secureContext: SecureContext,
   onBytes?: (bytes: Buffer) => void,
 ): TLSSocket {
   const socket = connectSecurely({
     host,
     port,
+    ...lookupOption(lastIps),
     secureContext,
     // Proxies in front of a node use this name to choose the node. An IP address is not allowed here.
     ...(isIP(host) === 0 ? { servername: host } : {}),

@@ -23,6 +23,12 @@ export interface LeaderHint {
   readonly address: string;
 }
 
+/** A member of the cluster and its client address. `address` is empty if the sender does not know it. */
+export interface MemberAddress {
+  readonly id: number;
+  readonly address: string;
+}
+
 /** The levels in force, by component: `engine`, `machine`, or the name of a part. One that is not active is absent. */
 export type Levels = Readonly<Record<string, number>>;
 
@@ -61,6 +67,8 @@ export interface Welcome {
   readonly ordered?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
   readonly messages?: true | undefined;
+  /** All members of the cluster. Absent before a required login, and from nodes up to version 0.9.0. */
+  readonly members?: readonly MemberAddress[] | undefined;
 }
 
 /** The result of a successful `login`: the identity under which the node knows the client. */
@@ -75,6 +83,8 @@ export interface LoggedIn {
   readonly levels?: Levels | null | undefined;
   /** As in the welcome, for the new identity. */
   readonly limited?: true | undefined;
+  /** As in the welcome. */
+  readonly members?: readonly MemberAddress[] | undefined;
 }
 
 /** Writes a frame whose body is one value. */
@@ -115,6 +125,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('wakes') ? { wakes: true } : {}),
     ...(fields.flag('ordered') ? { ordered: true } : {}),
     ...(fields.flag('messages') ? { messages: true } : {}),
+    ...membersOf(fields),
   };
 }
 
@@ -173,12 +184,27 @@ export function decodeLoggedIn(bytes: Uint8Array, start: number, end: number): L
     ...(fields.has('namespace') ? { namespace: fields.string('namespace') } : {}),
     ...levelsOf(fields),
     ...(fields.flag('limited') ? { limited: true } : {}),
+    ...membersOf(fields),
   };
 }
 
-/** Writes the frame that says what has changed since the welcome: the leader, or the levels in force. */
-export function encodeLeader(out: ByteWriter, leader: LeaderHint | null, levels?: Levels | null): void {
-  encodeValueFrame(out, Kind.leader, 0, 0, { leader, levels });
+/** Writes the frame that says what has changed since the welcome: the leader, the levels in force, or the members. */
+export function encodeLeader(
+  out: ByteWriter,
+  leader: LeaderHint | null,
+  levels?: Levels | null,
+  members?: readonly MemberAddress[],
+): void {
+  encodeValueFrame(out, Kind.leader, 0, 0, { leader, levels, members });
+}
+
+/**
+ * Returns the members in a `leader` frame, as in the welcome.
+ *
+ * @throws CordwoodError `PROTOCOL_ERROR`
+ */
+export function decodeMembers(bytes: Uint8Array, start: number, end: number): Welcome['members'] {
+  return membersOf(decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'leader')).members;
 }
 
 /**
@@ -315,6 +341,15 @@ function levelsOf(fields: DecodedMap): Pick<Welcome, 'levels'> {
   };
 }
 
+function membersOf(fields: DecodedMap): Pick<Welcome, 'members'> {
+  // The frame's size limits the list. A limit of its own would lock this client out of a larger cluster.
+  return fields.has('members') ? { members: fields.list('members', Infinity).map(memberOf) } : {};
+}
+
 function leaderOf(fields: DecodedMap | null): LeaderHint | null {
-  return fields === null ? null : { id: fields.integer('id'), address: fields.string('address') };
+  return fields === null ? null : memberOf(fields);
+}
+
+function memberOf(fields: DecodedMap): MemberAddress {
+  return { id: fields.integer('id'), address: fields.string('address') };
 }

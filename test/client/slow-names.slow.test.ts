@@ -1,8 +1,11 @@
 // @shares-process
-// What takes seconds here is a name server.
+// What takes seconds here is a name server, or a frozen node behind a host name.
 import dns from 'node:dns';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
+import { authority, nodeCertificate } from '../transport/certificates/support/certificate-files.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 
 t.test('a slow name server does not prevent a connection', async (t) => {
@@ -22,3 +25,37 @@ t.test('a slow name server does not prevent a connection', async (t) => {
   t.equal(await client.push('a', 1), 1);
   t.equal(lookups, 1);
 });
+
+// Only Linux has all of 127.0.0.0/8 without further setup.
+const skip = process.platform !== 'linux';
+for (const isEncrypted of [false, true])
+  t.test(
+    `a frozen node does not block its host name ${isEncrypted ? 'with' : 'without'} TLS`,
+    { skip },
+    async (t) => {
+      const { lookup } = dns;
+      t.teardown(() => (dns.lookup = lookup));
+      const { certificate: cert, key } = nodeCertificate();
+      const cluster = await FakeCluster.start(1, 'fake', isEncrypted ? { cert, key } : null);
+      t.teardown(() => cluster.close());
+      const { port } = cluster.node(1);
+      let frozenDials = 0;
+      const frozen = createServer((socket) => {
+        frozenDials++;
+        socket.on('error', () => undefined).resume();
+      }).listen(port, '127.0.0.2');
+      t.teardown(() => frozen.close());
+      await once(frozen, 'listening');
+      const found = ['127.0.0.2', '127.0.0.1'].map((address) => ({ address, family: 4 }));
+      dns.lookup = ((_host: string, _options: unknown, callback: (error: null, all: unknown) => void) => {
+        setImmediate(callback, null, found);
+      }) as unknown as typeof lookup;
+      await using client = await Client.connect({
+        addresses: [`service.test:${port}`],
+        preferLeader: false,
+        tls: isEncrypted && { ca: authority.certificate },
+      });
+      t.equal(await client.push('a', 1), 1);
+      t.equal(frozenDials, 1);
+    },
+  );

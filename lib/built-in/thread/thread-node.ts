@@ -62,6 +62,8 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   onRoom: refused,
   // These are internal, and only used in the node's thread.
   onLevels: null,
+  memberAddresses: null,
+  onMemberAddresses: null,
   followLeadingTerm: null,
   queryNow: null,
   core: null,

@@ -1,7 +1,8 @@
+import type { MemberAddress } from '../../../protocol/client/client-control.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { checkedAddress } from '../options.ts';
 
-/** How many addresses a client keeps beyond the ones it was given. */
+/** How many addresses of leaders a client keeps beyond the ones it was given, and how many spare addresses. */
 const MAX_LEARNED = 64;
 const FIRST_BACKOFF_MS = 10;
 const MAX_BACKOFF_MS = 500;
@@ -27,6 +28,10 @@ const MAX_DETOUR_MS = 30_000;
 
 interface Entry {
   readonly address: string;
+  /** See `AddressBook`. */
+  isSpare: boolean;
+  /** A dial to this address has ended, with or without a welcome, and no connection has proved to work since. */
+  wasTried: boolean;
   /** The node that last answered there; 0 if none has yet. */
   nodeId: number;
   /** Number of failed attempts in a row. */
@@ -42,9 +47,16 @@ interface Entry {
   lasting: ErrorCode | null;
 }
 
-/** The addresses of a cluster. It decides which one to try next, and when to retry those that failed. */
+/**
+ * The addresses of a cluster. It decides which one to try next, and when to retry those that failed.
+ *
+ * The *primary* addresses are those that the program gave, and those of leaders. The other members' addresses are *spare*.
+ * A client behind a proxy may be unable to reach them, so they are dialled last, and their errors decide nothing.
+ */
 export class AddressBook {
   readonly #entries = new Map<string, Entry>();
+  /** The last known address of each member, by node ID. */
+  readonly #members = new Map<number, string>();
   readonly #given: number;
   readonly #random: () => number;
 
@@ -55,21 +67,54 @@ export class AddressBook {
     this.#random = random;
   }
 
-  /** Adds an address that a node has announced. Returns its normal form, or null if it cannot be used. */
+  /** Adds the address of a leader. Returns its normal form, or null if it cannot be used. */
   learn(address: string, nodeId: number): string | null {
-    let normal: string;
-    try {
-      normal = checkedAddress(address);
-    } catch {
-      return null;
-    }
+    const normal = usableAddress(address);
+    if (normal === null) return null;
     let entry = this.#entries.get(normal);
-    if (entry === undefined) {
-      if (this.#entries.size >= this.#given + MAX_LEARNED && !this.#forgetWorst()) return null;
-      entry = this.#add(normal);
+    if (entry === undefined || entry.isSpare) {
+      if (this.#primaries().length >= this.#given + MAX_LEARNED && !this.#forgetWorst()) return null;
+      entry ??= this.#add(normal);
     }
+    entry.isSpare = false;
     entry.nodeId = nodeId;
     return normal;
+  }
+
+  /**
+   * Updates the spare addresses. A member without an address keeps its previous one, because a restarted node knows only
+   * the peers that it has reached.
+   *
+   * @param isCurrent false if the sender knows no leader: its list may be outdated, and removes no member
+   */
+  learnMembers(members: readonly MemberAddress[], isCurrent: boolean): void {
+    const known = this.#members;
+    if (isCurrent)
+      for (const id of known.keys()) if (!members.some((member) => member.id === id)) known.delete(id);
+    for (const { id, address } of members) {
+      const normal = usableAddress(address);
+      if (normal !== null && (known.has(id) || known.size < MAX_LEARNED)) known.set(id, normal);
+    }
+    const addresses = new Set(known.values());
+    for (const address of this.spares()) if (!addresses.has(address)) this.#entries.delete(address);
+    for (const address of addresses) if (!this.#entries.has(address)) this.#add(address).isSpare = true;
+  }
+
+  spares(): string[] {
+    return [...this.#entries.values()].filter(({ isSpare }) => isSpare).map(({ address }) => address);
+  }
+
+  /** Returns the primary addresses that have not been dialled since a connection last proved to work. */
+  untried(): string[] {
+    return this.#primaries()
+      .filter(({ wasTried }) => !wasTried)
+      .map(({ address }) => address);
+  }
+
+  /** A dial to this address has ended, with or without a welcome. */
+  tried(address: string): void {
+    const entry = this.#entries.get(address);
+    if (entry !== undefined) entry.wasTried = true;
   }
 
   /**
@@ -98,6 +143,7 @@ export class AddressBook {
   }
 
   worked(address: string): void {
+    for (const each of this.#entries.values()) each.wasTried = false;
     const entry = this.#entries.get(address);
     if (entry === undefined) return;
     entry.failures = entry.detours = 0;
@@ -174,10 +220,9 @@ export class AddressBook {
     return at;
   }
 
-  /** Whether every address has failed in a way that further attempts would only repeat. */
+  /** Whether every primary address has failed in a way that further attempts would only repeat. */
   get hopeless(): boolean {
-    for (const entry of this.#entries.values()) if (entry.lasting === null) return false;
-    return true;
+    return this.#primaries().every(({ lasting }) => lasting !== null);
   }
 
   /**
@@ -192,6 +237,7 @@ export class AddressBook {
   /** Describes what happened at each address, for error messages. */
   describe(): string {
     return [...this.#entries.values()]
+      .filter(({ isSpare, reason }) => !isSpare || reason !== '')
       .map(({ address, reason }) => (reason === '' ? address : `${address} (${reason})`))
       .join(', ');
   }
@@ -202,14 +248,20 @@ export class AddressBook {
    */
   #forgetWorst(): boolean {
     // The given addresses come first in the map.
-    const learned = [...this.#entries.values()].slice(this.#given);
+    const learned = this.#primaries().slice(this.#given);
     const worst = learned.reduce((a, b) => (b.failures > a.failures ? b : a));
     return worst.failures > 0 && this.#entries.delete(worst.address);
+  }
+
+  #primaries(): Entry[] {
+    return [...this.#entries.values()].filter(({ isSpare }) => !isSpare);
   }
 
   #add(address: string): Entry {
     const entry: Entry = {
       address,
+      isSpare: false,
+      wasTried: false,
       nodeId: 0,
       failures: 0,
       retryAt: 0,
@@ -220,5 +272,14 @@ export class AddressBook {
     };
     this.#entries.set(address, entry);
     return entry;
+  }
+}
+
+/** Returns the normal form of an address that a node has announced, or null if a client cannot connect to it. */
+function usableAddress(address: string): string | null {
+  try {
+    return checkedAddress(address);
+  } catch {
+    return null;
   }
 }

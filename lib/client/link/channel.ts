@@ -1,8 +1,11 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { ClientTls } from '../security/client-tls.ts';
 
-/** Makes the channel to an address. `tls` is null if the client does not encrypt. */
-export type OpenChannel = (address: string, tls: ClientTls | null) => Channel;
+/**
+ * Makes the channel to an address. `tls` is null if the client does not encrypt. If the host name has several IP addresses,
+ * those in `silentIps` are tried last, in that order.
+ */
+export type OpenChannel = (address: string, tls: ClientTls | null, silentIps?: readonly string[]) => Channel;
 
 /**
  * Carries frames to and from a node, in order: a TCP connection, or a node in the same process. It opens the connection
@@ -26,6 +29,10 @@ export interface Channel {
   queryNow?(bytes: Uint8Array, start: number, end: number): ByteWriter | null;
   /** Whether the name of the host is still being looked up. */
   readonly lookingUp?: boolean;
+  /** @internal The IP address of the other side; until the connection is accepted, the first one of the host name. */
+  readonly ip?: string | undefined;
+  /** @internal How many IP addresses the look-up of the host name has returned. */
+  readonly ipCount?: number;
   /** Whether the connection is to be encrypted, and does not wait for the node to accept it. */
   readonly inHandshake?: boolean;
   /** Whether nobody else can read the bytes, because they are encrypted or stay on this host. */

@@ -306,6 +306,13 @@ export class ClusterLink implements ConnectionEvents, DialState {
     else if (connection === this.lookout.connection) connection.welcome = { ...connection.welcome!, levels };
   }
 
+  onMembers(connection: NodeConnection, members: Welcome['members']): void {
+    if (members === undefined || connection !== this.active || !this.#settings.preferLeader) return;
+    this.book.learnMembers(members, this.leader !== null);
+    // The client may already be looking for another node.
+    this.pump();
+  }
+
   onPosition(connection: NodeConnection, position: Position): void {
     this.#rollbacks.hear(connection.welcome!.clusterId, position);
   }
@@ -424,6 +431,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.#setLeader(welcome.leader);
     // A listener may have closed the client.
     if (!connection.closed) this.#events.onReady(connection);
+    this.onMembers(connection, welcome.members);
   }
 
   #retire(old: NodeConnection, hasNewLeader: boolean): void {

@@ -29,6 +29,9 @@ const TLS_HANDSHAKE_MS = 5000;
  */
 const MAX_DOUBLINGS = 3;
 
+/** How many silent IP addresses a client remembers. */
+const MAX_SILENT_IPS = 64;
+
 /** The state that decides whether the client needs another node, and which one. */
 export interface DialState {
   /** The connection that requests go to. */
@@ -46,6 +49,8 @@ export interface DialState {
  * - Another node leads: the leader is dialled while the active connection stays.
  * - The active node is silent, is stopping, or has not reached a leader for a while: other nodes are tried in the same
  *   way.
+ * - Spare addresses (see `AddressBook`) take part only when every primary address has failed.
+ * - A host name with several IP addresses, whose node is silent for a second, is dialled again at its next IP address.
  */
 export class Dialler {
   readonly #settings: ClientSettings;
@@ -54,7 +59,9 @@ export class Dialler {
   readonly #runtime: Runtime;
   readonly #state: DialState;
   readonly #events: ConnectionEvents;
-  readonly #dials = new Map<string, Dial>();
+  readonly #dials = new Map<NodeConnection, Dial>();
+  /** IP addresses whose nodes have been silent, the most recent one last. */
+  readonly #silentIps = new Set<string>();
   readonly #staggerMs: number;
   #lastDialAt = -Infinity;
   /** A call needs a leader and the active node knows none, so the client asks one other node. */
@@ -118,20 +125,18 @@ export class Dialler {
 
   /** The connection has been welcomed or has ended. Returns false if it was not being dialled. */
   end(connection: NodeConnection): boolean {
-    const dial = this.#dials.get(connection.address);
-    if (dial?.connection !== connection) return false;
-    dial.cancelTimer();
-    this.#dials.delete(connection.address);
+    if (!this.#forget(connection)) return false;
+    this.#book.tried(connection.address);
+    if (connection.welcome !== null) this.#silentIps.delete(connection.channel.ip ?? '');
     return true;
   }
 
   /** Gives up all dials but the one to `address`. */
   giveUpOthers(address: string | null): void {
-    for (const [other, dial] of this.#dials) {
-      if (other === address) continue;
-      dial.cancelTimer();
-      dial.connection.close();
-      this.#dials.delete(other);
+    for (const connection of this.#dials.keys()) {
+      if (connection.address === address) continue;
+      this.#forget(connection);
+      connection.close();
     }
   }
 
@@ -141,6 +146,18 @@ export class Dialler {
     this.giveUpOthers(null);
   }
 
+  #forget(connection: NodeConnection): boolean {
+    const dial = this.#dials.get(connection);
+    dial?.cancelTimer();
+    dial?.cancelNextIp?.();
+    return this.#dials.delete(connection);
+  }
+
+  /** Returns the dials in progress to an address, the oldest first. Only a host name can have more than one. */
+  #dialsTo(address: string): Dial[] {
+    return [...this.#dials.values()].filter(({ connection }) => connection.address === address);
+  }
+
   #wantsAnother(): boolean {
     const { active } = this.#state;
     return active === null || active.stalled || active.leaving || this.#scoutWanted;
@@ -148,9 +165,35 @@ export class Dialler {
 
   /** Dials the next address if it is due. Returns when to check again. */
   #dialAny(now: number): number {
+    const spares = this.#book.spares();
+    if (spares.length === 0 || this.#primariesFailAt() <= now) return this.#dialExcept([], now);
+    const wakeAt = this.#dialExcept(spares, now);
+    return this.#wantsAnother() ? Math.min(wakeAt, this.#primariesFailAt()) : wakeAt;
+  }
+
+  /**
+   * Returns when every primary address counts as failed, or Infinity if one must be dialled first. An address has failed if
+   * a dial did not end the search, or has had no answer for `stallMs`. A lost or stalled connection is not enough: a proxy or a
+   * NAT gateway may have dropped only that connection.
+   */
+  #primariesFailAt(): number {
+    const { active, lookout } = this.#state;
+    let failAt = -Infinity;
+    for (const address of this.#book.untried()) {
+      // These nodes answer, and the client is looking for another one nevertheless.
+      if ((address === active?.address && !active.stalled) || address === lookout.connection?.address)
+        continue;
+      failAt = Math.max(failAt, (this.#dialsTo(address)[0]?.startedAt ?? Infinity) + this.#settings.stallMs);
+    }
+    return failAt;
+  }
+
+  /** Like `dialAny`, without the addresses in `excluded`. */
+  #dialExcept(excluded: readonly string[], now: number): number {
     const { active, leader, deposedId, lookout } = this.#state;
     const book = this.#book;
-    const busy = new Set(this.#dials.keys());
+    const busy = new Set(excluded);
+    for (const { address } of this.#dials.keys()) busy.add(address);
     if (active !== null) busy.add(active.address);
     if (lookout.connection !== null) busy.add(lookout.connection.address);
     const staggered = this.#dials.size > 0 ? this.#lastDialAt + this.#pauseMs() : -Infinity;
@@ -160,7 +203,7 @@ export class Dialler {
     const isAvoided = preferred !== null && (lookout.isWanted || leader?.id === deposedId);
     let address = isAvoided ? book.next(null, new Set([...busy, preferred]), now) : null;
     address ??= book.next(preferred, busy, now);
-    if (address === null && active?.stalled === true && !this.#dials.has(active.address)) {
+    if (address === null && active?.stalled === true && this.#dialsTo(active.address).length === 0) {
       // There is no other address. Perhaps only this connection has failed and not the node.
       busy.delete(active.address);
       address = book.next(preferred, busy, now);
@@ -174,6 +217,10 @@ export class Dialler {
     this.#dial(address);
     if (!this.#wantsAnother()) return Infinity;
     busy.add(address);
+    // Dialling the stalled address again leads to other nodes: at its further IP addresses, or at the spare addresses.
+    const leadsOn = excluded.length > 0 || (active?.channel.ipCount ?? 0) > 1;
+    if (active?.stalled === true && leadsOn && this.#dialsTo(active.address).length === 0)
+      busy.delete(active.address);
     return Math.max(now + this.#staggerMs, book.nextRetryAt(busy));
   }
 
@@ -189,13 +236,15 @@ export class Dialler {
     if (!this.#settings.preferLeader || active === null || leader === null) return null;
     if (active.welcome!.nodeId === leader.id) return null;
     const address = this.#book.addressOf(leader.id);
-    return address === null || this.#dials.has(address) ? null : address;
+    return address === null || this.#dialsTo(address).length > 0 ? null : address;
   }
 
   #dial(address: string): void {
+    const { active } = this.#state;
+    if (active?.stalled === true) this.#noteSilence(active);
     const connection = new NodeConnection(
       address,
-      this.#open(address, this.#settings.tls),
+      this.#open(address, this.#settings.tls, [...this.#silentIps]),
       this.#settings,
       () => this.#runtime.now(),
       this.#events,
@@ -204,8 +253,39 @@ export class Dialler {
       this.#settings.tls === null
         ? HANDSHAKE_MS
         : TLS_HANDSHAKE_MS * 2 ** Math.min(this.#book.failuresAt(address), MAX_DOUBLINGS);
-    this.#dials.set(address, { connection, cancelTimer: this.#startTimer(connection, timeoutMs) });
+    const cancelTimer = this.#startTimer(connection, timeoutMs);
+    const dial: Dial = { connection, startedAt: this.#runtime.now(), cancelTimer };
+    this.#dials.set(connection, dial);
+    if (connection.channel.lookingUp === true) this.#dialNextIpLater(dial);
     connection.open();
+  }
+
+  /**
+   * One host name may stand for all nodes, as a headless Kubernetes service does. The kernel of a frozen node still accepts
+   * connections, so Node.js never tries the name's other addresses. The first dial continues, because its node may only be slow.
+   */
+  #dialNextIpLater(dial: Dial): void {
+    const { connection } = dial;
+    const { address, channel } = connection;
+    dial.cancelNextIp = runningTimer(this.#runtime, IN_HANDSHAKE_STAGGER_MS, () => {
+      if (channel.lookingUp === true) {
+        this.#dialNextIpLater(dial);
+        return;
+      }
+      this.#noteSilence(connection);
+      const dialled = this.#dialsTo(address).map((other) => other.connection.channel.ip);
+      // A name's other addresses may refuse connections. Then every further dial would arrive at the same node.
+      if (new Set(dialled).size === dialled.length && dialled.length < (channel.ipCount ?? 0))
+        this.#dial(address);
+    });
+  }
+
+  #noteSilence({ channel: { ip } }: NodeConnection): void {
+    if (ip === undefined) return;
+    const ips = this.#silentIps;
+    ips.delete(ip);
+    ips.add(ip);
+    if (ips.size > MAX_SILENT_IPS) ips.delete(ips.values().next().value!);
   }
 
   #startTimer(connection: NodeConnection, timeoutMs: number): () => void {
@@ -214,7 +294,7 @@ export class Dialler {
     const { address } = connection;
     const { lookingUp = false } = connection.channel;
     return runningTimer(this.#runtime, timeoutMs, () => {
-      if (lookingUp) this.#dials.get(address)!.cancelTimer = this.#startTimer(connection, timeoutMs);
+      if (lookingUp) this.#dials.get(connection)!.cancelTimer = this.#startTimer(connection, timeoutMs);
       else
         connection.fail(
           new CordwoodError('CONNECTION_LOST', `${address} did not answer within ${timeoutMs} ms`),
@@ -226,5 +306,9 @@ export class Dialler {
 /** A connection that waits for its welcome. */
 interface Dial {
   readonly connection: NodeConnection;
+  readonly startedAt: number;
+  /** Cancels the timeout of the handshake. */
   cancelTimer: () => void;
+  /** Cancels the dial to the next IP address of a host name. */
+  cancelNextIp?: () => void;
 }

@@ -1,7 +1,7 @@
 import { isIP, type Socket } from 'node:net';
-import { type Address, isLoopback, parseAddress } from '../../../protocol/address.ts';
+import { isLoopback, parseAddress } from '../../../protocol/address.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
-import { dial } from '../../transport/sockets.ts';
+import { dial, type Destination } from '../../transport/sockets.ts';
 import { type ClientTls, tlsError } from '../security/client-tls.ts';
 import type { Channel, ChannelEvents } from './channel.ts';
 
@@ -11,7 +11,7 @@ interface TlsInternals {
 
 /** A TCP connection to the client port of a node, encrypted or not. */
 export class TcpChannel implements Channel {
-  readonly #address: Address;
+  readonly #address: Destination;
   readonly #tls: ClientTls | null;
   #socket: Socket | undefined;
   /**
@@ -22,9 +22,11 @@ export class TcpChannel implements Channel {
   #corked = false;
   #closed = false;
   #lookingUp: boolean;
+  /** The result of the look-up, in the order in which the addresses are tried. */
+  readonly #ips: string[] = [];
 
-  constructor(address: string, tls: ClientTls | null = null) {
-    this.#address = parseAddress(address);
+  constructor(address: string, tls: ClientTls | null = null, silentIps: readonly string[] = []) {
+    this.#address = { ...parseAddress(address), lastIps: silentIps };
     this.#tls = tls;
     this.#lookingUp = isIP(this.#address.host) === 0;
   }
@@ -76,6 +78,16 @@ export class TcpChannel implements Channel {
     return this.#lookingUp;
   }
 
+  /** @internal */
+  get ip(): string | undefined {
+    return this.#socket?.remoteAddress ?? this.#ips[0];
+  }
+
+  /** @internal */
+  get ipCount(): number {
+    return this.#ips.length;
+  }
+
   get inHandshake(): boolean {
     return this.#tls !== null && this.#socket?.connecting !== true;
   }
@@ -107,8 +119,9 @@ export class TcpChannel implements Channel {
   #use(socket: Socket, whenOpen: 'connect' | 'secureConnect', events: ChannelEvents): void {
     let failure: Error | undefined;
     this.#socket = socket;
-    socket.on('lookup', () => {
+    socket.on('lookup', (error: Error | null, ip: string) => {
       this.#lookingUp = false;
+      if (!error) this.#ips.push(ip);
     });
     socket.on(whenOpen, () => {
       // The certificate may have been refused.

@@ -1,4 +1,4 @@
-import type { Levels } from '../../../protocol/client/client-codec.ts';
+import type { Levels, MemberAddress } from '../../../protocol/client/client-codec.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Holdings } from '../../machine/holdings.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -66,6 +66,10 @@ export interface Requests {
   readonly levels?: Levels | null | undefined;
   /** @internal Calls `listener` whenever `levels` change. Returns a function that removes it. */
   onLevels?(listener: () => void): () => void;
+  /** @internal The client address of each member, for clients that must find another node. */
+  readonly memberAddresses?: readonly MemberAddress[] | undefined;
+  /** @internal Calls `listener` whenever `memberAddresses` change. Returns a function that removes it. */
+  onMemberAddresses?(listener: () => void): () => void;
   /** Returns the current state of this node. */
   status(): NodeStatus;
   /** See `RaftNode.metrics`. Absent if this object counts nothing. */

@@ -85,8 +85,9 @@ export class PeerEvents implements TransportEvents {
     // Messages sent before are certainly lost, so there is no need to wait for the next heartbeat's answer to find out.
     // The peer may also be another process with older files, while its old data lane has not been found broken yet.
     if (lane !== Lane.bulk && core.role === 'leader') core.peerLost(peer);
-    // The handshake may have told this node the leader's client address.
+    // The handshake may have told this node the peer's client address.
     leaderWatch.follow();
+    leaderWatch.followMembers();
   }
 
   onDown(peer: NodeId, lane: Lane): void {

@@ -77,12 +77,13 @@ export class RoleWatcher {
   }
 
   followConfig(): void {
-    const { core, environment, failed, options, registry, telemetry } = this.#deps;
+    const { core, environment, failed, leaderWatch, options, registry, telemetry } = this.#deps;
     const { config, configIndex } = core;
     if (config === this.#config) return;
     this.#config = config;
     telemetry.followMembers();
     registry.follow(config, configIndex);
+    leaderWatch.followMembers();
     try {
       mustKnowFeatures(config, options.features);
       environment.useFeatures?.(config.features ?? []);

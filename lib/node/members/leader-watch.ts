@@ -1,3 +1,4 @@
+import type { MemberAddress } from '../../../protocol/client/client-control.ts';
 import type { NodeId } from '../../core/types.ts';
 import { tell } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -11,20 +12,28 @@ export interface LeaderInfo {
 
 export type LeaderWatchDeps = Pick<CommonDeps, 'core' | 'transport' | 'options'>;
 
-/** Tracks which node leads and where its clients connect, as far as this node knows. */
+/** Tracks which node leads and where clients reach each member, as far as this node knows. */
 export class LeaderWatch {
   readonly #deps: LeaderWatchDeps;
   readonly #listeners = new Set<(leader: LeaderInfo | null) => void>();
+  readonly #memberListeners = new Set<() => void>();
   #leader: LeaderInfo | null = null;
+  /** `members` as JSON, when the listeners were last called. */
+  #announcedMembers: string;
   #changes = 0;
   #hasEnded = false;
 
   constructor(deps: LeaderWatchDeps) {
     this.#deps = deps;
+    this.#announcedMembers = JSON.stringify(this.members);
   }
 
   get leader(): LeaderInfo | null {
     return this.#leader;
+  }
+
+  get members(): readonly MemberAddress[] {
+    return this.#deps.core.config.members.map(({ id }) => ({ id, address: this.#addressOf(id) }));
   }
 
   /** How often the leader has changed since the start, including changes to no leader. */
@@ -36,6 +45,20 @@ export class LeaderWatch {
   on(listener: (leader: LeaderInfo | null) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
+  }
+
+  /** Calls `listener` at each change of `members`. The returned function removes it. */
+  onMembers(listener: () => void): () => void {
+    this.#memberListeners.add(listener);
+    return () => this.#memberListeners.delete(listener);
+  }
+
+  /** Called when the configuration has changed, or when a handshake may have brought an address. */
+  followMembers(): void {
+    const members = JSON.stringify(this.members);
+    if (members === this.#announcedMembers) return;
+    this.#announcedMembers = members;
+    tell(this.#memberListeners, undefined);
   }
 
   /** Called when the core may have another leader, or when a handshake may have brought an address. */
@@ -63,9 +86,9 @@ export class LeaderWatch {
     this.#set(null);
   }
 
-  #addressOf(leader: NodeId): string {
+  #addressOf(id: NodeId): string {
     const { options, transport } = this.#deps;
-    return leader === options.id ? options.clientAddress : (transport.clientAddress(leader) ?? '');
+    return id === options.id ? options.clientAddress : (transport.clientAddress(id) ?? '');
   }
 
   #set(leader: LeaderInfo | null): void {

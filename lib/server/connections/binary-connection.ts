@@ -70,7 +70,8 @@ export class BinaryConnection extends Connection {
 
   override tellLeader(leader: LeaderInfo | null): void {
     if (this.flow.has(Hold.ending) || this.auth?.needsLogin === true) return;
-    this.#send((out) => encodeLeader(out, leader, this.server.node.levels));
+    const { levels, memberAddresses } = this.server.node;
+    this.#send((out) => encodeLeader(out, leader, levels, memberAddresses));
   }
 
   override onPermissionsChange(): void {
@@ -116,10 +117,17 @@ export class BinaryConnection extends Connection {
       limited: this.flow.meter.announce(),
       positions: node.replica && true,
       progress: true,
+      members: node.memberAddresses,
     };
     // The address of another node is only for clients that may use the cluster.
     if (auth?.needsLogin === true)
-      return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };
+      return {
+        ...welcome,
+        leader: null,
+        members: undefined,
+        levels: welcome.levels && null,
+        auth: 'required',
+      };
     return auth === null || auth.isOpen ? welcome : { ...welcome, auth: 'optional' };
   }
 }

@@ -418,6 +418,7 @@ export class Intake implements RequestHandler {
       rights: caller === undefined ? Rights : rightsOf(caller),
       // The address of another node is only for clients that may use the cluster.
       leader: auth?.needsLogin === true ? null : node.leader,
+      members: auth?.needsLogin === true ? undefined : node.memberAddresses,
       namespace: this.#ownNamespace ?? this.#chosenNamespace,
       levels: auth?.needsLogin === true ? undefined : node.levels,
       limited: this.#connection.flow.meter.announce(),

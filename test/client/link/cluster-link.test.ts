@@ -1,11 +1,17 @@
 // @shares-process
 import t, { type Test } from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeLeader, encodeWelcome, type LeaderHint } from '../../../protocol/client/client-codec.ts';
+import {
+  encodeError,
+  encodeLeader,
+  encodeWelcome,
+  type LeaderHint,
+  type MemberAddress,
+} from '../../../protocol/client/client-codec.ts';
 import { Client } from '../../../lib/client/index.ts';
 import type { Channel, ChannelEvents } from '../../../lib/client/link/channel.ts';
 import { ClusterLink, type LinkEvents } from '../../../lib/client/link/cluster-link.ts';
-import { clientSettings } from '../../../lib/client/options.ts';
+import { type ClientOptions, clientSettings } from '../../../lib/client/options.ts';
 import { ManualRuntime, settle } from '../../node/support/snapshot-rig.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
 
@@ -15,14 +21,25 @@ class FakeChannel implements Channel {
   readonly bufferedBytes = 0;
   isClosed = false;
   inHandshake = false;
+  lookingUp: boolean;
+  ip: string | undefined;
+  ipCount = 0;
+  readonly silentIps: readonly string[];
   #events!: ChannelEvents;
 
-  constructor(address: string) {
+  constructor(address: string, silentIps: readonly string[] = []) {
+    this.silentIps = silentIps;
+    this.lookingUp = address.startsWith('service');
     this.address = address;
   }
 
   open(events: ChannelEvents): void {
     this.#events = events;
+  }
+
+  /** Ends the look-up of a host name with `ipCount` addresses, and connects to one of them. */
+  reach(ip: string, ipCount: number): void {
+    Object.assign(this, { lookingUp: false, ip, ipCount });
   }
 
   write(): void {}
@@ -32,15 +49,29 @@ class FakeChannel implements Channel {
     this.isClosed = true;
   }
 
-  welcome(nodeId: number, leader: LeaderHint | null, clusterId = 'one'): void {
+  welcome(nodeId: number, leader: LeaderHint | null, clusterId = 'one', members?: MemberAddress[]): void {
     const out = new ByteWriter();
-    encodeWelcome(out, { version: 1, clusterId, nodeId, leader, maxFrameBytes: 1 << 20, maxWindow: 100 });
+    encodeWelcome(out, {
+      version: 1,
+      clusterId,
+      nodeId,
+      leader,
+      maxFrameBytes: 1 << 20,
+      maxWindow: 100,
+      members,
+    });
     this.#events.onData(out.take());
   }
 
-  tellLeader(leader: LeaderHint | null): void {
+  tellLeader(leader: LeaderHint | null, members?: MemberAddress[]): void {
     const out = new ByteWriter();
-    encodeLeader(out, leader);
+    encodeLeader(out, leader, undefined, members);
+    this.#events.onData(out.take());
+  }
+
+  refuseLogin(): void {
+    const out = new ByteWriter();
+    encodeError(out, 'UNAUTHENTICATED', 'the token is not valid');
     this.#events.onData(out.take());
   }
 
@@ -57,6 +88,10 @@ interface Setup {
 }
 
 function setUp(t: Test, ...addresses: string[]): Setup {
+  return setUpWith(t, { addresses });
+}
+
+function setUpWith(t: Test, options: ClientOptions): Setup {
   const runtime = new ManualRuntime();
   const dials: FakeChannel[] = [];
   const nothing = (): void => undefined;
@@ -72,12 +107,12 @@ function setUp(t: Test, ...addresses: string[]): Setup {
     onUnreachable: nothing,
     onAnswer: nothing,
   };
-  const open = (address: string): Channel => {
-    const channel = new FakeChannel(address);
+  const open = (address: string, _tls: unknown, silentIps?: readonly string[]): Channel => {
+    const channel = new FakeChannel(address, silentIps);
     dials.push(channel);
     return channel;
   };
-  const link = new ClusterLink(clientSettings({ addresses }), open, runtime, events);
+  const link = new ClusterLink(clientSettings(options), open, runtime, events);
   t.teardown(() => {
     link.close();
   });
@@ -149,4 +184,136 @@ t.test('the status of a node that was left behind does not bind the client to it
   await living.node(1).listen();
   t.equal(await client.push('left behind', 1, { timeoutMs: 60_000 }), 1);
   t.equal(client.clusterId, 'living');
+});
+
+/** Returns members with the IDs 1, 2, … */
+const membersAt = (...addresses: string[]): MemberAddress[] =>
+  addresses.map((address, i) => ({ id: i + 1, address }));
+const LEADER = { id: 1, address: 'a:1' };
+
+/** Advances the clock in small steps, because a longer step would count as a blocked thread. */
+async function pass({ runtime, link }: Setup, ms: number): Promise<void> {
+  for (let passed = 0; passed < ms; passed += 10) {
+    runtime.advance(10);
+    link.watch(runtime.now());
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+}
+
+/** Returns a client that was given only the address of the leader, and has been connected for a while. */
+function withSpares(t: Test, options: Partial<ClientOptions> = {}): Setup {
+  const setup = setUpWith(t, { addresses: ['a:1'], ...options });
+  setup.dials[0]!.welcome(1, LEADER, 'one', membersAt('a:1', 'b:1', 'c:1'));
+  setup.runtime.advance(1000);
+  return setup;
+}
+
+const dialled = ({ dials }: Setup): string[] => [...new Set(dials.map(({ address }) => address))].sort();
+
+t.test('other members are dialled only after the known address has refused a new connection', async (t) => {
+  const setup = withSpares(t);
+  const { link, dials } = setup;
+  dials[0]!.fail();
+  await pass(setup, 400);
+  t.strictSame(dialled(setup), ['a:1'], 'a lost connection and a slow handshake are no failure');
+  t.notMatch(link.book.describe(), /b:1/);
+  dials[1]!.fail();
+  await pass(setup, 30);
+  t.strictSame(dialled(setup), ['a:1', 'b:1', 'c:1']);
+  dials.find(({ address }) => address === 'b:1')!.welcome(2, null);
+  t.equal(link.active?.address, 'b:1');
+});
+
+t.test('other members are dialled if the known address is silent on a new connection too', async (t) => {
+  const setup = withSpares(t);
+  setup.link.active!.proven = true;
+  setup.link.book.worked('a:1');
+  setup.link.active!.ping();
+  setup.link.active!.quietSince = setup.runtime.now();
+  await pass(setup, 950);
+  t.strictSame(
+    setup.dials.map(({ address }) => address),
+    ['a:1', 'a:1'],
+  );
+  await pass(setup, 150);
+  t.strictSame(dialled(setup), ['a:1', 'b:1', 'c:1']);
+});
+
+t.test('with preferLeader: false, other members are never dialled', async (t) => {
+  const setup = withSpares(t, { preferLeader: false });
+  setup.dials[0]!.fail();
+  setup.dials[1]!.fail();
+  await pass(setup, 3000);
+  t.strictSame(dialled(setup), ['a:1']);
+});
+
+t.test('spare addresses follow the members, and a node that knows less removes none', async (t) => {
+  const { link, dials } = withSpares(t);
+  const after = (leader: LeaderHint | null, members?: MemberAddress[]): string[] => {
+    dials[0]!.tellLeader(leader, members);
+    return link.book.spares().sort();
+  };
+  t.strictSame(
+    after(LEADER, membersAt('a:1', 'b:2', 'c:1', 'd:1')),
+    ['b:2', 'c:1', 'd:1'],
+    'moved and added',
+  );
+  t.strictSame(after(LEADER, membersAt('a:1', '', 'no address')), ['b:2', 'c:1'], 'unknown and removed');
+  t.strictSame(after(null, membersAt('a:1')), ['b:2', 'c:1'], 'a node without a leader');
+  t.strictSame(after(LEADER), ['b:2', 'c:1'], 'a node of an earlier version');
+  t.equal(after(LEADER, membersAt(...Array.from({ length: 500 }, (_, i) => `x:${i + 1}`))).length, 64);
+  t.equal(dials.length, 1);
+});
+
+t.test('unreachable members do not hide that the known address refuses the login', async (t) => {
+  const { link, dials } = withSpares(t);
+  dials[0]!.fail();
+  dials[1]!.refuseLogin();
+  dials[2]!.fail();
+  t.equal(link.book.refusal, 'UNAUTHENTICATED');
+});
+
+t.test(
+  'a silent host name is dialled again at each further IP address, and the first dial may still win',
+  async (t) => {
+    const setup = setUp(t, 'service:1');
+    const { link, dials } = setup;
+    dials[0]!.reach('10.0.0.1', 2);
+    await pass(setup, 1100);
+    t.strictSame(
+      dials.map(({ silentIps }) => silentIps),
+      [[], ['10.0.0.1']],
+    );
+    dials[1]!.reach('10.0.0.2', 2);
+    await pass(setup, 700);
+    dials[0]!.welcome(1, null);
+    t.equal(link.active?.channel, dials[0]);
+    t.strictSame(
+      dials.map(({ isClosed }) => isClosed),
+      [false, true],
+    );
+  },
+);
+
+t.test('a host name with one IP address is dialled once at a time', async (t) => {
+  const setup = setUp(t, 'service:1');
+  setup.dials[0]!.reach('10.0.0.1', 1);
+  await pass(setup, 1900);
+  t.equal(setup.dials.length, 1);
+});
+
+t.test('the IP address of a stalled connection is tried last', async (t) => {
+  const setup = setUp(t, 'service:1');
+  setup.dials[0]!.reach('10.0.0.1', 3);
+  setup.dials[0]!.welcome(1, { id: 1, address: '10.0.0.1:1' });
+  setup.link.active!.ping();
+  await pass(setup, 600);
+  t.strictSame(
+    setup.dials
+      .slice(1)
+      .filter(({ address }) => address === 'service:1')
+      .map(({ silentIps }) => silentIps),
+    [['10.0.0.1']],
+    "the name does not wait for a dial to the frozen leader's own address",
+  );
 });

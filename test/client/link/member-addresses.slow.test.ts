@@ -1,0 +1,69 @@
+// @shares-process
+import t from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import type { OpenChannel } from '../../../lib/client/link/channel.ts';
+import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import type { Welcome } from '../../../protocol/client/client-codec.ts';
+import { steadyClock } from '../../node/support/steady-clock.ts';
+import { AuthFile } from '../../server/access/support/auth-file.ts';
+import { BinaryClient } from '../../server/support/binary.ts';
+import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
+import { until } from '../../support/until.ts';
+
+const cluster = await EmbeddedCluster.start(t, () => ({ runtime: steadyClock }));
+const addressOf = (id: number): string => `127.0.0.1:${cluster.clientPorts[id - 1]!}`;
+const leader = await until('a leader that has met all members', () =>
+  cluster.nodes.find(
+    (node) => node.leader?.id === node.id && node.memberAddresses.every(({ address }) => address !== ''),
+  ),
+);
+
+t.test('a client that logs in at one address continues elsewhere when that port closes', async (t) => {
+  const file = new AuthFile(t);
+  const token = file.add('app', ['read', 'write']);
+  file.write();
+  const server = await startServer({ node: leader, listen: { port: 0 }, auth: file.path });
+  t.teardown(() => server.close());
+  const stranger = new BinaryClient(server.port);
+  t.notOk(
+    'members' in ((await stranger.frame(1)).value as Welcome),
+    'the welcome names no members before the login',
+  );
+  stranger.destroy();
+
+  // The leader's own address is unreachable too, so only the list of members can help.
+  const open: OpenChannel = (address) =>
+    new TcpChannel(address === addressOf(leader.id) ? server.address : address);
+  await using client = await Client.connect({ addresses: [server.address], token, timeoutMs: 60_000 }, open);
+  t.equal(await client.push('a', 1), 1);
+  await server.close();
+  t.equal(await client.push('a', 2), 2);
+  t.not(client.node?.nodeId, leader.id);
+});
+
+t.test('a node tells its clients when a member moves or is removed', async (t) => {
+  const client = new BinaryClient(cluster.clientPorts[leader.id - 1]!);
+  t.teardown(() => client.destroy());
+  const members = (): Welcome['members'] => (client.frames.at(-1)!.value as Welcome).members;
+  await client.frame(1);
+  t.strictSame(
+    members(),
+    cluster.ids.map((id) => ({ id, address: addressOf(id) })),
+  );
+
+  const moved = cluster.ids.find((id) => id !== leader.id)!;
+  const clientAddress = `localhost:${cluster.clientPorts[moved - 1]!}`;
+  await cluster.stop(moved);
+  await cluster.boot(moved, { runtime: steadyClock, clientAddress });
+  await until('the new address', () => members()![moved - 1]!.address === clientAddress);
+
+  await using admin = Client.local(leader, { timeoutMs: 60_000 });
+  await cluster.stop(moved);
+  await admin.admin.remove(moved, { force: true });
+  await until('the removal', () => members()!.length === 2);
+  t.strictSame(
+    members()!.map(({ id }) => id),
+    cluster.ids.filter((id) => id !== moved),
+  );
+});
