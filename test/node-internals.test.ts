@@ -18,6 +18,7 @@ import { flushedBytes } from '../lib/transport/flushed-bytes.ts';
 import { readShared } from '../lib/transport/read-buffer.ts';
 import { connectionBelow, TlsAcceptor } from '../lib/transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES, skipChainConversion, writeInPieces } from '../lib/transport/tls/tls-socket.ts';
+import { Preloads } from '../lib/util/preloads.ts';
 import { root } from './support/root.ts';
 import { socketPair } from './support/socket-pair.ts';
 import { tlsPair } from './support/tls-pair.ts';
@@ -203,4 +204,15 @@ t.test('a signal knows which others AbortSignal.any has combined it with', async
     [[0, 1], [], []],
     'each combination is reported once',
   );
+});
+
+t.test('a thread names the options that it refuses', async (t) => {
+  const { execArgv } = process;
+  t.teardown(() => void (process.execArgv = execArgv));
+  process.execArgv = ['--expose-gc', '--conditions', 'app', '--title=app', '--require=./agent.cjs'];
+  const flags = await new Preloads(true).start(async (tried) => {
+    if (tried.execArgv?.includes('--require=./agent.cjs') !== false) throw new Error('no luck');
+    return tried;
+  });
+  t.strictSame(flags.execArgv, ['--conditions', 'app']);
 });

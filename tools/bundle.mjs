@@ -208,9 +208,13 @@ export async function programText(start, { plugins = [], ...options } = {}) {
 }
 
 /** The start of a thread that gives one task to the default export of `file`: see `newTextThread`. */
-export const serving = (file) => `import serve from ${JSON.stringify(file)};
+export const serving = (file) => `import serve, { prepareThread } from ${JSON.stringify(file)};
 import { workerData as control } from 'node:worker_threads';
-control.once('message', (task) => serve(task).then(() => control.postMessage(null)));`;
+control.on('message', function receive(task) {
+  if (task === 'prepare') return control.postMessage(prepareThread());
+  control.off('message', receive);
+  serve(task).then(() => control.postMessage(null));
+});`;
 
 /** Writes a thread's program into `file` as the text `name`. The map of `file` would no longer fit. */
 function embed(program, file, name) {

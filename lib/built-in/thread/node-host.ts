@@ -8,6 +8,7 @@ import type { Server } from '../../server/server.ts';
 import { divertEvents } from '../../util/diagnostics.ts';
 import type { Finding } from '../../util/finding.ts';
 import { type Logger, loggerTo } from '../../util/logger.ts';
+import { prepareThread } from '../../util/preloads.ts';
 import { systemRuntime, yieldToIo } from '../../util/runtime.ts';
 import { divertWarnings } from '../../util/warn-once.ts';
 import {
@@ -76,6 +77,7 @@ export function hostNode({ port, blocking, memory }: NodeThreadData, starters: S
   };
 
   const offered: NodeSide = {
+    prepare: prepareThread,
     async start(given) {
       const options = withNotices(given);
       ({ logger } = options);

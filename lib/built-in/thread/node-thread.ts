@@ -12,6 +12,7 @@ import { LeaderTasks } from '../../node/members/leader-tasks.ts';
 import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
+import { Preloads, type ThreadFlags } from '../../util/preloads.ts';
 import { withPrivatePort } from '../../util/private-port.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 import { warnProcess } from '../../util/warn-once.ts';
@@ -41,11 +42,32 @@ export class NodeThread {
   readonly #channels = new Map<number, ChannelEvents>();
   #lastId = 0;
   #isStuck = false;
+  /** While true, the thread is replaced if it dies, so its death is not logged. */
+  #isOnTrial = false;
 
   /** @throws CordwoodError `LOG_FAILED` if the package is incomplete */
-  constructor(logger: Logger | undefined) {
+  static async start(logger: Logger | undefined): Promise<NodeThread> {
     checkWorkingDirectory();
     const source = threadSource('node-worker', '../', import.meta.url);
+    const preloads = new Preloads(typeof source !== 'string');
+    if (preloads.isEmpty) return new NodeThread(source, preloads.flags, preloads, logger);
+    return preloads.start(async (flags) => {
+      const thread = new NodeThread(source, flags, preloads, logger);
+      thread.#isOnTrial = true;
+      await thread.link.call('prepare').catch((error: unknown) => {
+        throw thread.failure ?? error;
+      });
+      thread.#isOnTrial = false;
+      return thread;
+    });
+  }
+
+  private constructor(
+    source: URL | string,
+    flags: ThreadFlags,
+    preloads: Preloads,
+    logger: Logger | undefined,
+  ) {
     const { port1, port2 } = new MessageChannel();
     const bell = new Int32Array(new SharedArrayBuffer(4));
     const memory = lendMemoryShare();
@@ -56,10 +78,11 @@ export class NodeThread {
       ({ worker, port } = withPrivatePort(
         (theirs) =>
           new Worker(source, {
-            ...(typeof source === 'string' && { eval: true, execArgv: [] }),
+            eval: typeof source === 'string',
             workerData: { ...data, port: theirs },
             transferList: [theirs, port2],
             env: SHARE_ENV,
+            ...flags,
             name: 'cordwood-node',
           }),
       ));
@@ -93,7 +116,8 @@ export class NodeThread {
     this.ended = new Promise((resolve) => {
       worker.once('exit', () => {
         memory.release();
-        if (!this.isOver) this.#die(deathOf(cause), logger);
+        const isStarting = this.events === null;
+        if (!this.isOver) this.#die(deathOf(cause, isStarting ? preloads.advice : ''), logger);
         resolve(closeError);
       });
     });
@@ -138,6 +162,10 @@ export class NodeThread {
       new CordwoodError('CLOSED', message, { cause: failure }),
       new CordwoodError('CLOSED', message, { cause: failure, outcome: 'unknown' }),
     );
+    if (this.#isOnTrial) {
+      this.#fail(failure);
+      return;
+    }
     if (logger === undefined) warnProcess('CORDWOOD_NODE_ERROR', message);
     else isolated(() => logger.error({ err: failure }, failure.message));
     this.leaderTasks.follow(0);
@@ -157,9 +185,9 @@ export class NodeThread {
   }
 }
 
-function deathOf(cause: unknown): NodeFailure {
+function deathOf(cause: unknown, advice: string): NodeFailure {
   if ((cause as { code?: unknown } | null)?.code !== 'ERR_WORKER_OUT_OF_MEMORY')
-    return failureOf(new Error(`the node's thread has ended: ${messageOf(cause)}`, { cause }));
+    return failureOf(new Error(`the node's thread has ended: ${messageOf(cause)}${advice}`, { cause }));
   const message =
     "the node's thread has run out of memory: raise --max-old-space-size, and restart the process";
   return new CordwoodError('MEMORY_FULL', message, { cause });

@@ -31,6 +31,8 @@ export type Views = Record<(typeof VIEWS)[number], unknown>;
 
 /** The program numbers its channels, servers and backups. */
 export interface NodeSide {
+  /** Calls `prepareThread`. */
+  prepare(): void;
   start(options: object): Promise<Pick<Node, (typeof FACTS)[number]>>;
   exit(): void;
   /** The process is exiting: see `CloseHooks.onExit`. */

@@ -207,7 +207,7 @@ export async function startThreadNode<Made extends Node>(
 ): Promise<Made> {
   const { options, logger } = optionsForThread(given);
   if (!Object.prototype.isPrototypeOf.call(Class.prototype, ThreadNode.prototype)) ThreadNode.complete(Class);
-  const thread = new NodeThread(logger);
+  const thread = await NodeThread.start(logger);
   try {
     const facts = await thread.link.call('start', options);
     return Object.assign(new ThreadNode(thread), facts) as unknown as Made;

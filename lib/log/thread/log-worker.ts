@@ -29,6 +29,8 @@ import type { LogMender } from '../engine/log-mender.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 
+export { prepareThread } from '../../util/preloads.ts';
+
 /**
  * The log thread: one task that lasts as long as the log is open. It sleeps on its ring. Once woken, it takes every
  * message that has arrived, does one step, checks the ring again, and continues until nothing is left. Appends that

@@ -9,6 +9,8 @@ import { JOB_RANGE, PageChannel, type PageThreadTask, Stage, Word } from './page
 import { PageReads } from './page-reads.ts';
 import { signalStart, toPlainError } from './thread-messages.ts';
 
+export { prepareThread } from '../../util/preloads.ts';
+
 /** How often the thread looks for the end of its hints. Their files stay open until then, and keep their space. */
 const HINTS_MS = 100;
 /** How often it tries to remove files that another program has open. */

@@ -18,6 +18,8 @@ import {
 } from './thread-messages.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 
+export { prepareThread } from '../../util/preloads.ts';
+
 /** The snapshot thread. It is separate because snapshots are large, and an append must never wait for one. */
 export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> {
   const { port } = task;

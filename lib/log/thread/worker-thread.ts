@@ -5,6 +5,7 @@ import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
 import path from 'node:path';
 import { Piscina } from 'piscina';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { Preloads, type ThreadFlags } from '../../util/preloads.ts';
 import { withPrivatePort } from '../../util/private-port.ts';
 import { makeRoomForThread, refillReserve } from '../disk/descriptor-reserve.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
@@ -30,7 +31,7 @@ const START_MS = 5000;
  * Threads that were started before their task was known. The next `WorkerThread` of that name uses one; until then it
  * does not keep the process alive.
  */
-const ahead = new Map<WorkerName, TaskThread>();
+const ahead = new Map<WorkerName, StartedThread>();
 
 /**
  * Whether a snapshot thread can start at any later time: its program is in memory, and if the working directory is
@@ -46,7 +47,7 @@ export function canStartSnapshotsLater(): boolean {
  */
 export class WorkerThread {
   readonly port: MessagePort;
-  readonly #thread: TaskThread;
+  readonly #thread: StartedThread;
   /** Settles when the task ends; rejects with `LOG_FAILED` if the thread dies. */
   readonly ended: Promise<void>;
   readonly #portClosed: Promise<unknown>;
@@ -56,7 +57,7 @@ export class WorkerThread {
     // A thread whose program is in files needs this thread's event loop to start, so nothing can be handed over to it.
     const mayHandOver = name !== 'log-worker' && PROGRAMS[name] !== null && !ahead.has(name);
     const started = mayHandOver && makeRoomForThread(RESERVES[name]) ? new SharedArrayBuffer(4) : undefined;
-    this.#thread = ahead.get(name) ?? newThread(name);
+    this.#thread = ahead.get(name) ?? newThread(name, started === undefined);
     ahead.delete(name);
     const { port1, port2 } = new MessageChannel();
     this.port = port1;
@@ -70,7 +71,7 @@ export class WorkerThread {
       refillReserve();
     }
     this.ended = Promise.race([running, this.#thread.died]).catch((error: unknown) => {
-      throw deathOf(name, error);
+      throw deathOf(name, error, this.#thread.preloads);
     });
     // Callers that await `ended` see the failure; if there are none, it must not end the process as an unhandled
     // rejection.
@@ -95,16 +96,16 @@ export class WorkerThread {
 }
 
 /** Describes the end of the thread itself, which is not the disk's fault. Errors of its task arrive over its port. */
-function deathOf(name: WorkerName, error: unknown): CordwoodError {
+function deathOf(name: WorkerName, error: unknown, { advice }: Preloads): CordwoodError {
   const isFileMissing =
     error instanceof Error && 'code' in error && /^(ERR_)?MODULE_NOT_FOUND$/.test(String(error.code));
-  if (isFileMissing) return cannotStart(name, error.message, error);
-  const message = messageOf(error);
+  if (isFileMissing) return cannotStart(name, error.message, error, advice);
+  const message = messageOf(error) + advice;
   return new CordwoodError('LOG_FAILED', `the thread '${name}' has ended: ${message}`, { cause: error });
 }
 
-function cannotStart(name: string, reason: string, cause?: unknown): CordwoodError {
-  const message = `the thread '${name}' cannot start: ${reason}. Install cordwood again where the program runs`;
+function cannotStart(name: string, reason: string, cause?: unknown, advice = ''): CordwoodError {
+  const message = `the thread '${name}' cannot start: ${reason}. Install cordwood again where the program runs${advice}`;
   return new CordwoodError('LOG_FAILED', message, { cause });
 }
 
@@ -124,11 +125,39 @@ export function threadSource(
   throw cannotStart(name, `its file ${url === null ? `${name}.js` : fileURLToPath(url)} is missing`);
 }
 
-function newThread(name: WorkerName): TaskThread {
+type StartedThread = Omit<TaskThread, 'prepare'> & { readonly preloads: Preloads };
+
+/** @param mayWait whether the task can wait for this thread's event loop, as it must to survive a preload that fails */
+function newThread(name: WorkerName, mayWait: boolean): StartedThread {
   checkWorkingDirectory();
+  const source = PROGRAMS[name] ?? threadSource(name, './', import.meta.url);
+  const preloads = new Preloads(typeof source !== 'string');
+  if (preloads.isEmpty || !mayWait) return { ...launch(name, source, preloads.flags, false), preloads };
+  // The task's port cannot be taken back from a thread that has died, so the thread must first show that it runs.
+  const prepared = preloads.start(async (flags) => {
+    const thread = launch(name, source, flags, true);
+    await Promise.race([thread.prepare(), thread.died]).catch(async (error: unknown) => {
+      await thread.destroy();
+      throw error;
+    });
+    return thread;
+  });
+  const died = prepared.then((thread) => thread.died);
+  died.catch(() => {});
+  return {
+    run: async (task, port) => (await prepared).run(task, port),
+    died,
+    destroy: async () => (await prepared.catch(() => null))?.destroy(),
+    preloads,
+  };
+}
+
+function launch(name: WorkerName, source: URL | string, flags: ThreadFlags, isOnTrial: boolean): TaskThread {
   try {
-    const source = PROGRAMS[name] ?? threadSource(name, './', import.meta.url);
-    const thread = typeof source === 'string' ? newTextThread(name, source) : newPool(name, source.href);
+    const thread =
+      typeof source === 'string'
+        ? newTextThread(name, source, flags)
+        : newPool(name, source.href, flags, isOnTrial);
     // The task reports the failure, if there ever is a task.
     thread.died.catch(() => {});
     return thread;
@@ -142,13 +171,14 @@ function newThread(name: WorkerName): TaskThread {
   }
 }
 
-/** A pool of one thread. */
-function newPool(name: WorkerName, filename: string): TaskThread {
+/** A pool of one thread. A thread on trial starts with `prepare`, and the pool does not replace it if it fails. */
+function newPool(name: WorkerName, filename: string, flags: ThreadFlags, isOnTrial: boolean): TaskThread {
   let threads: Piscina;
   try {
     threads = new Piscina({
+      ...flags,
       filename,
-      minThreads: 1,
+      minThreads: isOnTrial ? 0 : 1,
       maxThreads: 1,
       idleTimeout: Infinity,
       atomics: 'disabled',
@@ -164,6 +194,7 @@ function newPool(name: WorkerName, filename: string): TaskThread {
     threads.on('workerDestroy', () => setImmediate(reject, new Error('it exited')));
   });
   return {
+    prepare: () => threads.run(null, { name: 'prepareThread' }) as Promise<void>,
     run: (task, port) => threads.run({ ...task, port }, { transferList: [port] }) as Promise<void>,
     died,
     destroy: () => threads.destroy(),
@@ -172,6 +203,8 @@ function newPool(name: WorkerName, filename: string): TaskThread {
 
 /** A thread that runs one task with a port. `WorkerThread` gives it the task, perhaps a while after the start. */
 interface TaskThread {
+  /** Resolves when the thread has called `prepareThread`. */
+  prepare(): Promise<void>;
   /** Resolves when the task has ended. */
   run(task: object, port: MessagePort): Promise<void>;
   /** Rejects when the thread ends, even before it has a task. */
@@ -184,8 +217,8 @@ interface TaskThread {
  * A thread whose program is given as text, so it needs no file. The program takes its only task from the port in
  * `workerData`, and answers there when the task has ended.
  */
-function newTextThread(name: WorkerName, program: string): TaskThread {
-  const options = { eval: true, execArgv: [], name: `cordwood-${name}` };
+function newTextThread(name: WorkerName, program: string, flags: ThreadFlags): TaskThread {
+  const options = { ...flags, eval: true, name: `cordwood-${name}` };
   const { worker, port: control } = withPrivatePort(
     (port) => new Worker(program, { ...options, workerData: port, transferList: [port] }),
   );
@@ -195,17 +228,22 @@ function newTextThread(name: WorkerName, program: string): TaskThread {
   });
   // Without a task, the thread does not keep the process alive.
   worker.unref();
-  const run = (task: object, port: MessagePort): Promise<void> =>
+  const ask = (request: unknown, ...ports: MessagePort[]): Promise<void> =>
     new Promise((resolve) => {
       worker.ref();
       control.once('message', () => resolve());
-      control.postMessage({ ...task, port }, [port]);
+      control.postMessage(request, ports);
     });
-  return { run, died, destroy: () => worker.terminate() };
+  return {
+    prepare: () => ask('prepare').then(() => worker.unref()),
+    run: (task, port) => ask({ ...task, port }, port),
+    died,
+    destroy: () => worker.terminate(),
+  };
 }
 
 function startAhead(name: WorkerName): void {
-  if (!ahead.has(name)) ahead.set(name, newThread(name));
+  if (!ahead.has(name)) ahead.set(name, newThread(name, true));
 }
 
 /**

@@ -1,8 +1,9 @@
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
 import { distDirectory } from '../../support/built.ts';
 import { type Finished, start } from '../../support/run-program.ts';
+import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 /** Uses every kind of thread: those of the log, snapshots, backups and JSON, and with `thread` that of the node. */
@@ -57,5 +58,60 @@ t.test('messages that others post to parentPort are not taken for answers', asyn
   for (const thread of [false, true]) {
     const run = { files: { 'agent.cjs': agent }, nodeOptions: '--require ./agent.cjs', thread };
     t.match(await runProgram(testDir(t), run), { code: 0, stdout: 'ann bob cat\n' });
+  }
+});
+
+const IN_THREADS = "if (!require('node:worker_threads').isMainThread)";
+/** Stands for a loader: it follows the failing preload, and must still run in every thread. */
+const WITNESS = `${IN_THREADS} require('node:fs').appendFileSync('threads', process.noDeprecation ? '+' : '-');`;
+
+t.test(
+  'a preload that fails in a thread is omitted there, and other preloads and options stay',
+  async (t) => {
+    const files = { 'my agent.cjs': `${IN_THREADS} throw new Error('no luck');`, 'witness.cjs': WITNESS };
+    // A thread refuses the first two options.
+    const nodeOptions =
+      '--max-old-space-size=512 --title=app --no-deprecation -r "./my agent.cjs" --require=./witness.cjs';
+    // The threads of the log, snapshots and JSON, or those of the node and its log. The node's thread starts the others
+    // without NODE_OPTIONS.
+    for (const thread of [false, true]) {
+      const directory = testDir(t);
+      t.match(await runProgram(directory, { files, nodeOptions, thread }), {
+        code: 0,
+        stdout: 'ann bob cat\n',
+      });
+      t.equal(readFileSync(path.join(directory, 'threads'), 'utf8'), thread ? '++' : '+++');
+    }
+  },
+);
+
+t.test('a preload that opens a port does not stop the node, whenever it finds the port in use', async (t) => {
+  const [port] = await freePorts(1);
+  const listen = `require('node:net').createServer().listen(${port}, '127.0.0.1').unref()`;
+  const whenWorking = `const timer = setInterval(() => {
+    if (!require('node:fs').existsSync('data/vote')) return;
+    clearInterval(timer);
+    ${listen};
+  }, 1).unref();`;
+  const runs: Run[] = [
+    { files: { 'a.cjs': listen }, flags: ['--expose-gc', '--import', './a.cjs'] },
+    {
+      files: { 'a.cjs': `${IN_THREADS} { ${whenWorking} } else ${listen}` },
+      nodeOptions: '-r ./a.cjs',
+      thread: true,
+    },
+  ];
+  for (const run of runs) t.match(await runProgram(testDir(t), run), { code: 0, stdout: 'ann bob cat\n' });
+});
+
+t.test('a start that fails even so names the preload and the remedy', async (t) => {
+  // The thread fails only when it has its task, so it cannot be replaced.
+  const agent = `${IN_THREADS} require('node:fs').fsyncSync = () => process.exit();`;
+  for (const thread of [false, true]) {
+    const run = { files: { 'agent.cjs': agent }, flags: ['--require', './agent.cjs'], thread };
+    t.match(await runProgram(testDir(t), run), {
+      code: 1,
+      stderr: /\(--require \.\/agent\.cjs\).*isMainThread/,
+    });
   }
 });

@@ -4,6 +4,7 @@ import { type MessagePort, Worker } from 'node:worker_threads';
 import { copyOf } from '../../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { checkWorkingDirectory } from '../../../log/working-directory.ts';
+import { Preloads, type ThreadFlags } from '../../../util/preloads.ts';
 import { withPrivatePort } from '../../../util/private-port.ts';
 import { jsonProgram } from './json-program.ts';
 import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
@@ -40,7 +41,7 @@ export function waitingJsonBytes(): number {
 
 let waitingBytes = 0;
 /** The thread that takes work; null until there is some, and after the thread has ended. */
-let current: JsonThread | null = null;
+let current: Promise<JsonThread> | null = null;
 
 async function run<N extends keyof Conversions>(
   name: N,
@@ -61,9 +62,13 @@ async function askThread(
   name: keyof Conversions,
   [bytes, ...rest]: readonly [Uint8Array, ...unknown[]],
 ): Promise<JsonAnswer | null> {
-  current ??= new JsonThread();
+  current ??= JsonThread.start().catch((error: unknown) => {
+    current = null;
+    throw error;
+  });
   // A copy is sent because the original is needed if the thread ends, and may be part of something larger.
-  return current.ask({ name, view: new DataView(copyOf(bytes).buffer), rest });
+  const view = new DataView(copyOf(bytes).buffer);
+  return (await current).ask({ name, view, rest });
 }
 
 function resultOf(answer: JsonAnswer): ReadJson | Uint8Array {
@@ -80,10 +85,27 @@ class JsonThread {
   readonly #waiting = new Map<number, (answer: JsonAnswer | null) => void>();
   #lastId = 0;
   #idle: NodeJS.Timeout | undefined;
+  #isCurrent = false;
+  #isOver = false;
+  #error: unknown = new Error('it exited');
 
-  constructor() {
+  static async start(): Promise<JsonThread> {
     checkWorkingDirectory();
-    const options = { eval: jsonProgram !== null, execArgv: [], name: THREAD_NAME };
+    return new Preloads(false).start(async (flags) => {
+      const thread = new JsonThread(flags);
+      const answer = await thread.ask({
+        name: 'recode',
+        view: new DataView(new ArrayBuffer(0)),
+        rest: ['utf-8'],
+      });
+      if (answer === null || thread.#isOver) throw thread.#error;
+      thread.#isCurrent = true;
+      return thread;
+    });
+  }
+
+  private constructor(flags: ThreadFlags) {
+    const options = { ...flags, eval: jsonProgram !== null, name: THREAD_NAME };
     const source = jsonProgram ?? new URL(`./json-worker${extname(import.meta.url)}`, import.meta.url);
     ({ worker: this.#worker, port: this.#port } = withPrivatePort(
       (port) => new Worker(source, { ...options, workerData: { [THREAD_NAME]: port }, transferList: [port] }),
@@ -97,12 +119,13 @@ class JsonThread {
     });
     this.#port.unref();
     // 'exit' follows.
-    this.#worker.on('error', () => {});
+    this.#worker.on('error', (error) => (this.#error = error));
     this.#worker.on('exit', () => this.#end());
   }
 
   /** Resolves to null if the thread ends first. */
   ask(request: Omit<JsonRequest, 'id'>): Promise<JsonAnswer | null> {
+    if (this.#isOver) return Promise.resolve(null);
     const id = ++this.#lastId;
     this.#port.postMessage({ id, ...request }, [request.view.buffer as ArrayBuffer]);
     clearTimeout(this.#idle);
@@ -113,7 +136,9 @@ class JsonThread {
 
   #end(): void {
     // Another thread may already be working when this one has ended.
-    if (current === this) current = null;
+    if (this.#isCurrent) current = null;
+    this.#isCurrent = false;
+    this.#isOver = true;
     void this.#worker.terminate();
     for (const resolve of this.#waiting.values()) resolve(null);
     this.#waiting.clear();

@@ -1,6 +1,7 @@
 import { type MessagePort, workerData } from 'node:worker_threads';
 import { jsonToMsgpack, type ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { msgpackToJson } from '../../../../protocol/msgpack/json-writer.ts';
+import { prepareThread } from '../../../util/preloads.ts';
 
 /*
  * The program of the thread that converts large texts. `json-thread.ts` starts it, and calls the same functions itself
@@ -50,6 +51,7 @@ function recode(bytes: Uint8Array, label: string): Uint8Array {
 }
 
 function serve(port: MessagePort): void {
+  prepareThread();
   port.on('message', ({ id, name, view, rest }: JsonRequest) => {
     try {
       const result = (conversions[name] as (...args: unknown[]) => ReadJson | Uint8Array)(

@@ -1,0 +1,123 @@
+import { Worker } from 'node:worker_threads';
+import { type NodeFlag, nodeFlags } from './node-flags.ts';
+import { lackedDescriptors } from './open-files.ts';
+
+const PRELOAD = /^(?:-r|--require|--import|--loader|--experimental-loader)$/;
+
+/** The preloads that a thread has failed with, and then started without. Later threads omit them at once. */
+const failing = new Set<string>();
+
+/** The options of a `Worker` that decide what it preloads. */
+export interface ThreadFlags {
+  readonly execArgv?: string[];
+  readonly env?: Record<string, string>;
+}
+
+/**
+ * The files that Node preloads in a new thread, as it did in the main thread. A thread may need one, such as the loader
+ * of Yarn Plug'n'Play, and may fail in another, such as an agent that opens a port. So a preload is omitted only after a
+ * thread has failed with it.
+ */
+export class Preloads {
+  readonly #usesCommandLine: boolean;
+  readonly #all: readonly NodeFlag[];
+  /** The preloads that the next thread runs. */
+  #active: readonly NodeFlag[];
+
+  /** @param usesCommandLine whether the thread takes the options of the command line, besides those of `NODE_OPTIONS` */
+  constructor(usesCommandLine: boolean) {
+    this.#usesCommandLine = usesCommandLine;
+    this.#all = nodeFlags().filter(({ isInVariable }) => isInVariable || usesCommandLine);
+    this.#active = this.#all.filter((flag) => PRELOAD.test(flag.name) && !failing.has(textOf(flag)));
+  }
+
+  /** If so, a thread can be started with `flags`, and given its work at once. */
+  get isEmpty(): boolean {
+    return this.#active.length === 0;
+  }
+
+  get flags(): ThreadFlags {
+    return this.#flagsWith(this.#active);
+  }
+
+  /** Sentences to append to the message of a thread's failure, or none if the thread had no preloads. */
+  get advice(): string {
+    if (this.isEmpty) return '';
+    return (
+      `. Node also runs preloaded files in Cordwood's threads (${this.#active.map(textOf).join(', ')}). ` +
+      'If one of them is the cause, let it open ports and start agents only if isMainThread of node:worker_threads is true'
+    );
+  }
+
+  /**
+   * Starts a thread with all preloads. If that fails, tries without each of them in turn, and then without any.
+   *
+   * @param start resolves when the thread has called `prepareThread`, and must give it no work until then
+   * @throws the error of the first attempt
+   */
+  async start<Thread>(start: (flags: ThreadFlags) => Promise<Thread>): Promise<Thread> {
+    const all = this.#active;
+    try {
+      return await start(this.flags);
+    } catch (error) {
+      if (isShortage(error)) throw error;
+      // Loaders usually come first, so the search begins at the end.
+      const attempts = all.map((omitted) => all.filter((flag) => flag !== omitted)).toReversed();
+      if (all.length > 1) attempts.push([]);
+      for (const kept of attempts) {
+        const thread = await start(this.#flagsWith(kept)).catch(() => null);
+        if (thread === null) continue;
+        for (const flag of all) if (!kept.includes(flag)) failing.add(textOf(flag));
+        this.#active = kept;
+        return thread;
+      }
+      throw error;
+    }
+  }
+
+  #flagsWith(preloads: readonly NodeFlag[]): ThreadFlags {
+    const omitted = this.#all.filter((flag) => PRELOAD.test(flag.name) && !preloads.includes(flag));
+    if (omitted.length === 0) return this.#usesCommandLine ? {} : { execArgv: [] };
+    const dropsVariable = omitted.some(({ isInVariable }) => isInVariable);
+    const execArgv = this.#all
+      .filter((flag) => !omitted.includes(flag) && (dropsVariable || !flag.isInVariable) && suitsThread(flag))
+      .flatMap(({ words }) => words);
+    return { execArgv, ...(dropsVariable && { env: { ...process.env, NODE_OPTIONS: '' } }) };
+  }
+}
+
+/**
+ * Called in a thread that has run preloads. A preload may find its port in use only after the thread has begun to work,
+ * when the thread can no longer be replaced. Cordwood handles the errors of its own ports, so such an uncaught error is
+ * never its own, and must not end the thread.
+ */
+export function prepareThread(): void {
+  process.on('uncaughtExceptionMonitor', (error: NodeJS.ErrnoException | null) => {
+    if (error?.code === 'EADDRINUSE') process.once('uncaughtException', () => {});
+  });
+}
+
+function textOf({ words }: NodeFlag): string {
+  return words.join(' ');
+}
+
+/** A shortage may have passed by the next attempt, and a preload would then be blamed for it. */
+function isShortage(error: unknown): boolean {
+  const { code, cause } = Object(error) as NodeJS.ErrnoException;
+  if (code === 'ERR_WORKER_INIT_FAILED' || code === 'ERR_WORKER_OUT_OF_MEMORY') return true;
+  return lackedDescriptors(error) || (cause !== undefined && isShortage(cause));
+}
+
+/**
+ * A thread refuses the options that apply to the whole process, and Node lists those only in that error. The unknown
+ * option ensures that no thread starts.
+ */
+function suitsThread({ name, words }: NodeFlag): boolean {
+  if (PRELOAD.test(name)) return true;
+  try {
+    void new Worker('', { eval: true, execArgv: [...words, '--cordwood-unknown'] }).terminate();
+  } catch (error) {
+    return (error as Error).message.endsWith(': --cordwood-unknown');
+  }
+  return false;
+}
