@@ -239,7 +239,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** @internal See `Requests.queryNow`. */
   queryNow(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
-    return this.#driver.requests.queryNow(bytes, start, end, sink);
+    return this.#driver.readRouter.queryNow(bytes, start, end, sink);
   }
 
   /** Advanced: tells the node that the connection behind `sink` has ended. */

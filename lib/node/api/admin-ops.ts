@@ -19,7 +19,7 @@ import { checkpointOf, type MembershipCheckpoint, mustNotUndo } from '../members
 import { badValue, type MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
 import { type DiscardDeps, discardLost } from '../repair/loss/discard-lost.ts';
-import type { BarrierDeps } from '../requests/catch-up.ts';
+import type { ReadRouter } from '../requests/read-router.ts';
 import { endOfWait, stopWaiting, type WaitOpsDeps, waitToTake } from '../requests/wait-ops.ts';
 import type { AdminCall, AdminOp } from '../services/node-service.ts';
 import type { Services } from '../services/services.ts';
@@ -27,13 +27,13 @@ import type { NodeView } from '../status/node-view.ts';
 import type { ClusterVacuum } from '../vacuum/cluster-vacuum.ts';
 import type { NodeVacuum } from '../vacuum/node-vacuum.ts';
 
-/** The parts that carry out admin requests. */
+/** The components that execute admin requests. */
 export interface AdminDeps
   extends
-    BarrierDeps,
     DiscardDeps,
     WaitOpsDeps,
     Pick<CommonDeps, 'core' | 'runtime' | 'transport' | 'replies' | 'quiescence'> {
+  readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly membership: Membership;
   readonly joiningNodes: JoiningNodes;
   readonly leadership: Leadership;

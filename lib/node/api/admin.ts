@@ -19,7 +19,6 @@ import {
 import type { NodeId } from '../../core/types.ts';
 import type { PeerFrames } from '../hooks.ts';
 import { recipientOf, type Sink } from '../loop/replies.ts';
-import { readBarrier } from '../requests/catch-up.ts';
 import { RequestIds } from '../requests/forwarder.ts';
 import { beginWait } from '../requests/wait-ops.ts';
 import type { AdminOp } from '../services/node-service.ts';
@@ -127,7 +126,7 @@ export class Admin {
     const deadlineMs = this.#deps.loop.now + CATCH_UP_MS;
     // The leader's answer is true even if the wait fails.
     if (frameFlags(response, 0) === Status.ok)
-      await readBarrier(this.#deps, { deadlineMs }).catch(() => undefined);
+      await this.#deps.readRouter.barrier({ deadlineMs }).catch(() => undefined);
     return response;
   }
 

@@ -13,7 +13,7 @@ import { checkOptions, type Rules, signal, timeMs } from '../../util/check-optio
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
-import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
+import type { ReadRouter } from '../requests/read-router.ts';
 import type { Services } from '../services/services.ts';
 import { viewChunks } from '../snapshots/view-chunks.ts';
 
@@ -60,8 +60,11 @@ const NO_OWNER = 0;
 /** Pause between two attempts while no leader confirms the position. */
 const RETRY_MS = 50;
 
-export interface BackupsDeps
-  extends BarrierDeps, Pick<CommonDeps, 'id' | 'core' | 'state' | 'clusterId' | 'options'> {
+export interface BackupsDeps extends Pick<
+  CommonDeps,
+  'id' | 'core' | 'state' | 'clusterId' | 'loop' | 'options'
+> {
+  readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly services: Pick<Services, 'backup'>;
 }
 
@@ -102,7 +105,7 @@ export class Backups {
       throwIfAborted(stop);
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
       try {
-        await readBarrier(this.#deps, { deadlineMs, signal: stop });
+        await this.#deps.readRouter.barrier({ deadlineMs, signal: stop });
         // In a cluster that is restored from this state, the refusals would hit other commands.
         if ((state.refusals.recorded.commands.at(-1)?.index ?? 0) > state.appliedIndex)
           throw new CordwoodError(

@@ -4,7 +4,7 @@ import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Readiness } from '../status/readiness.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
-import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
+import type { ReadRouter } from '../requests/read-router.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -16,7 +16,8 @@ export interface ReadyOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface ReadyDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'registry'> {
+export interface ReadyDeps extends Pick<CommonDeps, 'core' | 'loop' | 'registry'> {
+  readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly readiness: Pick<Readiness, 'firstFailure'>;
   readonly services: Pick<Services, 'ready'>;
   readonly view: NodeView;
@@ -25,7 +26,7 @@ export interface ReadyDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'regis
 const RULES: Rules<ReadyOptions> = { timeoutMs: timeMs, signal };
 /** Pause before the next attempt, because a leader may be lost just when it is asked. */
 const RETRY_MS = 20;
-const AGAIN: ReadonlySet<string> = new Set(['NO_LEADER', 'BUSY', 'TIMEOUT']);
+const RETRYABLE_CODES: ReadonlySet<string> = new Set(['NO_LEADER', 'BUSY', 'TIMEOUT']);
 
 /** Waits until a leader has confirmed that this node has everything that was acknowledged before the call. */
 export async function waitUntilReady(deps: ReadyDeps, options: ReadyOptions): Promise<void> {
@@ -37,10 +38,10 @@ export async function waitUntilReady(deps: ReadyDeps, options: ReadyOptions): Pr
     throwIfAborted(signal);
     try {
       await waitUntil(loop, () => hasLeader(deps), { deadlineMs, signal }, '');
-      await readBarrier(deps, { deadlineMs, signal });
+      await deps.readRouter.barrier({ deadlineMs, signal });
       break;
     } catch (error) {
-      if (!CordwoodError.is(error) || !AGAIN.has(error.code)) throw error;
+      if (!CordwoodError.is(error) || !RETRYABLE_CODES.has(error.code)) throw error;
       if (loop.now >= deadlineMs) throw notReady(deps, timeoutMs);
     }
     await pause(loop.runtime, RETRY_MS);

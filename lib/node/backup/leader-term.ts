@@ -4,7 +4,6 @@ import type { Repository } from '../../backup/repository.ts';
 import type { Index, Term } from '../../core/types.ts';
 import { unionOf } from '../../machine/sessions/refusals.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
-import { readBarrier } from '../requests/catch-up.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
 import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { OwnLog } from './own-log.ts';
@@ -77,10 +76,10 @@ export class LeaderTerm {
    * @throws CordwoodError `NOT_LEADER`, or what a read throws
    */
   async confirm(): Promise<void> {
-    const { core, electionTimeoutMs, id, loop } = this.node;
+    const { core, electionTimeoutMs, id, loop, readRouter } = this.node;
     if ([...core.config.voters, ...core.config.outgoing].every((voter) => voter === id)) return;
     if (!this.ended.aborted)
-      await readBarrier(this.node, { deadlineMs: loop.now + 2 * electionTimeoutMs, signal: this.ended });
+      await readRouter.barrier({ deadlineMs: loop.now + 2 * electionTimeoutMs, signal: this.ended });
     if (this.ended.aborted || core.term !== this.term)
       throw new CordwoodError('NOT_LEADER', 'this node is no longer the leader');
   }

@@ -88,6 +88,7 @@ import { EarlyCalls } from '../requests/early-calls.ts';
 import { Forwarder } from '../requests/forwarder.ts';
 import { PendingReads } from '../requests/pending-reads.ts';
 import { ReadLevels } from '../requests/read-levels.ts';
+import { ReadRouter } from '../requests/read-router.ts';
 import { Waiters } from '../requests/waiters.ts';
 import { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { ServiceDefinition } from '../services/node-service.ts';
@@ -248,6 +249,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reads: PendingReads = new PendingReads(this);
   readonly levels: ReadLevels = new ReadLevels(this);
   readonly waiting: WaitingQueries = new WaitingQueries(this);
+  readonly readRouter: ReadRouter = new ReadRouter(this);
   readonly commitInterest: CommitInterest = new CommitInterest(this);
   readonly applyBatching: ApplyBatching = new ApplyBatching(this);
   readonly waiters: Waiters = new Waiters(this);
@@ -375,7 +377,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   /** Stops the node, once, and releases everything. With `transfer`, it first transfers leadership. */
   close(transfer: boolean): Promise<void> {
-    this.requests.close();
+    this.readRouter.close();
     const { fileWatch } = this;
     const checksFiles = fileWatch.isActive && this.failure === null;
     this.#closing ??= everyStep([

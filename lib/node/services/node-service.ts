@@ -18,7 +18,7 @@ import type { Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Membership } from '../members/membership.ts';
-import type { BarrierDeps } from '../requests/catch-up.ts';
+import type { ReadRouter } from '../requests/read-router.ts';
 import type { Waiters } from '../requests/waiters.ts';
 
 export const SERVICE: unique symbol = Symbol.for('cordwood.service');
@@ -59,7 +59,8 @@ export interface JournalOwner {
 }
 
 /** The parts of its node that a service may use. */
-export interface ServiceDeps extends CommonDeps, BarrierDeps {
+export interface ServiceDeps extends CommonDeps {
+  readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly activation: Activation;
   readonly membership: Membership;
   readonly joiningNodes: JoiningNodes;

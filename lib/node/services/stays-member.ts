@@ -5,9 +5,10 @@ import { isMember } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Membership } from '../members/membership.ts';
-import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
+import type { ReadRouter } from '../requests/read-router.ts';
 
-export interface StayDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'transport' | 'electionTimeoutMs'> {
+export interface StayDeps extends Pick<CommonDeps, 'core' | 'loop' | 'transport' | 'electionTimeoutMs'> {
+  readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly membership: Pick<Membership, 'pending'>;
 }
 
@@ -27,7 +28,7 @@ export async function staysMember(deps: StayDeps, member: NodeId): Promise<boole
   const { role, term } = core;
   if (role !== 'leader') return false;
   try {
-    await readBarrier(deps, { deadlineMs: loop.now + electionTimeoutMs });
+    await deps.readRouter.barrier({ deadlineMs: loop.now + electionTimeoutMs });
   } catch {
     // The member asks again.
     return false;

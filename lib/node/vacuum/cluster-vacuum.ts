@@ -9,7 +9,7 @@ import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Sink } from '../loop/replies.ts';
 import { STOPPING, type WaitLimits } from '../loop/turn-loop.ts';
-import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
+import type { ReadRouter } from '../requests/read-router.ts';
 import { type NodeVacuum, POLL_MS, type VacuumProgress } from './node-vacuum.ts';
 
 export interface VacuumOptions {
@@ -33,10 +33,11 @@ export interface VacuumResult {
   }[];
 }
 
-export interface ClusterVacuumDeps
-  extends
-    BarrierDeps,
-    Pick<CommonDeps, 'connected' | 'core' | 'electionTimeoutMs' | 'id' | 'runtime' | 'state'> {
+export interface ClusterVacuumDeps extends Pick<
+  CommonDeps,
+  'connected' | 'core' | 'electionTimeoutMs' | 'id' | 'loop' | 'runtime' | 'state'
+> {
+  readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly nodeVacuum: Pick<NodeVacuum, 'ask'>;
   readonly admin: {
     readonly relay: {
@@ -81,7 +82,7 @@ export class ClusterVacuum {
     const { electionTimeoutMs, loop, runtime } = this.#deps;
     for (;;)
       try {
-        await readBarrier(this.#deps, limits);
+        await this.#deps.readRouter.barrier(limits);
         return;
       } catch (error) {
         const isBusy = CordwoodError.is(error) && error.code === 'BUSY';

@@ -3,7 +3,7 @@ import { GUARD_TURNS, HOOK_ORDER, STORAGE_TURNS } from '../../../lib/node/driver
 import { root } from '../../support/root.ts';
 import { type ComponentNode, largestCycle, readComponentGraph } from '../support/component-graph.ts';
 
-const MAX_CYCLE = 15;
+const MAX_CYCLE = 11;
 const FAULT_HANDLING = /^(repair\/|answers\/|snapshots\/state-repair|health\/(file-watch|quarantine-guard))/;
 
 const graph = readComponentGraph(root);
