@@ -1,4 +1,4 @@
-import type { NodeId } from '../core/types.ts';
+import type { Index, NodeId } from '../core/types.ts';
 import type { Finding } from '../util/finding.ts';
 
 /** The hooks that the components and the services of a node share. A hook must exist when its owner is constructed. */
@@ -13,6 +13,10 @@ export interface NodeHooks {
   peerUp?(peer: NodeId): void;
   /** Called when the control lane to a peer has been lost. */
   peerDown?(peer: NodeId): void;
+  /** Called when a snapshot that this node has taken is committed, except at shutdown. */
+  snapshotTaken?(): void;
+  /** Called when a snapshot has replaced a state that had reached `previousIndex`. `isOwn`: the node has reloaded its own. */
+  snapshotInstalled?(isOwn: boolean, previousIndex: Index): void;
   /** Returns findings for `explain`. With `onlyCheap`, the call is a periodic check, and must not read stored data. */
   findings?(onlyCheap: boolean): Iterable<Finding>;
   /** Cancels timers and releases files after the last turn. The log and the connections to peers are still open. */
@@ -46,6 +50,8 @@ export class HookGroup implements NodeHooks {
   readonly #nextTurnMs: readonly ((nowMs: number) => number)[];
   readonly #peerUp: readonly Having<NodeHooks, 'peerUp'>[];
   readonly #peerDown: readonly Having<NodeHooks, 'peerDown'>[];
+  readonly #snapshotTaken: readonly Having<NodeHooks, 'snapshotTaken'>[];
+  readonly #snapshotInstalled: readonly Having<NodeHooks, 'snapshotInstalled'>[];
   readonly #findings: readonly Having<NodeHooks, 'findings'>[];
 
   /** `membersFor` returns the members to consider for a hook, in the order in which they are called. */
@@ -57,6 +63,8 @@ export class HookGroup implements NodeHooks {
     this.#nextTurnMs = ownersOf('nextTurnMs').map((owner) => owner.nextTurnMs.bind(owner));
     this.#peerUp = ownersOf('peerUp');
     this.#peerDown = ownersOf('peerDown');
+    this.#snapshotTaken = ownersOf('snapshotTaken');
+    this.#snapshotInstalled = ownersOf('snapshotInstalled');
     this.#findings = ownersOf('findings');
     this.#frameHandlers = byKind(ownersOf('peerFrames').map(({ peerFrames }) => peerFrames));
     this.peerFrames = { kinds: [...this.#frameHandlers.keys()], handle: this.handlePeerFrame.bind(this) };
@@ -85,6 +93,14 @@ export class HookGroup implements NodeHooks {
 
   peerDown(peer: NodeId): void {
     for (const member of this.#peerDown) member.peerDown(peer);
+  }
+
+  snapshotTaken(): void {
+    for (const member of this.#snapshotTaken) member.snapshotTaken();
+  }
+
+  snapshotInstalled(isOwn: boolean, previousIndex: Index): void {
+    for (const member of this.#snapshotInstalled) member.snapshotInstalled(isOwn, previousIndex);
   }
 
   *findings(onlyCheap = false): Generator<Finding> {

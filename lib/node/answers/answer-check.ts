@@ -242,8 +242,8 @@ export class AnswerCheck {
     return new CordwoodError('STATE_DIVERGED', `${text}. First, entry ${index} differs`);
   }
 
-  /** Called when a snapshot has replaced the state. The node's own may be as wrong as that was. */
-  installed(isOwn: boolean): void {
+  /** Only another node's snapshot corrects a wrong state: the node's own snapshot may have the same fault. */
+  snapshotInstalled(isOwn: boolean): void {
     if (isOwn && this.isWrong) return;
     this.#deps.answerRecorder?.installed(isOwn);
     this.#tails?.installed(isOwn);

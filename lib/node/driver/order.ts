@@ -53,6 +53,7 @@ export const HOOK_ORDER: HookOrder = {
   turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links'],
   peerUp: ['successors', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses', 'links'],
   peerDown: ['telemetry', 'services', 'peerBacklogs', 'pauses'],
+  snapshotInstalled: ['answers', 'pageRepair', 'services'],
   // `explain` appends these to the findings that it ranks itself.
   findings: ['links', 'wallClocks', 'services', 'readiness', 'peerBacklogs', 'holdWatch', 'machineFindings'],
 };

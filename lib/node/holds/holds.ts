@@ -8,6 +8,7 @@ import type {
   RequestRefusal,
   SendPurpose,
 } from './node-hold.ts';
+import type { RepairConstraints } from './repair-constraints.ts';
 
 type Question = Exclude<keyof HoldQuestions, 'why'>;
 /** For each question, the functions of the holds that answer it. */
@@ -23,6 +24,7 @@ export class Holds {
   readonly #order: readonly string[];
   readonly #all: NodeHold[] = [];
   #answers: Answers = answersOf([]);
+  #repair: RepairConstraints | null = null;
 
   /** `order` names holds by precedence: a client gets the error of the first that refuses. Other holds come last. */
   constructor(order: readonly string[] = []) {
@@ -39,6 +41,17 @@ export class Holds {
     this.#all.push(hold);
     this.#all.sort((a, b) => rankOf(a) - rankOf(b));
     this.#answers = answersOf(this.#all);
+  }
+
+  /** Called by page repair, in its constructor. */
+  registerRepair(constraints: RepairConstraints): void {
+    this.#repair = constraints;
+  }
+
+  /** What page repair demands of snapshots. There is no default, because it would permit the loss of data. */
+  get repair(): RepairConstraints {
+    invariant(this.#repair !== null, 'INTERNAL', 'page repair has not registered its constraints');
+    return this.#repair;
   }
 
   /** Called before the first turn. A missing hold would silently permit what it exists to prevent. */

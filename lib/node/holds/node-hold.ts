@@ -45,6 +45,7 @@ interface Delays {
   readonly stopsProposals?: () => boolean;
   /** Whether reads that the node has accepted must wait. */
   readonly stopsReads?: () => boolean;
+  /** Whether the node must not start or commit a snapshot of its own. `RepairConstraints` explains what a commit deletes. */
   readonly stopsSnapshots?: () => boolean;
 }
 

@@ -12,6 +12,7 @@ import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
 import { type Finding, problem } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { RepairConstraints } from '../holds/repair-constraints.ts';
 import type { PeerFrames } from '../hooks.ts';
 import { BetterLeaders } from './better-leaders.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
@@ -32,10 +33,10 @@ import { nextStep, type RepairFacts, type RepairState, type RepairStep, STATE_DU
 export const REPAIRING =
   'a page on disk cannot be read; this node will serve requests again once it has read or repaired the page';
 
-/** In election timeouts: how long a command that has met an error of the disk waits for it to pass, before the rewind. */
-const PASSING = 2;
-/** A leader that cannot rewind stops if no other node has taken over after this many. */
-const HAND_OVER = 10;
+/** How long a command that has hit a read error waits for the error to clear, before the node rewinds. */
+const TRANSIENT_ERROR_TIMEOUTS = 2;
+/** A leader that cannot rewind stops if no other node has taken over after this many election timeouts. */
+const HAND_OVER_TIMEOUTS = 10;
 /** A disk that damages all that is written would make a node rewind forever. */
 const MAX_REWINDS = 5;
 
@@ -43,7 +44,7 @@ interface Queries {
   refuseAll(status: typeof Status.shuttingDown, reason: string, code: 'BUSY'): void;
 }
 
-type OfParts = BlockedEntryDeps &
+type PartDeps = BlockedEntryDeps &
   BulkRepairDeps &
   DamagedTransfersDeps &
   KnownDamageDeps &
@@ -52,7 +53,7 @@ type OfParts = BlockedEntryDeps &
   RepairNoticesDeps &
   RewindDeps;
 
-export type PageRepairDeps = OfParts &
+export type PageRepairDeps = PartDeps &
   Pick<CommonDeps, 'failed' | 'holds'> & {
     readonly repair: Pick<
       StateRepair,
@@ -66,17 +67,17 @@ export type PageRepairDeps = OfParts &
 
 /**
  * Repairs the damaged pages of a node, and helps its peers with theirs. In each turn it collects the facts, and takes the step that
- * `nextStep` returns. The head of next-step.ts tells the whole course. A node that restarts begins again.
+ * `nextStep` returns. The comment in next-step.ts describes all stages. A restart forgets the repair's progress.
  */
-export class PageRepair {
+export class PageRepair implements RepairConstraints {
   readonly peerFrames: PeerFrames = {
     kinds: [PeerKind.repairQuestion, PeerKind.repairAnswer, PeerKind.repairNotice],
     handle: this.#handleFrame.bind(this),
   };
   state: RepairState = 'healthy';
-  /** Whether the state is half changed, or older than what this node has shown to clients. */
+  /** Whether the state is partly changed, or older than what this node has shown to clients. */
   isOutOfService = false;
-  /** What clients and operators are told meanwhile. */
+  /** Why the node is out of service, for clients and operators. */
   reason: string = REPAIRING;
   /** The voters that would do better as the leader. */
   successors: readonly NodeId[] = [];
@@ -93,7 +94,7 @@ export class PageRepair {
   readonly #betterLeaders: BetterLeaders;
   /** Whether a state has been restored, and its bad pages are not all known yet. */
   #isSurveying: boolean;
-  /** False while there is nothing to look at, as nearly always. */
+  /** False while no repair is running here or on a peer, which lets `turn` return early. */
   #isActive: boolean;
   #rewinds = 0;
   #rereadMs = 0;
@@ -112,15 +113,16 @@ export class PageRepair {
     this.#volume = new AbsentVolume(deps, this.fetch);
     this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
     this.#betterLeaders = new BetterLeaders(deps, this.notices);
+    deps.holds.registerRepair(this);
     deps.holds.register({
       name: 'page repair',
       why: () =>
         this.state === 'healthy'
           ? 'a peer may need an earlier state for its repair; the hold ends when that repair has ended'
           : `page repair is in the state "${this.state}"; the hold ends when the pages are repaired or known to be lost`,
-      applyLimit: () => this.limit,
+      applyLimit: () => this.#limit,
       stopsReads: () => this.isOutOfService,
-      stopsSnapshots: () => this.holdsSnapshots,
+      stopsSnapshots: () => this.forbidsSnapshots,
       // This status makes clients try another node.
       readRefusal: () =>
         this.isOutOfService ? { status: Status.shuttingDown, message: this.reason, code: 'BUSY' } : null,
@@ -130,46 +132,50 @@ export class PageRepair {
     });
   }
 
-  /** The last entry that may be applied. */
-  get limit(): Index {
+  get applyLimit(): Index {
+    return Math.min(this.#limit, this.#deps.amendments.limit);
+  }
+
+  /** The last entry that may be applied. Amendments have a separate hold. */
+  get #limit(): Index {
     if (!this.#isActive) return Infinity;
     if (this.#isSurveying || this.rewind.kept.isBusy) return 0;
     return Math.min(this.blocked.index - 1, this.supply.limit, this.unsavedIndex);
   }
 
-  /**
-   * Whether no snapshot may be taken, and one that is being written must be given up. It would make a bad page permanent
-   * that the log still has, or take away the way back to a state that a peer needs.
-   */
-  get holdsSnapshots(): boolean {
+  get forbidsSnapshots(): boolean {
     const { blocked, fetch, notices, rewind, supply } = this;
+    // Peers are still being asked for a damaged page, or the volume with the page files may yet be mounted.
     if ((!fetch.isDone && !this.#needsRoomFirst) || this.#volume.isAwaited) return true;
     if (!this.#isActive) return false;
+    // A rewind needs the current snapshot, or a peer may need a state that only a rewind can reach.
     if (rewind.isWanted || rewind.kept.isBusy || supply.limit < this.unsavedIndex || notices.keepsSnapshot)
       return true;
-    // A verdict is saved in any case: the leader may need this node to go on before it can finish sending its own snapshot.
+    // A refused command must be saved in any case: the leader may need this node to continue before it can send a snapshot.
     if (this.unsavedIndex < Infinity) return false;
     const { receiver, repair } = this.#deps;
+    // The snapshot that is arriving will replace the damaged state.
     if (repair.isForPage && receiver.isReceiving) return true;
-    // The files stay as they are for the operator, unless a peer needs a snapshot to get as far as this node.
+    // A node that is stuck at an entry keeps its files for the operator, unless a peer needs a snapshot to reach that entry.
     return (blocked.isStuck || this.#mayGetStuck) && notices.peerBefore(blocked.index) === undefined;
   }
 
-  /** Whether this node must apply more entries before its own repair, or that of a peer, can go on. */
   get awaitsEntries(): boolean {
     return this.blocked.index < Infinity || this.supply.limit < Infinity || this.fetch.awaitsEntries;
   }
 
-  /** Whether this node has no bad page, and nothing is left to do after a repair. */
   get isIdle(): boolean {
     return !this.#isActive && this.#deps.state.pager.bad.isEmpty;
+  }
+
+  get rewindIndex(): Index {
+    return this.rewind.reach;
   }
 
   get cannotRewind(): boolean {
     return this.rewind.reach === Infinity || (this.blocked.obstacle?.times ?? 0) > MAX_REWINDS;
   }
 
-  /** See `RepairNotices.unsavedIndex`. */
   get unsavedIndex(): Index {
     return this.notices.unsavedIndex;
   }
@@ -182,20 +188,26 @@ export class PageRepair {
     return { damagedPages: bad.count, lostPages, repairedPages, repairedBytes, rewinds: this.#rewinds };
   }
 
-  /** Whether a member that has not said so yet may have what a bad page held. */
   get awaitsCopy(): boolean {
     const { bad } = this.#deps.state.pager;
     return bad.count > 0 && [...bad.all()].some((page) => !this.fetch.isLackedBy(page));
   }
 
-  /** Whether the state has lost slabs that are in no file (`PageFiles.void`). */
   get hasGaps(): boolean {
     return (this.#deps.state.pager.files?.void.liveBytes ?? 0) > 0;
   }
 
-  /** Whether each bad page of the current state has been found and asked for. */
+  /** Whether every damaged page of the current state has been found, and the peers have been asked for it. */
   get hasOutcomes(): boolean {
     return this.fetch.isDone && !this.isOutOfService;
+  }
+
+  rewindForSpace(): void {
+    this.rewind.begin(false);
+  }
+
+  delaysTransferTo(peer: NodeId): boolean {
+    return this.fetch.asksFirst(peer);
   }
 
   filesToSendDamaged(peer: NodeId, hasState: boolean): number[] {
@@ -229,10 +241,9 @@ export class PageRepair {
     this.#deps.wake();
   }
 
-  /** Called when a snapshot has replaced the state, which had reached the entry `before`. */
-  installed(before: Index, isOwn: boolean): void {
+  snapshotInstalled(isOwn: boolean, previousIndex: Index): void {
     if (!isOwn) {
-      this.saved();
+      this.snapshotTaken();
       this.#bulk.end();
       this.#volume.isAwaited = false;
     }
@@ -240,13 +251,13 @@ export class PageRepair {
     this.rewind.end();
     this.fetch.reset();
     const { answered, applier } = this.#deps;
-    answered.servedIndex = Math.max(answered.servedIndex, before);
+    answered.servedIndex = Math.max(answered.servedIndex, previousIndex);
     if (applier.applied < answered.servedIndex) this.#leaveService();
     this.#isSurveying = this.#isActive ||= this.isOutOfService || !this.#deps.state.pager.bad.isEmpty;
   }
 
-  /** Called when this node has taken a snapshot, or got that of another. */
-  saved(): void {
+  /** No rewind can reach the previous snapshot any more, so what was remembered for that is dropped. */
+  snapshotTaken(): void {
     this.fetch.saved();
     this.rewind.unchanged.clear();
   }
@@ -266,7 +277,7 @@ export class PageRepair {
     if (fetch.isDone) this.#known.turn(now);
     this.#isActive ||= rewind.isWanted;
     if ((!this.#isActive && bad.isEmpty && lost === null) || core.installing) return;
-    const { limit, isOutOfService } = this;
+    const [limit, isOutOfService] = [this.#limit, this.isOutOfService];
     this.#isActive = true;
     this.#observe(now);
     const step = nextStep(this.#facts(now));
@@ -281,10 +292,10 @@ export class PageRepair {
       blocked.obstacle !== null ||
       !notices.isQuiet ||
       !fetch.isIdle;
-    if (this.limit > limit || this.isOutOfService !== isOutOfService) wake();
+    if (this.#limit > limit || this.isOutOfService !== isOutOfService) wake();
   }
 
-  /** Brings up to date what is known of the bad pages, and exchanges it with the peers. */
+  /** Updates what is known about the damaged pages, and exchanges it with the peers. */
   #observe(now: number): void {
     const { applier, options, snapshots, state } = this.#deps;
     const { bad, lost } = state.pager;
@@ -306,7 +317,7 @@ export class PageRepair {
     }
     blocked.forgetIfApplied();
     if (this.#bulk.isAwaited) return;
-    // The snapshot of a verdict waits for the peers' answers, so these must not be for a later entry.
+    // The snapshot at `unsavedIndex` waits for the peers' pages, so those must not belong to a later entry.
     const last = Math.min(blocked.index - 1, this.unsavedIndex);
     fetch.turn(now, last < Infinity ? last : null, blocked.frozenPage, this.#isSurveying && bad.isListed);
     this.#isSurveying &&= !bad.isListed;
@@ -421,13 +432,18 @@ export class PageRepair {
       repair.source = 0;
     else if (!receiver.isReceiving) {
       const able = core.config.learners.filter((id) => fetch.needsSnapshotOf(blocked.page!, id));
-      repair.source = able[Math.floor(now / (HAND_OVER * options.electionTimeoutMs)) % able.length] ?? 0;
+      repair.source =
+        able[Math.floor(now / (HAND_OVER_TIMEOUTS * options.electionTimeoutMs)) % able.length] ?? 0;
     }
   }
 
   #mayPass({ absence, isCorrupt }: BadPage, now: number): boolean {
     const ageMs = now - this.blocked.obstacle!.sinceMs;
-    return !isCorrupt && absence === null && ageMs < PASSING * this.#deps.options.electionTimeoutMs;
+    return (
+      !isCorrupt &&
+      absence === null &&
+      ageMs < TRANSIENT_ERROR_TIMEOUTS * this.#deps.options.electionTimeoutMs
+    );
   }
 
   /** Whether entries that have run before are about to run again, on a state that lacks pages. A full disk cannot wait for that. */
@@ -442,7 +458,7 @@ export class PageRepair {
     return this.rewind.isWanted || this.#deps.applier.applied < this.#deps.answered.servedIndex;
   }
 
-  /** Whether the entries that a repair waits for may need snapshots, which would name no bad page that the last one does not. */
+  /** Whether a nearly full disk needs a snapshot before the repair can continue, and the last one already has all the damage. */
   get #needsRoomFirst(): boolean {
     const { bad } = this.#deps.state.pager;
     if (
@@ -468,9 +484,9 @@ export class PageRepair {
     const hasOthers =
       config.members.length === 0 ||
       config.members.some(({ id }) => id !== options.id && isVoter(config, id));
-    // Below that level, the leader may not know the request.
+    // Below that level, the leader may not support the request for a snapshot.
     if (!hasOthers || state.engineLevel < PAGE_FILES_LEVEL) failed(failure);
-    else repair.beginForPage(failure, HAND_OVER * options.electionTimeoutMs);
+    else repair.beginForPage(failure, HAND_OVER_TIMEOUTS * options.electionTimeoutMs);
   }
 
   #leaveService(): void {

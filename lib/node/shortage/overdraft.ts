@@ -3,16 +3,15 @@ import type { StoredSnapshot } from '../../log/log-store.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** In election timeouts: how long the cleaner must have lacked room. It doubles with each rewind that has not helped. */
-const PATIENCE = 5;
+const WAIT_TIMEOUTS = 5;
 
-const GOING_BACK = 'the modified pages do not fit on the disk, so the node replays its log in smaller steps';
+const REWINDING = 'the modified pages do not fit on the disk, so the node replays its log in smaller steps';
 
-export interface OverdraftDeps extends Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> {
+export interface OverdraftDeps extends Pick<
+  CommonDeps,
+  'connected' | 'core' | 'holds' | 'log' | 'options' | 'state'
+> {
   readonly applier: { readonly applied: Index };
-  readonly pageRepair: {
-    readonly holdsSnapshots: boolean;
-    readonly rewind: { readonly reach: Index; begin(keepsState: boolean): void };
-  };
   readonly snapshots: { readonly dependsOnMemory: boolean; readonly rewoundBytes: number };
 }
 
@@ -30,9 +29,9 @@ export class Overdraft {
     this.#deps = deps;
   }
 
-  /** `isHolding`: whether space is on its way. */
-  turn(now: number, isHolding: boolean): void {
-    const { applier, core, log, options, pageRepair, snapshots, state } = this.#deps;
+  /** `awaitsSpace`: whether entries are waiting for space that is about to be freed. */
+  turn(now: number, awaitsSpace: boolean): void {
+    const { applier, core, holds, log, options, snapshots, state } = this.#deps;
     const { room } = state.pager;
     const neededBytes = room.cleaningBytes;
     const snapshot = log.snapshots.latest;
@@ -40,18 +39,18 @@ export class Overdraft {
     const isStuck = room.spareBytes < neededBytes && snapshot === this.#seen && !core.installing;
     this.#seen = snapshot;
     this.#sinceMs = isStuck ? Math.min(this.#sinceMs, now) : Infinity;
-    if (isHolding || pageRepair.holdsSnapshots) return;
+    if (awaitsSpace || holds.repair.forbidsSnapshots) return;
     const timeouts = (now - this.#sinceMs) / options.electionTimeoutMs;
-    if (timeouts < PATIENCE || pageRepair.rewind.reach > applier.applied) return;
-    // Nobody could supply it afterwards, whereas more space saves it.
+    if (timeouts < WAIT_TIMEOUTS || holds.repair.rewindIndex > applier.applied) return;
+    // A rewind would discard the only copy of some data, which more disk space could still save.
     if (snapshots.dependsOnMemory && !core.config.voters.some((id) => this.#deps.connected.has(id))) return;
     const [last, spareBytes] = [this.#last, snapshots.rewoundBytes];
     const times =
       last?.snapshot === snapshot && spareBytes < last.spareBytes + neededBytes / 2 ? last.times : 0;
-    if (spareBytes < neededBytes || timeouts < PATIENCE * 2 ** times) return;
+    if (spareBytes < neededBytes || timeouts < WAIT_TIMEOUTS * 2 ** times) return;
     this.#last = { snapshot, spareBytes, times: times + 1 };
     this.#sinceMs = Infinity;
-    options.logger.warn({ code: 'DISK_FULL' }, GOING_BACK);
-    pageRepair.rewind.begin(false);
+    options.logger.warn({ code: 'DISK_FULL' }, REWINDING);
+    holds.repair.rewindForSpace();
   }
 }

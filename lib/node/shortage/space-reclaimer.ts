@@ -9,18 +9,18 @@ import { HYSTERESIS, type SpaceGuard } from './space-guard.ts';
 /* Amounts of spare space, in multiples of the low mark. */
 /** Below this, a turn applies one entry: a few milliseconds of deletions can make tens of megabytes unsaved. */
 const CAREFUL = 4;
-/** Below this, entries wait while space can be had. The rest holds the copy of one file, and what one entry changes. */
+/** Below this, entries wait while space can still be freed. The rest holds the copy of one file, and what one entry changes. */
 const FLOOR = 5 / 8;
 /** Any garbage is cleaned until there is this much more. */
 const URGENT = 1 / 8;
-/** The cleaner goes this far while it has emptied files that a snapshot would free, and else nearly all the way. */
+/** The cleaner leaves `CLEANER_FLOOR` unused if a snapshot could already free some files, and otherwise `LAST_FLOOR`. */
 const CLEANER_FLOOR = 1 / 3;
 const LAST_FLOOR = 1 / 32;
 /** Freeing this much is worth a snapshot of its own. */
 const WORTH = 1 / 4;
 
 /** For so many election timeouts, entries wait for a snapshot that has failed or that a repair holds back. */
-const PATIENCE = 60;
+const SNAPSHOT_WAIT_TIMEOUTS = 60;
 
 /** A follower whose entries wait stores no more than this many. */
 const MAX_BACKLOG = 16;
@@ -38,10 +38,6 @@ export interface SpaceReclaimerDeps extends Pick<
   readonly batchSize: { limitBytes: number };
   readonly applier: { readonly applied: Index; readonly appliedBytes: number };
   readonly space: SpaceGuard;
-  readonly pageRepair: OverdraftDeps['pageRepair'] & {
-    readonly awaitsEntries: boolean;
-    readonly isOutOfService: boolean;
-  };
   readonly snapshots: OverdraftDeps['snapshots'] & {
     readonly counts: { readonly taken: number };
     readonly isRunning: boolean;
@@ -56,13 +52,13 @@ export interface SpaceReclaimerDeps extends Pick<
 
 /**
  * Turns removed data into free space on a nearly full disk (docs/internals/paging.md). A removal first takes space: its page
- * is written anew, and the old copy goes only when the cleaner has emptied its file and a snapshot has let go of that. So
+ * is written anew, and the old copy goes only when the cleaner has emptied its file and a snapshot has unpinned that file. So
  * entries wait whenever they would use up the room that these two need.
  */
 export class SpaceReclaimer {
   readonly #deps: SpaceReclaimerDeps;
-  /** Whether entries wait for space that is on its way. */
-  #isHolding = false;
+  /** Whether entries wait for space that is about to be freed. */
+  #awaitsSpace = false;
   #limit: Index = Infinity;
   /** The applied entry at the last turn. */
   #applied: Index = -1;
@@ -70,7 +66,7 @@ export class SpaceReclaimer {
   #neededBytes = 0;
   /** The count of removed files and snapshots at the last measurement. */
   #measuredAfter = 0;
-  /** Until when a measurement, and a snapshot that was asked for, are awaited. Neither may hold entries for good. */
+  /** Deadlines for a measurement and for a requested snapshot, so that neither delays entries permanently. */
   #measuringUntilMs = 0;
   #asked = { after: -1, untilMs: 0 };
   #awaitedSinceMs = Infinity;
@@ -90,7 +86,7 @@ export class SpaceReclaimer {
       why: () => 'the disk is nearly full; the hold ends when a snapshot or an operator has freed space',
       applyLimit: () => this.limit,
       // The log would take the space that is being reclaimed.
-      stopsProposals: () => this.#isHolding,
+      stopsProposals: () => this.#awaitsSpace,
     });
   }
 
@@ -100,7 +96,7 @@ export class SpaceReclaimer {
   }
 
   nextTurnMs(now: number): number {
-    return this.#isHolding ? now + this.#deps.options.heartbeatMs : Infinity;
+    return this.#awaitsSpace ? now + this.#deps.options.heartbeatMs : Infinity;
   }
 
   /** Called when the log has reported the free space. */
@@ -111,9 +107,9 @@ export class SpaceReclaimer {
 
   /** Called in each turn, after `SpaceGuard.review`. */
   turn(now: number): void {
-    const { applier, core, pageRepair, space, state, wake } = this.#deps;
+    const { applier, core, holds, space, state, wake } = this.#deps;
     const { room } = state.pager;
-    const [isHolding, limit] = [this.#isHolding, this.#limit];
+    const [awaitedSpace, limit] = [this.#awaitsSpace, this.#limit];
     if (applier.applied < this.#applied) {
       this.#settledMs = now + this.#deps.options.electionTimeoutMs;
       wake();
@@ -125,22 +121,22 @@ export class SpaceReclaimer {
     if (!isPaged || space.spareBytes >= CAREFUL * space.markBytes) {
       if (limit === Infinity) return;
       this.#limit = this.#awaitedSinceMs = Infinity;
-      this.#isHolding = space.isBacklogged = room.isUrgent = false;
+      this.#awaitsSpace = space.isBacklogged = room.isUrgent = false;
       space.returningBytes = room.keptBytes = 0;
     } else {
       const floorBytes = this.#floorBytes;
       const isShort = space.spareBytes < floorBytes;
       const isReclaiming = this.#reclaim(now, floorBytes + URGENT * space.markBytes);
-      this.#isHolding =
+      this.#awaitsSpace =
         this.#awaitsSnapshot(now, isShort) || (isShort && (isReclaiming || now < this.#settledMs));
       // The snapshot waits for the repair, and the repair for these entries.
-      const waits = this.#isHolding && !(pageRepair.holdsSnapshots && pageRepair.awaitsEntries);
+      const waits = this.#awaitsSpace && !(holds.repair.forbidsSnapshots && holds.repair.awaitsEntries);
       this.#limit = applier.applied + (waits ? 0 : 1);
       space.isBacklogged = waits && core.commitIndex > applier.applied + MAX_BACKLOG;
-      this.#overdraft.turn(now, this.#isHolding);
-      if (space.low && !this.#isHolding) this.#pack();
+      this.#overdraft.turn(now, this.#awaitsSpace);
+      if (space.low && !this.#awaitsSpace) this.#pack();
     }
-    if ((isHolding && !this.#isHolding) || (this.#limit > limit && limit < core.commitIndex)) wake();
+    if ((awaitedSpace && !this.#awaitsSpace) || (this.#limit > limit && limit < core.commitIndex)) wake();
   }
 
   /** The spare space that the next entry should find. */
@@ -186,7 +182,7 @@ export class SpaceReclaimer {
     room.isUrgent = low && (soonBytes < urgentBytes || (wantedBytes > 0 && garbageBytes >= wantedBytes));
     // Until the next snapshot, the cleaner only takes space, which a repair needs.
     const floor =
-      !low || this.#deps.pageRepair.holdsSnapshots ? 1 : freedBytes > 0 ? CLEANER_FLOOR : LAST_FLOOR;
+      !low || this.#deps.holds.repair.forbidsSnapshots ? 1 : freedBytes > 0 ? CLEANER_FLOOR : LAST_FLOOR;
     room.keptBytes = room.freeBytes - pager.unsavedBytes - spareBytes + floor * markBytes;
     const { isCleaning } = pager;
     if (isCleaning && !wasCleaning) wake();
@@ -214,17 +210,18 @@ export class SpaceReclaimer {
 
   /** Entries that ran meanwhile would change pages until that snapshot no longer fits. */
   #awaitsSnapshot(now: number, isShort: boolean): boolean {
-    const { options, pageRepair, snapshots, space } = this.#deps;
+    const { holds, options, snapshots, space } = this.#deps;
     // If it does not fit as it is, only more removals can help.
-    const isAwaited = isShort && ((space.spareBytes > 0 && snapshots.mayFree) || pageRepair.holdsSnapshots);
+    const isAwaited =
+      isShort && ((space.spareBytes > 0 && snapshots.mayFree) || holds.repair.forbidsSnapshots);
     this.#awaitedSinceMs = isAwaited ? Math.min(this.#awaitedSinceMs, now) : Infinity;
-    return isAwaited && now - this.#awaitedSinceMs < PATIENCE * options.electionTimeoutMs;
+    return isAwaited && now - this.#awaitedSinceMs < SNAPSHOT_WAIT_TIMEOUTS * options.electionTimeoutMs;
   }
 
   #pack(): void {
-    const { applier, core, pageRepair, state, wake } = this.#deps;
+    const { applier, core, holds, state, wake } = this.#deps;
     const { pager } = state;
-    const isUsable = !core.installing && !pageRepair.isOutOfService && pager.failure === null;
+    const isUsable = !core.installing && !holds.repair.isOutOfService && pager.failure === null;
     if (!isUsable || pager.isBehind) return;
     const hasRoom = (): boolean => pager.room.spareBytes >= pager.files!.maxFileBytes + MAX_PACKED_BYTES;
     if (this.#packing.index !== applier.applied)
@@ -236,7 +233,7 @@ export class SpaceReclaimer {
       if (!pool.isRetired && pool.packer?.step() === true) steps++;
       else pools.pop();
     }
-    // The next turn begins to clean, or goes on.
+    // The next turn starts the cleaner, or continues packing.
     if (steps > 0) wake();
   }
 }

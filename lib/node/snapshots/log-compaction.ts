@@ -7,7 +7,7 @@ import type { Applier } from '../loop/applier.ts';
 import type { SnapshotSchedule } from './snapshot-schedule.ts';
 import type { SnapshotTransfers } from './snapshot-transfers.ts';
 
-/** For a member that lacks it, log of up to this share of the page files is kept: a transfer of all data would cost more. */
+/** A lagging member's entries are kept up to this share of the page files' size, because a snapshot would cost more to send. */
 const KEPT_DATA_SHARE = 1 / 2;
 /**
  * Every start reads the log that is kept. So if startup time is limited, and no member is known to need more, only as much is
@@ -23,7 +23,6 @@ export interface CompactionDeps extends Pick<CommonDeps, 'core' | 'log' | 'optio
   readonly applier: Pick<Applier, 'applied'>;
   readonly space: Pick<SpaceGuard, 'freeBytes' | 'low'>;
   readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
-  readonly pageRepair: { readonly awaitsCopy: boolean };
   readonly holds: Holds;
 }
 
@@ -37,9 +36,9 @@ export class LogCompaction {
   #keepBytes = Infinity;
   /** More log than usual is kept, for a member that lacks it. */
   #keepsForAbsent = false;
-  /** All was to be dropped, but such a member may have the only good copy of a page, which a snapshot would replace. */
+  /** A full compaction is postponed, because a lagging member may have the only good copy of a page. */
   #keepsForCopy = false;
-  /** The same for the continuous backup: what was to be dropped, and how far. Null if nothing is kept for it. */
+  /** The compaction that waits for the continuous backup or for a rewind; null if there is none. */
   #postponed: { readonly which: 'all' | 'old'; readonly through: Index } | null = null;
 
   constructor(deps: CompactionDeps, schedule: Pick<SnapshotSchedule, 'roomForLog'>) {
@@ -54,7 +53,7 @@ export class LogCompaction {
     if (postponed !== null && (space.low || holds.keepsLogAfter >= postponed.through))
       this.compact(postponed.which);
     if (this.#isHeldBack && transfers.pinned === Infinity) this.compact('all');
-    if (this.#keepsForCopy && (space.low || !this.#deps.pageRepair.awaitsCopy)) this.compact('all');
+    if (this.#keepsForCopy && (space.low || !holds.repair.awaitsCopy)) this.compact('all');
     // The next snapshot may not fit without that space.
     if (space.low && this.#keepBytes > space.freeBytes / 2) this.compact('old');
     if (!this.#keepsForAbsent) return;
@@ -79,7 +78,7 @@ export class LogCompaction {
       this.#postponed = { which: isAll ? 'all' : 'old', through: 0 };
       return;
     }
-    const awaitsCopy = !space.low && this.#deps.pageRepair.awaitsCopy;
+    const awaitsCopy = !space.low && holds.repair.awaitsCopy;
     // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
     // yet. The entries that it covers beyond the commit index may still have another term here, and those that are not
     // applied must still be read.
@@ -135,11 +134,11 @@ export class LogCompaction {
     return null;
   }
 
-  /** Returns the last entry that all members have. Only a leader knows; to others, a member is here or lacks everything. */
+  /** Returns the last entry that all members have. A follower assumes that a connected member has all, and any other none. */
   #sharedIndex(): Index {
-    const { connected, core, options, pageRepair } = this.#deps;
+    const { connected, core, holds, options } = this.#deps;
     // The member with the last copy may have only just connected, and this node may be the next leader.
-    if (core.role !== 'leader' && pageRepair.awaitsCopy) return 0;
+    if (core.role !== 'leader' && holds.repair.awaitsCopy) return 0;
     const hasUpTo = (id: NodeId): Index =>
       core.role === 'leader' ? (core.progressOf(id)?.match ?? 0) : connected.has(id) ? Infinity : 0;
     return Math.min(...core.config.members.map(({ id }) => (id === options.id ? Infinity : hasUpTo(id))));

@@ -14,7 +14,7 @@ import type { SnapshotWriter, StoredSnapshot } from '../../log/log-store.ts';
 import { decodePageList, pageBytesOf } from '../../log/pages/named-pages.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { PeerFrames } from '../hooks.ts';
+import type { HookGroup, PeerFrames } from '../hooks.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { RaftTimeline } from '../inspection/raft-timeline.ts';
@@ -123,7 +123,7 @@ export class SnapshotReceiver {
 
   /** `bytes[start, end)` is the whole frame; its content is copied. */
   chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
-    // A gap would stall the transfer, so this includes the chunks of a leader that does not know yet that it is none.
+    // A gap would stall the transfer, so this includes the chunks of a deposed leader.
     const isAwaited = this.progress?.from === from || this.#deps.repair.takesFrom(from, chunk.index);
     if (!this.#isFromLeader(from, chunk.leaderTerm) && !isAwaited) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
@@ -255,6 +255,7 @@ export class SnapshotReceiver {
     this.#finishing = staging;
     let status: SnapshotStatus = SnapshotStatus.damaged;
     try {
+      // This unpins the page files of the previous snapshot. See holds/repair-constraints.ts.
       const stored = await staging.writer.commit(digest);
       status = SnapshotStatus.busy;
       const startedMs = this.#deps.runtime.now();
@@ -340,7 +341,7 @@ export class SnapshotReceiver {
 
 const installedChannel = eventChannel('cordwood:snapshot:installed');
 
-/** The parts of a node that a snapshot changes. */
+/** The components that an installation changes. */
 interface InstallDeps extends Pick<
   CommonDeps,
   'core' | 'log' | 'state' | 'clock' | 'options' | 'wake' | 'failed'
@@ -349,8 +350,7 @@ interface InstallDeps extends Pick<
   readonly applier: Applier;
   readonly repair: Pick<StateRepair, 'wants'>;
   readonly receiver: Pick<SnapshotReceiver, 'shortcutIndex'>;
-  readonly answers: { installed(isOwn: boolean): void };
-  readonly pageRepair: { installed(before: Index, isOwn: boolean): void };
+  readonly components: Pick<HookGroup, 'snapshotInstalled'>;
 }
 
 /**
@@ -401,10 +401,9 @@ export async function installSnapshot(
   // A member that is down may need the older entries to catch up, and then supply the page.
   core.snapshotInstalled(rewinds);
   if (!keepsLog) cache.reset(meta.index + 1);
-  const before = applier.applied;
+  const previousIndex = applier.applied;
   applier.reset(meta.index);
-  deps.answers.installed(rewinds);
-  deps.pageRepair.installed(before, rewinds);
+  deps.components.snapshotInstalled(rewinds, previousIndex);
   if (!rewinds && installedChannel.hasSubscribers)
     installedChannel.publish({ node: options.id, index: meta.index, term: meta.term });
   if (keepsLog && !rewinds) log.compact(meta.index);

@@ -11,7 +11,7 @@ import { waitUntil } from '../loop/turn-loop.ts';
 
 /** How long a node waits for a leader to begin a round, for the next entry on the way to it, and for word from a peer. */
 const SILENCE = 1;
-/** How long it waits for itself to get to a round's entry, and for a slower peer to write its snapshot. */
+/** How long a node may take to reach a round's entry, and how long it waits for a slower peer's snapshot. */
 const PATIENCE = 10;
 /** Rounds that fail to align the snapshots are repeated after twice as long each time, up to this. */
 const MAX_PAUSE = 256;
@@ -24,8 +24,6 @@ export interface SnapshotRoundsDeps extends Pick<
 > {
   readonly applier: { readonly applied: Index };
   readonly space: { readonly low: boolean };
-  readonly amendments: { readonly limit: Index };
-  readonly pageRepair: { readonly limit: Index };
   readonly snapshots: { readonly isRunning: boolean; readonly isHeld: boolean; readonly mayJoin: boolean };
 }
 
@@ -90,7 +88,7 @@ export class SnapshotRounds {
     return this.#waiting !== null;
   }
 
-  /** The reverse. */
+  /** Whether a peer has written its snapshot, and waits for this node's. */
   get isAwaited(): boolean {
     return (
       this.#step === 'writing' &&
@@ -124,14 +122,14 @@ export class SnapshotRounds {
     if (index === this.#index) this.#go('writing');
   }
 
-  /** Called when it is written. Resolves when it is time to commit it, or to give it up. */
+  /** Called when the snapshot is written. Resolves when it is time to commit or abandon it. */
   async written(): Promise<void> {
     if (this.#step !== 'writing') return;
     this.#go('ready');
     await new Promise<void>((end) => (this.#waiting = { sinceMs: this.#deps.options.runtime.now(), end }));
   }
 
-  /** Called when it has been committed, given up, or has failed. */
+  /** Called when the snapshot has been committed or abandoned, or has failed. */
   ended(): void {
     const { log, state, wake } = this.#deps;
     if (this.#step !== 'applying')
@@ -139,7 +137,7 @@ export class SnapshotRounds {
     if (state.savesByReference) wake();
   }
 
-  /** Called before the snapshot of a stop. If the others cannot write without this node, they stand at the same entry. */
+  /** Called before the snapshot at shutdown. If the peers lose their quorum with this node, they stop at the same entry. */
   async leave(): Promise<void> {
     const { applier, connected, core, loop, options, state } = this.#deps;
     if (!state.savesByReference || canWrite(core.config, (id) => connected.has(id))) return;
@@ -221,7 +219,7 @@ export class SnapshotRounds {
     return core.config.members.map(({ id }) => id).filter((id) => connected.has(id) && this.#knowsRounds(id));
   }
 
-  /** A snapshot without page files holds up no replay. One on a nearly full disk is replaced too often to follow. */
+  /** The snapshot index that peers should match, or 0: without page files it does not matter, and a full disk changes it too often. */
   #stored(): Index {
     const { latest } = this.#deps.log.snapshots;
     return latest?.pages === undefined || this.#deps.space.low ? 0 : latest.meta.index;
@@ -232,13 +230,8 @@ export class SnapshotRounds {
   }
 
   #mayAwaitRound(): boolean {
-    const { applier, core, pageRepair, space, state } = this.#deps;
-    if (
-      !state.savesByReference ||
-      space.low ||
-      Math.min(pageRepair.limit, this.#deps.amendments.limit) <= applier.applied
-    )
-      return false;
+    const { applier, core, holds, space, state } = this.#deps;
+    if (!state.savesByReference || space.low || holds.repair.applyLimit <= applier.applied) return false;
     if (this.#step === 'applying') return true;
     const hasOldLeader = core.role !== 'leader' && core.leader !== 0 && !this.#knowsRounds(core.leader);
     // A node that has just missed a round would only hold up the next.

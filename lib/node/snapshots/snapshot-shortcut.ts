@@ -46,7 +46,6 @@ export interface SnapshotShortcutDeps extends Pick<
   readonly memory: { readonly full: boolean };
   readonly answers: { readonly isInDoubt: boolean };
   readonly answerRecorder: { readonly isChecking: boolean } | null;
-  readonly pageRepair: { readonly hasGaps: boolean };
 }
 
 /** An offer that this node has accepted. */
@@ -149,11 +148,11 @@ export class SnapshotShortcut {
     return this.#attempt === null ? Infinity : nowMs + this.#deps.options.heartbeatMs;
   }
 
-  /** Whether no repair and no dispute is under way. Those may need this node's state, or its way through the log. */
+  /** Whether no repair and no dispute is under way. Either may need this node's state, or the states that its log produces. */
   get #isUndisturbed(): boolean {
-    const { answerRecorder, answers, core, holds, pageRepair, state } = this.#deps;
+    const { answerRecorder, answers, core, holds, state } = this.#deps;
     if (holds.isOutOfService || core.quarantined || answers.isInDoubt) return false;
-    if (answerRecorder?.isChecking === true || pageRepair.hasGaps || !state.pager.bad.isEmpty) return false;
+    if (answerRecorder?.isChecking === true || holds.repair.hasGaps || !state.pager.bad.isEmpty) return false;
     return !core.config.members.some(({ id }) => holds.isPeerBlocked(id));
   }
 

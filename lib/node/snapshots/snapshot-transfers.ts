@@ -32,11 +32,6 @@ export type SendingDeps = Pick<
   CommonDeps,
   'core' | 'holds' | 'log' | 'transport' | 'runtime' | 'electionTimeoutMs' | 'wake'
 > & {
-  readonly pageRepair: {
-    readonly hasGaps: boolean;
-    readonly fetch: { asksFirst(peer: NodeId): boolean };
-    filesToSendDamaged(peer: NodeId, hasState: boolean): number[];
-  };
   readonly transferNotices: Pick<TransferNotices, 'handle' | 'isServed' | 'pinned'>;
   readonly answers: { tailsThrough(index: Index): TermTail[] };
 };
@@ -83,7 +78,7 @@ export class SnapshotTransfers {
   readonly #failedMs = new Map<NodeId, number>();
   /** Followers that wait for a transfer, in the order in which they asked, and whether each has a state that is up to date. */
   readonly #waiting = new Map<NodeId, boolean>();
-  /** Those among them that have been left to an earlier leader's transfer. */
+  /** The waiting followers to which an earlier leader is still sending a snapshot. */
   readonly #served = new Set<NodeId>();
   /** The term in which this node leads, or 0. The core's may be later already, until the next turn calls `resign`. */
   #term: Term = 0;
@@ -225,7 +220,7 @@ export class SnapshotTransfers {
       }
       if (this.#transfers.size >= MAX_TRANSFERS) return;
       if (runtime.now() - (this.#failedMs.get(peer) ?? -Infinity) < electionTimeoutMs) continue;
-      if (!hasState && this.#deps.pageRepair.fetch.asksFirst(peer)) continue;
+      if (!hasState && this.#deps.holds.repair.delaysTransferTo(peer)) continue;
       this.#waiting.delete(peer);
       void this.#start(peer, hasState);
     }
@@ -236,12 +231,12 @@ export class SnapshotTransfers {
     const transfer = new Transfer();
     this.#transfers.set(peer, transfer);
     const { latest } = snapshots;
-    const damaged = this.#deps.pageRepair.filesToSendDamaged(peer, hasState);
+    const damaged = this.#deps.holds.repair.filesToSendDamaged(peer, hasState);
     transfer.damagedSlots = (latest?.pages ?? []).flatMap(({ number, slot }) =>
       damaged.includes(number) ? slot : [],
     );
-    // The peer may be able to read a value again that a repair has left out here.
-    if (this.#deps.pageRepair.hasGaps) transfer.damagedSlots.push(0);
+    // Slot 0 stands for lost values that are in no file. The peer may still have them, so it must save its state first.
+    if (this.#deps.holds.repair.hasGaps) transfer.damagedSlots.push(0);
     transfer.reader = latest && (await snapshots.open(latest, transfer.damagedSlots).catch(() => null));
     transfer.progressMs = this.#deps.runtime.now();
     if (this.#transfers.get(peer) !== transfer) release(transfer);

@@ -12,6 +12,7 @@ import { eventChannel } from '../../util/diagnostics.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { HookGroup } from '../hooks.ts';
 import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import { Evacuation } from './evacuation.ts';
@@ -38,15 +39,15 @@ import { sizeOf } from '../../machine/faults/callback-faults.ts';
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');
 
-/** A snapshot is taken to need at least this share of the data's size, which includes allowances. */
+/** A snapshot needs at least this share of the data's estimated size, which includes some overhead. */
 const CERTAIN_SHARE = 0.9;
 /** States from this size on are reported if the machine writes them in one piece. */
 const LARGE_STATE_BYTES = 10_000_000;
-/** The pause after a failure grows with so many failures in a row. */
+/** The delay before a retry stops growing after this many consecutive failures. */
 const MAX_PAUSES = 20;
 /** A stalled snapshot stream delays a shutdown by this long. The next start then replays the log. */
 const SHUTDOWN_CHUNK_TIMEOUT_MS = 10_000;
-/** These leave the disk to commits. */
+/** Snapshots for these reasons are written slowly, so that they do not delay the log's writes. */
 const UNHURRIED: readonly SnapshotReason[] = [
   'first page files',
   'long log',
@@ -69,15 +70,13 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly environment: { readonly recentChanges?: Pick<RecentChanges, 'saveForSnapshot'> };
   readonly pauses: Pick<SnapshotPauses, 'allows' | 'begin' | 'end'>;
   readonly answers: { readonly isInDoubt: boolean };
-  readonly pageRepair: {
-    readonly awaitsCopy: boolean;
-    readonly holdsSnapshots: boolean;
-    readonly unsavedIndex: Index;
-    saved(): void;
-  };
+  readonly components: Pick<HookGroup, 'snapshotTaken'>;
 }
 
-/** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
+/**
+ * Takes the snapshots of one node, one at a time. `snapshotReason` says when one is due. Committing a snapshot deletes the page
+ * files that only the previous one needed; holds/repair-constraints.ts says when that is allowed.
+ */
 export class Snapshots {
   readonly parity: ParityWatch;
   readonly #deps: SnapshotsDeps;
@@ -118,12 +117,12 @@ export class Snapshots {
     return this.#running !== null;
   }
 
-  /** Whether none may be begun, or committed after it has waited for the peers. */
+  /** Whether a hold forbids starting a snapshot, or committing one that has waited for the peers. */
   get isHeld(): boolean {
     return this.#deps.holds.stopsSnapshots;
   }
 
-  /** Whether this node takes a snapshot that only others need. */
+  /** Whether this node may take a snapshot merely to have one at the same entry as its peers. */
   get mayJoin(): boolean {
     return this.#deps.state.savesByReference && !this.hasFailed && this.allowsOptional;
   }
@@ -153,12 +152,12 @@ export class Snapshots {
     return failure === null ? 0 : endedMs + Math.min(failure.inARow, MAX_PAUSES) * pauseMs;
   }
 
-  /** Whether damage may have left some data only in the present state. */
+  /** Whether a file is damaged, so that the current state may be the only copy of some data. */
   get dependsOnMemory(): boolean {
     return this.#damagedFiles.size > 0;
   }
 
-  /** See `Evacuation.stuckFiles`. */
+  /** The numbers of the damaged page files that stay in use, because there is no space to move their intact records. */
   get stuckFiles(): number[] {
     return this.#evacuation.stuckFiles;
   }
@@ -209,7 +208,7 @@ export class Snapshots {
     this.#deps.wake();
   }
 
-  /** See `LogCompaction.dropThrough`. */
+  /** Drops the entries up to `index` and returns null, or names whatever still needs them. */
   dropLogThrough(index: Index): string | null {
     return this.#compaction.dropThrough(index);
   }
@@ -267,7 +266,7 @@ export class Snapshots {
       });
   }
 
-  /** Writes a snapshot by reference, and leaves the last one in force. No other may be running. */
+  /** Writes a snapshot that refers to page files, without committing it. No other snapshot may be running. */
   async draft(): Promise<DraftSnapshot | null> {
     const { applier, core, log, options, state } = this.#deps;
     this.#checkRoom();
@@ -303,7 +302,7 @@ export class Snapshots {
     const isQuicker = state.savesByReference || this.#schedule.shortensRestart;
     const hasNews = (isQuicker ? index : (effects?.changedIndex ?? 0)) > this.#storedIndex;
     if (replacesFiles ? index === 0 : !hasNews) return;
-    if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
+    if (core.installing || index !== applier.applied || this.#deps.holds.repair.forbidsSnapshots) return;
     if (!replacesFiles && (this.#preventsRollback || this.#schedule.isWasteful)) return;
     const { electionTimeoutMs, runtime } = options;
     const untilMs = runtime.now() + electionTimeoutMs;
@@ -357,8 +356,8 @@ export class Snapshots {
 
   #factsAt(index: Index): SnapshotFacts {
     const { due } = this.#renewal;
-    // Without a snapshot of that entry, the node would never get to a later one.
-    const isHeldUp = index === this.#deps.pageRepair.unsavedIndex;
+    // Repair applies no later entry until a snapshot covers this one, so the snapshot cannot wait for a later entry.
+    const isHeldUp = index === this.#deps.holds.repair.unsavedIndex;
     return {
       index,
       storedIndex: this.#storedIndex,
@@ -407,7 +406,7 @@ export class Snapshots {
     };
     this.#running = this.#write(meta, startedMs, reason).then(
       (isWritten) =>
-        end(isWritten, () => (isWritten ? this.#onWritten(meta, reason) : this.#onPutOff(reason))),
+        end(isWritten, () => (isWritten ? this.#onWritten(meta, reason) : this.#onPostponed(reason))),
       (error: unknown) => end(false, () => this.#onFailed(asError(error), reason)),
     );
   }
@@ -431,7 +430,7 @@ export class Snapshots {
     reason: SnapshotReason,
     chunkTimeoutMs?: number,
   ): Promise<boolean> {
-    const { log, pageRepair, rounds, space, state } = this.#deps;
+    const { holds, log, rounds, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
@@ -446,7 +445,7 @@ export class Snapshots {
       }
     });
     const viewMs = runtime.now() - startedMs;
-    // Locks get past a bad page only with a format that earlier releases cannot read, and this one may be back in a moment.
+    // Locks can skip a damaged page only in a format that earlier releases cannot read, and this page may yet be repaired.
     const isPremature = missed?.missing === null && bad.has(missed);
     const { bytesAtOnce: bytes = 0 } = view;
     if (bytes >= this.#reportFromBytes) {
@@ -455,7 +454,7 @@ export class Snapshots {
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
     const isCancelled = (): boolean =>
-      isPremature || (reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots));
+      isPremature || (reason !== 'shutdown' && (this.#isClosed || holds.repair.forbidsSnapshots));
     const hasTime = checkpoint !== undefined && UNHURRIED.includes(reason) && !space.low;
     const pace = hasTime ? this.#schedule.pace() : undefined;
     const replaced = log.snapshots.latest?.digest;
@@ -476,6 +475,7 @@ export class Snapshots {
       if (this.#isClosed || this.isHeld || log.snapshots.latest?.digest !== replaced)
         return draft.abort().then(() => false);
     }
+    // This unpins the previous snapshot's page files, and the pager deletes those that are no longer in use.
     await draft.commit();
     this.#schedule.written(checkpoint?.savedBytes ?? 0, viewMs + draft.encodingMs);
     return true;
@@ -514,11 +514,11 @@ export class Snapshots {
       this.#replacedFiles += this.#damagedFiles.size;
       this.#damagedFiles.clear();
     }
-    this.#deps.pageRepair.saved();
+    this.#deps.components.snapshotTaken();
   }
 
-  /** A repair has come in between. The snapshot is taken after it. */
-  #onPutOff(reason: SnapshotReason): void {
+  /** Called when a snapshot was abandoned, usually for a repair. It is requested again. */
+  #onPostponed(reason: SnapshotReason): void {
     this.#triedIndex = 0;
     if (reason === this.#renewal.begunFor) this.#renewal.repeat();
     else if (reason !== 'with other nodes') this.#request ??= 'requested';
@@ -529,7 +529,7 @@ export class Snapshots {
   #onFailed(error: Error, reason: SnapshotReason): void {
     const { id, logger } = this.#deps.options;
     if (this.#deps.state.pager.lost !== null || error instanceof UnreadablePage) {
-      this.#onPutOff(reason);
+      this.#onPostponed(reason);
       return;
     }
     this.#last = { ...this.#last, failure: { error, inARow: 1 + (this.#last.failure?.inARow ?? 0) } };

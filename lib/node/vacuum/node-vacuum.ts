@@ -10,7 +10,7 @@ import type { Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import { vacuumPages } from './page-vacuum.ts';
 
-/** How often a vacuum looks whether what it waits for has happened. */
+/** How often a vacuum polls the condition that it waits for. */
 export const POLL_MS = 20;
 /** Clients wait for this many steps, or this many reads from the disk. */
 const STEPS_AT_ONCE = 16;
@@ -22,7 +22,7 @@ const RETRY_MS = 1000;
 
 /** How far the vacuum of one node has come. */
 export interface VacuumProgress {
-  /** `running`: it goes on by itself. `failed`: it must be asked for again. */
+  /** `running`: it continues automatically. `failed`: it must be requested again. */
   readonly state: 'done' | 'running' | 'failed';
   /** What the node is doing or waiting for, or why it has failed; null if it is done. */
   readonly reason: string | null;
@@ -30,14 +30,13 @@ export interface VacuumProgress {
 
 export interface NodeVacuumDeps extends Pick<
   CommonDeps,
-  'core' | 'electionTimeoutMs' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'
+  'core' | 'electionTimeoutMs' | 'holds' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'
 > {
   readonly admission: { submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
   readonly environment: {
     readonly savedStates?: { removeAll(): void };
     readonly recentChanges?: { vacuum(revision: number): Promise<void> };
   };
-  readonly pageRepair: { readonly isIdle: boolean };
   readonly receiver: { readonly isReceiving: boolean };
   readonly services: { vacuum(): Promise<void> };
   readonly snapshots: {
@@ -60,7 +59,7 @@ export class NodeVacuum {
   #doneIndex = -1;
   /** The entry up to which the last request has asked for that. */
   #wantedIndex = -1;
-  /** Whether a request has come that no attempt has begun after. */
+  /** Whether a request has arrived since the last attempt began. */
   #isDue = false;
   #progress: VacuumProgress = { state: 'done', reason: null };
   /** `BadPages.changes` at the start of the attempt. A restore changes it, too. */
@@ -101,7 +100,7 @@ export class NodeVacuum {
   }
 
   async #attempt(): Promise<void> {
-    const { core, log, loop, pageRepair, receiver, services, snapshots, state } = this.#deps;
+    const { core, holds, log, loop, receiver, services, snapshots, state } = this.#deps;
     const { pager } = state;
     let behindMs = loop.now;
     do {
@@ -112,7 +111,7 @@ export class NodeVacuum {
       state.appliedIndex < this.#wantedIndex ||
       core.installing ||
       core.quarantined ||
-      !pageRepair.isIdle
+      !holds.repair.isIdle
     );
     this.#isDue = false;
     this.#changes = pager.bad.changes;
@@ -120,8 +119,8 @@ export class NodeVacuum {
 
     const through = (await log.vacuum(true)) ?? 0;
     const firstFile = await this.#rewritePages();
-    await this.#goBeyond(through);
-    await this.#insist(() => this.#takeSnapshot());
+    await this.#applyEntryAfter(through);
+    await this.#retry(() => this.#takeSnapshot());
     for (let last = await log.vacuum(false); last !== null; last = await log.vacuum(false)) {
       this.#check();
       const user = snapshots.dropLogThrough(Math.min(last, log.snapshots.latest!.meta.index));
@@ -131,12 +130,12 @@ export class NodeVacuum {
     }
     while (pager.files?.hasBelow(firstFile) === true || log.snapshots.keepsOlder || receiver.isReceiving)
       await this.#wait("the node's old files are still being sent or removed");
-    await this.#insist(() => log.snapshots.removeLeftovers(firstFile));
-    await this.#insist(() => this.#deps.environment.recentChanges?.vacuum(revision));
-    await this.#insist(() => services.vacuum());
+    await this.#retry(() => log.snapshots.removeLeftovers(firstFile));
+    await this.#retry(() => this.#deps.environment.recentChanges?.vacuum(revision));
+    await this.#retry(() => services.vacuum());
     this.#check();
-    // Only now is it certain that no data is lost, of which they might have the last copy.
-    await this.#insist(() => this.#deps.environment.savedStates?.removeAll());
+    // Saved states may have the last copy of lost data, and only now is it certain that no data is lost.
+    await this.#retry(() => this.#deps.environment.savedStates?.removeAll());
     this.#doneIndex = index;
   }
 
@@ -158,7 +157,7 @@ export class NodeVacuum {
   }
 
   /** Repeats a step that fails, for as long as a fault of the disk may last. A new vacuum would rewrite everything again. */
-  async #insist(step: () => Promise<void> | void): Promise<void> {
+  async #retry(step: () => Promise<void> | void): Promise<void> {
     const { loop, state } = this.#deps;
     for (let untilMs = Infinity; ;)
       try {
@@ -213,7 +212,7 @@ export class NodeVacuum {
   }
 
   /** A continuous backup keeps the last entry that it has shipped, so on an idle cluster, one more must follow. */
-  async #goBeyond(index: Index): Promise<void> {
+  async #applyEntryAfter(index: Index): Promise<void> {
     const { admission, electionTimeoutMs, loop, state } = this.#deps;
     for (let dueMs = 0; state.appliedIndex <= index;) {
       await this.#wait('the node is waiting for a leader');

@@ -288,7 +288,7 @@ export const snapshotCases: readonly DutyCase[] = [
         async () => {
           const rig = await follower.restart();
           await rig.append(LOG, { first: 9, commit: 7 }).run();
-          rig.hold('read').driver.pageRepair.rewind.begin(false);
+          rig.hold('read').driver.holds.repair.rewindForSpace();
           return rig;
         },
         async (rig) => {
@@ -319,7 +319,7 @@ export const snapshotCases: readonly DutyCase[] = [
     },
     async 'a leader steps down before it rewinds'() {
       const rig = await (await withSnapshot(LOG, 3)).lead();
-      rig.driver.pageRepair.rewind.begin(false);
+      rig.driver.holds.repair.rewindForSpace();
       for (let i = 0; i < 4; i++) await rig.ack(2).run(TIMEOUT_MS / 2);
       assert.notEqual(rig.core.role, 'leader');
       assert.equal(rig.driver.pageRepair.counts.rewinds, 1);

@@ -3,7 +3,7 @@ import { GUARD_TURNS, HOOK_ORDER, STORAGE_TURNS } from '../../../lib/node/driver
 import { root } from '../../support/root.ts';
 import { type ComponentNode, largestCycle, readComponentGraph } from '../support/component-graph.ts';
 
-const MAX_CYCLE = 11;
+const MAX_CYCLE = 8;
 const FAULT_HANDLING = /^(repair\/|answers\/|snapshots\/state-repair|health\/(file-watch|quarantine-guard))/;
 
 const graph = readComponentGraph(root);
@@ -75,6 +75,7 @@ t.test('each ordered hook is listed once in order.ts, unless it has a fixed plac
     turn: [...STORAGE_TURNS, ...GUARD_TURNS, ...HOOK_ORDER.turn!, ...inPhasesOfTurn],
     peerUp: [...HOOK_ORDER.peerUp!, ...onDataLane],
     peerDown: [...HOOK_ORDER.peerDown!, ...onDataLane],
+    snapshotInstalled: [...HOOK_ORDER.snapshotInstalled!],
     findings: [...HOOK_ORDER.findings!, ...rankedByExplain],
   };
   for (const [hook, names] of Object.entries(called)) {

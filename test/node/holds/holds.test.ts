@@ -80,6 +80,10 @@ t.test('a missing or duplicate hold violates an invariant', async (t) => {
   t.doesNotThrow(() => holds.assertComplete());
 });
 
+t.test('the constraints of page repair have no default', async (t) => {
+  t.throws(() => new Holds().repair, { code: 'INTERNAL', message: /has not registered its constraints/ });
+});
+
 t.test('the core and the pager restrict entries, reads and snapshots', async (t) => {
   const effectOf = (facts: object): unknown[] => {
     const state = { installing: false, failure: null, isBehind: false, lost: null, ...facts };

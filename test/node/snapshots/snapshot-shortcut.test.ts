@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import type { Message } from '../../../lib/core/types.ts';
-import { Holds } from '../../../lib/node/holds/holds.ts';
+import { holdsWithRepair } from '../support/snapshot-rig.ts';
 import {
   SnapshotShortcut,
   type SnapshotShortcutDeps,
@@ -25,7 +25,7 @@ function rig() {
       config: { voters: [1, 2, 3], outgoing: [], members: [] },
       progressOf: (_id: number): { state: string } => ({ state: 'replicate' }),
     },
-    holds: new Holds(),
+    holds: holdsWithRepair(),
     liveness: { canVote: (_id: number): boolean => true },
     log: { snapshots: { latest: { meta: { index: 900 }, sizeBytes: 1 } } },
     options: {
@@ -54,7 +54,6 @@ function rig() {
     memory: { full: false },
     answers: { isInDoubt: false },
     answerRecorder: { isChecking: false },
-    pageRepair: { hasGaps: false },
   };
   const shortcut = new SnapshotShortcut(parts as unknown as SnapshotShortcutDeps);
   /** Lets time pass, during which the snapshot arrives at this speed; null: nothing arrives. */
@@ -74,7 +73,7 @@ const DISTURBANCES: Record<string, Change> = {
   'a dispute': ({ answers }) => (answers.isInDoubt = true),
   'an unchecked replay': ({ answerRecorder }) => (answerRecorder.isChecking = true),
   'a damaged page': ({ state }) => (state.pager.bad.isEmpty = false),
-  'lost data': ({ pageRepair }) => (pageRepair.hasGaps = true),
+  'lost data': ({ holds }) => Object.assign(holds.repair, { hasGaps: true }),
   quarantine: ({ core }) => (core.quarantined = true),
 };
 

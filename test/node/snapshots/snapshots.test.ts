@@ -4,7 +4,7 @@ import t from '../../support/tap.ts';
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import { Topics } from '../../../lib/machine/topics.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
-import { Holds } from '../../../lib/node/holds/holds.ts';
+import { holdsWithRepair } from '../support/snapshot-rig.ts';
 import { LogCompaction } from '../../../lib/node/snapshots/log-compaction.ts';
 import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
 import { Snapshots, type SnapshotsDeps } from '../../../lib/node/snapshots/snapshots.ts';
@@ -80,11 +80,11 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
       electionTimeoutMs: 1000,
       snapshotLogBytes: 64,
     },
-    pageRepair: { holdsSnapshots: false, saved: () => undefined },
+    components: { snapshotTaken: () => undefined },
     answers: {},
     environment: {},
     pauses: { allows: () => true, begin: () => undefined, end: () => undefined },
-    holds: new Holds(),
+    holds: holdsWithRepair(),
     connected: new Set(),
     transfers: { pinned: Infinity },
     wake: () => undefined,

@@ -225,16 +225,35 @@ export class SnapshotRig {
   }
 }
 
+/** Returns the holds of a node whose page repair has nothing to do. */
+export function holdsWithRepair(): Holds {
+  const holds = new Holds();
+  holds.registerRepair({
+    forbidsSnapshots: false,
+    unsavedIndex: Infinity,
+    applyLimit: Infinity,
+    awaitsCopy: false,
+    awaitsEntries: false,
+    isOutOfService: false,
+    isIdle: true,
+    hasGaps: false,
+    rewindIndex: Infinity,
+    delaysTransferTo: () => false,
+    filesToSendDamaged: () => [],
+    rewindForSpace: () => undefined,
+  });
+  return holds;
+}
+
 /** Returns the components that a sender or receiver consults, for a node that has no damage and has not diverged. */
 export function withoutFaults(): Pick<
   ReceivingDeps & SendingDeps,
-  'answers' | 'holds' | 'pageRepair' | 'repair' | 'transferNotices'
+  'answers' | 'holds' | 'repair' | 'transferNotices'
 > {
   return {
-    holds: new Holds(),
+    holds: holdsWithRepair(),
     answers: { admits: () => true, tailsThrough: () => [] },
     repair: { isOptional: false, takesFrom: () => false, wants: () => false },
-    pageRepair: { hasGaps: false, fetch: { asksFirst: () => false }, filesToSendDamaged: () => [] },
     transferNotices: { pinned: Infinity, isServed: () => false, handle: () => undefined },
   };
 }

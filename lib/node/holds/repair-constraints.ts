@@ -1,0 +1,70 @@
+import type { Index, NodeId } from '../../core/types.ts';
+
+/**
+ * What page repair demands of snapshots, compaction, space reclamation and the vacuum, which find it as `holds.repair`. A
+ * mistake here can destroy the last copy of some data. In return, they call the hooks `snapshotTaken` and `snapshotInstalled`.
+ *
+ * **When a snapshot may delete a page file.** A paged state keeps its data in append-only page files, and a snapshot only lists
+ * the files that it needs. The pager deletes a file as soon as both of these are true:
+ *
+ * - The current state uses none of its records. A damaged record counts until it is repaired, overwritten or discarded.
+ * - No snapshot *pins* it. A snapshot pins its files while it is being written or read, while it is the newest committed
+ *   one, and while a restart might still choose it, for example after a commit with an unknown outcome.
+ *
+ * A snapshot therefore deletes files in one way only: its commit unpins the files of the previous snapshot. That also ends the
+ * possibility to *rewind*, that is, to reload the previous snapshot and replay the log, which is how repair rebuilds pages and
+ * returns to a state that a peer needs. These are all the commits of a running node, and their conditions:
+ *
+ * 1. Its own snapshot (`Snapshots.maybeTake`) starts and commits only while no hold `stopsSnapshots`. Repair's hold is
+ *    `forbidsSnapshots`, which is also checked between chunks.
+ * 2. Its snapshot at shutdown (`Snapshots.takeLast`) starts only if no hold `stopsLastSnapshot`, and `forbidsSnapshots` is false.
+ * 3. Another node's snapshot (`SnapshotReceiver`) commits even during a repair, because it replaces the damaged state. If it has
+ *    damage itself, the sender obeys `delaysTransferTo` and `filesToSendDamaged`, and the receiver refuses it while a hold
+ *    `stopsDamagedInstall`: if the old state may have data that the snapshot lacks, `LastCopy` first saves that state.
+ * 4. Repair commits the draft that it wrote before a rewind (`KeptState`), if replaying the log cannot reach that state again.
+ */
+export interface RepairConstraints {
+  /**
+   * While true, the node starts no snapshot and abandons one that it is writing. The snapshot would make a damaged page
+   * permanent that the log or a peer can still restore, or would prevent a rewind that this node or a peer needs.
+   */
+  readonly forbidsSnapshots: boolean;
+  /**
+   * An entry in which the members have refused a command for lost data, until a snapshot covers it; otherwise `Infinity`. No later
+   * entry is applied before that, so a snapshot that is due must be taken at this entry, and must not wait for a later one.
+   */
+  readonly unsavedIndex: Index;
+  /** The last entry that repair lets the node apply, or `Infinity`. At that entry, a snapshot must not wait for a later one. */
+  readonly applyLimit: Index;
+  /**
+   * True while some member may have a good copy of a damaged page. Compaction must keep the entries that the members lack, as
+   * far as space allows. Otherwise that member could catch up only from a snapshot, which would overwrite its copy.
+   */
+  readonly awaitsCopy: boolean;
+  /**
+   * True if a repair, here or on a peer, cannot continue until this node has applied more entries. While `forbidsSnapshots` is
+   * true as well, entries must not wait for a snapshot to free disk space, because that would be a deadlock.
+   */
+  readonly awaitsEntries: boolean;
+  /** True while the state is partly changed, or older than what clients have seen. Its pages must not be repacked. */
+  readonly isOutOfService: boolean;
+  /** True if no page is damaged and no repair is running. Only then may a vacuum start, because it deletes every old copy. */
+  readonly isIdle: boolean;
+  /**
+   * True if the state has lost values that belong to no page file. A peer may still have them, so a snapshot of this state must
+   * be sent marked as damaged, and must neither be offered nor accepted merely to save the time of a replay.
+   */
+  readonly hasGaps: boolean;
+  /** The entry to which `rewindForSpace` returns; `Infinity` if there is no snapshot from which the log can be replayed. */
+  readonly rewindIndex: Index;
+
+  /** Whether a snapshot for a lagging `peer` must wait, because it may have the last copy of a page. Also asks it for that copy. */
+  delaysTransferTo(peer: NodeId): boolean;
+  /**
+   * Returns the numbers of the page files that may be sent to `peer` in spite of their damage. Damage in any other file must fail
+   * the transfer. `hasState`: the peer is not lagging, and has asked to replace its state.
+   */
+  filesToSendDamaged(peer: NodeId, hasState: boolean): number[];
+  /** Rewinds without keeping the current state, which frees its page files. Must not be called while `forbidsSnapshots`. */
+  rewindForSpace(): void;
+}
