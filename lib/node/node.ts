@@ -209,7 +209,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** @internal For the simulator's checkers. */
   get isRewinding(): boolean {
-    return this.#driver.pageRepair.rewind.isWanted;
+    return this.#driver.dataRepair.isRewinding;
   }
 
   /** @internal For the simulator's checkers: the replicated state. Do not change it. */

@@ -218,12 +218,8 @@ t.test('probes that find nobody become rare, and their old results do not count'
 
 t.test('a leader that must rewind waits for its probe', async (t) => {
   const cluster = await Cluster.start(t);
-  const {
-    core,
-    pageRepair: { rewind },
-    reachProbe,
-    runtime,
-  } = cluster.driver(1);
+  const { core, dataRepair, reachProbe, runtime } = cluster.driver(1);
+  const { rewind } = dataRepair['pageRepair'];
   Object.defineProperty(rewind, 'reach', { value: 1 });
   rewind.begin();
   reachProbe.start(runtime.now(), true);

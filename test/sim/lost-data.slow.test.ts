@@ -350,26 +350,28 @@ t.test('members that stand before different commands of an entry refuse both', (
   const all = ids.map((id): RepairNotices => {
     const send = (peer: number, _: number, [frame]: [Uint8Array]): void =>
       all[peer - 1]!.handle(id, decodeRepairNotice(frame, 0, frame.length));
-    return new RepairNotices({
-      core: {
-        config: { members: ids.map((each) => ({ id: each })) },
-        configIndex: 1,
-        commitIndex: 9,
-      },
-      options: {
-        id,
-        electionTimeoutMs: 100,
-        heartbeatMs: 1,
-        runtime: { now: () => 0 },
-        logger: { error: () => undefined },
-      },
-      log: { snapshots: { latest: null } },
-      transport: { send, flush: () => undefined },
-      registry: { supports: () => true },
-      connected: new Set(ids),
-      lostCommands: { repeatsOf: () => [] },
-      state: { refusals: new RefusalLists() },
-    } as unknown as RepairNoticesDeps);
+    return new RepairNotices(
+      {
+        core: {
+          config: { members: ids.map((each) => ({ id: each })) },
+          configIndex: 1,
+          commitIndex: 9,
+        },
+        options: {
+          id,
+          electionTimeoutMs: 100,
+          heartbeatMs: 1,
+          runtime: { now: () => 0 },
+          logger: { error: () => undefined },
+        },
+        log: { snapshots: { latest: null } },
+        transport: { send, flush: () => undefined },
+        registry: { supports: () => true },
+        connected: new Set(ids),
+        state: { refusals: new RefusalLists() },
+      } as unknown as RepairNoticesDeps,
+      { repeatsOf: () => [] },
+    );
   });
   const turn = (now: number, offsets: (number | null)[]): void =>
     all.forEach((notices, i) => notices.turn(now, { index: 9, lostAt: offsets[i]!, unansweredThrough: 9 }));

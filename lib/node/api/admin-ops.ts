@@ -18,7 +18,7 @@ import type { ChangeOptions } from '../members/membership-change.ts';
 import { checkpointOf, type MembershipCheckpoint, mustNotUndo } from '../members/membership-checkpoint.ts';
 import { badValue, type MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
-import { type DiscardDeps, discardLost } from '../repair/loss/discard-lost.ts';
+import type { DataRepair } from '../repair/data-repair.ts';
 import type { ReadRouter } from '../requests/read-router.ts';
 import { endOfWait, stopWaiting, type WaitOpsDeps, waitToTake } from '../requests/wait-ops.ts';
 import type { AdminCall, AdminOp } from '../services/node-service.ts';
@@ -29,10 +29,8 @@ import type { NodeVacuum } from '../vacuum/node-vacuum.ts';
 
 /** The components that execute admin requests. */
 export interface AdminDeps
-  extends
-    DiscardDeps,
-    WaitOpsDeps,
-    Pick<CommonDeps, 'core' | 'runtime' | 'transport' | 'replies' | 'quiescence'> {
+  extends WaitOpsDeps, Pick<CommonDeps, 'core' | 'runtime' | 'transport' | 'replies' | 'quiescence'> {
+  readonly dataRepair: Pick<DataRepair, 'discardLost'>;
   readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly membership: Membership;
   readonly joiningNodes: JoiningNodes;
@@ -101,7 +99,7 @@ const OPS: Readonly<Record<string, EngineOp>> = {
   discard: {
     right: 'admin',
     fields: ['dryRun', 'timeoutMs'],
-    run: (request, node) => discardLost(node, request.flag('dryRun'), timeoutOf(request)),
+    run: (request, { dataRepair }) => dataRepair.discardLost(request.flag('dryRun'), timeoutOf(request)),
   },
   vacuum: {
     right: 'admin',

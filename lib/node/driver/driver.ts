@@ -65,20 +65,9 @@ import { PeerReports } from '../peers/peer-reports.ts';
 import { ReachProbe } from '../telemetry/reach-probe.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../answers/effects-exchange.ts';
-import { Amendments } from '../repair/loss/amendments.ts';
-import { EndPoll } from '../repair/log/end-poll.ts';
-import { EntryFetch } from '../repair/log/entry-fetch.ts';
-import { EntryQuestions } from '../repair/log/entry-questions.ts';
-import { LogAdoption } from '../repair/log/log-adoption.ts';
 import { LogRepair } from '../repair/log/log-repair.ts';
-import { LastCopy } from '../repair/loss/last-copy.ts';
-import { LostCommands } from '../repair/loss/lost-commands.ts';
-import { LostJobs } from '../repair/loss/lost-jobs.ts';
-import { LostTimers } from '../repair/loss/lost-timers.ts';
-import { PageRepair } from '../repair/page-repair.ts';
+import { DataRepair } from '../repair/data-repair.ts';
 import { reasonOfDamage } from '../repair/heal/read-faults.ts';
-import { AnsweredCommands } from '../repair/loss/answered-commands.ts';
-import { DroppedLists } from '../repair/loss/dropped-lists.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
@@ -218,8 +207,6 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly applier: Applier = new Applier(this);
   readonly backlog: ApplyBacklog = new ApplyBacklog(this);
   readonly peerBacklogs: PeerBacklogs = new PeerBacklogs(this);
-  readonly answered: AnsweredCommands = new AnsweredCommands(this);
-  readonly amendments: Amendments = new Amendments(this);
   readonly peerSender: PeerSender = new PeerSender(this);
   readonly transferNotices: TransferNotices = new TransferNotices(this);
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
@@ -229,20 +216,11 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly shortcut: SnapshotShortcut = new SnapshotShortcut(this);
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
-  readonly pageRepair: PageRepair = new PageRepair(this);
-  readonly lastCopy: LastCopy = new LastCopy(this);
-  readonly droppedLists: DroppedLists = new DroppedLists(this);
-  readonly lostCommands: LostCommands = new LostCommands(this);
-  readonly lostJobs: LostJobs = new LostJobs(this);
-  readonly lostTimers: LostTimers = new LostTimers(this);
+  readonly dataRepair: DataRepair = new DataRepair(this);
   readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
   readonly holdWatch: HoldWatch = new HoldWatch(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
-  readonly entryQuestions: EntryQuestions = new EntryQuestions(this);
   readonly logRepair: LogRepair = new LogRepair(this);
-  readonly entryFetch: EntryFetch = new EntryFetch(this);
-  readonly logAdoption: LogAdoption = new LogAdoption(this);
-  readonly endPoll: EndPoll = new EndPoll(this);
 
   // Requests of clients, and those that the machine makes by itself.
   readonly forwarder: Forwarder = new Forwarder(this);
@@ -339,7 +317,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   }
 
   onAppendSent(peer: NodeId, last: Index): void {
-    this.answered.share(peer, last);
+    this.dataRepair.noteAppend(peer, last);
   }
 
   onDamage(damage: LogDamage): void {

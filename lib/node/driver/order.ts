@@ -23,10 +23,7 @@ export const HOLD_ORDER: readonly string[] = [
 
 /** The `turn` hooks that run first, directly after the pager has done its work. */
 export const STORAGE_TURNS: readonly string[] = [
-  'pageRepair',
-  'amendments',
-  'lostJobs',
-  'lostTimers',
+  'dataRepair',
   // The reclaimer uses the free space that the watcher has just reviewed.
   'spaceWatcher',
   'reclaimer',
@@ -38,7 +35,6 @@ export const GUARD_TURNS: readonly string[] = [
   'leadingTerm',
   'levelWatch',
   'logRepair',
-  'endPoll',
   'quarantine',
   'fileWatch',
   'wallTimer',
@@ -51,9 +47,18 @@ export const GUARD_TURNS: readonly string[] = [
 export const HOOK_ORDER: HookOrder = {
   // These run last. Add a new component here, unless one of those above depends on its result.
   turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links'],
-  peerUp: ['successors', 'telemetry', 'services', 'reportSender', 'wallClocks', 'pauses', 'links'],
-  peerDown: ['telemetry', 'services', 'peerBacklogs', 'pauses'],
-  snapshotInstalled: ['answers', 'pageRepair', 'services'],
+  peerUp: [
+    'successors',
+    'telemetry',
+    'services',
+    'reportSender',
+    'wallClocks',
+    'pauses',
+    'links',
+    'dataRepair',
+  ],
+  peerDown: ['telemetry', 'services', 'peerBacklogs', 'pauses', 'dataRepair'],
+  snapshotInstalled: ['answers', 'dataRepair', 'services'],
   // `explain` appends these to the findings that it ranks itself.
   findings: ['links', 'wallClocks', 'services', 'readiness', 'peerBacklogs', 'holdWatch', 'machineFindings'],
 };

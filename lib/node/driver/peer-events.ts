@@ -215,7 +215,7 @@ export class PeerEvents implements TransportEvents {
       }
       backlog.hearOf(message.commit);
       this.#driver.shortcut.noteAppend(message);
-      this.#driver.answered.share(from, message.last);
+      this.#driver.dataRepair.noteAppend(from, message.last);
     }
     if (message.kind === 'append' && space.refuses(message)) {
       const isProbe = hasDamagedLog(core.state) && message.prevIndex > core.lastIndex;

@@ -115,7 +115,7 @@ export interface QuarantineDeps extends Pick<
   CommonDeps,
   'core' | 'holds' | 'log' | 'options' | 'registry' | 'wake' | 'failed'
 > {
-  readonly entryQuestions: { readonly members: readonly NodeId[] };
+  readonly logRepair: { readonly members: readonly NodeId[] };
   readonly environment: { readonly memory: Pick<PeerMemory, 'damage' | 'resumeWrites'> };
 }
 
@@ -202,8 +202,8 @@ export class QuarantineGuard {
    * must follow. It is the only caller of `core.recover`, which must be told of all members, also of those that are down.
    */
   advanceRecovery(): RecoveryStep | null {
-    const { core, entryQuestions } = this.#deps;
-    return core.recover(entryQuestions.members);
+    const { core, logRepair } = this.#deps;
+    return core.recover(logRepair.members);
   }
 
   /** Called once in each turn. */

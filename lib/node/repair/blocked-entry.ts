@@ -11,13 +11,13 @@ import { NOT_BLOCKED, type RepairNotices, type OwnNotice } from './loss/repair-n
 import { verdictOf } from './loss/verdict.ts';
 
 export interface BlockedEntryDeps extends Pick<CommonDeps, 'connected' | 'core' | 'options' | 'state'> {
-  readonly amendments: { readonly limit: Index };
-  readonly answered: AnsweredCommands;
   readonly applier: { readonly applied: Index };
-  readonly lostCommands: Pick<LostCommands, 'blockedAt'>;
 }
 
 interface RepairParts {
+  readonly amendments: { readonly limit: Index };
+  readonly answered: AnsweredCommands;
+  readonly lostCommands: Pick<LostCommands, 'blockedAt'>;
   readonly fetch: PageFetch;
   readonly notices: RepairNotices;
   readonly rewind: Rewind;
@@ -75,9 +75,9 @@ export class BlockedEntry {
 
   /** Whether the leader is past the entry. One that has yet to reach it would send the same damage in its snapshot. */
   get isLeftBehind(): boolean {
-    const { amendments, connected, core } = this.#deps;
+    const { connected, core } = this.#deps;
     // The leader is the first to learn that an amendment is committed.
-    if (!this.isStuck || this.#mayRun || amendments.limit < this.index) return false;
+    if (!this.isStuck || this.#mayRun || this.#parts.amendments.limit < this.index) return false;
     return connected.has(core.leader) && (this.#parts.notices.indexOf(core.leader) || Infinity) > this.index;
   }
 
@@ -94,7 +94,7 @@ export class BlockedEntry {
 
   /** Called while `page` has left the state half changed. Returns whether that is news. */
   meet(page: BadPage, nowMs: number): boolean {
-    const { answered, applier, state } = this.#deps;
+    const { applier, state } = this.#deps;
     const before = this.obstacle;
     if (before?.page !== page) {
       const place = { index: applier.applied + 1, offset: state.failedOffset };
@@ -104,7 +104,7 @@ export class BlockedEntry {
       const canSkip = state.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
       const isEarly = state.skipsLostValues && !isGoneForGood(page);
       this.obstacle = { ...place, page, sinceMs: nowMs, times, canSkip, isEarly };
-      answered.stoppedAt(place);
+      this.#parts.answered.stoppedAt(place);
     }
     this.index = this.obstacle!.index;
     return this.obstacle !== before;
@@ -123,7 +123,7 @@ export class BlockedEntry {
     const { obstacle, page } = this;
     // A file that is missing or cut short may come back, with the body.
     if (page?.missing) obstacle!.canSkip ??= (page.isCorrupt || isGoneForGood(page)) && fetch.isOfJob(page);
-    if (this.#isDeniedBy([])) this.#deps.lostCommands.blockedAt(obstacle!, page!);
+    if (this.#isDeniedBy([])) this.#parts.lostCommands.blockedAt(obstacle!, page!);
     notices.turn(now, this.#notice);
     if (this.index === Infinity || !fetch.isDone || (page !== null && !this.#mayRun)) return;
     this.index = Infinity;
@@ -134,7 +134,7 @@ export class BlockedEntry {
   endsWithout(members: readonly NodeId[]): boolean {
     const { obstacle, page } = this;
     if (obstacle === null || page === null || obstacle.offset < 0) return false;
-    const unansweredThrough = this.#deps.answered.unansweredThrough(obstacle, members);
+    const unansweredThrough = this.#parts.answered.unansweredThrough(obstacle, members);
     const known = { canSkip: obstacle.canSkip === true, unansweredThrough };
     return verdictOf([known]) !== 'wait';
   }
@@ -142,7 +142,7 @@ export class BlockedEntry {
   get #notice(): OwnNotice {
     const { index, obstacle } = this;
     if (obstacle === null || index === Infinity) return NOT_BLOCKED;
-    const { answered } = this.#deps;
+    const { answered } = this.#parts;
     const blocked = { index, lostAt: null, answeredBefore: answered.answeredBefore(obstacle) };
     if (!this.#isDeniedBy()) return this.#isDeniedByRunning ? { ...blocked, awaitsOperator: true } : blocked;
     const unansweredThrough = answered.unansweredThrough(obstacle);

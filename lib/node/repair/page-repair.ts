@@ -24,8 +24,11 @@ import { PageFetch, type PageFetchDeps } from './heal/page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './heal/page-supply.ts';
 import { ReadFaults } from './heal/read-faults.ts';
 import { Rewind, type RewindDeps } from './heal/rewind.ts';
+import type { Amendments } from './loss/amendments.ts';
+import type { AnsweredCommands } from './loss/answered-commands.ts';
 import { type DamagedTransfersDeps, filesToSendDamaged } from './loss/damaged-transfers.ts';
 import { damageFindings } from './loss/loss-reports.ts';
+import { LostCommands, type LostCommandsDeps } from './loss/lost-commands.ts';
 import { NOT_BLOCKED, RepairNotices, type RepairNoticesDeps } from './loss/repair-notices.ts';
 import { waysOut } from './loss/ways-out.ts';
 import { nextStep, type RepairFacts, type RepairState, type RepairStep, STATE_DURING } from './next-step.ts';
@@ -48,6 +51,7 @@ type PartDeps = BlockedEntryDeps &
   BulkRepairDeps &
   DamagedTransfersDeps &
   KnownDamageDeps &
+  LostCommandsDeps &
   PageFetchDeps &
   PageSupplyDeps &
   RepairNoticesDeps &
@@ -81,6 +85,9 @@ export class PageRepair implements RepairConstraints {
   reason: string = REPAIRING;
   /** The voters that would do better as the leader. */
   successors: readonly NodeId[] = [];
+  readonly amendments: Amendments;
+  readonly answered: AnsweredCommands;
+  readonly lostCommands: LostCommands;
   readonly blocked: BlockedEntry;
   readonly fetch: PageFetch;
   readonly notices: RepairNotices;
@@ -100,12 +107,15 @@ export class PageRepair implements RepairConstraints {
   #rereadMs = 0;
   #savingIndex: Index = 0;
 
-  constructor(deps: PageRepairDeps) {
+  constructor(deps: PageRepairDeps, amendments: Amendments, answered: AnsweredCommands) {
     this.#deps = deps;
+    this.amendments = amendments;
+    this.answered = answered;
+    this.lostCommands = new LostCommands(deps, this);
     this.rewind = new Rewind(deps);
     this.fetch = new PageFetch(deps, this.rewind.unchanged);
     this.supply = new PageSupply(deps, this);
-    this.notices = new RepairNotices(deps);
+    this.notices = new RepairNotices(deps, this.lostCommands);
     this.blocked = new BlockedEntry(deps, this);
     this.#faults = new ReadFaults(deps);
     this.#known = new KnownDamage(deps);
@@ -133,7 +143,7 @@ export class PageRepair implements RepairConstraints {
   }
 
   get applyLimit(): Index {
-    return Math.min(this.#limit, this.#deps.amendments.limit);
+    return Math.min(this.#limit, this.amendments.limit);
   }
 
   /** The last entry that may be applied. Amendments have a separate hold. */
@@ -250,9 +260,9 @@ export class PageRepair implements RepairConstraints {
     if (this.rewind.isWanted) this.#rewinds++;
     this.rewind.end();
     this.fetch.reset();
-    const { answered, applier } = this.#deps;
+    const { answered } = this;
     answered.servedIndex = Math.max(answered.servedIndex, previousIndex);
-    if (applier.applied < answered.servedIndex) this.#leaveService();
+    if (this.#deps.applier.applied < answered.servedIndex) this.#leaveService();
     this.#isSurveying = this.#isActive ||= this.isOutOfService || !this.#deps.state.pager.bad.isEmpty;
   }
 
@@ -455,7 +465,7 @@ export class PageRepair implements RepairConstraints {
   }
 
   get #isReplaying(): boolean {
-    return this.rewind.isWanted || this.#deps.applier.applied < this.#deps.answered.servedIndex;
+    return this.rewind.isWanted || this.#deps.applier.applied < this.answered.servedIndex;
   }
 
   /** Whether a nearly full disk needs a snapshot before the repair can continue, and the last one already has all the damage. */

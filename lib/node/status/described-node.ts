@@ -23,14 +23,14 @@ import type { SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
 import type { LogRepair } from '../repair/log/log-repair.ts';
-import type { PageRepair } from '../repair/page-repair.ts';
+import type { DataRepair } from '../repair/data-repair.ts';
 
-/** A part of a node that knows by itself what is wrong with it. */
+/** A component that reports its own findings. */
 interface Reporter {
   findings(): Iterable<Finding>;
 }
 
-/** The parts of a node from which its status, metrics, explanation and summary are made. They are only read. */
+/** The components from which its status, metrics, explanation and summary are made. They are only read. */
 export interface DescribedNode extends CommonDeps {
   readonly startedMs: number;
   readonly environment: Partial<Reporter> & {
@@ -51,9 +51,7 @@ export interface DescribedNode extends CommonDeps {
   readonly receiver: Pick<SnapshotReceiver, 'refusedBytes'>;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
   readonly logRepair: Pick<LogRepair, 'counts'>;
-  readonly lastCopy: Reporter;
-  readonly droppedLists: Reporter;
-  readonly pageRepair: Pick<PageRepair, 'counts' | 'findings'>;
+  readonly dataRepair: Pick<DataRepair, 'counts' | 'findings'>;
   readonly services: Pick<Services, 'backupStatus' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;

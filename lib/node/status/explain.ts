@@ -74,9 +74,7 @@ function aboutNode({
   failure,
   loop,
   quarantine,
-  pageRepair,
-  lastCopy,
-  droppedLists,
+  dataRepair,
   registry: { eviction },
 }: DescribedNode): Finding[] {
   if (failure !== null) {
@@ -85,7 +83,7 @@ function aboutNode({
   }
   if (loop.stopped) return [problem('node', 'STOPPED', 'the node has been closed')];
   if (eviction !== null) return [problem('node', eviction.code, eviction.message)];
-  const damage = [...pageRepair.findings(), ...lastCopy.findings(), ...droppedLists.findings()];
+  const damage = [...dataRepair.findings()];
   return quarantine.reason === null
     ? damage
     : [

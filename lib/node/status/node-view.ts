@@ -103,7 +103,7 @@ export class NodeView {
       paging: state.pager.status,
       integrity: {
         verifiedMs: log.stats.verifiedMs ?? 0,
-        ...this.#node.pageRepair.counts,
+        ...this.#node.dataRepair.counts,
         repairedFiles:
           (log.recovery.repaired?.length ?? 0) +
           (this.#node.environment.repairedFiles?.() ?? 0) +

@@ -156,8 +156,8 @@ export const driverBugs: readonly PlantedBug[] = [
   }),
   ...bugsIn('members', 'node/health/quarantine-guard', {
     'only connected members count': [
-      'core.recover(entryQuestions.members)',
-      'core.recover(entryQuestions.peers)',
+      'core.recover(logRepair.members)',
+      'core.recover([...this.#deps.registry.connected])',
     ],
   }),
   ...bugsIn('reports', 'node/repair/log/entry-questions', {

@@ -208,12 +208,12 @@ export class DutyWatch {
     });
   }
 
-  #watchRecovery({ core, entryQuestions, log, registry }: Driver): void {
+  #watchRecovery({ core, log, logRepair, registry }: Driver): void {
     let step: RecoveryStep | null = null;
     const recover = core.recover.bind(core);
     core.recover = (members) => {
       this.#must(
-        entryQuestions.members.every((id) => members.includes(id)),
+        logRepair.members.every((id) => members.includes(id)),
         'the core is not told of all members',
       );
       return (step = recover(members));

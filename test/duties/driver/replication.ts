@@ -242,7 +242,7 @@ export const replicationCases: readonly DutyCase[] = [
       const rig = await (await Rig.following(OLD.slice(0, 3))).restart();
       await rig.append(OLD, { first: 4, commit: 5 }).run();
       const through = (index: Index, leaving: number[] = []): Index =>
-        rig.driver.answered.unansweredThrough({ index, offset: 0 }, leaving);
+        rig.driver.dataRepair['pageRepair'].answered.unansweredThrough({ index, offset: 0 }, leaving);
       assert.deepEqual([through(3), through(4), through(4, [2])], [0, 5, 0]);
       await rig.lead();
       assert.equal(through(6, [3]), 0);

@@ -297,7 +297,7 @@ export const snapshotCases: readonly DutyCase[] = [
           await rig.run();
           assert.notEqual(read.value, '3/1');
           await assertFollows(rig, 9);
-          assert.equal(rig.driver.pageRepair.counts.rewinds, 1);
+          assert.equal(rig.driver.dataRepair.counts.rewinds, 1);
         },
       );
     },
@@ -322,7 +322,7 @@ export const snapshotCases: readonly DutyCase[] = [
       rig.driver.holds.repair.rewindForSpace();
       for (let i = 0; i < 4; i++) await rig.ack(2).run(TIMEOUT_MS / 2);
       assert.notEqual(rig.core.role, 'leader');
-      assert.equal(rig.driver.pageRepair.counts.rewinds, 1);
+      assert.equal(rig.driver.dataRepair.counts.rewinds, 1);
     },
   }),
   ...duty('transfer', {

@@ -15,7 +15,7 @@ t.test('the graph has dependencies of every form', async (t) => {
     graph.get(from)!.dependencies.some(({ name }) => name === to);
   t.ok(uses('admission', 'holds'), 'picked from CommonDeps');
   t.ok(uses('holdWatch', 'applier'), 'declared as a shape, without an import');
-  t.ok(uses('pageRepair', 'lostCommands'), 'declared by a helper of the component');
+  t.ok(uses('dataRepair', 'backups'), 'declared by a helper of the component');
   t.ok(uses('applier', 'records'), 'through a field that the component owns');
   t.ok(uses('applier', 'answers'), 'through a callback of the driver');
 });
@@ -34,7 +34,7 @@ t.test('Holds knows no component', async (t) => {
 
 t.test('requests/, loop/ and members/ name no component that handles damage or divergence', async (t) => {
   const handlers = namesOf(({ file }) => FAULT_HANDLING.test(file));
-  t.ok(handlers.includes('pageRepair'));
+  t.ok(handlers.includes('dataRepair'));
   const offenders = namesOf(
     ({ file, named }) =>
       /^(requests|loop|members)\//.test(file) && named.some((name) => handlers.includes(name)),
@@ -61,15 +61,7 @@ t.test('each ordered hook is listed once in order.ts, unless it has a fixed plac
     'admission',
     'rounds',
   ];
-  const rankedByExplain = [
-    'pageRepair',
-    'lastCopy',
-    'droppedLists',
-    'fileWatch',
-    'memory',
-    'activation',
-    'answers',
-  ];
+  const rankedByExplain = ['dataRepair', 'fileWatch', 'memory', 'activation', 'answers'];
   const onDataLane = ['rounds'];
   const called = {
     turn: [...STORAGE_TURNS, ...GUARD_TURNS, ...HOOK_ORDER.turn!, ...inPhasesOfTurn],

@@ -12,21 +12,24 @@ const [STORED, APPLIED] = [5, 9];
 /** Returns the notices of the follower 1, and a function that lets time pass. */
 function follower(): [notices: RepairNotices, at: (nowMs: number) => void] {
   const clock = { nowMs: 0 };
-  const notices = new RepairNotices({
-    core: { role: 'follower', config: { members: [{ id: 1 }, { id: 2 }, { id: 3 }] } },
-    options: {
-      id: 1,
-      electionTimeoutMs: 100,
-      heartbeatMs: 10,
-      runtime: { now: () => clock.nowMs },
-      logger: { error: () => undefined },
-    },
-    log: { snapshots: { latest: { meta: { index: STORED } } } },
-    transport: { send: () => undefined, flush: () => undefined },
-    registry: { supports: () => true },
-    connected: new Set([2, 3]),
-    state: { appliedIndex: APPLIED, refusals: new RefusalLists() },
-  } as unknown as RepairNoticesDeps);
+  const notices = new RepairNotices(
+    {
+      core: { role: 'follower', config: { members: [{ id: 1 }, { id: 2 }, { id: 3 }] } },
+      options: {
+        id: 1,
+        electionTimeoutMs: 100,
+        heartbeatMs: 10,
+        runtime: { now: () => clock.nowMs },
+        logger: { error: () => undefined },
+      },
+      log: { snapshots: { latest: { meta: { index: STORED } } } },
+      transport: { send: () => undefined, flush: () => undefined },
+      registry: { supports: () => true },
+      connected: new Set([2, 3]),
+      state: { appliedIndex: APPLIED, refusals: new RefusalLists() },
+    } as unknown as RepairNoticesDeps,
+    { repeatsOf: () => [] },
+  );
   return [notices, (nowMs) => notices.turn((clock.nowMs = nowMs), NOT_BLOCKED)];
 }
 

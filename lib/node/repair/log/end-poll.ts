@@ -5,7 +5,6 @@ import { describeDoubt, describeSilence } from '../../health/quarantine-obstacle
 import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
 
 export interface EndPollDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'> {
-  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
   readonly quarantine: Pick<QuarantineGuard, 'advanceRecovery' | 'obstacle'>;
 }
 
@@ -15,13 +14,15 @@ export interface EndPollDeps extends Pick<CommonDeps, 'core' | 'log' | 'options'
  */
 export class EndPoll {
   readonly #deps: EndPollDeps;
+  readonly #questions: EntryQuestions;
   #isOver: boolean;
   /** `Infinity` while the members are being asked. */
   #dueMs: number;
 
-  constructor(deps: EndPollDeps) {
+  constructor(deps: EndPollDeps, questions: EntryQuestions) {
     const { log, options } = deps;
     this.#deps = deps;
+    this.#questions = questions;
     this.#isOver = log.recovery.lacksOnlyVotes !== true;
     // The answers may raise the term, so a leader gets the time to be heard first.
     this.#dueMs = options.runtime.now() + options.electionTimeoutMs;
@@ -33,15 +34,15 @@ export class EndPoll {
 
   turn(now: number): void {
     if (this.#isOver) return;
-    const { core, entryQuestions, options, quarantine, wake } = this.#deps;
+    const { core, options, quarantine, wake } = this.#deps;
     this.#isOver = !core.quarantined;
-    const { members, peers } = entryQuestions;
+    const { members, peers } = this.#questions;
     const obstacle = obstacleOf(quarantine.advanceRecovery());
     quarantine.obstacle = obstacle;
     if (now < this.#dueMs) return;
     this.#dueMs = Infinity;
     const asked = obstacle === null ? [] : members.filter((id) => peers.includes(id));
-    void Promise.all(asked.map((id) => entryQuestions.ask(id, NO_ENTRIES))).then(() => {
+    void Promise.all(asked.map((id) => this.#questions.ask(id, NO_ENTRIES))).then(() => {
       this.#dueMs = options.runtime.now() + options.electionTimeoutMs;
       wake();
     });

@@ -1,35 +1,48 @@
 import type { Index } from '../../../core/types.ts';
-import type { LogSlice } from '../../../log/log-store.ts';
+import type { GuessedEntry, LogSlice } from '../../../log/log-store.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry-copies.ts';
+import type { Logger } from '../../../util/logger.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { EntryQuestions } from './entry-questions.ts';
-import { logGuesses, type LogRepair } from './log-repair.ts';
 
 /** In election timeouts: how long an entry that the disk does not deliver is tried again. */
-const PATIENCE = 10;
+const RETRY_TIMEOUTS = 10;
 
-export interface EntryFetchDeps extends Pick<CommonDeps, 'log' | 'loop' | 'options'> {
-  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
-  readonly logRepair: Pick<LogRepair, 'counts'>;
+type EntryFetchDeps = Pick<CommonDeps, 'log' | 'loop' | 'options'>;
+
+export interface EntryCounts {
+  repairedEntries: number;
+  repairedEntryBytes: number;
+}
+
+export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
+  for (const { index } of guessed)
+    logger.error(
+      { index },
+      'recovered a log entry from two damaged blocks that contain identical copies of it',
+    );
 }
 
 /**
  * Supplies an entry that a running node cannot read from its log: for itself, for a follower or for the continuous backup.
- * The file stays as it is until the scrubber finds the damage. A snapshot now would cost that reader the entries it is after.
+ * The file stays as it is until the scrubber finds the damage. A snapshot now would drop the entries that the reader needs.
  */
 export class EntryFetch {
   readonly #deps: EntryFetchDeps;
+  readonly #questions: EntryQuestions;
+  readonly #counts: EntryCounts;
 
-  constructor(deps: EntryFetchDeps) {
+  constructor(deps: EntryFetchDeps, questions: EntryQuestions, counts: EntryCounts) {
     this.#deps = deps;
-    deps.log.fetchEntry = (index) => this.#fetch(index);
+    this.#questions = questions;
+    this.#counts = counts;
   }
 
-  async #fetch(index: Index): Promise<LogSlice | null> {
+  async fetch(index: Index): Promise<LogSlice | null> {
     const { loop, options } = this.#deps;
     const { electionTimeoutMs, heartbeatMs, runtime } = options;
-    const untilMs = runtime.now() + PATIENCE * electionTimeoutMs;
+    const untilMs = runtime.now() + RETRY_TIMEOUTS * electionTimeoutMs;
     for (;;) {
       const slice = await this.#tryAll(index);
       if (slice !== 'unread') return slice;
@@ -39,17 +52,17 @@ export class EntryFetch {
   }
 
   async #tryAll(index: Index): Promise<LogSlice | 'unread' | null> {
-    const { entryQuestions, log, logRepair, options } = this.#deps;
+    const { log, options } = this.#deps;
     const range = { first: index, last: index };
     const own = (await log.offer(range)).copies.find((copy) => copy.index === index);
     if (own === undefined) return null;
     const copies = new EntryCopies();
     copies.add(copyOfOffer(own, 0));
     let whole = copies.wholeCopy(own);
-    const silent = new Set(entryQuestions.members);
-    for (const peer of entryQuestions.peers) {
+    const silent = new Set(this.#questions.members);
+    for (const peer of this.#questions.peers) {
       if (whole !== null) break;
-      const answer = await entryQuestions.ask(peer, range);
+      const answer = await this.#questions.ask(peer, range);
       if (answer !== null) silent.delete(peer);
       for (const copy of answer?.copies ?? []) copies.add(copyOfOffer(copy, peer));
       whole = copies.wholeCopy(own);
@@ -61,8 +74,8 @@ export class EntryFetch {
       logGuesses(options.logger, [{ index, size: whole.size, doubt: whole.doubt }]);
     // A read that has failed may succeed the next time.
     if (whole.witness !== 0) {
-      logRepair.counts.repairedEntries++;
-      logRepair.counts.repairedEntryBytes += whole.size;
+      this.#counts.repairedEntries++;
+      this.#counts.repairedEntryBytes += whole.size;
       options.logger.error(
         { index },
         'damage at rest: a damaged log entry has been corrected, or fetched from a peer',

@@ -12,7 +12,6 @@ import type { RecordBuffer } from '../../loop/record-buffer.ts';
 import type { EntryQuestions } from './entry-questions.ts';
 
 export interface LogAdoptionDeps extends Pick<CommonDeps, 'core' | 'loop' | 'options' | 'wake' | 'failed'> {
-  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'onStuckPeer'>;
   readonly records: Pick<RecordBuffer, 'keep'>;
   readonly space: Pick<SpaceGuard, 'refuses'>;
 }
@@ -21,22 +20,26 @@ export interface LogAdoptionDeps extends Pick<CommonDeps, 'core' | 'loop' | 'opt
 const MAX_BYTES = 128 << 20;
 
 /**
- * Lets an undamaged node that is behind get the newest entries from damaged ones. What those have lost may be only in this
- * node's snapshot, which only a leader can send. They vote for no log that is behind theirs, so there would be none.
+ * Lets an undamaged node that is behind fetch the newest entries from damaged nodes. What those have lost may be only in this
+ * node's snapshot, which only a leader can send, and they would never elect a node whose log is behind theirs.
  */
 export class LogAdoption {
   readonly #deps: LogAdoptionDeps;
+  readonly #questions: EntryQuestions;
   #isRunning = false;
 
-  constructor(deps: LogAdoptionDeps) {
+  constructor(deps: LogAdoptionDeps, questions: EntryQuestions) {
     this.#deps = deps;
-    deps.entryQuestions.onStuckPeer = (end) => {
-      if (this.#isRunning || !deps.core.mayAdopt(end)) return;
-      this.#isRunning = true;
-      this.#adopt(end)
-        .catch((error: unknown) => deps.failed(error as Error))
-        .finally(() => (this.#isRunning = false));
-    };
+    this.#questions = questions;
+  }
+
+  /** Called when a peer cannot rebuild its damaged log, which ends at `end`. */
+  begin(end: EntryId): void {
+    if (this.#isRunning || !this.#deps.core.mayAdopt(end)) return;
+    this.#isRunning = true;
+    this.#adopt(end)
+      .catch((error: unknown) => this.#deps.failed(error as Error))
+      .finally(() => (this.#isRunning = false));
   }
 
   /** Goes backwards from `end` to an entry that this log has. */
@@ -57,13 +60,13 @@ export class LogAdoption {
 
   /** Resolves to whether `copies` has the entry, and the term before it. */
   async #fetch(copies: EntryCopies, entry: EntryId, end: EntryId): Promise<boolean> {
-    const { core, entryQuestions, loop } = this.#deps;
+    const { core, loop } = this.#deps;
     const isKnown = (): boolean =>
       copies.wholeCopy(entry) !== null && (entry.index === 1 || copies.termBefore(entry) !== 0);
-    for (const peer of entryQuestions.peers) {
+    for (const peer of this.#questions.peers) {
       if (isKnown() || loop.stopped || !core.mayAdopt(end)) break;
       const first = Math.max(1, Math.min(core.lastIndex, entry.index - 1));
-      const offer = await entryQuestions.ask(peer, { first, last: entry.index });
+      const offer = await this.#questions.ask(peer, { first, last: entry.index });
       for (const copy of offer?.copies ?? []) copies.add(copyOfOffer(copy, peer));
     }
     return isKnown();

@@ -1,29 +1,20 @@
 import type { EntriesOffer, EntryRange } from '../../../../protocol/peer/peer-log-repair.ts';
 import type { RecoveryStep } from '../../../core/recovery/steps.ts';
 import type { EntryId, NodeId } from '../../../core/types.ts';
-import type { GuessedEntry, LogHelp, MendingProgress } from '../../../log/log-store.ts';
-import type { Logger } from '../../../util/logger.ts';
+import type { LogHelp, MendingProgress } from '../../../log/log-store.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { QuarantineGuard } from '../../health/quarantine-guard.ts';
 import { describeDoubt, describeSilence } from '../../health/quarantine-obstacles.ts';
 import type { EntryCache } from '../../loop/entry-cache.ts';
-import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
+import type { PeerFrames } from '../../hooks.ts';
+import { EndPoll } from './end-poll.ts';
+import { EntryFetch, type EntryCounts, logGuesses } from './entry-fetch.ts';
+import { EntryQuestions, type EntryQuestionsDeps, NO_ENTRIES } from './entry-questions.ts';
+import { LogAdoption, type LogAdoptionDeps } from './log-adoption.ts';
 
-export interface LogRepairDeps extends Pick<
-  CommonDeps,
-  'core' | 'clock' | 'log' | 'loop' | 'options' | 'registry' | 'wake' | 'failed'
-> {
+export interface LogRepairDeps extends EntryQuestionsDeps, LogAdoptionDeps, Pick<CommonDeps, 'clock'> {
   readonly cache: Pick<EntryCache, 'reset'>;
-  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
   readonly quarantine: Pick<QuarantineGuard, 'advanceRecovery' | 'ended' | 'obstacle'>;
-}
-
-export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
-  for (const { index } of guessed)
-    logger.error(
-      { index },
-      'recovered a log entry from two damaged blocks that contain identical copies of it',
-    );
 }
 
 /** A leader may replace the log once there has been no progress for so many election timeouts. */
@@ -32,11 +23,14 @@ const PATIENCE_TIMEOUTS = 2;
 /**
  * Repairs the log of a node that has started with damage in it, by fetching the missing entries from whoever has them.
  * So nodes whose logs are all damaged repair each other, and nothing is fetched that is still there. The core decides
- * whether the log is rebuilt, and up to which entry.
+ * whether the log is rebuilt, and up to which entry. This class also builds the other parts in this folder.
  */
 export class LogRepair {
-  readonly counts: { logCorrections: number; repairedEntries: number; repairedEntryBytes: number };
+  readonly counts: EntryCounts & { logCorrections: number };
+  readonly peerFrames: PeerFrames;
   readonly #deps: LogRepairDeps;
+  readonly #questions: EntryQuestions;
+  readonly #endPoll: EndPoll;
   /** Set if there is nothing to repair, or no longer. */
   #isOver = false;
   /** The entry up to which the log was last asked to rebuild itself. */
@@ -49,7 +43,7 @@ export class LogRepair {
   /** The peers that have been asked for what is wanted now, and those that have answered. */
   readonly #asked = new Set<NodeId>();
   readonly #answered = new Set<NodeId>();
-  /** Those that have not answered the last question. They may be frozen, so they are asked last. */
+  /** The peers that have not answered the last request. They may be frozen, so they are asked last. */
   readonly #silent = new Set<NodeId>();
 
   constructor(deps: LogRepairDeps) {
@@ -62,17 +56,38 @@ export class LogRepair {
     };
     this.#isOver = !core.keepDamagedLog(true);
     this.#progressMs = options.runtime.now();
+    const questions = (this.#questions = new EntryQuestions(deps));
+    const fetch = new EntryFetch(deps, questions, this.counts);
+    const adoption = new LogAdoption(deps, questions);
+    this.#endPoll = new EndPoll(deps, questions);
+    this.peerFrames = questions.peerFrames;
+    log.fetchEntry = (index) => fetch.fetch(index);
+    questions.onStuckPeer = (end) => adoption.begin(end);
+  }
+
+  /** All other members, including those that are down, and nodes that only lost entries may name. */
+  get members(): NodeId[] {
+    return this.#questions.members;
   }
 
   nextTurnMs(): number {
-    return this.#isOver || this.#isRunning ? Infinity : this.#dueMs;
+    return Math.min(this.#isOver || this.#isRunning ? Infinity : this.#dueMs, this.#endPoll.nextTurnMs());
   }
 
   turn(now: number): void {
+    this.#advance(now);
+    this.#endPoll.turn(now);
+  }
+
+  close(): void {
+    this.#questions.close();
+  }
+
+  #advance(now: number): void {
     if (this.#isOver || this.#isRunning) return;
-    const { core, entryQuestions, failed, loop, options, quarantine, registry, wake } = this.#deps;
+    const { core, failed, loop, options, quarantine, registry, wake } = this.#deps;
     // A new leader may have repaired its own log since it was asked.
-    if (core.leader !== this.#leader) this.#askAnew();
+    if (core.leader !== this.#leader) this.#restartAsking();
     this.#leader = core.leader;
     if (!core.keepDamagedLog(this.#leaderMaySupply(now)) || registry.eviction !== null) {
       this.#giveUp();
@@ -80,8 +95,8 @@ export class LogRepair {
     }
     const step = quarantine.advanceRecovery();
     quarantine.obstacle = this.#obstacle(step);
-    if (step?.kind === 'rebuild' && this.#end === undefined) this.#askAnew();
-    if (now < this.#dueMs && entryQuestions.peers.every((peer) => this.#asked.has(peer))) return;
+    if (step?.kind === 'rebuild' && this.#end === undefined) this.#restartAsking();
+    if (now < this.#dueMs && this.#questions.peers.every((peer) => this.#asked.has(peer))) return;
     this.#dueMs = now + options.electionTimeoutMs;
     if (step === null) return;
     this.#isRunning = true;
@@ -93,26 +108,26 @@ export class LogRepair {
       });
   }
 
-  /** A leader that has had its turn has only a snapshot, or other entries. */
+  /** A leader that has already answered cannot supply the entries: it has only a snapshot, or different entries. */
   #leaderMaySupply(now: number): boolean {
-    const { core, entryQuestions, options, registry } = this.#deps;
+    const { core, options, registry } = this.#deps;
     const { leader } = core;
     if (this.#answered.has(leader)) return false;
-    if (registry.connected.has(leader) && !entryQuestions.peers.includes(leader)) return false;
+    if (registry.connected.has(leader) && !this.#questions.peers.includes(leader)) return false;
     return now - this.#progressMs < PATIENCE_TIMEOUTS * options.electionTimeoutMs;
   }
 
   /** Asks one peer after the other, until one has helped. */
   async #round(): Promise<void> {
-    const { core, entryQuestions, loop, options } = this.#deps;
-    const { peers } = entryQuestions;
+    const { core, loop, options } = this.#deps;
+    const { peers } = this.#questions;
     // Nothing is guessed in the first round: the others may be about to repair themselves, or to elect a leader.
-    const isRepeated = entryQuestions.members.every((id) => this.#answered.has(id));
+    const isRepeated = this.#questions.members.every((id) => this.#answered.has(id));
     for (const peer of peers) this.#asked.add(peer);
-    if (this.#wanted === null && (await this.#mend({}))) return;
+    if (this.#wanted === null && (await this.#repairWith({}))) return;
     const rank = (peer: NodeId): number => (this.#silent.has(peer) ? 2 : peer === core.leader ? 0 : 1);
     for (const peer of peers.sort((a, b) => rank(a) - rank(b))) {
-      const offer = await entryQuestions.ask(peer, this.#wanted ?? NO_ENTRIES, this.#stuckAt(peer));
+      const offer = await this.#questions.ask(peer, this.#wanted ?? NO_ENTRIES, this.#stuckAt(peer));
       if (offer !== null && (await this.#take(peer, offer))) return;
       if (offer !== null) continue;
       this.#silent.add(peer);
@@ -120,7 +135,7 @@ export class LogRepair {
     }
     const wanted = this.#wanted;
     if (wanted !== null && core.leader === 0 && isRepeated)
-      await this.#mend({ lastResortFrom: wanted.first });
+      await this.#repairWith({ lastResortFrom: wanted.first });
   }
 
   #stuckAt(peer: NodeId): EntryId | null {
@@ -131,11 +146,11 @@ export class LogRepair {
   #take(from: NodeId, { copies }: EntriesOffer): Promise<boolean> {
     this.#answered.add(from);
     this.#silent.delete(from);
-    return this.#mend({ from, copies });
+    return this.#repairWith({ from, copies });
   }
 
   /** Resolves to whether there was progress, or the repair is over. */
-  async #mend(help: Omit<LogHelp, 'end'>): Promise<boolean> {
+  async #repairWith(help: Omit<LogHelp, 'end'>): Promise<boolean> {
     const { log, loop, options, registry } = this.#deps;
     if (loop.stopped || registry.eviction !== null) return true;
     this.#end = this.#rebuildEnd();
@@ -144,14 +159,14 @@ export class LogRepair {
     if (refusal !== null) {
       options.logger.warn({}, `only a leader can replace the damaged log: ${refusal}`);
       this.#giveUp();
-    } else if (recovery !== null) this.#regain(progress);
+    } else if (recovery !== null) this.#finish(progress);
     else if (wanted?.first === this.#wanted?.first && wanted?.last === this.#wanted?.last) return false;
     this.#wanted = wanted;
-    this.#askAnew();
+    this.#restartAsking();
     return true;
   }
 
-  #askAnew(): void {
+  #restartAsking(): void {
     this.#asked.clear();
     this.#answered.clear();
     this.#progressMs = this.#dueMs = this.#deps.options.runtime.now();
@@ -162,7 +177,7 @@ export class LogRepair {
     return step?.kind === 'rebuild' ? step.end : undefined;
   }
 
-  #regain({ recovery, guessed, entries, bytes }: MendingProgress): void {
+  #finish({ recovery, guessed, entries, bytes }: MendingProgress): void {
     const { cache, clock, core, loop, options, quarantine, registry } = this.#deps;
     logGuesses(options.logger, guessed);
     this.counts.logCorrections += guessed.length;
@@ -190,12 +205,12 @@ export class LogRepair {
   }
 
   #obstacle(step: RecoveryStep | null): string | null {
-    const { core, entryQuestions } = this.#deps;
+    const { core } = this.#deps;
     if (step?.kind === 'ask') return `The end of the log is lost. ${describeSilence(step.silent)}`;
     if (step?.kind === 'inDoubt') return describeDoubt(step.others);
     const wanted = this.#wanted;
     if (core.leader !== 0 || wanted === null) return null;
-    const silent = entryQuestions.members.filter((id) => !this.#answered.has(id));
+    const silent = this.#questions.members.filter((id) => !this.#answered.has(id));
     const what = `Entry ${Math.max(wanted.first, wanted.last)} is missing${wanted.first < wanted.last ? ', as are some earlier entries' : ''}`;
     return silent.length > 0
       ? `${what}. ${describeSilence(silent)}`

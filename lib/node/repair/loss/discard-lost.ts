@@ -31,7 +31,6 @@ export interface DiscardDeps extends Pick<
   CommonDeps,
   'connected' | 'core' | 'id' | 'logger' | 'loop' | 'options' | 'state'
 > {
-  readonly pageRepair: Pick<PageRepair, 'fetch' | 'hasOutcomes'>;
   readonly pipeline: {
     readonly batcher: { add(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
   };
@@ -54,10 +53,11 @@ const PARTLY_READABLE =
 /** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
 export async function discardLost(
   deps: DiscardDeps,
+  pageRepair: PageRepair,
   dryRun: boolean,
   timeoutMs = 60_000,
 ): Promise<DiscardResult> {
-  const { connected, core, loop, pageRepair, state } = deps;
+  const { connected, core, loop, state } = deps;
   const limits = { deadlineMs: loop.now + timeoutMs };
   const isKnown = (): boolean => {
     mustLead(core);
@@ -80,10 +80,10 @@ export async function discardLost(
     );
   // A member that was down or behind when it was asked is asked again only after a while.
   const isAgreed = (): boolean =>
-    isKnown() && (undecidedOf(deps).length === 0 || loop.now >= limits.deadlineMs - timeoutMs / 2);
+    isKnown() && (undecidedOf(pageRepair).length === 0 || loop.now >= limits.deadlineMs - timeoutMs / 2);
   await waitUntil(loop, isAgreed, limits, NOT_ENDED);
   let lost = pageRepair.fetch.lost();
-  const left = new Set(undecidedOf(deps));
+  const left = new Set(undecidedOf(pageRepair));
   const discarded = new Set<string>();
   const parts = new Set<string>();
   const tried = new Set<Place>();
@@ -103,7 +103,7 @@ export async function discardLost(
       left.add(UNCHECKED);
       break;
     }
-    for (const text of undecidedOf(deps)) left.add(text);
+    for (const text of undecidedOf(pageRepair)) left.add(text);
     // While a view holds a discarded page, it is still listed, and its keys may be in use again.
     lost = pageRepair.fetch.lost().filter((page) => isOfJob(page) && !tried.has(page.place));
   }
@@ -188,7 +188,7 @@ export function rangeOf({ owner, key, before, span }: Place): LostRange {
 }
 
 /** Names the pages that no member has supplied, and that not all have denied. */
-function undecidedOf({ pageRepair }: DiscardDeps): string[] {
+function undecidedOf(pageRepair: PageRepair): string[] {
   const lost = new Set(pageRepair.fetch.lost().map(({ place }) => place));
   return pageRepair.fetch
     .missing()

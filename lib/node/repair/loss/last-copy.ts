@@ -12,6 +12,7 @@ import { shellCommand } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { DamagedOffer } from '../../holds/node-hold.ts';
 import { ABSENCES, AbsentFiles, cannotOpen, GIVE_UP_ALL, isCutShort } from '../../snapshots/absent-files.ts';
+import type { PageRepair } from '../page-repair.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
@@ -34,7 +35,6 @@ export interface LastCopyDeps extends Pick<
   readonly backups: { ofOwnState(tail: LogTail | null): AsyncIterable<Uint8Array> & { close(): void } };
   readonly repair: { readonly wantedIndex: Index };
   readonly space: { readonly markBytes: number };
-  readonly pageRepair: { readonly cannotRewind: boolean; readonly blocked: { readonly index: Index } };
 }
 
 /** What has been saved since the node began to ask for a snapshot. */
@@ -52,6 +52,7 @@ interface Request {
  */
 export class LastCopy {
   readonly #deps: LastCopyDeps;
+  readonly #pageRepair: Pick<PageRepair, 'blocked' | 'cannotRewind'>;
   readonly #absent: AbsentFiles;
   /** Null until the directory has been read. */
   #paths: string[] | null = null;
@@ -65,8 +66,9 @@ export class LastCopy {
   #hasBadEntry = false;
   #awaited = { text: '', untilMs: -Infinity };
 
-  constructor(deps: LastCopyDeps) {
+  constructor(deps: LastCopyDeps, pageRepair: Pick<PageRepair, 'blocked' | 'cannotRewind'>) {
     this.#deps = deps;
+    this.#pageRepair = pageRepair;
     this.#absent = new AbsentFiles(deps);
     attempt(() => this.#takeWaiver());
     deps.holds.register({ name: 'last copy', stopsDamagedInstall: (offer) => !this.release(offer) });
@@ -74,14 +76,14 @@ export class LastCopy {
 
   /** Returns whether that snapshot may replace the state. If not, it begins to save that. */
   release(offer: DamagedOffer): boolean {
-    const { core, environment, failed, options, pageRepair, repair, state } = this.#deps;
+    const { core, environment, failed, options, repair, state } = this.#deps;
     const { damagedFiles, index, isLogCurrent } = offer;
     const files = environment.savedStates;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
     if (this.#awaitsFile()) return false;
     // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
     // A gap may have been made while it was away.
-    if (isLogCurrent && !damagedFiles.includes(0) && index < pageRepair.blocked.index) return true;
+    if (isLogCurrent && !damagedFiles.includes(0) && index < this.#pageRepair.blocked.index) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
     if (!isLogCurrent) this.#request = null;
     else if (this.#request?.wantedIndex !== repair.wantedIndex)
@@ -98,7 +100,7 @@ export class LastCopy {
       return true;
     // A half changed state cannot be saved. A rewind will undo that, or else a start, which applies nothing unasked.
     if (state.pager.failure !== null) {
-      if (pageRepair.cannotRewind) failed(new CordwoodError('LOG_FAILED', HALF_CHANGED));
+      if (this.#pageRepair.cannotRewind) failed(new CordwoodError('LOG_FAILED', HALF_CHANGED));
       return false;
     }
     if (options.runtime.now() < this.#dueMs) return false;

@@ -21,15 +21,20 @@ const MAX_COMPARED = 20_000;
 const MAX_READS = 2000;
 const MAX_LOADED_BYTES = 4 << 20;
 
-type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'holds' | 'log' | 'options' | 'state'> & {
+export type LostCommandsDeps = Pick<
+  CommonDeps,
+  'connected' | 'core' | 'holds' | 'log' | 'options' | 'state'
+> & {
   readonly cache: Pick<EntryCache, 'first' | 'get'>;
-  readonly pageRepair: {
-    readonly fetch: PageFetch;
-    readonly isOutOfService: boolean;
-    readonly reason: string;
-    readonly state: RepairState;
-  };
 };
+
+/** What `PageRepair` knows about the damaged pages. */
+interface RepairProgress {
+  readonly fetch: PageFetch;
+  readonly isOutOfService: boolean;
+  readonly reason: string;
+  readonly state: RepairState;
+}
 
 interface Command extends LoggedCommand {
   readonly bytes: Uint8Array;
@@ -70,6 +75,7 @@ const REFUSAL: Objection = {
  */
 export class LostCommands {
   readonly #deps: LostCommandsDeps;
+  readonly #pageRepair: RepairProgress;
   readonly #pauses: PausedOperations;
   /** Records from the entry `first` on, which the cache lacks after a restart. Null while they are being read. */
   #loaded: { readonly first: Index; bytes: Uint8Array | null } | undefined;
@@ -81,9 +87,10 @@ export class LostCommands {
   } | null = null;
   #damage = { changes: -1, untilMs: 0, byPart: new Map<Askable, Place[]>() };
 
-  constructor(deps: LostCommandsDeps) {
+  constructor(deps: LostCommandsDeps, pageRepair: RepairProgress) {
     this.#deps = deps;
-    this.#pauses = new PausedOperations(deps);
+    this.#pageRepair = pageRepair;
+    this.#pauses = new PausedOperations(deps, pageRepair);
     const { state } = deps;
     state.whenFailed((status) => {
       // A restored cluster repeats old refusals, although it may have the data.
@@ -113,11 +120,12 @@ export class LostCommands {
   }
 
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
-    const { core, pageRepair, state } = this.#deps;
-    if (pageRepair.state === 'needs an operator') return { ...NOT_REPAIRED, message: pageRepair.reason };
+    const { core, state } = this.#deps;
+    if (this.#pageRepair.state === 'needs an operator')
+      return { ...NOT_REPAIRED, message: this.#pageRepair.reason };
     const objection = this.#judge(bytes.subarray(start, end));
     // This may be a retry, whose first copy is in the log and may yet run. Its client would never get the popped value.
-    const isBehind = pageRepair.isOutOfService || state.appliedIndex < core.termStartIndex;
+    const isBehind = this.#pageRepair.isOutOfService || state.appliedIndex < core.termStartIndex;
     return objection?.status === Status.refused && isBehind ? NOT_CAUGHT_UP : objection;
   }
 
@@ -136,12 +144,12 @@ export class LostCommands {
   }
 
   #damageOf(part: Askable): readonly Place[] {
-    const { options, pageRepair, state } = this.#deps;
+    const { options, state } = this.#deps;
     const [{ changes }, now] = [state.pager.bad, options.runtime.now()];
     // An error of the disk counts once it has lasted.
     if (changes !== this.#damage.changes || now >= this.#damage.untilMs) {
       const byPart = new Map<Askable, Place[]>();
-      for (const { store, place } of pageRepair.fetch.missing()) {
+      for (const { store, place } of this.#pageRepair.fetch.missing()) {
         const { machine } = store.part;
         if (!byPart.has(machine)) byPart.set(machine, []);
         byPart.get(machine)!.push(place);
@@ -158,8 +166,8 @@ export class LostCommands {
    */
   repeatsOf(index: Index, offsets: readonly number[], through: Index, most: number): LoggedCommand[] | null {
     // A command whose page has no outcome yet would cost all nodes another rewind.
-    const { pageRepair, state } = this.#deps;
-    if (!this.#load(index) || !(pageRepair.fetch.isDone || state.pager.bad.isFull)) return null;
+    const { state } = this.#deps;
+    if (!this.#load(index) || !(this.#pageRepair.fetch.isDone || state.pager.bad.isFull)) return null;
     if (state.engineLevel < REFUSALS_LEVEL) return [];
     // A member may have answered the commands before the one at which it is blocked.
     const lastOffset = Math.max(...offsets);

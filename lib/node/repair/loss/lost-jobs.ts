@@ -5,6 +5,7 @@ import type { Siding } from '../../../machine/loss-handling.ts';
 import { DISCARD_LEVEL } from '../../../machine/engine-levels.ts';
 import { type PagedPart, pagedPartsOf } from '../../../machine/paged-parts.ts';
 import { type Discard, encodeDiscard } from '../../../machine/sessions/discard-frame.ts';
+import type { PageRepair } from '../page-repair.ts';
 import type { DiscardDeps } from './discard-lost.ts';
 
 /** The most keys in one entry, which no other work interrupts. */
@@ -24,6 +25,7 @@ const NEEDS_ACTIVATION =
  */
 export class LostJobs {
   readonly #deps: DiscardDeps;
+  readonly #pageRepair: PageRepair;
   /** What the last look has seen. Nothing is to be done unless one of them changes. */
   #term = 0;
   #changes = 0;
@@ -31,8 +33,9 @@ export class LostJobs {
   #againMs = Infinity;
   #hasAdvised = false;
 
-  constructor(deps: DiscardDeps) {
+  constructor(deps: DiscardDeps, pageRepair: PageRepair) {
     this.#deps = deps;
+    this.#pageRepair = pageRepair;
   }
 
   nextTurnMs(): number {
@@ -40,7 +43,7 @@ export class LostJobs {
   }
 
   turn(now: number): void {
-    const { core, pageRepair, state } = this.#deps;
+    const { core, state } = this.#deps;
     const { bad } = state.pager;
     const isSame =
       core.term === this.#term && bad.changes === this.#changes && state.setAside === this.#setAside;
@@ -48,7 +51,7 @@ export class LostJobs {
     if (now < this.#againMs && this.#againMs < Infinity && state.setAside === this.#setAside) return;
     // A new leader must have applied what its predecessor has set aside.
     const isReady = state.appliedIndex >= core.termStartIndex && state.pager.failure === null;
-    if (!isReady || !pageRepair.hasOutcomes) {
+    if (!isReady || !this.#pageRepair.hasOutcomes) {
       if (now >= this.#againMs) this.#againMs = now + AGAIN_MS;
       return;
     }
@@ -65,7 +68,7 @@ export class LostJobs {
     )
       this.#againMs = now + AGAIN_MS;
     if (state.engineLevel < DISCARD_LEVEL && (this.#hasAdvised || bad.count === 0)) return;
-    const missing = pageRepair.fetch.missing().filter(({ place }) => place.span !== null);
+    const missing = this.#pageRepair.fetch.missing().filter(({ place }) => place.span !== null);
     for (const part of pagedPartsOf(state.machine)) {
       const siding = part.machine[LOSS]?.siding?.();
       if (siding === undefined) continue;

@@ -5,6 +5,7 @@ import { DISCARD_LEVEL } from '../../../machine/engine-levels.ts';
 import type { PagedPart } from '../../../machine/paged-parts.ts';
 import { encodeDiscard } from '../../../machine/sessions/discard-frame.ts';
 import { hasAllKeys, PAUSE_MS } from '../../../machine/timer-pauses.ts';
+import type { PageRepair } from '../page-repair.ts';
 import { type DiscardDeps, rangeOf } from './discard-lost.ts';
 
 /** With more lost pages than this, all timers of their part stay paused. */
@@ -32,14 +33,16 @@ interface Series {
  */
 export class LostTimers {
   readonly #deps: DiscardDeps;
+  readonly #pageRepair: PageRepair;
   /** By the offset of a part's pause: what was proposed last, and when. */
   #proposed = new Map<number, { readonly crc: number; readonly atMs: number }>();
   /** By the same offset. Followers keep it, too, since a refused tick changes the leader. */
   readonly #series = new Map<number, Series>();
   #dueMs = 0;
 
-  constructor(deps: DiscardDeps) {
+  constructor(deps: DiscardDeps, pageRepair: PageRepair) {
     this.#deps = deps;
+    this.#pageRepair = pageRepair;
   }
 
   nextTurnMs(): number {
@@ -51,9 +54,9 @@ export class LostTimers {
     if (this.#deps.state.timerPauses.list.length > 0) this.#follow();
     if (now < this.nextTurnMs()) return;
     this.#dueMs = now + CHECK_MS;
-    const { loop, pageRepair, pipeline, state } = this.#deps;
-    if (!pageRepair.hasOutcomes || state.engineLevel < DISCARD_LEVEL) return;
-    const lost = pageRepair.fetch.missing();
+    const { loop, pipeline, state } = this.#deps;
+    if (!this.#pageRepair.hasOutcomes || state.engineLevel < DISCARD_LEVEL) return;
+    const lost = this.#pageRepair.fetch.missing();
     const before = this.#proposed;
     this.#proposed = new Map();
     for (const { offset, part, ranges: skipped } of state.timerPauses.ofParts()) {

@@ -10,9 +10,7 @@ import type { CommonDeps } from '../../common-deps.ts';
 const PAUSE = 60;
 const MAX_PAUSES = 1000;
 
-export type PausedOperationsDeps = Pick<CommonDeps, 'core' | 'options' | 'state'> & {
-  readonly pageRepair: { readonly isOutOfService: boolean };
-};
+export type PausedOperationsDeps = Pick<CommonDeps, 'core' | 'options' | 'state'>;
 
 interface Pause {
   /** A rewind makes a new object for the same record. */
@@ -34,19 +32,21 @@ interface Pause {
  */
 export class PausedOperations {
   readonly #deps: PausedOperationsDeps;
+  readonly #pageRepair: { readonly isOutOfService: boolean };
   readonly #pauses = new Map<string, Pause>();
 
-  constructor(deps: PausedOperationsDeps) {
+  constructor(deps: PausedOperationsDeps, pageRepair: { readonly isOutOfService: boolean }) {
     this.#deps = deps;
+    this.#pageRepair = pageRepair;
   }
 
   /** Forgets the pauses that have ended, and returns whether that was all. */
   expire(): boolean {
     if (this.#pauses.size === 0) return true;
-    const { core, options, pageRepair, state } = this.#deps;
+    const { core, options, state } = this.#deps;
     const { bad } = state.pager;
     // After a rewind, the bad pages have to be found again.
-    if (core.installing || pageRepair.isOutOfService || !bad.isListed) return false;
+    if (core.installing || this.#pageRepair.isOutOfService || !bad.isListed) return false;
     const nowMs = options.runtime.now();
     for (const [name, { page, setAside, untilMs }] of this.#pauses)
       if (nowMs >= untilMs || setAside !== state.setAside || bad.at(page.address)?.file !== page.file)

@@ -25,7 +25,6 @@ export type RepairNoticesDeps = Pick<
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
 > & {
   readonly answerRecorder: { dropFrom(index: Index): void } | null;
-  readonly lostCommands: Pick<LostCommands, 'repeatsOf'>;
 };
 
 /** What a node says of itself. */
@@ -50,6 +49,7 @@ export class RepairNotices {
   /** The commands of the latest entry that were refused, and their repeats in later ones. The first is of that entry. */
   refused: readonly LoggedCommand[] = [];
   readonly #deps: RepairNoticesDeps;
+  readonly #lostCommands: Pick<LostCommands, 'repeatsOf'>;
   readonly #heard = new Map<
     NodeId,
     { readonly notice: RepairNotice; readonly sinceMs: number; readonly atMs: number }
@@ -59,8 +59,9 @@ export class RepairNotices {
   /** The end of `KEEPS_AFTERWARDS`; 0 once it has passed. */
   #keepsUntilMs = 0;
 
-  constructor(deps: RepairNoticesDeps) {
+  constructor(deps: RepairNoticesDeps, lostCommands: Pick<LostCommands, 'repeatsOf'>) {
     this.#deps = deps;
+    this.#lostCommands = lostCommands;
   }
 
   get isQuiet(): boolean {
@@ -221,8 +222,7 @@ export class RepairNotices {
     );
     // Forecasts may be wrong, so they serve only for commands that nobody has answered.
     const through = Math.min(...notices.map((notice) => notice.unansweredThrough ?? 0));
-    const repeats =
-      through > 0 ? this.#deps.lostCommands.repeatsOf(index, offsets, through, MAX_REPEATS) : [];
+    const repeats = through > 0 ? this.#lostCommands.repeatsOf(index, offsets, through, MAX_REPEATS) : [];
     const commands = offsets.map((offset) => ({ index, offset }));
     if (repeats !== null) this.#refuse(commands, repeats);
   }
