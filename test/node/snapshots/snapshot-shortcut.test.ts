@@ -1,12 +1,11 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import type { Message } from '../../../lib/core/types.ts';
-import { holdsWithRepair } from '../support/snapshot-rig.ts';
 import {
   SnapshotShortcut,
   type SnapshotShortcutDeps,
 } from '../../../lib/node/snapshots/snapshot-shortcut.ts';
-import { ManualRuntime } from '../support/snapshot-rig.ts';
+import { holdsWithRepair, ManualRuntime } from '../support/snapshot-rig.ts';
 
 const MIB = 1 << 20;
 const OFFER = { index: 900, bytes: 1000 * MIB, loadMs: 0, isAccepted: false };

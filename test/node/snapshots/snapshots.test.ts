@@ -4,13 +4,12 @@ import t from '../../support/tap.ts';
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import { Topics } from '../../../lib/machine/topics.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
-import { holdsWithRepair } from '../support/snapshot-rig.ts';
 import { LogCompaction } from '../../../lib/node/snapshots/log-compaction.ts';
 import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
 import { Snapshots, type SnapshotsDeps } from '../../../lib/node/snapshots/snapshots.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { config } from '../../log/support/log-model.ts';
-import { ManualRuntime, settle } from '../support/snapshot-rig.ts';
+import { holdsWithRepair, ManualRuntime, settle } from '../support/snapshot-rig.ts';
 
 const OWN: SnapshotMeta = { index: 58, term: 3, config, configIndex: 0 };
 const RECEIVED: SnapshotMeta = { ...OWN, index: 122 };
@@ -383,4 +382,33 @@ t.test('behind a small snapshot, a long log is kept only for an absent member, o
     return RECEIVED.index - compacted[0]!;
   };
   t.strictSame([keptMiB(200, [2, 3]), keptMiB(200, [2]), keptMiB(Infinity, [2, 3])], [4, 64, 64]);
+});
+
+t.test('a repair prevents the snapshot at shutdown, and ends one that is being written', async (t) => {
+  for (const when of ['running', 'shutdown'])
+    for (const forbidsSnapshots of [false, true]) {
+      const { parts, finish } = nodeThatTakesASnapshot();
+      Object.assign(parts.log, { poll: () => undefined });
+      Object.assign(parts.state, { appliedIndex: OWN.index });
+      const snapshots = new Snapshots(parts);
+      if (when === 'running') snapshots.maybeTake();
+      Object.assign(parts.holds.repair, { forbidsSnapshots });
+      if (when === 'shutdown') void snapshots.takeLast(true);
+      await settle();
+      finish();
+      await settle();
+      t.equal(parts.log.snapshots.latest?.meta.index, forbidsSnapshots ? undefined : OWN.index, when);
+    }
+});
+
+t.test('a snapshot waits for no round that a repair keeps this node from reaching', async (t) => {
+  const startsAtOnce = (applyLimit: number): boolean => {
+    const { parts } = nodeThatTakesASnapshot();
+    Object.assign(parts, { connected: new Set([2]), registry: { supports: () => true } });
+    Object.assign(parts.core, { config: { members: [{ id: 2 }] } });
+    Object.assign(parts.state, { savesByReference: true });
+    Object.assign(parts.holds.repair, { applyLimit });
+    return parts.rounds.admits(false);
+  };
+  t.strictSame([startsAtOnce(OWN.index + 1), startsAtOnce(OWN.index)], [false, true]);
 });
