@@ -6,7 +6,9 @@ import {
   frameFlags,
   frameRequestId,
 } from '../../protocol/client/client-codec.ts';
+import { excessOfFields } from '../../protocol/client/request-fields.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
@@ -55,6 +57,8 @@ export class SessionOwners implements Sink {
    */
   open(bytes: Uint8Array, start: number, end: number): void {
     const body = start + WRITE_HEADER_BYTES;
+    const excess = excessOfFields(bytes, body, end);
+    if (excess !== null) throw new CordwoodError('PROTOCOL_ERROR', `openSession: ${excess}`);
     const fields = body === end ? null : decodeFields(bytes, body, end, 'openSession');
     const given = fields?.has('nonce') === true ? encodeValue(fields.get('nonce')) : randomBytes(16);
     const nonce = Buffer.concat([this.tag, createHash('sha256').update(given).digest()]);

@@ -58,12 +58,28 @@ export function msgpackEnd(bytes: Uint8Array, at: number, end: number, maxDepth:
   return isContainer(type) ? containerEnd(bytes, at, end, maxDepth) : scalarEnd(bytes, at, end);
 }
 
+/**
+ * Counts the values in `bytes[at, end)`, including arrays and maps, their items and their keys. Decoding allocates about
+ * one object for each. Counting stops above `max`, and at the first invalid byte.
+ */
+export function countValues(bytes: Uint8Array, at: number, end: number, max: number): number {
+  let count = 0;
+  for (; at >= 0 && at < end && count <= max; count++) {
+    const type = bytes[at]!;
+    if (type < 0xa0 || type >= 0xe0) at++;
+    else if (type >= 0xdc) at += type % 2 === 0 ? 3 : 5;
+    else at = scalarEnd(bytes, at, end);
+  }
+  return count;
+}
+
 /** Whether a value that begins with `type` consists of that byte alone: a small integer. */
 export function isOneByte(type: number): boolean {
   return type < 0x80 || type >= 0xe0;
 }
 
-function isContainer(type: number): boolean {
+/** Whether a value that begins with `type` is an array or a map. */
+export function isContainer(type: number): boolean {
   return (type >= 0x80 && type < 0xa0) || (type >= 0xdc && type <= 0xdf);
 }
 

@@ -81,6 +81,15 @@ const limitsInCode = (): Record<string, number> => ({
     'lib/machine/sessions/response-frame.ts',
     'MAX_QUERY_ANSWER_BYTES',
   ),
+  'requests: size of a login': constant('protocol/client/request-fields.ts', 'MAX_LOGIN_BYTES'),
+  'requests: incomplete request before a required login': constant(
+    'lib/server/connections/connection.ts',
+    'MAX_BYTES_BEFORE_LOGIN',
+  ),
+  'requests: keys and values in an admin request': constant(
+    'protocol/client/request-fields.ts',
+    'MAX_FIELD_VALUES',
+  ),
   'requests: sessions': constant('lib/machine/sessions/session-table.ts', 'maxSessions'),
   'requests: unread responses of a session': constant(
     'lib/machine/sessions/session-table.ts',

@@ -6,7 +6,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Recipient } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
-import { NO_LOGIN, type AuthContext } from '../access/auth-context.ts';
+import { NO_LOGIN, refusalOf, type AuthContext } from '../access/auth-context.ts';
 import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
 import { remoteOf, remoteText } from '../proxies.ts';
 import { discardInput, inputDeadline } from '../rounds.ts';
@@ -17,6 +17,8 @@ import { FULL } from './reserved-places.ts';
 
 /** Initial size of the buffer for answers: most connections never have many at once. */
 const FIRST_OUT_BYTES = 1 << 10;
+/** How much of an incomplete request a connection may hold before a required login. */
+const MAX_BYTES_BEFORE_LOGIN = 64 << 10;
 
 /**
  * A client's connection whose requests reach the node as frames, from its first request to its close:
@@ -48,6 +50,8 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Sent after the last answer. */
   #endReason: ErrorBody | undefined;
   #isClosed = false;
+  /** Whether the connection began without any permission. */
+  #beganWithoutRights = false;
   /** Ends the current wait: at first for a required login, at the end for the client's FIN. */
   #stopTimer: (() => void) | null = null;
 
@@ -105,11 +109,20 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Begins with the bytes that were read before the protocol was known. The socket is paused. */
   start(head: Buffer): void {
     const { auth } = this;
-    if (auth?.needsLogin === true)
+    if (auth?.needsLogin === true) {
+      this.#beganWithoutRights = true;
       this.#stopTimer = inputDeadline(this.server.limits.handshakeTimeoutMs, () => {
         if (auth.needsLogin) this.end(NO_LOGIN);
       });
+    }
     this.flow.start(head);
+  }
+
+  /** A request that large cannot be a login, so it would be refused once it was complete. */
+  onInputHeld(): void {
+    if (!this.#beganWithoutRights || this.pendingBytes <= MAX_BYTES_BEFORE_LOGIN) return;
+    const { needsLogin, caller } = this.auth!;
+    if (needsLogin && !this.isBusy && !this.flow.has(Hold.ending)) this.end(refusalOf(caller, 'write'));
   }
 
   get caller(): ListedCaller | null {

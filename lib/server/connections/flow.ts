@@ -54,6 +54,7 @@ export interface FlowConnection extends MeteredConnection {
   readonly pacesItself: boolean;
   read(chunk: Buffer, maxMs: number): number;
   beginsRequestForData(chunk: Buffer): boolean;
+  onInputHeld(): void;
   end(): void;
   fail(error: unknown): void;
   cutOff(why: string): void;
@@ -195,6 +196,7 @@ export class Flow {
     const bytes = this.#connection.pendingBytes + (this.#waiting?.length ?? 0);
     if (bytes > 0 || this.#holdsInput) this.#unfinished.set(bytes);
     this.#holdsInput = bytes > 0;
+    if (this.#holdsInput) this.#connection.onInputHeld();
   }
 
   #onData(chunk: Buffer): void {
