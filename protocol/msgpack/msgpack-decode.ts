@@ -1,8 +1,9 @@
-import { Decoder, ExtData, ExtensionCodec } from '@msgpack/msgpack';
+import { ExtData, ExtensionCodec } from '@msgpack/msgpack';
 
 import { copyOf } from '../byte-writer.ts';
 import { isBytes, isDate } from './encodable.ts';
 import { CordwoodError } from '../errors.ts';
+import { LibraryDecoder, objectOf } from './index-keys.ts';
 import { lastScan, MAX_ANSWER_DEPTH, msgpackEnd, Scan, skipValue } from './msgpack-scan.ts';
 import { readPlain } from './plain-reader.ts';
 
@@ -28,10 +29,8 @@ class LenientCodec extends ExtensionCodec {
 }
 
 const extensionCodec: ExtensionCodec = new LenientCodec();
-// The library's key cache must stay off. It completes a key that ends inside a UTF-8 sequence with the bytes that follow, and
-// reuses that result for later values, so a replica that has restarted would decode another key than its peers.
-const decoder = new Decoder({ extensionCodec, keyDecoder: null });
-const bigintDecoder = new Decoder({ extensionCodec, keyDecoder: null, useBigInt64: true });
+const decoder = new LibraryDecoder({ extensionCodec });
+const bigintDecoder = new LibraryDecoder({ extensionCodec, useBigInt64: true });
 /** The library's own decoder drops a byte order mark at the beginning of a string. */
 const textDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
@@ -124,21 +123,15 @@ class ValueReader {
   }
 
   #map(count: number): Record<string, unknown> {
-    const map: Record<string, unknown> = {};
+    const entries: [string, unknown][] = [];
     for (let i = 0; i < count; i++) {
       const key = this.value();
       if (typeof key !== 'string' && typeof key !== 'number' && typeof key !== 'bigint') {
         throw new CordwoodError('PROTOCOL_ERROR', 'a map has a key that is neither a string nor a number');
       }
-      // Assigning to `__proto__` would change the prototype instead.
-      Object.defineProperty(map, String(key), {
-        value: this.value(),
-        writable: true,
-        enumerable: true,
-        configurable: true,
-      });
+      entries.push([String(key), this.value()]);
     }
-    return map;
+    return objectOf(entries);
   }
 
   #scalar(type: number): unknown {

@@ -1,6 +1,7 @@
 // Imported because the global `Buffer` is a getter, which would run at each use.
 import { Buffer } from 'node:buffer';
 import { Limits } from '../constants.ts';
+import { allowSparseIndexes, isSparseIndex } from './index-keys.ts';
 import { TextReader } from './text-reader.ts';
 
 /*
@@ -168,9 +169,14 @@ class PlainReader {
   #map(size: number, levels: number): object | undefined {
     if (levels <= 0) return undefined;
     const map: Record<string, unknown> = {};
+    let isSparse = false;
     for (let left = size; left > 0; left--) {
       const key = this.#key();
       if (key === undefined || (key.length === 9 && key === '__proto__')) return undefined;
+      if (!isSparse && isSparseIndex(key, size)) {
+        isSparse = true;
+        allowSparseIndexes(map);
+      }
       if ((map[key] = this.#value(levels - 1)) === undefined) return undefined;
     }
     return map;

@@ -1,6 +1,7 @@
-import { Decoder, ExtensionCodec } from '@msgpack/msgpack';
+import { ExtensionCodec } from '@msgpack/msgpack';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
+import { LibraryDecoder, objectOf } from '../../../protocol/msgpack/index-keys.ts';
 import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
@@ -45,8 +46,7 @@ class InputCodec extends ExtensionCodec {
   }
 }
 
-/** Has no key cache, which would make replicas differ: see `msgpack-decode.ts`. */
-const inputs = new Decoder({ extensionCodec: new InputCodec(), keyDecoder: null });
+const inputs = new LibraryDecoder({ extensionCodec: new InputCodec() });
 
 /** Whether a decoded value contains an integer that no number represents exactly. Two ids could then become equal. */
 function holdsInexact(value: unknown): boolean {
@@ -61,5 +61,5 @@ function withNumbers(value: unknown): unknown {
   if (typeof value === 'bigint') return Number(value);
   if (Array.isArray(value)) return value.map(withNumbers);
   if (!isPlainObject(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, withNumbers(item)]));
+  return objectOf(Object.entries(value).map(([key, item]) => [key, withNumbers(item)]));
 }

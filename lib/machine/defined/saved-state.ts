@@ -8,6 +8,7 @@ import {
   isPlainObject,
   isPlainPrototype,
 } from '../../../protocol/msgpack/encodable.ts';
+import { objectOf } from '../../../protocol/msgpack/index-keys.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { writeExtension, writeNumber, writeString } from '../../../protocol/msgpack/msgpack-write.ts';
 import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
@@ -263,9 +264,7 @@ function unescapeState(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(unescapeState);
   if (!isPlainObject(value)) return value;
   // Unlike an assignment, this makes an ordinary property of the key `__proto__`.
-  return Object.fromEntries(
-    Object.entries(value).map(([key, item]) => [unescapeText(key), unescapeState(item)]),
-  );
+  return objectOf(Object.entries(value).map(([key, item]) => [unescapeText(key), unescapeState(item)]));
 }
 
 function escapeText(text: string): string {
