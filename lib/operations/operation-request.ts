@@ -3,8 +3,9 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { type Field, roundedUp } from '../../protocol/operations/fields.ts';
 import type { ApiView, Fields, Operation } from '../../protocol/operations/operation.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
+import { jsonToMsgpack } from '../../protocol/msgpack/json-reader.ts';
 import { derived } from './derived.ts';
+import { MAX_STEPS_DEPTH, shallowValue } from './encoded-steps.ts';
 import { textValue } from './encoded-value.ts';
 
 /* What a caller has asked for, in the form thin all APIs bring it into. */
@@ -193,7 +194,9 @@ export function parseField(field: Field, text: string, what: string, unit: 'ms' 
       return text.trimStart().startsWith('[') ? values : refuse('a list in JSON');
     }
     case 'data':
-      return decodeValue(parseJson(Buffer.from(text), what));
+      return field.holdsSteps === true
+        ? shallowValue(parseJson(Buffer.from(text), what, MAX_STEPS_DEPTH))
+        : decodeValue(parseJson(Buffer.from(text), what));
     default:
       return choices === undefined || choices.includes(text) ? text : refuse(`one of ${choices.join(', ')}`);
   }
@@ -206,9 +209,9 @@ function rangeOf({ min, max }: Field): string {
 }
 
 /** Encodes JSON text as it is stored. */
-export function parseJson(text: Uint8Array, what: string): Uint8Array {
+export function parseJson(text: Uint8Array, what: string, maxDepth?: number): Uint8Array {
   try {
-    return encodeJsonText(text);
+    return jsonToMsgpack(text, maxDepth).bytes;
   } catch (error) {
     const problem = error instanceof SyntaxError ? `${what} is not JSON` : 'not a value that can be stored';
     throw malformed(`${problem}: ${(error as Error).message}`);

@@ -57,6 +57,8 @@ export interface FieldDetails {
    * of these operations, on the request's `name`. One that merely `includes` it is not enough. A refusal suggests the first.
    */
   readonly needsAbove?: readonly { readonly above: number; readonly anyOf: readonly string[] }[] | undefined;
+  /** @internal A `data` field with the steps of a transaction. From JSON, its `run` gets them encoded: see `eachStep`. */
+  readonly holdsSteps?: boolean | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;
   /** The level that added the field to the end of an operation that was there before. */

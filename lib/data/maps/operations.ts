@@ -124,11 +124,13 @@ const endMs = optional(integer('endMs'));
 const entry = [text('key'), revision, endMs, optional(value())];
 const conditions = data('conditions', {
   names: 'steps',
+  holdsSteps: true,
   help: 'conditions that must hold, in JSON: [{"map","key","revision"}]',
   of: [text('map'), key, revision],
 });
 const changes = data('changes', {
   names: 'steps',
+  holdsSteps: true,
   help: 'changes to make, in JSON: [{"map","key","value","ttlMs"}], or with "delete":true in place of the value',
   of: [text('map'), key, optional(value()), ttlMs, optional(flag('delete'))],
 });

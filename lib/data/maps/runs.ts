@@ -3,12 +3,23 @@ import { type Field, fieldsOf } from '../../../protocol/operations/fields.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import { withKeyAdvice } from '../../client/calls/keyed-refusal.ts';
 import type { Client } from '../../client/client.ts';
+import { AS_GIVEN, contentOfMember, eachStep, lengthOf } from '../../operations/encoded-steps.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
 import { type MapTransaction, writeTransaction } from './client/map-codec.ts';
 import { Maps } from './operations.ts';
 
 export async function transact(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
+  const answer = await sendBody(client, Maps.transact, commandOf(fields), call);
+  try {
+    return resultOf(Maps.transact, fields, answer);
+  } catch (error) {
+    throw call.idempotencyKey === undefined ? error : withKeyAdvice(error);
+  }
+}
+
+/** A function of its own, so that the steps are garbage while the command waits for its answer. */
+function commandOf(fields: Fields): Uint8Array {
   const [conditions, changes] = Maps.transact.sends;
   const transaction = {
     conditions: stepsOf(fields, conditions!),
@@ -17,27 +28,27 @@ export async function transact(client: Client, fields: Fields, call: RunOptions)
   } as MapTransaction;
   const body = new ByteWriter(256);
   try {
-    writeTransaction(body, '', transaction);
+    writeTransaction(body, '', transaction, AS_GIVEN);
   } catch (error) {
     throw error instanceof TypeError ? malformed(error.message) : error;
   }
-  const answer = await sendBody(client, Maps.transact, body.take(), call);
-  try {
-    return resultOf(Maps.transact, fields, answer);
-  } catch (error) {
-    throw call.idempotencyKey === undefined ? error : withKeyAdvice(error);
-  }
+  return body.take();
 }
 
 function stepsOf(fields: Fields, { name, of }: Field): unknown[] {
-  const known = fieldsOf(of).map((field) => field.name);
+  const known = new Map(fieldsOf(of).map((field) => [field.name, field]));
   const steps = name in fields ? fields[name] : [];
-  if (!Array.isArray(steps)) throw malformed(`"${name}" must be a list`);
-  for (const step of steps as unknown[]) {
+  if (lengthOf(steps) < 0) throw malformed(`"${name}" must be a list`);
+  return Array.from(eachStep(steps), (step) => {
     if (typeof step !== 'object' || step === null || !('map' in step) || !('key' in step))
       throw malformed(`each of the "${name}" needs a "map" and a "key"`);
-    if (Object.keys(step).some((field) => !known.includes(field)))
-      throw malformed(`"${name}" take ${known.join(', ')}, and nothing else`);
-  }
-  return steps;
+    const checked: Record<string, unknown> = {};
+    for (const member of Object.keys(step)) {
+      const field = known.get(member);
+      if (field === undefined)
+        throw malformed(`"${name}" take ${[...known.keys()].join(', ')}, and nothing else`);
+      checked[member] = contentOfMember(field, (step as Fields)[member]);
+    }
+    return checked;
+  });
 }

@@ -31,10 +31,12 @@ const MAX_ORIGIN_BYTES = 512;
 
 const conditions = data('conditions', {
   names: 'requests',
+  holdsSteps: true,
   help: 'conditions that must hold, in JSON: [{"op":"maps.expect","name":"stock","key":"apple","revision":17}]',
 });
 const changes = data('changes', {
   names: 'requests',
+  holdsSteps: true,
   help: 'changes to make, in JSON: [{"op":"maps.put","name":"stock","key":"apple","value":4}]',
 });
 

@@ -1,29 +1,35 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Field } from '../../../protocol/operations/fields.ts';
 import type { Fields, Operation, Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { decodePlain } from '../../machine/shared/answer-value.ts';
-import { AS_OBJECTS, eachElement } from '../../machine/shared/operation-codec.ts';
+import { eachElement } from '../../machine/shared/operation-codec.ts';
+import { sentenceOf } from '../../machine/shared/refusals.ts';
 import { definedTables } from '../../operations/data-type.ts';
+import { AS_GIVEN, contentOfMember, eachStep, lengthOf } from '../../operations/encoded-steps.ts';
 import { malformed, requestOf } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
 import { warnOnce } from '../../util/warn-once.ts';
 import { hashOf, isRepeat, nonceOf, type Origin, targetsOf } from './client/origin.ts';
 import { assertWhole, hasNewSteps, nameOfStep, readRefusal, Step, writeSteps } from './client/steps.ts';
-import { ORIGIN_LEVEL, TransactionOp, Transactions } from './operations.ts';
+import { MAX_STEPS, ORIGIN_LEVEL, TransactionOp, Transactions } from './operations.ts';
 
 /** Commits conditions and changes that came as JSON. */
 export async function commit(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
+  // The machine would refuse them too, but only after this node has made objects for all of them.
+  if (Math.max(0, lengthOf(fields['conditions'])) + lengthOf(fields['changes']) > MAX_STEPS)
+    throw new CordwoodError('LIMIT', sentenceOf(['tooManySteps', MAX_STEPS])!);
   const conditions = stepsIn(fields, 'conditions', 'read');
   const changes = stepsIn(fields, 'changes', 'write');
   const body = new ByteWriter(256).u8(ARRAY_OF_THREE).u8(TransactionOp.commit);
   let changesAt: number;
   try {
-    writeSteps(body, conditions, AS_OBJECTS);
+    writeSteps(body, conditions, AS_GIVEN);
     changesAt = body.position;
-    writeSteps(body, changes, AS_OBJECTS);
+    writeSteps(body, changes, AS_GIVEN);
   } catch (error) {
     throw error instanceof TypeError ? malformed(error.message) : error;
   }
@@ -64,12 +70,12 @@ function originIn(answer: Uint8Array): unknown {
 
 function stepsIn(fields: Fields, list: string, right: Operation['right']): Step[] {
   const given = fields[list] ?? [];
-  if (!Array.isArray(given)) throw malformed(`"${list}" must be a list`);
+  if (lengthOf(given) < 0) throw malformed(`"${list}" must be a list`);
   const known = definedTables()
     .flatMap(({ operations }) => Object.values(operations))
     .filter((operation) => operation.inTransactions === true && operation.right === right);
   const byName = new Map(known.map((operation) => [nameOfStep(operation), operation]));
-  return given.map((step: unknown) => {
+  return Array.from(eachStep(given), (step) => {
     const { op, ...members } = Object(step) as Fields;
     const operation = byName.get(op as string);
     if (operation !== undefined) return stepOf(operation, members);
@@ -91,8 +97,8 @@ function stepOf(named: Operation, members: Fields): Step {
       const all = takes.map(({ name, json }) => json ?? name).join(', ');
       throw malformed(`${nameOfStep(named)} takes ${all}, but not ${JSON.stringify(member.slice(0, 64))}`);
     }
-    if (field.type === 'values' && !Array.isArray(content)) throw malformed(`"${member}" must be a list`);
-    fields[field.name] = content;
+    if (field.type === 'values' && lengthOf(content) < 0) throw malformed(`"${member}" must be a list`);
+    fields[field.name] = contentOfMember(field, content);
   }
   const request = requestOf(
     named,

@@ -1,8 +1,9 @@
 import { Limits } from '../../../protocol/constants.ts';
-import { bigEndian, skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
+import { bigEndian, msgpackEnd, skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
 import { readJson, toUtf8 } from './json/json-thread.ts';
+import { MAX_STEPS_DEPTH, shallowValue } from '../../operations/encoded-steps.ts';
 import { malformed } from '../../operations/operation-request.ts';
 
 /** Maximum length of a quotation from a request in an error. */
@@ -13,6 +14,8 @@ const MAX_FIELD_BYTES = 64 << 10;
 
 /** Allows for a map that contains a list of values. */
 const MAX_DEPTH = Limits.maxValueDepth + 2;
+/** Allows for a map that contains the steps of a transaction. */
+const MAX_DEPTH_WITH_STEPS = MAX_STEPS_DEPTH + 1;
 
 /**
  * The fields of a request's JSON body. Unknown fields are refused and not ignored. Otherwise a caller who sends
@@ -32,11 +35,16 @@ export class JsonFields {
    * JSON, so the error says what to do.
    * @throws CordwoodError `MALFORMED` if the body is not a JSON object, or has fields that are not `known`
    */
-  static async read(body: Uint8Array, known: readonly string[], orText = false): Promise<JsonFields> {
+  static async read(
+    body: Uint8Array,
+    known: readonly string[],
+    orText = false,
+    holdsSteps = false,
+  ): Promise<JsonFields> {
     const taken = (): string =>
       `this request takes {${known.map(quoted).join(', ')}}` +
       (orText ? ', or text with the header Content-Type: text/plain' : '');
-    const { bytes, depth } = await parse(body, taken);
+    const { bytes, depth } = await parse(body, holdsSteps ? MAX_DEPTH_WITH_STEPS : MAX_DEPTH, taken);
     const [count, header] = containerOf(bytes, 0x80, 0xde);
     if (header === 0) throw malformed(`the body is not a JSON object: ${taken()}`);
     const fields = new Map<string, Uint8Array>();
@@ -61,7 +69,7 @@ export class JsonFields {
     const bytes = this.#fields.get(name);
     if (bytes === undefined) return undefined;
     if (bytes.length > MAX_FIELD_BYTES) throw malformed(`${quoted(name)} is too long`);
-    return decodeValue(bytes);
+    return decodeValue(bytes, 0, bytes.length, MAX_DEPTH_WITH_STEPS);
   }
 
   /** Returns the encoded value of a field, which must be present. */
@@ -81,6 +89,11 @@ export class JsonFields {
   /** Like `get`, for a field that holds values and so may be large. */
   structure(name: string): unknown {
     return decodeValue(this.value(name));
+  }
+
+  /** Returns the steps of a transaction, for `eachStep`. The field must be present. */
+  steps(name: string): unknown {
+    return shallowValue(this.#fields.get(name)!);
   }
 
   /** Checks the depth of the values to be stored, the deepest part of a request: its other fields are scalars. */
@@ -120,11 +133,11 @@ export function textOf(value: unknown, what: string): string {
 
 const NOT_STORABLE = 'not a value that can be stored: ';
 
-async function parse(body: Uint8Array, taken: () => string): Promise<ReadJson> {
+async function parse(body: Uint8Array, maxDepth: number, taken: () => string): Promise<ReadJson> {
   try {
     // PowerShell and others save JSON as UTF-16; no UTF-8 text begins with these bytes.
     const wide = body[0] === 0xff && body[1] === 0xfe;
-    return await readJson(wide ? await toUtf8(body, 'utf-16le') : body, MAX_DEPTH);
+    return await readJson(wide ? await toUtf8(body, 'utf-16le') : body, maxDepth);
   } catch (error) {
     const { message } = error as Error;
     throw malformed(
@@ -144,7 +157,7 @@ function* membersOf(
   let at = header;
   for (let i = 1; i <= count; i++) {
     const start = skipValue(map, at, map.length);
-    const end = i === count ? map.length : skipValue(map, start, map.length);
+    const end = i === count ? map.length : msgpackEnd(map, start, map.length, MAX_DEPTH_WITH_STEPS);
     yield [decodeValue(map, at, start) as string, map.subarray(start, end)];
     at = end;
   }

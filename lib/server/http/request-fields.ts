@@ -52,12 +52,14 @@ export class RequestFields {
   readonly #fields: ReadonlyMap<string, Field>;
   readonly #known: readonly string[];
   readonly #foreign: readonly string[];
+  readonly #holdsSteps: boolean;
 
   constructor(operation: Operation, inPath: readonly string[]) {
     const fields = operation.takes.filter(({ name }) => !inPath.includes(name));
     this.#operation = operation;
     this.#fields = new Map(fields.map((field) => [jsonName(field), field]));
     this.#known = [...this.#fields.keys()];
+    this.#holdsSteps = fields.some(({ holdsSteps }) => holdsSteps === true);
     const related = Object.values(operation.table.operations).flatMap(({ takes }) => takes);
     const conditions = operation.right === 'read' ? [] : CONDITIONS;
     this.#foreign = [...related.filter(({ isOptional }) => isOptional).map(jsonName), ...conditions];
@@ -99,7 +101,7 @@ export class RequestFields {
     const mayBeValue = wholeBody === 'any' && type === '';
     const json = await (mayBeValue
       ? this.#envelopeIn(body)
-      : JsonFields.read(body, this.#known, wholeBody !== undefined));
+      : JsonFields.read(body, this.#known, wholeBody !== undefined, this.#holdsSteps));
     if (json === null) add(given, value!, textValue(body));
     else
       for (const [name, field] of this.#fields)
@@ -152,7 +154,7 @@ function fieldIn(json: JsonFields, name: string, field: Field): unknown {
     case 'flag':
       return json.checked(name, flagOf);
     case 'data':
-      return json.structure(name);
+      return field.holdsSteps === true ? json.steps(name) : json.structure(name);
     case 'lock':
       return lockIn(json.get(name), name, field);
     default: {

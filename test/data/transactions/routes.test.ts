@@ -1,10 +1,17 @@
 // @shares-process
 import t from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { Transactions } from '../../../lib/data/transactions/operations.ts';
+import { Maps } from '../../../lib/data/maps/operations.ts';
+import { parseField, requestOf } from '../../../lib/operations/operation-request.ts';
+import { runOperation } from '../../../lib/operations/run-operation.ts';
+import { jsonToMsgpack } from '../../../protocol/msgpack/json-reader.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { encode, RespClient } from '../../server/resp/support/resp-client.ts';
 import { ask, errorOf } from '../../server/support/http.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';
 
-const { port } = await serveOneNode(t);
+const { node, port } = await serveOneNode(t);
 const post = (body: object, headers = {}) =>
   ask(port, '/v1/transactions', { body: JSON.stringify(body), headers });
 
@@ -102,4 +109,72 @@ t.test('the same over RESP', async (t) => {
   const command = encode('transaction', pop, '--conditions', top);
   t.match(await client.say(command), /^\*4 \$8 revision :\d+ \$7 answers \$5 \["b"\]$/);
   t.match(await client.say(command), /^-CONFLICT .*stacks.expect "log"/);
+});
+
+t.test('a value may be nested as deeply in a transaction as outside', async (t) => {
+  const resp = new RespClient(port);
+  t.teardown(() => resp.socket.destroy());
+  for (const depth of [62, 63, 64, 65]) {
+    const json = '['.repeat(depth) + ']'.repeat(depth);
+    const value: unknown = JSON.parse(json);
+    const ways = [
+      ['/v1/transactions', ['transaction'], { op: 'maps.put', name: 'deep', value, key: 'k' }],
+      ['/v1/maps', ['map', 'transact'], { map: 'deep', value, key: 'k' }],
+    ] as const;
+    for (const [path, words, step] of ways) {
+      await ask(port, '/v1/maps/deep/k', { method: 'DELETE' });
+      const answer = await ask(port, path, { body: JSON.stringify({ changes: [step], conditions: [] }) });
+      const reply = await resp.say(encode(...words, JSON.stringify([step])));
+      if (depth > 64)
+        t.match([answer.status, answer.text, reply], [400, /nested too deeply/, /nested too deeply/]);
+      else {
+        t.match([answer.status, reply], [200, /^[^-]/], `${path}, depth ${depth}`);
+        t.match((await ask(port, '/v1/maps/deep/k')).text, `"value":${json}}`);
+      }
+    }
+  }
+});
+
+t.test(
+  'steps that stay encoded give the command of decoded steps, so that keys are recognized',
+  async (t) => {
+    const client = Client.local(node);
+    t.teardown(() => client.close());
+    const many = JSON.stringify(Array.from({ length: 20 }, (_, i) => i));
+    const values = [
+      'null',
+      '"\\ufeffa"',
+      '[]',
+      '{}',
+      many,
+      '{"b":1,"404":[-0,1.5,1e20,1.5e19],"b":2,"7":null}',
+    ];
+    values.push('{"__proto__":{"toJSON":18446744073709551615}}');
+    for (const value of values)
+      for (const [operation, step] of [
+        [Transactions.commit, `{"op":"maps.put","name":"same","key":"k","value":${value}}`],
+        [Transactions.commit, `{"op":"stacks.push","name":"same","values":[${value},${value}]}`],
+        [Transactions.commit, `{"op":"queues.push","name":"same","values":${many}}`],
+        [Maps.transact, `{"value":${value},"map":"same","key":"k","ttlMs":60000}`],
+      ] as const) {
+        const field = operation.takes.find(({ name }) => name === 'changes')!;
+        const commands: string[] = [];
+        const onCommand = (body: unknown) =>
+          void commands.push(Buffer.from(body as Uint8Array).toString('hex'));
+        const decoded = decodeValue(jsonToMsgpack(Buffer.from(`[${step}]`)).bytes);
+        for (const changes of [decoded, parseField(field, `[${step}]`, 'changes')])
+          await runOperation(client, requestOf(operation, { changes }), { timeoutMs: 30_000, onCommand });
+        t.equal(commands[1], commands[0], step);
+      }
+  },
+);
+
+t.test('too many steps are refused with their limit', async (t) => {
+  const steps = Array.from({ length: 10_001 }, () => changes[1]);
+  t.match(errorOf(await post({ changes: steps })), {
+    code: 'LIMIT',
+    outcome: 'not_applied',
+    message: /10000/,
+  });
+  t.equal((await post({ changes: steps.slice(1) })).status, 200);
 });

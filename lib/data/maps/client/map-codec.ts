@@ -6,7 +6,7 @@ import { writeArrayHeader } from '../../../../protocol/msgpack/msgpack-write.ts'
 import { skipValue } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
-import { writeLock } from '../../../machine/shared/operation-codec.ts';
+import { AS_OBJECTS, type ValueCodec, writeLock } from '../../../machine/shared/operation-codec.ts';
 
 /* The types of maps, and the requests that are written and read by hand for speed. All others derive from `Maps`. */
 
@@ -108,6 +108,7 @@ export function writeTransaction(
   out: ByteWriter,
   name: string,
   { conditions = [], changes, ifLock }: MapTransaction,
+  codec: ValueCodec = AS_OBJECTS,
 ): void {
   out.u8(ifLock === undefined ? 0x93 : 0x94).u8(MapOp.transact);
   writeArrayHeader(out, conditions.length);
@@ -124,7 +125,7 @@ export function writeTransaction(
     writeArrayHeader(out, change.delete === true ? 2 : ttlMs === undefined ? 3 : 4);
     writeKey(out, map, key);
     if (change.delete === true) continue;
-    writeValue(out, value);
+    codec.write(out, value);
     if (ttlMs !== undefined) writeValue(out, ttlMs);
   }
   if (ifLock !== undefined) writeLock(out, ifLock);
