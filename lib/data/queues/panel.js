@@ -1,7 +1,7 @@
 import { asText, Refused } from '../../server/ui/page/api.js';
 import { whenDialogCloses } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, duration, moment } from '../../server/ui/page/format.js';
+import { count, counted, duration, moment, jsonTokens } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
@@ -481,11 +481,12 @@ function groupText({ paused, waiting, taken, started, maxTaken, perMinute }) {
 function valueIn(answer) {
   let depth = 0;
   let start = 0;
-  for (const { 0: token, index } of answer.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*":?|[[\]{}]/g)) {
+  for (const [token, index] of jsonTokens(answer)) {
     if (token === '{' || token === '[') depth++;
     else if (token === '}' || token === ']') depth--;
-    else if (depth === 1 && token === '"value":') start = index;
-    else if (depth === 1 && token === '"result":') return valueOf(answer.slice(start, index), ',');
+    else if (depth !== 1 || answer[index + token.length] !== ':') continue;
+    else if (token === '"value"') start = index;
+    else if (token === '"result"') return valueOf(answer.slice(start, index), ',');
   }
   return '';
 }

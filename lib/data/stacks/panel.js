@@ -1,7 +1,7 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, indented } from '../../server/ui/page/format.js';
+import { count, counted, indented, jsonTokens } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
 import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
@@ -112,7 +112,7 @@ function valuesIn(answer) {
   const list = answer.slice(answer.indexOf('[') + 1, answer.lastIndexOf(']'));
   const values = [];
   let [depth, from] = [0, 0];
-  for (const { 0: token, index } of list.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{},]/g)) {
+  for (const [token, index] of jsonTokens(list)) {
     if (token === '[' || token === '{') depth++;
     else if (token === ']' || token === '}') depth--;
     else if (token === ',' && depth === 0) {

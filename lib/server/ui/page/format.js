@@ -78,6 +78,24 @@ export function nodeList(ids) {
   return `nodes ${ids.slice(0, -1).join(', ')} and ${last}`;
 }
 
+/**
+ * Yields the brackets, braces, commas and strings of a JSON text, each with its position. A regular expression would
+ * overflow the stack in a string with millions of escapes.
+ *
+ * @param {string} json
+ * @returns {Generator<[token: string, index: number]>}
+ */
+export function* jsonTokens(json) {
+  for (let at = 0; at < json.length; at++) {
+    const start = at;
+    const character = json.charAt(at);
+    if (character === '"') {
+      for (at++; at < json.length && json[at] !== '"'; at++) if (json[at] === '\\') at++;
+      yield [json.slice(start, at + 1), start];
+    } else if ('[]{},'.includes(character)) yield [character, start];
+  }
+}
+
 const MAX_SHOWN = 20_000;
 const MAX_INDENTS = 20;
 
