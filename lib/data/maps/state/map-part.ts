@@ -655,6 +655,6 @@ function tooManyCleared(out: ByteWriter): number {
 }
 
 function overLimit(out: ByteWriter): number {
-  writeText(out, 'The maps have reached their limit.');
+  writeText(out, `The maps have reached their limit of ${MAX_BYTES} bytes.`);
   return Status.limit;
 }
