@@ -6,7 +6,8 @@ import { ORDER_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { engineFeature } from '../../../lib/machine/features.ts';
 import { below, pick } from '../../../lib/testing/scenario.ts';
 import { checkWriteFrame, setFlags } from '../../../protocol/client/client-codec.ts';
-import { INDEPENDENT, Kind, Status } from '../../../protocol/constants.ts';
+import { writeMistake } from '../../../protocol/client/client-frame.ts';
+import { INDEPENDENT, Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { applyAll, applyOne, frame, type Write } from '../support/run-machine.ts';
 import { copyOf, fresh, open, pop, push } from '../support/state-calls.ts';
 
@@ -40,6 +41,19 @@ t.test('an abandoned command stops nothing and never runs late, also after a sna
   t.equal(applyOne(copy, ordered(2)).status, notYet);
   t.equal(applyOne(copy, ordered(5)).status, ok);
   t.equal(applyOne(copy, push(id, 3, 'unordered')).status, ok);
+});
+
+t.test('what the protocol says about the largest window and an overtaken command', async (t) => {
+  const { id, ordered, statuses } = started();
+  t.strictSame(statuses(ordered(2, 2), ordered(1), ordered(1)), [ok, notYet, notYet]);
+  const window = Limits.maxSessionWindow;
+  const unordered = push(id, window + 1, 0, window);
+  t.strictSame(statuses({ ...unordered, distance: window - 1 }, unordered), [notYet, Status.sessionFull]);
+  const bytes = frame({ ...ordered(5, 3), window: 1 });
+  t.match(writeMistake(bytes, 0, bytes.length), {
+    status: malformed,
+    message: /^distance is 3, .* which is 2$/,
+  });
 });
 
 t.test('a full session postpones an ordered command, but never the oldest', async (t) => {
