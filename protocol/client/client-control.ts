@@ -12,6 +12,7 @@ import {
 } from '../constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../errors.ts';
 import { decodeFields, type DecodedMap, decodeValue, writeValue } from '../msgpack/msgpack.ts';
+import { decodeKnownFields } from './request-fields.ts';
 
 /*
  * Frames about the connection itself: preamble, welcome, login, change of leader, error.
@@ -145,7 +146,11 @@ export function encodeLogin(
  * @throws CordwoodError `PROTOCOL_ERROR`
  */
 export function decodeLogin(bytes: Uint8Array, start: number, end: number): string {
-  return decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'login').string('token', MAX_TOKEN_LENGTH);
+  return loginIn(bytes, start, end).string('token', MAX_TOKEN_LENGTH);
+}
+
+function loginIn(bytes: Uint8Array, start: number, end: number): DecodedMap {
+  return decodeKnownFields(bytes, start + FRAME_HEADER_BYTES, end, 'login', ['token', 'namespace']);
 }
 
 /**
@@ -158,11 +163,11 @@ export function decodeLoginFields(
   start: number,
   end: number,
 ): { token?: string; namespace?: string } {
-  const fields = decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'login');
+  const fields = loginIn(bytes, start, end);
   const chosen = fields.has('namespace') ? { namespace: fields.string('namespace', MAX_TOKEN_LENGTH) } : null;
   return chosen !== null && !fields.has('token')
     ? chosen
-    : { ...chosen, token: decodeLogin(bytes, start, end) };
+    : { ...chosen, token: fields.string('token', MAX_TOKEN_LENGTH) };
 }
 
 /** Writes the answer to a `login` that succeeded. */

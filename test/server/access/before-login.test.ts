@@ -43,6 +43,7 @@ t.test('a login is limited in size, and only its known fields are decoded', asyn
     [{ more: objects(1000), token, later: 'x'.repeat(5000) }, Status.ok],
     [{ token: longest, namespace: longest }, Status.unauthorized],
     [{ token, more: 'x'.repeat(9000) }, Status.malformed, /the limit is 8192/],
+    [{ token, more: objects(5000) }, Status.malformed, /more than 4096 keys and values/],
     [{ token: [token] }, Status.malformed, /"token" is missing or wrong/],
     [[token], Status.malformed, /not a map/],
   ];
