@@ -4,7 +4,7 @@ import { busiestConnection, dropPackets } from './hosts.ts';
 export interface Target {
   readonly leader: number;
   readonly leaderPid: number;
-  /** The host that receives the HTTP requests. */
+  /** One of the two hosts that receive HTTP requests. */
   readonly follower: number;
   /** See `System.syncCalls`. */
   readonly syncCalls: string;

@@ -106,7 +106,7 @@ function report(): string[] {
     `|${'---|'.repeat(clients.length + 1)}`,
     ...rows.map((cells) => `| ${cells.join(' | ')} |`),
     '',
-    'The longest time without an acknowledged write, as median (range), and the p50 latency during the fault.',
+    'The longest time without an acknowledged write, as median (range), and the p50 latency during the fault. HTTP: the worse follower.',
     `${grouped(verified)} acknowledged writes checked. Timers were at most ${Math.round(lagMs)} ms late. ${hardware()}`,
   ];
 }

@@ -16,8 +16,8 @@ export interface System {
   /** The command of a node, which keeps its data in the current directory. */
   command(host: number): string[];
   leads(host: number): Promise<boolean>;
-  /** Returns the clients to measure, by the title of their column. */
-  clients(follower: () => number): Promise<Record<string, Store>>;
+  /** Returns the clients to measure, by the title of their column. The column shows the worst of its clients. */
+  clients(followers: readonly (() => number)[]): Promise<Record<string, Store[]>>;
 }
 
 const clientAddress = (host: number): string => `${ipOf(host)}:12380`;
@@ -41,17 +41,19 @@ const cordwood: System = {
     ...[`--cluster=${HOSTS.map(peerAddress).join()}`, `--host=${ipOf(host)}`, '--port=12380'],
   ],
   leads: async (host) => (await request<{ role: string }>(host, '/v1/status')).role === 'leader',
-  clients: async (follower) => {
+  clients: async (followers) => {
     const client = await Client.connect({ addresses: HOSTS.map(clientAddress), timeoutMs: TIMEOUT_MS });
     return {
-      'Cordwood, library': {
-        write: (value) => client.push('library', value),
-        readAll: () => client.stack('library').range(0, -1),
-      },
-      'Cordwood, HTTP': {
-        write: (value) => request(follower(), '/v1/stacks/http/push', { value }),
-        readAll: () => client.stack('http').range(0, -1),
-      },
+      'Cordwood, library': [
+        {
+          write: (value) => client.push('library', value),
+          readAll: () => client.stack('library').range(0, -1),
+        },
+      ],
+      'Cordwood, HTTP': followers.map((follower, i) => ({
+        write: (value) => request(follower(), `/v1/stacks/http-${i}/push`, { value }),
+        readAll: () => client.stack(`http-${i}`).range(0, -1),
+      })),
     };
   },
 };
@@ -73,8 +75,8 @@ const etcd: System = {
     );
     return status.leader === status.header.member_id;
   },
-  clients: async (follower) => ({
-    'etcd, HTTP': {
+  clients: async (followers) => ({
+    'etcd, HTTP': followers.map((follower) => ({
       write: (value) =>
         request(follower(), '/v3/kv/put', { key: btoa(value.slice(0, 8)), value: btoa(value) }),
       readAll: async () => {
@@ -82,7 +84,7 @@ const etcd: System = {
         const { kvs } = await request<{ kvs: { value: string }[] }>(follower(), '/v3/kv/range', everything);
         return kvs.map(({ value }) => atob(value));
       },
-    },
+    })),
   }),
 };
 

@@ -58,17 +58,16 @@ const nodes = HOSTS.map(
 const awaitLeader = (): Promise<number> =>
   until(findLeader, GIVE_UP_MS, `${trial.system} has no leader`, 200);
 let leader = await awaitLeader();
-const follower = (): number => (leader % HOSTS.length) + 1;
-const loads = Object.entries(await system.clients(follower)).map(([client, store]) => ({
+const followers = [0, 1].map((skipped) => (): number => ((leader + skipped) % HOSTS.length) + 1);
+const columns = Object.entries(await system.clients(followers)).map(([client, stores]) => ({
   client,
-  store,
-  stop: startLoad(store),
+  loads: stores.map((store) => ({ store, stop: startLoad(store) })),
 }));
 await until(warmUp, GIVE_UP_MS, 'the leader keeps changing without a fault: the machine is too busy');
 
 const heal = fault.start({
   leader,
-  follower: follower(),
+  follower: followers[0]!(),
   leaderPid: nodes[leader - 1]!.pid,
   syncCalls: system.syncCalls,
 });
@@ -81,13 +80,14 @@ lag.disable();
 heal();
 
 const measurements = await Promise.all(
-  loads.map(async ({ client, store, stop }): Promise<Measurement> => {
-    const writes = await stop();
+  columns.map(async ({ client, loads }): Promise<Measurement> => {
+    const writes = await Promise.all(loads.map(({ stop }) => stop()));
+    const counts = await Promise.all(loads.map(({ store }, i) => verify(store, writes[i]!)));
     return {
       fault: trial.fault,
       client,
-      ...timesOf(writes),
-      verified: await verify(store, writes),
+      ...writes.map(timesOf).reduce((a, b) => (b.gapMs > a.gapMs ? b : a)),
+      verified: counts.reduce((a, b) => a + b),
       lagMs: lag.max / 1e6,
     };
   }),
