@@ -9,6 +9,7 @@ import {
   type Result,
 } from '../../protocol/operations/operation.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
+import { customError } from './calls/keyed-refusal.ts';
 import { AS_OBJECTS, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import type { CloseHook, CloseHooks } from '../util/close-hooks.ts';
 import type { Runtime } from '../util/runtime.ts';
@@ -183,6 +184,7 @@ export function decoderOf<T>(operation: Operation): Decode<T> {
   let decode = decoders.get(operation);
   if (decode !== undefined) return decode as Decode<T>;
   const { answers, confirms, unless, notFound, empty } = operation;
+  const errorOf = operation.table.isCustom === true ? customError : machineError;
   decode = (status, bytes, start, end) => {
     if (status === Status.ok)
       return confirms !== undefined || (answers && readAnswer(answers, bytes, start, end, AS_OBJECTS));
@@ -191,7 +193,7 @@ export function decoderOf<T>(operation: Operation): Decode<T> {
       (status === Status.empty && empty !== undefined) ||
       (unless !== undefined && status === Status[unless]);
     if (isNo) return confirms === undefined ? undefined : false;
-    throw withFaultOf(operation, machineError(status, bytes, start, end));
+    throw withFaultOf(operation, errorOf(status, bytes, start, end));
   };
   if (operation.removes !== undefined) decode.takes = true;
   decoders.set(operation, decode);

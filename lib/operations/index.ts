@@ -1,5 +1,12 @@
 /** What it takes to write a data type outside this package (docs/internals/parts.md, `examples/leaderboard.js`). */
-import type { Fields, Operation } from '../../protocol/operations/operation.ts';
+import {
+  type Declared,
+  type Fields,
+  type Operation,
+  type Operations,
+  operations as declareTable,
+  type TableHead,
+} from '../../protocol/operations/operation.ts';
 import type { ClientCore } from '../client/client-core.ts';
 import type { QueryOptions, TakeOptions } from '../client/options.ts';
 import { call } from '../client/part-calls.ts';
@@ -33,7 +40,6 @@ export {
   type Fields,
   type Operation,
   type Operations,
-  operations,
   read,
   type Table,
   tableOf,
@@ -43,6 +49,14 @@ export type { Decode } from '../client/calls/call.ts';
 export { type DataType, defineDataType, type PartOf, partsOf, type Run } from './data-type.ts';
 export type { NamedCommand, RunOptions } from './run-options.ts';
 export { tablePart, type TablePartDefinition } from './table-part.ts';
+
+/** Declares a table of operations. */
+export function operations<Name extends string>(
+  head: TableHead,
+  declared: Readonly<Record<Name, Declared>>,
+): Operations<Name> {
+  return declareTable({ ...head, isCustom: true }, declared);
+}
 
 /**
  * Sends the command or query of an operation, and resolves to what it `answers`; to undefined if there was nothing to find

@@ -155,6 +155,8 @@ export interface TableHead {
   readonly refusals?: Readonly<Record<string, string>> | undefined;
   /** The command that has these operations as its subcommands; stacks have none. */
   readonly group?: { readonly word: string; readonly summary: string; readonly help: string } | undefined;
+  /** @internal True if a program has declared the table. The texts of its refusals are then the program's own. */
+  readonly isCustom?: boolean;
 }
 
 export interface Table<Name extends string = string> extends TableHead {

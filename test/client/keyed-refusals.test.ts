@@ -2,10 +2,13 @@
 // An idempotency key repeats a refusal after its cause is gone, and the error says so.
 import t from '../support/tap.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
-import { Client } from '../../lib/index.ts';
+import { builtInMachine, Client, collection, CommandError, RaftNode } from '../../lib/index.ts';
+import * as declare from '../../lib/operations/index.ts';
+import { startServer } from '../../lib/built-in/server.ts';
 import { runWhole } from '../../lib/operations/run-operation.ts';
 import { ask } from '../server/support/http.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const { server, port } = await serveOneNode(t);
 const client = await Client.connect({ addresses: [server.address] });
@@ -54,4 +57,32 @@ t.test('the refusal of a custom command keeps the text of its machine', async (t
     code: 'BAD_COMMAND',
     message: NO_ADVICE,
   });
+});
+
+t.test("a program's own data type keeps the text of its CommandError on every interface", async (t) => {
+  const Seats = declare.operations(
+    { name: 'seat', keeps: 'seats', numbers: { book: 600 } },
+    { book: declare.write([], { summary: 'book a seat', http: 'POST /v1/seats', command: 'seat book' }) },
+  );
+  const book = (): never => {
+    throw new CommandError('Sold out.');
+  };
+  const seats = declare.defineDataType({
+    name: 'seats',
+    table: declare.tableOf(Seats),
+    part: () =>
+      declare.tablePart(Seats, { ops: [600, 609], collections: { seats: collection() }, run: { book } }),
+  });
+  const machine = builtInMachine({ dataTypes: [seats] });
+  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t), machine });
+  await node.ready({ timeoutMs: 60_000 });
+  const own = await startServer({ node, listen: { port: 0 } });
+  const local = Client.local(node, { timeoutMs: 60_000 });
+  const error = { code: 'BAD_COMMAND', message: /^Sold out\.$/ };
+  await t.rejects(declare.callOperation(local, Seats.book, {}, { idempotencyKey: 'library' }), error);
+  const headers = { 'idempotency-key': 'http' };
+  const reply = await ask(Number(own.address.split(':')[1]), '/v1/seats', { method: 'POST', headers });
+  t.match(JSON.parse(reply.text), { error });
+  await own.close();
+  await node.close();
 });

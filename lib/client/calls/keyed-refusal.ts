@@ -9,12 +9,17 @@ const ADVICE = 'This idempotency key will repeat the refusal; a retry with a new
 /** The text of these errors comes from a program's own machine. That program may compare it, or show it to its users. */
 const customRefusals = new WeakSet<CordwoodError>();
 
-/** Like `decodeAnswerValue`, but `withKeyAdvice` leaves its errors unchanged. */
-export function decodeCustomAnswer(status: number, bytes: Uint8Array, start: number, end: number): unknown {
-  if (status === Status.ok) return decodeAnswerValue(status, bytes, start, end);
+/** Returns the error for a refusal by a program's own machine or data type. `withKeyAdvice` leaves it unchanged. */
+export function customError(status: number, bytes: Uint8Array, start: number, end: number): CordwoodError {
   const error = machineError(status, bytes, start, end);
   customRefusals.add(error);
-  throw error;
+  return error;
+}
+
+/** Like `decodeAnswerValue`, for a command of a program's own machine. */
+export function decodeCustomAnswer(status: number, bytes: Uint8Array, start: number, end: number): unknown {
+  if (status === Status.ok) return decodeAnswerValue(status, bytes, start, end);
+  throw customError(status, bytes, start, end);
 }
 
 /**
