@@ -33,7 +33,7 @@ const READY = encodeValue({ ready: true });
 const NOT_READY = encodeValue({ ready: false });
 const FIELDS_OF_WAIT = ['op', 'idempotencyKey', ...adminOps.get('waitToTake')!.fields];
 
-/** Takes a whole response frame, which is its own to keep. */
+/** Takes a whole response frame, and may keep it. */
 type Respond = (response: Uint8Array) => void;
 
 /**
@@ -97,7 +97,7 @@ export class Admin {
     else this.relay.pass(frame, sink, respond, cancellationOf(known, frame));
   }
 
-  /** Each job of a stream has a wait. Through promises, its answer would miss the turn that calls the worker, and need another. */
+  /** Answers a worker's wait without promises. With them, each job's notification would miss the current turn, and need another. */
   #wait(request: DecodedMap, requestId: number, sink: Sink): void {
     const { replies } = this.#deps;
     const recipient = recipientOf(sink);
@@ -184,7 +184,7 @@ export class Admin {
   }
 }
 
-/** Returns the frame that cancels the request in `frame` at the leader; null if it is carried out anyway. */
+/** Returns the frame that cancels the request in `frame` at the leader; null if it cannot be cancelled. */
 function cancellationOf(op: AdminOp | undefined, frame: Uint8Array): Uint8Array | null {
   if (op?.cancellation === undefined) return null;
   try {
@@ -246,7 +246,7 @@ interface Passed {
   readonly requestId: number;
   readonly client: Sink;
   readonly respond: Respond;
-  /** The frame that ends the request at the leader if its client disconnects; null if it is carried out anyway. */
+  /** The frame that ends the request at the leader if its client disconnects; null if it cannot be cancelled. */
   readonly end: Uint8Array | null;
   /** Since when another node is known to lead. */
   deposedMs: number;
@@ -272,7 +272,7 @@ class AdminRelay {
     this.ask(this.#deps.core.leader, frame, client, respond, end);
   }
 
-  /** Like `pass`, to any node. Unless that leads, it must answer at once. */
+  /** Like `pass`, but to any node. A node other than the leader must answer immediately. */
   ask(
     leader: NodeId,
     frame: Uint8Array,
@@ -293,7 +293,7 @@ class AdminRelay {
     if (this.#passed.get(token)?.leader === from) this.#remove(token).respond(copyOf(bytes, start, end));
   }
 
-  /** Called when the connection to `peer` is lost. It may have carried out the requests that were sent to it. */
+  /** Called when the connection to `peer` is lost. The peer may have executed the requests that were sent to it. */
   lost(peer: NodeId): void {
     for (const [token, { leader }] of this.#passed)
       if (leader === peer) this.#giveUp(token, 'the connection to the leader was lost before it answered');

@@ -230,7 +230,7 @@ async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: 
   for (const rest of encoder.finish().bytes) yield copyOf(rest);
 }
 
-/** Locks get past a bad page only with a format that earlier releases cannot read. That is of no concern once it is lost. */
+/** Locks can skip a damaged page only in a format that earlier releases cannot read, so that is used only once the page is lost. */
 function usualViewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
   const [view, missed] = state.pager.bad.watch(() => viewOf(state, namespace));
   if (missed === null || missed.missing?.isLost === true) return view;

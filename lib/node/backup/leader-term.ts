@@ -9,7 +9,7 @@ import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { OwnLog } from './own-log.ts';
 import type { Troubles } from './troubles.ts';
 
-/** How long a node that no longer leads, or is being closed, goes on shipping what it has committed. */
+/** How long a node that no longer leads, or is being closed, continues to ship what it has committed. */
 export const FINISH_MS = 5_000;
 const FIRST_PAUSE_MS = 250;
 
@@ -84,7 +84,7 @@ export class LeaderTerm {
       throw new CordwoodError('NOT_LEADER', 'this node is no longer the leader');
   }
 
-  /** Has an entry without commands committed. */
+  /** Proposes an entry without commands, if this node still leads. */
   proposeEmpty(): void {
     const { core, pipeline, wake } = this.node;
     if (this.ended.aborted || core.role !== 'leader' || core.transferring) return;

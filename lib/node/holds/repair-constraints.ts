@@ -7,16 +7,19 @@ import type { Index, NodeId } from '../../core/types.ts';
  * **When a snapshot may delete a page file.** A paged state keeps its data in append-only page files, and a snapshot only lists
  * the files that it needs. The pager deletes a file as soon as both of these are true:
  *
- * - The current state uses none of its records. A damaged record counts until it is repaired, overwritten or discarded.
+ * - Neither the current state nor an open view of it, such as a backup, uses any of its records. A damaged record is in use
+ *   until it is repaired, overwritten or discarded. `Evacuation` moves the intact records out of a damaged file.
  * - No snapshot *pins* it. A snapshot pins its files while it is being written or read, while it is the newest committed
  *   one, and while a restart might still choose it, for example after a commit with an unknown outcome.
  *
- * A snapshot therefore deletes files in one way only: its commit unpins the files of the previous snapshot. That also ends the
- * possibility to *rewind*, that is, to reload the previous snapshot and replay the log, which is how repair rebuilds pages and
- * returns to a state that a peer needs. These are all the commits of a running node, and their conditions:
+ * A node that closes without a failure discards its state, and therefore deletes every file that is not pinned.
  *
- * 1. Its own snapshot (`Snapshots.maybeTake`) starts and commits only while no hold `stopsSnapshots`. Repair's hold is
- *    `forbidsSnapshots`, which is also checked between chunks.
+ * The files that a restart needs are therefore deleted in one way only: the commit of a snapshot unpins those of the previous
+ * one. That commit also makes it impossible to *rewind* to the previous snapshot, that is, to reload it and replay the log.
+ * Repair rewinds to rebuild pages, and to reach a state that a peer needs. A running node commits snapshots in four cases:
+ *
+ * 1. Its own snapshot (`Snapshots.maybeTake`) starts and commits only while no hold `stopsSnapshots`. Repair's hold does so
+ *    while `PageRepair.forbidsSnapshots`, which lists the reasons. The snapshot's entries must be durable in the log.
  * 2. Its snapshot at shutdown (`Snapshots.takeLast`) starts only if no hold `stopsLastSnapshot`, and `forbidsSnapshots` is false.
  * 3. Another node's snapshot (`SnapshotReceiver`) commits even during a repair, because it replaces the damaged state. If it has
  *    damage itself, the sender obeys `delaysTransferTo` and `filesToSendDamaged`, and the receiver refuses it while a hold

@@ -37,7 +37,7 @@ export interface Obstacle extends LoggedCommand {
 
 /** The entry that this node cannot apply because of a bad page. It waits until the page is repaired, or the members have a verdict. */
 export class BlockedEntry {
-  /** It is remembered until its entry has been applied. */
+  /** The command that has failed. It is remembered until its entry has been applied. */
   obstacle: Obstacle | null = null;
   /** The entry that waits; `Infinity` if none does. */
   index: Index = Infinity;
@@ -57,7 +57,7 @@ export class BlockedEntry {
     return page?.file === file ? page : null;
   }
 
-  /** Whether peers have been asked for that page, and none has supplied it. */
+  /** Whether peers have been asked for the entry's page, and none has supplied it. */
   get isStuck(): boolean {
     return (this.page?.missing ?? null) !== null;
   }
@@ -73,7 +73,7 @@ export class BlockedEntry {
     return reach < Infinity && this.index <= Math.max(kept.index, reach);
   }
 
-  /** Whether the leader is past the entry. One that has yet to reach it would send the same damage in its snapshot. */
+  /** Whether the leader has applied the entry. A leader that has not would send the same damage in its snapshot. */
   get isLeftBehind(): boolean {
     const { connected, core } = this.#deps;
     // The leader is the first to learn that an amendment is committed.
@@ -121,7 +121,7 @@ export class BlockedEntry {
   turn(now: number): void {
     const { fetch, notices } = this.#parts;
     const { obstacle, page } = this;
-    // A file that is missing or cut short may come back, with the body.
+    // A file that is missing or cut short may come back, with the job's body.
     if (page?.missing) obstacle!.canSkip ??= (page.isCorrupt || isGoneForGood(page)) && fetch.isOfJob(page);
     if (this.#isDeniedBy([])) this.#parts.lostCommands.blockedAt(obstacle!, page!);
     notices.turn(now, this.#notice);

@@ -255,7 +255,7 @@ export class SnapshotReceiver {
     this.#finishing = staging;
     let status: SnapshotStatus = SnapshotStatus.damaged;
     try {
-      // This unpins the page files of the previous snapshot. See holds/repair-constraints.ts.
+      // This unpins the page files of the previous snapshot. See ../holds/repair-constraints.ts.
       const stored = await staging.writer.commit(digest);
       status = SnapshotStatus.busy;
       const startedMs = this.#deps.runtime.now();

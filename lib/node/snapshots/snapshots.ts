@@ -75,7 +75,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
 
 /**
  * Takes the snapshots of one node, one at a time. `snapshotReason` says when one is due. Committing a snapshot deletes the page
- * files that only the previous one needed; holds/repair-constraints.ts says when that is allowed.
+ * files that only the previous one needed; ../holds/repair-constraints.ts says when that is allowed.
  */
 export class Snapshots {
   readonly parity: ParityWatch;

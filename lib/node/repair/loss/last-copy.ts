@@ -17,9 +17,9 @@ import type { PageRepair } from '../page-repair.ts';
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
 const READ_BYTES = 1 << 20;
-/** For one request. A sender with more damage than it can list calls all its files damaged, also each new one. */
+/** Limits the saves for one request. A sender with more damage than it can list reports all files as damaged, even new ones. */
 const MAX_SAVES = 4;
-/** How long an operator's empty file counts. It must not give up the last copy after some later damage. */
+/** An operator can waive the saving with an empty file. The waiver expires, so that it cannot apply to later damage. */
 const WAIVER_MS = 3_600_000;
 
 const HALF_CHANGED =
@@ -74,7 +74,7 @@ export class LastCopy {
     deps.holds.register({ name: 'last copy', stopsDamagedInstall: (offer) => !this.release(offer) });
   }
 
-  /** Returns whether that snapshot may replace the state. If not, it begins to save that. */
+  /** Returns whether the offered snapshot may replace the state. If not, it begins to save the state. */
   release(offer: DamagedOffer): boolean {
     const { core, environment, failed, options, repair, state } = this.#deps;
     const { damagedFiles, index, isLogCurrent } = offer;
@@ -82,7 +82,7 @@ export class LastCopy {
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
     if (this.#awaitsFile()) return false;
     // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
-    // A gap may have been made while it was away.
+    // File 0 stands for values that the sender lost, possibly while this node was down.
     if (isLogCurrent && !damagedFiles.includes(0) && index < this.#pageRepair.blocked.index) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
     if (!isLogCurrent) this.#request = null;
@@ -150,7 +150,7 @@ export class LastCopy {
       : `${PAGE_DIRECTORY}/${page.file.number}.pages ${ABSENCES.cut}. ${GIVE_UP_ALL}`;
   }
 
-  /** Any empty file will do: the cluster may have moved on since the node has named one. */
+  /** Accepts a waiver for any entry, because the cluster may have advanced since the node suggested the file's name. */
   #takeWaiver(): void {
     const { environment, options } = this.#deps;
     if (environment.savedStates?.removeEmpty() !== true) return;
@@ -176,7 +176,7 @@ export class LastCopy {
     try {
       files.removeUnfinished();
       const own = log.snapshots.latest;
-      // With less, the node would catch up only to refuse the leader's entries.
+      // With less space, the node would catch up only to refuse the leader's entries.
       const spareBytes = offer.bytes + fullMark(space.markBytes);
       let bytes = own === null ? 0 : own.sizeBytes + pageBytesOf(own);
       for (let index = state.appliedIndex + 1; index <= last; index++) bytes += core.state.log.sizeAt(index);
@@ -246,7 +246,7 @@ export class LastCopy {
 }
 
 function lossesOf({ damagedFiles, from, index }: DamagedOffer): string[] {
-  // Gaps cannot be told apart.
+  // Lost values in no file (number 0) cannot be identified, so they count as new in each snapshot.
   return damagedFiles.map((file) => (file === 0 ? `${from} gaps ${index}` : `${from} ${file}`));
 }
 

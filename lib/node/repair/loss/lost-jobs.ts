@@ -12,21 +12,21 @@ import type { DiscardDeps } from './discard-lost.ts';
 const MAX_MOVED = 1000;
 /** As many as a node knows bad pages. */
 const MAX_ASIDE = 1 << 16;
-/** An entry that has been proposed may be lost without a word. */
-const AGAIN_MS = 1000;
+/** A proposed entry may be lost without notice, so the jobs are checked again after this time. */
+const RECHECK_MS = 1000;
 const NEEDS_ACTIVATION =
   'jobs that cannot be read are blocking their queues. They will be parked once the ' +
   'upgrade is finalized, after which the nodes cannot be rolled back to the previous ' +
   'version. When all members are up and upgraded, run: cordwood activate';
 
 /**
- * On the leader: sets aside the jobs that no member has supplied, so that their queues go on, and brings back those that can be
+ * On the leader: sets aside the jobs that no member has supplied, so that their queues continue, and restores those that can be
  * read again. Replicas know different bad pages, so both go through the log.
  */
 export class LostJobs {
   readonly #deps: DiscardDeps;
   readonly #pageRepair: PageRepair;
-  /** What the last look has seen. Nothing is to be done unless one of them changes. */
+  /** The values at the last check. There is nothing to do unless one of them changes. */
   #term = 0;
   #changes = 0;
   #setAside = 0;
@@ -52,7 +52,7 @@ export class LostJobs {
     // A new leader must have applied what its predecessor has set aside.
     const isReady = state.appliedIndex >= core.termStartIndex && state.pager.failure === null;
     if (!isReady || !this.#pageRepair.hasOutcomes) {
-      if (now >= this.#againMs) this.#againMs = now + AGAIN_MS;
+      if (now >= this.#againMs) this.#againMs = now + RECHECK_MS;
       return;
     }
     [this.#term, this.#changes, this.#setAside, this.#againMs] = [
@@ -66,7 +66,7 @@ export class LostJobs {
       bad.count > 0 &&
       (state.engineLevel < DISCARD_LEVEL || [...bad.all()].some(({ isCorrupt }) => !isCorrupt))
     )
-      this.#againMs = now + AGAIN_MS;
+      this.#againMs = now + RECHECK_MS;
     if (state.engineLevel < DISCARD_LEVEL && (this.#hasAdvised || bad.count === 0)) return;
     const missing = this.#pageRepair.fetch.missing().filter(({ place }) => place.span !== null);
     for (const part of pagedPartsOf(state.machine)) {
@@ -115,7 +115,7 @@ export class LostJobs {
     if (siding === 'back')
       logger.info(what, 'parked jobs are readable again and are being returned to their queues');
     else logger.warn(what, 'unreadable jobs are being parked so that their queues can continue');
-    this.#againMs = now + AGAIN_MS;
+    this.#againMs = now + RECHECK_MS;
     loop.wake();
   }
 }

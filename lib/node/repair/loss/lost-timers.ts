@@ -11,7 +11,7 @@ import { type DiscardDeps, rangeOf } from './discard-lost.ts';
 /** With more lost pages than this, all timers of their part stay paused. */
 const MAX_RANGES = 1000;
 const CHECK_MS = 200;
-/** For how many times `PAUSE_MS` a pause that cannot be narrowed lasts, after each refused tick in a row. */
+/** The length of a pause that cannot be narrowed to some keys, in multiples of `PAUSE_MS`, by consecutive refused ticks. */
 const PAUSES = [1, 4, 16];
 const ALL_KEYS = { owner: 0, key: new Uint8Array(0), before: null };
 
@@ -66,7 +66,7 @@ export class LostTimers {
         .map(({ place }) => rangeOf(place));
       const { at = -1, keyedAlike = [] } = poolsOf(machine)[0]?.timers ?? {};
       let ranges = own.filter(({ owner }) => keyedAlike.includes(owner));
-      // With all keys no timer could run, and `explain` must go on saying so.
+      // With all keys no timer could run, and `explain` must continue to say so.
       const canNarrow =
         !ranges.some(hasAllKeys) && own.every(({ owner }) => owner !== at) && ranges.length > 0;
       const staysWide = !this.#isWhole(part) && (!canNarrow || ranges.length > MAX_RANGES);

@@ -6,7 +6,7 @@ import { askLoss, descend } from '../../../machine/router.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 
-/** In election timeouts. */
+/** How long a pause lasts, in election timeouts. */
 const PAUSE = 60;
 const MAX_PAUSES = 1000;
 
@@ -25,8 +25,8 @@ interface Pause {
 }
 
 /**
- * A command that has cost a rewind, and of which no forecast tells, stays out of the log for a fixed time or until its page is
- * gone. After a second one, so does their whole operation.
+ * If a command has unexpectedly needed a lost page, and has caused a rewind, its repeats are refused for a fixed time or until
+ * the page is gone. After a second such command, their whole operation is refused.
  * An operation is one command of one part in one namespace, on one queue if it names any. Every member keeps these pauses,
  * since a rewind changes the leader.
  */
@@ -40,7 +40,7 @@ export class PausedOperations {
     this.#pageRepair = pageRepair;
   }
 
-  /** Forgets the pauses that have ended, and returns whether that was all. */
+  /** Forgets the pauses that have ended, and returns whether none is left. */
   expire(): boolean {
     if (this.#pauses.size === 0) return true;
     const { core, options, state } = this.#deps;

@@ -13,9 +13,9 @@ import { positionOf } from './answered-commands.ts';
 import type { LostCommands } from './lost-commands.ts';
 import { type Verdict, verdictOf } from './verdict.ts';
 
-/** In election timeouts: for so long a node keeps its snapshot for a peer that cannot apply an entry. */
+/** In election timeouts: how long a node takes no new snapshot, for the sake of a peer that cannot apply an entry. */
 const KEEPS_SNAPSHOT = 30;
-/** In heartbeats: and for so long after the peer has gone on, because its next entry may need another bad page. */
+/** In heartbeats: how long that lasts after the peer has continued, because its next entry may need another damaged page. */
 const KEEPS_AFTERWARDS = 2;
 /** The most repeats in one decision: half of what the state remembers for a continuous backup. */
 const MAX_REPEATS = 512;
@@ -27,7 +27,7 @@ export type RepairNoticesDeps = Pick<
   readonly answerRecorder: { dropFrom(index: Index): void } | null;
 };
 
-/** What a node says of itself. */
+/** What a node reports about the entry that it cannot apply. */
 export type OwnNotice = Omit<RepairNotice, 'refused'>;
 
 export const NOT_BLOCKED: OwnNotice = { index: 0, lostAt: null };
@@ -83,7 +83,7 @@ export class RepairNotices {
     if (this.#heard.size === 0) return false;
     const { electionTimeoutMs, runtime } = this.#deps.options;
     const heard = [...this.#heard.values()];
-    // All wait for a peer that needs the leader's next snapshot. That still has the state for those who stand where it does.
+    // All wait for a peer that needs the leader's next snapshot. That snapshot still serves peers blocked at the leader's entry.
     const isAwaited =
       this.#deps.core.role === 'leader' &&
       heard.some(({ notice }) => notice.index <= this.#storedIndex || this.#isLeftBehind(notice));
