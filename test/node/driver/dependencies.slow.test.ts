@@ -1,7 +1,10 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from '../../support/tap.ts';
 import { GUARD_TURNS, HOOK_ORDER, STORAGE_TURNS } from '../../../lib/node/driver/order.ts';
 import { root } from '../../support/root.ts';
 import { type ComponentNode, largestCycle, readComponentGraph } from '../support/component-graph.ts';
+import { correctionsOf } from '../support/component-drawing.ts';
 
 const MAX_CYCLE = 8;
 const FAULT_HANDLING = /^(repair\/|answers\/|snapshots\/state-repair|health\/(file-watch|quarantine-guard))/;
@@ -26,6 +29,44 @@ t.test(`no dependency cycle has more than ${MAX_CYCLE} components`, async (t) =>
 
   const entangled = { ...graph.get('holds')!, dependencies: [{ name: 'view', optional: [] }] };
   t.ok(largestCycle(new Map(graph).set('holds', entangled)).length > MAX_CYCLE, 'one wrong edge is noticed');
+});
+
+const design = readFileSync(join(root, 'docs', 'internals', 'design.md'), 'utf8');
+
+t.test('the drawing under "The driver" in docs/internals/design.md is true', async (t) => {
+  const corrections = correctionsOf(design, graph);
+  t.equal(corrections.length, 0, corrections.join('; ') || 'nothing needs to change');
+});
+
+t.test('each kind of mistake in the drawing gets its correction', async (t) => {
+  const drawing = [
+    '## The driver',
+    '```text',
+    '┌─ top ────┐',
+    '│ a        ├─▶ middle',
+    '├─ middle ─┤',
+    '│ [c b]    ├─▶ bottom',
+    '├─ bottom ─┤',
+    '│ d        │',
+    '└──────────┘',
+    '```',
+  ].join('\n');
+  const check = (changes: Record<string, string>, text = drawing): string[] => {
+    const uses = Object.entries({ a: 'bd', b: 'c', c: 'bd', d: '', ...changes });
+    const nodeOf = (names: string): ComponentNode => ({
+      ...graph.get('holds')!,
+      dependencies: names.split('').map((name) => ({ name, optional: [] })),
+    });
+    return correctionsOf(text, new Map(uses.map(([name, names]) => [name, nodeOf(names)])));
+  };
+  t.strictSame(check({}), []);
+  t.match(check({ e: 'bd' }), [/^add e to .* "middle" or a higher one$/]);
+  t.match(check({}, drawing.replace('d  ', 'd x')), [/^remove x,/]);
+  t.match(check({}, drawing.replace('d  ', 'd a')), [/^a is in the drawing twice/]);
+  t.match(check({ c: 'd' }), [/^remove the brackets around b c,/]);
+  t.match(check({}, drawing.replace('[c b]', 'c b')), [/^put brackets around b c,/]);
+  t.match(check({ c: 'b' }), [/"top" to "middle, bottom"$/, /^remove the arrow of "middle"$/]);
+  t.match(check({ a: '', d: 'a' }), [/^d in "bottom" uses a in the higher group "top"/]);
 });
 
 t.test('Holds knows no component', async (t) => {

@@ -120,14 +120,26 @@ export function readComponentGraph(root: string): ComponentGraph {
   );
 }
 
-/** Returns the largest set of components of which each depends on all the others, directly or indirectly. */
+/** Returns the sets of components of which each depends on all the others, directly or indirectly. Each set is sorted. */
+export function cyclesOf(graph: ComponentGraph): string[][] {
+  const usedBy = (name: string): string[] => graph.get(name)!.dependencies.map((used) => used.name);
+  const reachable = new Map([...graph.keys()].map((name) => [name, reachableFrom([name], usedBy)]));
+  return [...reachable].flatMap(([name, all]) => {
+    const cycle = [...all].filter((one) => reachable.get(one)!.has(name)).sort();
+    return cycle.length > 1 && cycle[0] === name ? [cycle] : [];
+  });
+}
+
 export function largestCycle(graph: ComponentGraph): string[] {
-  const reachableFrom = (start: string): Set<string> => {
-    const reached = new Set([start]);
-    for (const one of reached) for (const { name } of graph.get(one)!.dependencies) reached.add(name);
-    return reached;
-  };
-  const reachable = new Map([...graph.keys()].map((name) => [name, reachableFrom(name)]));
-  const cycles = [...reachable].map(([name, all]) => [...all].filter((one) => reachable.get(one)!.has(name)));
-  return cycles.reduce((largest, cycle) => (cycle.length > largest.length ? cycle : largest)).sort();
+  return cyclesOf(graph).reduce((largest, cycle) => (cycle.length > largest.length ? cycle : largest), []);
+}
+
+/** The result includes `starts`. */
+export function reachableFrom(
+  starts: Iterable<string>,
+  next: (name: string) => Iterable<string>,
+): Set<string> {
+  const reached = new Set(starts);
+  for (const one of reached) for (const name of next(one)) reached.add(name);
+  return reached;
 }
