@@ -5,6 +5,7 @@ import type { Requests } from '../node/api/requests.ts';
 import { nodeWithin } from '../operations/namespace-view.ts';
 import type { Scope } from '../operations/scope.ts';
 import { allEnded } from '../util/close-hooks.ts';
+import { soon } from '../util/runtime.ts';
 
 /** An unused client is closed after this time, or earlier if there are more than `MAX_CLIENTS`. */
 const IDLE_MS = 120_000;
@@ -54,11 +55,21 @@ export class SharedClients {
     return allEnded(busy.map((client) => client.drain()))?.then(() => this.drain());
   }
 
-  /** Closes the clients. Commands that were sent have up to `graceMs` for their answers. */
+  /** Closes the clients. Commands that were sent have up to `graceMs` for their answers, while a leader is known. */
   close(graceMs: number): Promise<void> | undefined {
     this.#isClosed = true;
     const reason = new CordwoodError('CLOSED', 'the server was closed');
-    return allEnded(this.#all().map((client) => client.finish(reason, graceMs)));
+    const clients = this.#all();
+    const finishing = allEnded(clients.map((client) => client.finish(reason, graceMs)));
+    if (finishing === undefined) return undefined;
+    // Without a majority, one caller's long timeout would keep the process until its supervisor kills it.
+    const endIfLeaderless = (): void => {
+      if (this.#node.leader === null) for (const client of clients) client.end(reason);
+    };
+    // The node reports a change in the middle of its turn, in which no client may run.
+    const stop = this.#node.onLeader(() => soon(endIfLeaderless));
+    endIfLeaderless();
+    return finishing.finally(stop);
   }
 
   #all(): Client[] {

@@ -6,10 +6,11 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from '../support/tap.ts';
 import { toCallError } from '../../lib/dapr/call-error.ts';
-import { createDashboard } from '../../lib/server/index.ts';
+import { createDashboard, startServer } from '../../lib/server/index.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { until } from '../support/until.ts';
 import { RespClient } from './resp/support/resp-client.ts';
+import { FakeNode } from './support/fake-node.ts';
 import { ask, errorOf } from './support/http.ts';
 import { openServer } from './support/open-server.ts';
 import { serveOneNode } from './support/serve-one-node.ts';
@@ -63,3 +64,27 @@ t.test(
     t.match(errorOf(answer), { code: 'CLOSED' });
   },
 );
+
+for (const keepsLeader of [true, false])
+  t.test(
+    `beyond the default timeout, a stop waits for a command while there is a leader: ${keepsLeader}`,
+    async (t) => {
+      const node = new FakeNode();
+      const server = await startServer({ node, listen: { port: 0 }, limits: { commandTimeoutMs: 200 } });
+      const { port } = server;
+      await ask(port, '/sPush', { body: 'a,1', headers: { 'x-timeout-ms': '60000' } });
+      node.holding = true;
+      const answer = ask(port, '/sPush', { body: 'a,1', headers: { 'x-timeout-ms': '60000' } });
+      await until('the node has the request', () => node.waiting === 1);
+      const listeners = t.capture(node, 'onLeader', node.onLeader.bind(node));
+      const closed = server.close();
+      await until('the default timeout to pass', () => listeners.calls.length > 0);
+      if (keepsLeader) {
+        node.holding = false;
+        node.work();
+      } else node.setLeader(null);
+      const { status, text } = await answer;
+      t.match([status, text], keepsLeader ? [200, /^2/] : [504, /SHUTTING_DOWN/]);
+      await closed;
+    },
+  );
