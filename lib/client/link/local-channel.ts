@@ -195,6 +195,7 @@ export class LocalChannel implements Channel {
 interface Closable {
   readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase' | 'onExit' | 'isNodeClosing'>;
   readonly belongsToServer?: boolean;
+  flush?(): void;
   beginClosing?(reason: CordwoodError): Promise<void> | undefined;
   end(reason: CordwoodError): void;
 }
@@ -220,6 +221,8 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
     });
     node.closeHooks?.clients?.add(() => {
       const own = [...all].filter(({ belongsToServer }) => belongsToServer !== true);
+      // A program that closes its node has not closed these clients, and expects its last calls to have reached the node.
+      for (const open of own) open.flush?.();
       return allEnded(own.map((open) => open.beginClosing?.(whyClosed(node))));
     });
     void node.closed?.then(() => {
