@@ -42,6 +42,8 @@ export const PeerFeature = {
   rounds: 'rounds',
   /** The node understands the flags of a `report` about the workers in the sender's process. */
   workers: 'workers',
+  /** The node understands the flags of a `report` about planned stops, and reports when its disk refuses entries. */
+  stops: 'stops',
   /** The node accepts the lane `messages` and its frames. */
   messages: 'messages',
   /** The node understands, and passes on, `messages` frames of the type `unreached`. */

@@ -11,6 +11,8 @@ export interface PeerRoom {
   readonly volumeId: number;
   readonly diskRefusesCaches: boolean;
   readonly memoryRefusesCaches: boolean;
+  /** Its disk is so full that it stores no further writes. Nodes without the feature `stops` never set this. */
+  readonly diskRefusesEntries?: boolean | undefined;
 }
 
 /** A node's regular report to its peers: free space on its disk, its health, and a checksum of its answers. */
@@ -31,6 +33,10 @@ export interface PeerReport {
   readonly memoryFull?: boolean | undefined;
   /** What the workers in its process do, if it has any. Only for peers with the feature `workers`. */
   readonly work?: WorkPhase | undefined;
+  /** It has begun a planned stop. Only for peers with the feature `stops`. */
+  readonly stopping?: boolean | undefined;
+  /** Set once, by a leader, for a receiver that is `stopping`: no accepted write needs the receiver any longer. */
+  readonly released?: boolean | undefined;
   /** Only for peers with the feature `room`. */
   readonly room?: PeerRoom | undefined;
   readonly freeBytes: number;
@@ -50,8 +56,11 @@ const QUARANTINED = 4;
 const MEMORY_FULL = 8;
 const WORKERS = 16;
 const FINISHING = 32;
+const STOPPING = 64;
+const RELEASED = 128;
 const DISK_REFUSES_CACHES = 1;
 const MEMORY_REFUSES_CACHES = 2;
+const DISK_REFUSES_ENTRIES = 4;
 
 export function encodeReport(out: ByteWriter, report: PeerReport): void {
   const flags =
@@ -60,7 +69,9 @@ export function encodeReport(out: ByteWriter, report: PeerReport): void {
     (report.quarantined ? QUARANTINED : 0) |
     (report.memoryFull === true ? MEMORY_FULL : 0) |
     (report.work === undefined ? 0 : WORKERS) |
-    (report.work === 'finishing' ? FINISHING : 0);
+    (report.work === 'finishing' ? FINISHING : 0) |
+    (report.stopping === true ? STOPPING : 0) |
+    (report.released === true ? RELEASED : 0);
   const start = beginPeerFrame(out, PeerKind.report, flags, report.identities ?? 0);
   out.u64(report.freeBytes).u64(report.checkIndex).u64(report.answersHash);
   const { room } = report;
@@ -69,7 +80,8 @@ export function encodeReport(out: ByteWriter, report: PeerReport): void {
       .u32(room.volumeId)
       .u32(
         (room.diskRefusesCaches ? DISK_REFUSES_CACHES : 0) |
-          (room.memoryRefusesCaches ? MEMORY_REFUSES_CACHES : 0),
+          (room.memoryRefusesCaches ? MEMORY_REFUSES_CACHES : 0) |
+          (room.diskRefusesEntries === true ? DISK_REFUSES_ENTRIES : 0),
       );
   sealPeerFrame(out, start);
 }
@@ -80,8 +92,6 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
   if (end - start !== REPORT_BYTES && !isLong) throw peerError('a report frame has an invalid length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
-  if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL | WORKERS | FINISHING)) !== 0)
-    throw peerError('unknown flags');
   const at = start + PEER_HEADER_BYTES;
   const answersHash = readField(bytes, at + 16);
   if (answersHash > 0xffffffff) throw peerError('a hash is too large');
@@ -93,6 +103,8 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
     quarantined: (flags & QUARANTINED) !== 0,
     ...((flags & MEMORY_FULL) === 0 ? {} : { memoryFull: true }),
     ...((flags & WORKERS) === 0 ? {} : { work: (flags & FINISHING) === 0 ? 'running' : 'finishing' }),
+    ...((flags & STOPPING) === 0 ? {} : { stopping: true }),
+    ...((flags & RELEASED) === 0 ? {} : { released: true }),
     freeBytes: readField(bytes, at),
     checkIndex: readField(bytes, at + 8),
     answersHash,
@@ -107,6 +119,7 @@ function readRoom(bytes: Uint8Array, at: number): PeerRoom {
     volumeId: readU32(bytes, at),
     diskRefusesCaches: (flags & DISK_REFUSES_CACHES) !== 0,
     memoryRefusesCaches: (flags & MEMORY_REFUSES_CACHES) !== 0,
+    ...((flags & DISK_REFUSES_ENTRIES) === 0 ? {} : { diskRefusesEntries: true }),
   };
 }
 

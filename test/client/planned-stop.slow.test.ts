@@ -1,12 +1,12 @@
 // @shares-process
 // Every kind of work meets every way to stop. A ledger outside the product must match the data afterwards.
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
 import { Client, type CordwoodError } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { FULL_DISK_BYTES, MemoryCluster, setFree } from '../node/support/memory-cluster.ts';
 import { steadyClock } from '../node/support/steady-clock.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { testDir } from '../support/test-dir.ts';
@@ -47,6 +47,11 @@ const works: Record<string, Work> = {
   pop: popping((client, name, _, signal) => client.pop(name, { signal })),
   'batched pop': popping((client, name) => client.pop(name)),
   'waiting pop': popping((client, name, _, signal) => client.pop(name, { waitMs: 60_000, signal })),
+  'pop with pauses': popping(async (client, name, id) => {
+    const value = await client.pop(name);
+    await setTimeout(id % 20);
+    return value;
+  }),
   popMany: popping((client, name, _, signal) => client.popMany(name, 2, { signal })),
   transaction: popping((client, name, _, signal) =>
     client.transaction((tx) => tx.stack(name).pop(), { signal }),
@@ -79,6 +84,8 @@ const works: Record<string, Work> = {
 
 interface Program {
   readonly client: Client;
+  /** Set if the majority is gone before the client closes, so that it cannot release a lock. */
+  readonly keepsLocks?: boolean;
   /** Stops the program, and resolves to a running node. */
   stop(stopping: AbortController, ended: Promise<unknown>): Promise<RaftNode>;
 }
@@ -113,6 +120,35 @@ const embedded =
     };
   };
 
+/** Stops the followers one by one while the leader's client keeps working, and then the leader. */
+const leaderLast = (fillsDisk: boolean) => async (): Promise<Program> => {
+  const leader = await cluster.leader();
+  const [first, second] = [...cluster.nodes.values()].filter((node) => node !== leader) as [
+    RaftNode,
+    RaftNode,
+  ];
+  const client = Client.local(leader);
+  return {
+    client,
+    keepsLocks: true,
+    async stop() {
+      if (fillsDisk) {
+        setFree(cluster, first.id, FULL_DISK_BYTES);
+        await until('the leader to hear of the disk', () =>
+          /disk is nearly full/.test(leader.explain().summary),
+        );
+      } else await first.close();
+      await second.close();
+      await until('a further write of the client', () => client.outstanding > 0);
+      await leader.close();
+      await first.close();
+      setFree(cluster, first.id, 1 << 30);
+      await Promise.all([first, second, leader].map(({ id }) => cluster.boot(id)));
+      return cluster.leader();
+    },
+  };
+};
+
 const ways: Record<string, (t: Test) => Promise<Program>> = {
   close: remote((client) => client.close()),
   disposal: remote((client) => client[Symbol.asyncDispose]()),
@@ -121,6 +157,8 @@ const ways: Record<string, (t: Test) => Promise<Program>> = {
   'close of the leader': embedded('leader'),
   'close of a follower': embedded('follower'),
   'close of all nodes': embedded('follower', true),
+  'close of all nodes, the leader last': leaderLast(false),
+  'close of the other nodes beside a full follower': leaderLast(true),
   async 'close of a node in a thread'(t) {
     const options = { autopilot: true, voters: 1, dataDir: testDir(t) } as const;
     const node = await RaftNode.start({ ...options, thread: true });
@@ -142,7 +180,8 @@ for (const [way, open] of Object.entries(ways))
     const program = await open(t);
     const stopping = new AbortController();
     const { signal } = stopping;
-    const runs = Object.entries(works).map(([kind, work]) => ({
+    const kinds = Object.entries(works).filter(([kind]) => kind !== 'lock' || program.keepsLocks !== true);
+    const runs = kinds.map(([kind, work]) => ({
       name: `${way}, ${kind}`,
       work,
       ledger: [] as unknown[],
@@ -166,4 +205,14 @@ for (const [way, open] of Object.entries(ways))
     t.strictSame(faults, []);
     for (const { name, work, ledger } of runs)
       t.equal(...(await work.audit(auditor, name, ledger.flat())), name);
+  });
+
+for (const thread of [false, true])
+  t.test(`a write just before the close of its node is stored, with thread: ${thread}`, async (t) => {
+    const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: testDir(t), thread });
+    const counter = Client.local(node, { timeoutMs: 60_000 }).counter('n');
+    await counter.add();
+    const last = Promise.all([counter.add(), counter.add()]);
+    await node.close();
+    t.strictSame(await last, [2, 3]);
   });

@@ -1,4 +1,5 @@
-import { type ByteWriter, readU64 } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, readU64 } from '../../../protocol/byte-writer.ts';
+import { frameSeq, frameSession } from '../../../protocol/client/client-frame.ts';
 import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { mix } from '../../bytes/unordered-checksum.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -428,6 +429,27 @@ export class ReplicatedState {
     const session = this.#runner.sessions.get(readU64(bytes, at + 16));
     const seq = readU64(bytes, at + 24);
     return session !== undefined && (seq < session.low || session.find(seq) !== ABSENT);
+  }
+
+  /** @internal Returns the answer that its session has kept for the command frame at `at`, if any. */
+  answerOfRepeat(bytes: Uint8Array, at: number): RepeatedAnswer | undefined {
+    const session = this.#runner.sessions.get(frameSession(bytes, at));
+    const seq = frameSeq(bytes, at);
+    const slot = session === undefined || seq < session.low ? ABSENT : session.find(seq);
+    if (slot < 0) return undefined;
+    const out = new ByteWriter(64);
+    try {
+      session!.writeBody(slot, out);
+    } catch (error) {
+      this.#throwUnlessOfPages(error);
+      return undefined;
+    }
+    return { status: session!.statusAt(slot), body: out.take() };
+  }
+
+  /** @internal Whether the session of the write frame at `at` has run an ordered command. */
+  isOfOrderedSession(bytes: Uint8Array, at: number): boolean {
+    return (this.#runner.sessions.get(frameSession(bytes, at))?.lastOrdered ?? 0) > 0;
   }
 
   /** Whether a command with this idempotency key has an answer. */

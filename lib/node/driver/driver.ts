@@ -52,6 +52,7 @@ import { LeaderWatch } from '../members/leader-watch.ts';
 import { LeadingTerm } from '../members/leading-term.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
+import { PlannedStops } from '../members/planned-stops.ts';
 import { Successors } from '../members/successors.ts';
 import { failureOf, type NodeFailure } from '../node-failure.ts';
 import type { ResolvedOptions } from '../options/options.ts';
@@ -247,6 +248,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly levelWatch: LevelWatch = new LevelWatch(this);
   readonly successors: Successors = new Successors(this);
   readonly leadership: Leadership = new Leadership(this);
+  readonly stops: PlannedStops = new PlannedStops(this);
   readonly membership: Membership = new Membership(this);
   readonly roleWatcher: RoleWatcher = new RoleWatcher(this);
 
@@ -429,7 +431,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     const isPaged = this.state.savesByReference;
     if (this.answers.isOfUser || isPaged) await this.lastEntries.awaitLeader();
     const hasLed = this.core.role === 'leader';
-    await this.leadership.resign();
+    await this.stops.leave();
     // A node that has agreed with this one's last sum can stand in for it while it is down.
     if (this.answers.isOfUser) this.reportSender.send();
     // After its last snapshot, this node could no longer show what it has answered, and other code might outvote it.

@@ -46,7 +46,7 @@ export const GUARD_TURNS: readonly string[] = [
 
 export const HOOK_ORDER: HookOrder = {
   // These run last. Add a new component here, unless one of those above depends on its result.
-  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links'],
+  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links', 'stops'],
   peerUp: [
     'successors',
     'telemetry',

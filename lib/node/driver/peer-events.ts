@@ -181,6 +181,7 @@ export class PeerEvents implements TransportEvents {
         telemetry.heard(from);
         const report = decodeReport(bytes, start, end);
         reports.record(from, report);
+        this.#driver.stops.heard(from, report);
         answers.compare(from, report);
         break;
       }

@@ -20,7 +20,7 @@ const electionChannel = eventChannel('cordwood:node:election');
 
 export interface RoleWatcherDeps extends Pick<
   CommonDeps,
-  'core' | 'replies' | 'registry' | 'options' | 'failed'
+  'core' | 'replies' | 'registry' | 'reports' | 'options' | 'failed'
 > {
   readonly admin: Admin;
   readonly admission: Admission;
@@ -64,7 +64,9 @@ export class RoleWatcher {
     this.#term = core.term;
     this.#leader = core.leader;
     if (core.role !== 'leader') this.#endLeading();
-    if (oldLeader !== 0 && oldLeader !== core.leader) forwarder.lost(oldLeader);
+    // A leader that hands over in order to stop answers every run, unless its connection ends first.
+    const willAnswer = this.#deps.reports.of(oldLeader)?.stopping === true;
+    if (oldLeader !== 0 && oldLeader !== core.leader && !willAnswer) forwarder.lost(oldLeader);
     if (core.leader !== 0) {
       admission.passOnHeld();
       // A leader that has frozen keeps its connections.

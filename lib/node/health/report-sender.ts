@@ -2,7 +2,7 @@ import { Lane } from '../../../protocol/constants.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { encodeReport, type PeerReport } from '../../../protocol/peer/peer-report.ts';
-import type { Config } from '../../core/types.ts';
+import type { Config, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerCheck } from '../answers/answer-check.ts';
 import type { Health } from './health.ts';
@@ -20,7 +20,7 @@ export interface ReportSenderDeps extends Pick<
   CommonDeps,
   'core' | 'transport' | 'options' | 'registry' | 'reports' | 'connected'
 > {
-  readonly space: Pick<SpaceGuard, 'low' | 'freeBytes' | 'refusesCaches'>;
+  readonly space: Pick<SpaceGuard, 'low' | 'full' | 'freeBytes' | 'refusesCaches'>;
   readonly memory: Pick<MemoryGuard, 'full' | 'refusesCaches'>;
   readonly health: Pick<Health, 'unwell'>;
   readonly answers: Pick<AnswerCheck, 'lastIndex' | 'lastSum' | 'isOfUser'>;
@@ -65,12 +65,12 @@ export class ReportSender {
   /**
    * Whether the others must hear something at once: this node went into quarantine or left it, and a change of members
    * would count on its vote, or be refused for lack of it; or the server has read its file of identities, which the
-   * others would take for a node without one; or its memory or its room for caches is full, or no longer; or its workers begin or end. A user's code may differ
+   * others would take for a node without one; or its disk, its memory or its room for caches is full, or no longer; or its workers begin or end. A user's code may differ
    * between nodes without a new version, so its sums leave with the heartbeats, and at once when a new leader begins: a
    * difference should be found before another node answers, or is restarted.
    */
   get isUrgent(): boolean {
-    const { answers, core, memory, options, reports, space } = this.#deps;
+    const { answers, core, memory, options, registry, reports, space } = this.#deps;
     const isNewSum = answers.lastIndex !== this.#told.checkIndex;
     return (
       (isNewSum &&
@@ -80,6 +80,8 @@ export class ReportSender {
       space.refusesCaches !== this.#told.room!.diskRefusesCaches ||
       memory.refusesCaches !== this.#told.room!.memoryRefusesCaches ||
       core.quarantined !== this.#told.quarantined ||
+      (space.full !== (this.#told.room!.diskRefusesEntries ?? false) &&
+        registry.supports(core.leader, PeerFeature.stops)) ||
       reports.ownWork !== this.#told.work ||
       reports.ownIdentities !== this.#told.identities
     );
@@ -107,8 +109,8 @@ export class ReportSender {
     return this.#deps.core.termAt(this.#deps.answers.lastIndex);
   }
 
-  /** Reports to all members now. */
-  send(): void {
+  /** Reports to all members now. The report to the member `releases` has `PeerReport.released`. */
+  send(releases?: NodeId): void {
     const { answers, core, transport, options, health, space, connected, reports, memory, registry } =
       this.#deps;
     this.#toldMs = options.runtime.now();
@@ -128,6 +130,7 @@ export class ReportSender {
         volumeId: reports.ownVolumeId,
         diskRefusesCaches: space.refusesCaches,
         memoryRefusesCaches: memory.refusesCaches,
+        diskRefusesEntries: space.full,
       },
     };
     for (const { id } of core.config.members) {
@@ -135,10 +138,9 @@ export class ReportSender {
       const memoryFull = memory.full && registry.supports(id, PeerFeature.memory);
       const work = registry.supports(id, PeerFeature.workers) ? reports.ownWork : undefined;
       const room = registry.supports(id, PeerFeature.room) ? this.#told.room : undefined;
-      if (
-        transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull, work, room }))
-      )
-        continue;
+      const stopping = reports.ownStopping && registry.supports(id, PeerFeature.stops);
+      const report = { ...this.#told, memoryFull, work, room, stopping, released: id === releases };
+      if (transport.send(id, Lane.control, peerFrame(encodeReport, report))) continue;
       // The peer's queue is full, so the next check tries again. A node that is not connected gets a report when it
       // connects.
       if (connected.has(id)) this.#toldMs = -Infinity;

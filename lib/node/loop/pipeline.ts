@@ -70,6 +70,8 @@ export class Pipeline {
   lastCommitMs = 0;
   /** Set when the process exits: no further command will come, so no batch waits for one. */
   isExiting = false;
+  /** While this is positive, no batch is sealed, because the leader is about to give up its role. */
+  pauses = 0;
   readonly #deps: PipelineDeps;
   readonly #load: LoopLoad;
   readonly #returning: ReturningClients;
@@ -105,7 +107,7 @@ export class Pipeline {
     const { batcher, proposals } = this;
     if (batcher.queuedBytes === 0) return this.#sealAt(Infinity, 'commands');
     // The core refuses proposals during a transfer, so waking up for one would keep the loop spinning.
-    if (this.#deps.core.transferring) return this.#sealAt(Infinity, 'leadership transfer');
+    if (this.#deps.core.transferring || this.pauses > 0) return this.#sealAt(Infinity, 'leadership transfer');
     if (proposals.inFlight >= MAX_IN_FLIGHT_BATCHES) return this.#sealAt(Infinity, 'full pipeline');
     if (this.#deps.holds.stopsProposals) return this.#sealAt(Infinity, 'node hold');
     if (this.isExiting) return this.#sealAt(now, null);

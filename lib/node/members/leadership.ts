@@ -1,9 +1,10 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { isVoter } from '../../core/quorum.ts';
+import { canWrite, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import type { Successors } from './successors.ts';
 
@@ -11,6 +12,7 @@ interface LeadershipDeps extends Pick<
   CommonDeps,
   'core' | 'options' | 'loop' | 'liveness' | 'quiescence' | 'connected'
 > {
+  readonly pipeline: Pick<Pipeline, 'pauses' | 'proposals'>;
   readonly successors: Pick<Successors, 'choose' | 'rank'>;
 }
 
@@ -34,12 +36,14 @@ export class Leadership {
 
   /**
    * Transfers leadership to `target`, or to the fittest voter if `target` is 0. Resolves to the new leader
-   * once this node knows it. See `RaftNode.transferLeadershipTo` for the errors.
+   * once this node knows it. See `RaftNode.transferLeadershipTo` for the errors. With `settles`, the proposed commands get
+   * their responses first.
    */
   async transfer(
     target: NodeId,
     timeoutMs: number = 3 * this.#deps.options.electionTimeoutMs,
     signal?: AbortSignal,
+    settles = false,
   ): Promise<NodeId> {
     const { core, options, loop, liveness, quiescence, connected, successors } = this.#deps;
     await quiescence.confirmLiveness(signal);
@@ -57,6 +61,7 @@ export class Leadership {
         limits,
         `no other voter responds; node ${options.id} is still the leader`,
       );
+    if (settles && this.#successor() !== 0 && !this.#isSettled()) await this.settle(timeoutMs / 4);
     if (core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node is not the leader');
     throwIfAborted(signal);
     if (target === options.id) return target;
@@ -99,7 +104,7 @@ export class Leadership {
   async resign(): Promise<void> {
     if (this.#deps.core.role !== 'leader') return;
     try {
-      await this.transfer(0, this.#deps.options.electionTimeoutMs);
+      await this.transfer(0, this.#deps.options.electionTimeoutMs, undefined, true);
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;
     }
@@ -117,6 +122,26 @@ export class Leadership {
       const deadlineMs = loop.now + options.electionTimeoutMs;
       await waitUntil(loop, () => !leads(core, term), { deadlineMs }, '').catch(() => undefined);
     }
+  }
+
+  /**
+   * Proposes nothing until the proposed commands have their responses, or for `timeoutMs`. Otherwise their clients would have
+   * to ask the next leader, which may be stopping too.
+   */
+  async settle(timeoutMs: number): Promise<void> {
+    const { loop, pipeline } = this.#deps;
+    pipeline.pauses++;
+    await waitUntil(loop, () => this.#isSettled(), { deadlineMs: loop.now + timeoutMs }, '').catch(
+      () => undefined,
+    );
+    pipeline.pauses--;
+    loop.wake();
+  }
+
+  #isSettled(): boolean {
+    const { core, liveness, pipeline } = this.#deps;
+    if (core.role !== 'leader' || !canWrite(core.config, (id) => liveness.isLive(id))) return true;
+    return pipeline.proposals.inFlight === 0 && !pipeline.proposals.hasBacklog;
   }
 
   /** Returns 0 if no other voter responds and can vote. */

@@ -43,6 +43,7 @@ export interface VoterFacts {
   /** The last entry that it has reported as applied. */
   readonly appliedIndex: Index;
 
+  readonly isStopping: boolean;
   readonly hasSpace: boolean;
   readonly freeBytes: number;
   readonly hasState: boolean;
@@ -64,7 +65,7 @@ export interface Demands {
 /** The flaws of a successor, worst first. */
 const FLAWS: readonly ((voter: VoterFacts) => boolean)[] = [
   // The transfer would probably fail.
-  ({ link }) => link === 'failed',
+  ({ isStopping, link }) => isStopping || link === 'failed',
   ({ reach }) => reach < Reach.election,
   ({ isLagging }) => isLagging,
   ({ isReplicating, isSilent, link }) => !isReplicating || isSilent || link === 'slow',

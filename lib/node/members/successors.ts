@@ -127,6 +127,7 @@ export class Successors {
         backlogMs: peerBacklogs.estimateOf(id),
         missingMs: backlog.usualMsFor(Math.max(0, core.commitIndex - match)),
         appliedIndex: report?.checkIndex ?? 0,
+        isStopping: report?.stopping === true,
         hasSpace: report?.low === false,
         freeBytes: report?.freeBytes ?? 0,
         hasState: reports.hasState(id),

@@ -7,10 +7,13 @@ export class PeerReports {
   ownIdentities = 0;
   /** See `PeerReport.work`. */
   ownWork: WorkPhase | undefined;
+  /** See `PeerReport.stopping`. */
+  ownStopping = false;
   /** See `PeerRoom.volumeId`. */
   readonly ownVolumeId: number;
   readonly #reports = new Map<NodeId, PeerReport>();
   #someLow = false;
+  #someStopping = false;
   #someRefuseCaches = false;
   #fullOfData: readonly NodeId[] = [];
 
@@ -37,6 +40,11 @@ export class PeerReports {
     return this.#someLow;
   }
 
+  /** Whether any node has announced its stop, and has not reported since. */
+  get someStopping(): boolean {
+    return this.#someStopping;
+  }
+
   /** The nodes that have reported that their memory is full. */
   get fullOfData(): readonly NodeId[] {
     return this.#fullOfData;
@@ -58,6 +66,7 @@ export class PeerReports {
   record(from: NodeId, report: PeerReport): void {
     this.#reports.set(from, report);
     this.#someLow = [...this.#reports.values()].some((r) => r.low);
+    this.#someStopping = [...this.#reports.values()].some((r) => r.stopping === true);
     this.#someRefuseCaches = [...this.#reports.values()].some(
       ({ room }) => room !== undefined && (room.diskRefusesCaches || room.memoryRefusesCaches),
     );

@@ -6,6 +6,7 @@ import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { ORDER_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature, engineLevelIn } from '../../machine/features.ts';
+import type { RepeatedAnswer } from '../../machine/sessions/keys/keyed-runner.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
@@ -15,6 +16,7 @@ import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { commandStart } from '../loop/command-start.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
+import { type MissingCopiesDeps, missingCopies } from '../shortage/missing-copies.ts';
 import { judge, judgeCacheWrite } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
 import { DeferredWrites } from './deferred-writes.ts';
@@ -37,20 +39,22 @@ const MAX_REPEATED_BYTES: number = 4 << 20;
 const KEY_AT: number = WRITE_HEADER_BYTES + 2;
 const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
 
-export interface AdmissionDeps extends Pick<
-  CommonDeps,
-  | 'core'
-  | 'failed'
-  | 'holds'
-  | 'loop'
-  | 'replies'
-  | 'quiescence'
-  | 'machine'
-  | 'state'
-  | 'options'
-  | 'connected'
-  | 'registry'
-> {
+export interface AdmissionDeps
+  extends
+    MissingCopiesDeps,
+    Pick<
+      CommonDeps,
+      | 'failed'
+      | 'holds'
+      | 'loop'
+      | 'replies'
+      | 'quiescence'
+      | 'machine'
+      | 'state'
+      | 'options'
+      | 'connected'
+      | 'registry'
+    > {
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
   readonly reads: PendingReads;
@@ -143,6 +147,13 @@ export class Admission {
     return core.leader !== 0 && !registry.supports(core.leader, engineFeature(ORDER_LEVEL));
   }
 
+  /** Whether the write frame at `at` is known to be a command of a client whose pipeline a retried refusal cannot reorder. */
+  #toleratesRefusal(bytes: Uint8Array, at: number): boolean {
+    return (
+      declaresOrder(bytes, at) || (isCommand(bytes, at) && this.#deps.state.isOfOrderedSession(bytes, at))
+    );
+  }
+
   #admit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, loop, pipeline } = this.#deps;
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
@@ -167,15 +178,15 @@ export class Admission {
     const message = `this node does not lead in term ${ifTerm}, so the command was refused: end the task of that term`;
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);
-      const isCommand = bytes[at + 4] === Kind.command || bytes[at + 4] === Kind.keyedCommand;
       // The client must still be able to open and close its session.
-      if (isCommand) replies.refuseRun(bytes, at, next, sink, Status.refused, message, 'TERM_ENDED');
+      if (isCommand(bytes, at))
+        replies.refuseRun(bytes, at, next, sink, Status.refused, message, 'TERM_ENDED');
       else this.#dispatch(bytes, at, next, sink);
     }
   }
 
   #dispatch(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { core, holds, loop, forwarder, quiescence, replies } = this.#deps;
+    const { core, holds, loop, forwarder, quiescence, replies, reports } = this.#deps;
     // Earlier writes that are still held go first. Below `ORDER_LEVEL`, and for older clients, nothing else keeps their order.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
     const refusal = holds.writeRefusal;
@@ -185,10 +196,14 @@ export class Admission {
       replies.flush();
     } else if (refusal !== null) this.#refuse(bytes, start, end, sink, refusal);
     else if (core.role === 'leader') this.#lead(bytes, start, end, sink);
+    // That leader might stop before it answers, and the outcome would be unknown. Its successor is announced to the client.
+    else if (reports.of(core.leader)?.stopping === true && this.#toleratesRefusal(bytes, start))
+      replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader is stopping');
     else if (core.leader !== 0) {
       quiescence.end();
       forwarder.forward(core.leader, bytes, start, end, sink, loop.now);
-    } else if (sink.forwarded !== true && this.#canElect()) this.#held.add(bytes, start, end, sink, loop.now);
+    } else if (sink.forwarded !== true && this.#canElect(bytes, start))
+      this.#held.add(bytes, start, end, sink, loop.now);
     else replies.refuseRun(bytes, start, end, sink, Status.noLeader, NO_LEADER);
   }
 
@@ -217,9 +232,12 @@ export class Admission {
     for (const waiter of [...this.#roomWaiters]) if (this.#roomWaiters.delete(waiter)) isolated(waiter);
   }
 
-  #canElect(): boolean {
-    const { core, connected, options } = this.#deps;
-    const isReached = (id: NodeId): boolean => id === options.id || connected.has(id);
+  /** Whether a leader can be elected that would accept the write frame at `at`. */
+  #canElect(bytes: Uint8Array, at: number): boolean {
+    const { core, connected, options, reports } = this.#deps;
+    const isLeaving = (id: NodeId): boolean =>
+      reports.of(id)?.stopping === true && this.#toleratesRefusal(bytes, at);
+    const isReached = (id: NodeId): boolean => id === options.id || (connected.has(id) && !isLeaving(id));
     return core.config.voters.length > 0 && canElect(core.config, isReached);
   }
 
@@ -234,11 +252,15 @@ export class Admission {
     const { current: full, cacheLimit } = shortage;
     const { isGated } = activation;
     const { commandCheck } = holds;
-    if (full === null && cacheLimit === null && commandCheck === null && !isGated) {
+    const missing = missingCopies(this.#deps);
+    const uncommittable = missing && { status: Status.noLeader, message: missing.message };
+    if (full === null && cacheLimit === null && commandCheck === null && !isGated && missing === null) {
       this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
     }
+    // A follower that has space again reports that only in a turn.
+    if (missing !== null) this.#deps.quiescence.end();
     // The frames between two refused ones enter the batch together.
     let from = start;
     const objectionTo = (at: number, next: number): RequestRefusal | null => {
@@ -252,6 +274,7 @@ export class Admission {
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;
+      if (uncommittable !== null && this.#toleratesRefusal(bytes, at)) return uncommittable;
       // The retry of an executed pop must get its answer, even if the next value is lost.
       const isChecked = commandCheck !== null && !state.isRepeat(bytes, at);
       return (
@@ -266,7 +289,8 @@ export class Admission {
       if (at > from) pipeline.batcher.add(bytes, from, at, sink);
       from = next;
       sink.answerTogether?.(bytes, start, end);
-      if (this.#answerRepeat(bytes, at, next, sink)) continue;
+      const known = objection === uncommittable ? state.answerOfRepeat(bytes, at) : undefined;
+      if (this.#answerRepeat(bytes, at, next, sink, known)) continue;
       this.#refuse(bytes, at, next, sink, objection);
     }
     if (end > from) pipeline.batcher.add(bytes, from, end, sink);
@@ -281,14 +305,23 @@ export class Admission {
   }
 
   /**
-   * Gives a command that has already run under its key the first answer, and returns whether it did. That needs no
+   * Gives a command that has already run the first answer, from its session or its key, and returns whether it did. That needs no
    * room, and a refusal would tell the caller that the command was not applied.
    */
-  #answerRepeat(bytes: Uint8Array, at: number, next: number, sink: Sink): boolean {
+  #answerRepeat(
+    bytes: Uint8Array,
+    at: number,
+    next: number,
+    sink: Sink,
+    ofSession?: RepeatedAnswer,
+  ): boolean {
     const { replies, state } = this.#deps;
     const key = keyOf(bytes, at);
-    if (key === null) return false;
-    const known = state.answerOfKey(key, state.digestOf(bytes, at + KEY_AT + key.length, next));
+    const known =
+      ofSession ??
+      (key === null
+        ? undefined
+        : state.answerOfKey(key, state.digestOf(bytes, at + KEY_AT + key.length, next)));
     if (known === undefined) return false;
     if (sink.out.position > MAX_REPEATED_BYTES) {
       replies.refuseRun(
@@ -310,6 +343,10 @@ export class Admission {
 function needsOrderLevel(bytes: Uint8Array, start: number, end: number): boolean {
   for (let at = start; at < end; at += 4 + readU32(bytes, at)) if (declaresOrder(bytes, at)) return true;
   return false;
+}
+
+function isCommand(bytes: Uint8Array, at: number): boolean {
+  return bytes[at + 4] === Kind.command || bytes[at + 4] === Kind.keyedCommand;
 }
 
 function isGiveBack(bytes: Uint8Array, at: number): boolean {

@@ -1,6 +1,7 @@
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { AMPLE } from '../../bytes/paging/disk-room.ts';
 import { canWrite } from '../../core/quorum.ts';
-import { EntryKind, type Message } from '../../core/types.ts';
+import { EntryKind, type Message, type NodeId } from '../../core/types.ts';
 import { type DiskSpace, fullMark, lowMark } from '../../log/disk/disk.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { GrowthDetector } from './growth-detector.ts';
@@ -22,7 +23,7 @@ const SNAPSHOT_GROWTH = 1.25;
 const CACHE_HEADROOM_MARKS = 2;
 const CACHE_HEADROOM_SHARE = 0.15;
 
-export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'reports' | 'state'>;
+export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'registry' | 'reports' | 'state'>;
 
 /**
  * Protects a node whose disk fills up. Below the first mark, a leader accepts no more data and makes way for a node
@@ -172,6 +173,17 @@ export class SpaceGuard {
       const report = reports.of(id);
       return report?.low !== true || report.freeBytes > full;
     });
+  }
+
+  /** Whether a peer has reported that it accepts no batches. A peer of version 0.9 is judged by this node's second mark. */
+  isFullAt(id: NodeId): boolean {
+    const { options, registry, reports } = this.#deps;
+    const report = reports.of(id);
+    if (report?.low !== true) return false;
+    if (registry.supports(id, PeerFeature.stops)) return report.room?.diskRefusesEntries === true;
+    // With a still older member, no client has the ordered commands that `missingCopies` is about.
+    if (this.#free === null || !registry.supports(id, PeerFeature.links)) return false;
+    return report.freeBytes < fullMark(lowMark(this.#free, options.minFreeBytes));
   }
 
   /** Whether less than half of that reserve is used, so that those commands may also add some data. */

@@ -9,6 +9,7 @@ import { aboutJoiningNodes } from '../auto-id/joining-nodes.ts';
 import { aboutMissingVoters, aboutQuorum, quorumOf } from '../members/quorum-view.ts';
 import { JoinAdvice } from '../options/join-advice.ts';
 import { movedAddress } from '../peers/cluster-list.ts';
+import { missingCopies } from '../shortage/missing-copies.ts';
 import type { DescribedNode } from './described-node.ts';
 import { aboutKeyRetention } from './key-retention.ts';
 
@@ -383,17 +384,21 @@ function* aboutWrites(node: DescribedNode): Generator<Finding> {
 }
 
 /** On the leader: names the voters for which the oldest write has been waiting for long. */
-function* aboutOldestWrite({
-  core,
-  loop,
-  options,
-  pipeline: { proposals },
-  reports,
-}: DescribedNode): Generator<Finding> {
+function* aboutOldestWrite(node: DescribedNode): Generator<Finding> {
+  const { core, loop, options, reports, space } = node;
+  const { proposals } = node.pipeline;
   const waitedMs = proposals.inFlight === 0 ? 0 : Math.round(loop.now - proposals.oldestMs);
-  if (waitedMs <= options.electionTimeoutMs / 4) return;
-  const { config } = core;
   const index = core.commitIndex + 1;
+  if (waitedMs <= options.electionTimeoutMs / 4) {
+    // Refused writes wait in their clients. `DISK_LOW` and `COPIES_UNREACHABLE` cover full disks alone, and stops alone.
+    const missing = space.refusal === null ? missingCopies(node) : null;
+    if (missing !== null && missing.full.length > 0)
+      yield problem('writes', 'COMMIT_WAITS', missing.message, {
+        data: { waitedMs, index, behind: missing.voters },
+      });
+    return;
+  }
+  const { config } = core;
   const durableOn = (id: NodeId): number =>
     id === options.id ? core.durableIndex : (core.progressOf(id)?.match ?? 0);
   const behind = memberIds(config).filter((id) => isVoter(config, id) && durableOn(id) < index);

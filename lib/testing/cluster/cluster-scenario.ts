@@ -127,6 +127,7 @@ export class ClusterScenario<I, O> {
       machine: (id) => options.machine(id),
       hasStrictBuffers: options.hasStrictBuffers,
       checksLinks: options.checksLinks,
+      hasRecordedSeeds: true,
       observerOf: (id, machine) =>
         new AppliedChecker(applied, {
           onEntry: (index) => this.simulation.node(id)!.applied(index),

@@ -63,6 +63,7 @@ export interface SimWorld extends World<SimNode> {
   readonly memoryBytes: number | undefined;
   readonly hasWholeDirectories: boolean;
   readonly checksLinks: boolean;
+  readonly announcesStops: boolean;
   readonly onDiverged: ((node: NodeId, error: Error) => void) | undefined;
   makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'>;
   /** Returns the features of the release that a node starts with; undefined for this one. */
@@ -354,9 +355,11 @@ export class SimNode {
       leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
       features: announcedFeatures(features, this.#options.holdVersion).filter((feature) =>
         simulation.featuresOf(id) === undefined
-          ? feature !== PeerFeature.links || simulation.checksLinks
+          ? (feature !== PeerFeature.links || simulation.checksLinks) &&
+            (feature !== PeerFeature.stops || simulation.announcesStops)
           : feature !== PeerFeature.messages &&
             feature !== PeerFeature.backlog &&
+            feature !== PeerFeature.stops &&
             feature !== PeerFeature.links,
       ),
     };

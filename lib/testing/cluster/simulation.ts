@@ -42,6 +42,8 @@ export interface SimulationOptions extends WorldOptions {
    * Elsewhere it is false, because the additional frames would shift the faults of seeds that users have recorded.
    */
   readonly checksLinks?: boolean | undefined;
+  /** @internal Whether users record the seeds of such runs. Without `checksLinks`, nodes then lack the feature `stops` too. */
+  readonly hasRecordedSeeds?: boolean | undefined;
   /** @internal Awaited after each event; it must let the real event loop turn. Default: until short chains of promises have run. */
   readonly settle?: (() => Promise<void>) | undefined;
 }
@@ -265,6 +267,11 @@ export class Simulation extends World<SimNode> {
   /** @internal */
   get checksLinks(): boolean {
     return this.#options.checksLinks ?? CHECKS_LINKS_BY_DEFAULT in globalThis;
+  }
+
+  /** @internal */
+  get announcesStops(): boolean {
+    return this.checksLinks || this.#options.hasRecordedSeeds !== true;
   }
 
   /** @internal */

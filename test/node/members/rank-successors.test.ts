@@ -26,6 +26,7 @@ const FIT: Omit<VoterFacts, 'id'> = {
   backlogMs: 0,
   missingMs: 0,
   appliedIndex: 1000,
+  isStopping: false,
   hasSpace: true,
   freeBytes: 1e9,
   hasState: true,
@@ -59,7 +60,7 @@ const BEST_FIRST: readonly (readonly Differences[])[] = [
   [{ isReplicating: false }, { isSilent: true }, { link: 'slow' }],
   [{ isLagging: true }],
   [{ reach: Reach.tooFew }],
-  [{ link: 'failed' }],
+  [{ link: 'failed' }, { isStopping: true }],
 ];
 
 t.test('voters are ranked by their worst flaw, and none is left out', async (t) => {

@@ -80,6 +80,8 @@ export function memoryEnvironment(
               PeerFeature.summaries,
               PeerFeature.memory,
               PeerFeature.workers,
+              PeerFeature.room,
+              PeerFeature.stops,
               PeerFeature.closed,
               PeerFeature.messages,
               PeerFeature.unreached,

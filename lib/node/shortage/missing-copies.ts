@@ -1,0 +1,43 @@
+import { canWrite, isVoter, memberIds } from '../../core/quorum.ts';
+import type { NodeId } from '../../core/types.ts';
+import { namedNodes } from '../../util/text.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { SpaceGuard } from './space-guard.ts';
+
+export interface MissingCopiesDeps extends Pick<CommonDeps, 'core' | 'id' | 'liveness' | 'reports'> {
+  readonly space: Pick<SpaceGuard, 'isFullAt'>;
+}
+
+/** The voters without which a leader cannot commit a write. */
+export interface MissingCopies {
+  readonly voters: readonly NodeId[];
+  /** Those of them that refuse entries for lack of disk space. */
+  readonly full: readonly NodeId[];
+  readonly message: string;
+}
+
+/**
+ * Returns null unless this leader knows that too few voters can store a write. It then refuses writes, because an entry that
+ * commits after its caller has given up can cost a popped value.
+ *
+ * A silent voter counts only together with a full disk. Without one, a leader that reaches too few voters steps down within an
+ * election timeout, but a full follower still answers heartbeats, and would keep the leader in office.
+ */
+export function missingCopies(deps: MissingCopiesDeps): MissingCopies | null {
+  const { core, id: own, liveness, reports, space } = deps;
+  if (!reports.someLow && !reports.someStopping) return null;
+  const { config } = core;
+  const others = memberIds(config).filter((id) => id !== own && isVoter(config, id));
+  const isStopping = (id: NodeId): boolean => reports.of(id)?.stopping === true;
+  const full = others.filter((id) => space.isFullAt(id));
+  const absent = others.filter(
+    (id) => !full.includes(id) && (isStopping(id) || (full.length > 0 && !liveness.isLive(id))),
+  );
+  const voters = others.filter((id) => full.includes(id) || absent.includes(id));
+  if (canWrite(config, (id) => !voters.includes(id))) return null;
+  const message =
+    'the leader refuses writes until enough voters can store them' +
+    (absent.length === 0 ? '' : `; start or reconnect ${namedNodes(absent)}`) +
+    (full.length === 0 ? '' : `; the disk is nearly full on ${namedNodes(full)}`);
+  return { voters, full, message };
+}

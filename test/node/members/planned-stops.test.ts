@@ -1,0 +1,177 @@
+// @shares-process
+// A leader accepts no pop that would commit only after its caller has given up.
+import t from '../../support/tap.ts';
+import type { Client, CordwoodError } from '../../../lib/client/index.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { setDistance, setSession } from '../../../protocol/client/client-codec.ts';
+import { FRAME_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+
+const POP = encodeValue([StackOp.pop, 's']);
+const MIN_FREE_BYTES = 4 << 20;
+const STOCK = 1000;
+const ELECTION_MS = 1000;
+
+/** A cluster with a stack of `STOCK` values. */
+async function stocked(seed: number, options: Partial<SimulationOptions> = {}) {
+  const simulation = new Simulation({
+    seed,
+    nodes: 3,
+    machine: () => new StackMachine(),
+    options: { electionTimeoutMs: ELECTION_MS, heartbeatMs: 100, minFreeBytes: MIN_FREE_BYTES },
+    ...options,
+  });
+  const finish = async <T>(work: Promise<T>): Promise<T> => {
+    let isSettled = false;
+    work.finally(() => (isSettled = true)).catch(() => undefined);
+    await simulation.until('a call settles', () => isSettled, 60_000);
+    return work;
+  };
+  const auditor = simulation.client({ timeoutMs: 30_000 });
+  await finish(
+    auditor.pushMany(
+      's',
+      Array.from({ length: STOCK }, (_, n) => n),
+    ),
+  );
+  await simulation.run(ELECTION_MS / 2);
+  const leader = simulation.leader!;
+  const followers = simulation.nodes.filter((node) => node !== leader) as [SimNode, SimNode, ...SimNode[]];
+  const clientAt = ({ id }: SimNode): Client =>
+    simulation.client({ addresses: [`node-${id}:8000`], preferLeader: false, timeoutMs: 2000 });
+  /** Resolves to the duration of the stop. */
+  const stop = async (node: SimNode): Promise<number> => {
+    const sinceMs = simulation.events.nowMs;
+    await new Promise((resolve) => node.run(() => resolve(node.raft!.close())));
+    node.crash(false);
+    return simulation.events.nowMs - sinceMs;
+  };
+  /** Ends all faults, and resolves to the number of values that have left the stack. */
+  const removed = async (): Promise<number> => {
+    for (const node of simulation.nodes) {
+      node.storage.empty();
+      if (!node.up) node.start();
+    }
+    await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 20_000);
+    await simulation.run(ELECTION_MS / 2);
+    return STOCK - (await finish(auditor.size('s')));
+  };
+  return { simulation, leader, followers, clientAt, finish, stop, removed };
+}
+
+/** Pops until a pop fails. */
+async function consume(client: Client, ledger: unknown[]): Promise<string> {
+  try {
+    for (;;) ledger.push(await client.pop('s'));
+  } catch (error) {
+    return (error as CordwoodError).outcome;
+  }
+}
+
+for (const nodes of [3, 5])
+  t.test(`${nodes} voters stop in any order under a consumer at the last one`, async (t) => {
+    // Seeds 6, 16 and 18 stop the successor during its election.
+    for (const seed of nodes === 3 ? [1, 2, 3, 4, 6, 9, 16, 18] : [2, 5, 18]) {
+      const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(seed, {
+        nodes,
+      });
+      const others = [...followers];
+      others.splice(seed % nodes, 0, leader);
+      const client = clientAt(others.pop()!);
+      const ledger: unknown[] = [];
+      const outcomes = Promise.all([1, 2, 3].map(() => consume(client, ledger)));
+      await simulation.until('values', () => ledger.length > 10 + seed, 5000);
+      const stops: Promise<number>[] = [];
+      for (const node of others) {
+        stops.push(stop(node));
+        await simulation.run([0, 1, 4, 30][seed % 4]!);
+      }
+      await finish(Promise.all(stops));
+      t.strictSame(await finish(outcomes), Array(3).fill('not_applied'), `seed ${seed}`);
+      t.equal(await removed(), ledger.length, `seed ${seed}`);
+    }
+  });
+
+for (const way of ['stops', 'crashes'])
+  t.test(`one follower is full and the other ${way}`, async (t) => {
+    const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(1);
+    const [full, other] = followers;
+    const client = clientAt(leader);
+    full.storage.fill(MIN_FREE_BYTES / 2);
+    await simulation.run(2 * ELECTION_MS);
+    if (way === 'stops') await finish(stop(other));
+    else other.crash(false);
+    await simulation.run(100);
+    t.equal(await finish(client.pop('s')), STOCK - 1, 'a follower that is only nearly full stores pops');
+
+    full.storage.fill(MIN_FREE_BYTES / 8);
+    await simulation.run(2 * ELECTION_MS);
+    const refusal = {
+      code: 'NO_LEADER',
+      outcome: 'not_applied',
+      message: new RegExp(`full on node ${full.id}`),
+    };
+    await t.rejects(finish(client.pop('s')), refusal);
+    await t.rejects(finish(client.pop('s', { idempotencyKey: 'k' })), refusal);
+    const unordered = client.command(POP, { isUnordered: true });
+    await t.rejects(finish(unordered), refusal);
+    t.match(leader.raft!.explain(), { healthy: false, summary: new RegExp(`full on node ${full.id}`) });
+    t.equal(leader.raft!.status().diskFull, false);
+
+    const retried = client.pop('s', { timeoutMs: 30_000 });
+    await simulation.run(100);
+    other.start();
+    t.equal(await finish(retried), STOCK - 2, 'a refused pop runs when the other follower is back');
+    t.equal(await removed(), 2);
+  });
+
+t.test('a command of an older client is not refused, and one that has run gets its response', async (t) => {
+  const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1);
+  const node = leader.raft!;
+  const frames: Uint8Array[] = [];
+  const submit = node.submit.bind(node);
+  node.submit = (bytes, start, end, sink) => {
+    frames.push(Uint8Array.from(bytes.subarray(start, end)));
+    submit(bytes, start, end, sink);
+  };
+  await finish(clientAt(leader).pop('s'));
+  await finish(Promise.all(followers.map(stop)));
+  const responsesTo = async (frame: Uint8Array): Promise<Uint8Array> => {
+    const out = new ByteWriter();
+    leader.run(() => submit(frame, 0, frame.length, { out, flush: () => undefined }));
+    await simulation.run(50);
+    return out.take();
+  };
+  const { lastIndex } = leader.core;
+  const repeated = await responsesTo(frames.at(-1)!);
+  t.equal(decodeValue(repeated.subarray(FRAME_HEADER_BYTES)), STOCK - 1);
+  t.equal(leader.core.lastIndex, lastIndex);
+
+  const old = frames.at(-1)!.slice();
+  const view = new DataView(old.buffer);
+  setSession(view, 0, 0, 0, 0);
+  setDistance(view, 0, 0);
+  t.equal((await responsesTo(old)).length, 0);
+  t.equal(leader.core.lastIndex, lastIndex + 1);
+});
+
+t.test('the stop of one node under load waits for no timer', async (t) => {
+  for (const role of ['follower', 'leader', 'follower of an older leader']) {
+    const features = role.includes('older') ? () => [] : undefined;
+    const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1, { features });
+    const ledger: unknown[] = [];
+    void consume(clientAt(followers[1]), ledger);
+    await simulation.until('values', () => ledger.length > 10, 5000);
+    t.ok((await finish(stop(role === 'leader' ? leader : followers[0]))) < 100, role);
+  }
+});
+
+t.test('a follower whose leader is frozen stops after an election timeout', async (t) => {
+  const { leader, followers, finish, stop } = await stocked(1);
+  leader.pause();
+  t.ok((await finish(stop(followers[0]))) < 1.1 * ELECTION_MS);
+});
