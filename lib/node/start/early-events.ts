@@ -36,7 +36,7 @@ export class EarlyEvents {
     onUnsynced: (where) => this.#keep((listener) => listener.onUnsynced(where)),
   };
 
-  /** The transport learns its peers only after `passPeersTo`. Before that, it can only receive a stranger's handshake. */
+  /** The transport learns its peers only after `passPeersTo`. Before that, it only receives handshakes. */
   readonly ofPeers: TransportEvents = {
     onFrame: (peer, lane, bytes, start, end) => this.#peerListener().onFrame(peer, lane, bytes, start, end),
     // This event only makes the node check its own connection to that peer, and it has none yet.
@@ -44,7 +44,11 @@ export class EarlyEvents {
     onUp: (peer, lane) => this.#peerListener().onUp(peer, lane),
     onDown: (peer, lane) => this.#peerListener().onDown(peer, lane),
     onRefused: (peer) => this.#peerListener().onRefused(peer),
-    onTurnedAway: (peer, code, message) => this.#peerListener().onTurnedAway(peer, code, message),
+    // A peer that has dialled this node may object to its certificate. It does so again at its next attempt.
+    onTurnedAway: (peer, code, message) => {
+      if (this.#peers === null) this.#logger.warn({ peer, code }, message);
+      else this.#peers.onTurnedAway(peer, code, message);
+    },
     onRejected: (peer, code, message) => {
       if (this.#peers === null) this.#logger.warn({ peer, code }, message);
       else this.#peers.onRejected(peer, code, message);

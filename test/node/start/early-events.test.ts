@@ -99,7 +99,13 @@ t.test('an event about a peer before the start is a fault, and is not dropped', 
     () => ofPeers.onUp(2, Lane.control),
     () => ofPeers.onDown(2, Lane.control),
     () => ofPeers.onRefused(2),
-    () => ofPeers.onTurnedAway!(2, 'UNKNOWN_PEER', ''),
   ];
   for (const event of events) t.throws(event, /before the node has started/);
+});
+
+t.test("a peer's objection before the start is logged", async (t) => {
+  const lines: string[] = [];
+  const { ofPeers } = new EarlyEvents(loggerTo((_level, _fields, message) => lines.push(message)));
+  ofPeers.onTurnedAway!(2, 'UNAUTHENTICATED', 'the certificate has expired');
+  t.strictSame(lines, ['the certificate has expired']);
 });
