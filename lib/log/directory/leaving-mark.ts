@@ -1,4 +1,5 @@
 import { open, rm } from 'node:fs/promises';
+import { lackedDescriptors } from '../../util/open-files.ts';
 import { attempt } from '../disk/disk-error.ts';
 import { type Disk, replaceSmallFile } from '../disk/disk.ts';
 import { syncDirectoryLater } from '../disk/file-system.ts';
@@ -16,7 +17,7 @@ export interface LeavingMark {
   clear(): Promise<void>;
 }
 
-/** Returns a mark whose changes block the thread. That suits only a simulated disk. */
+/** Returns a mark whose changes block the thread. That suits a simulated disk. */
 export function leavingMark(disk: Disk, directory: string): LeavingMark {
   const path = `${directory}/${LEAVING_FILE}`;
   return {
@@ -32,12 +33,19 @@ export function leavingMark(disk: Disk, directory: string): LeavingMark {
 /** Returns a mark on the real file system, whose changes run outside the event loop. */
 export function systemLeavingMark(disk: Disk, directory: string): LeavingMark {
   const path = `${directory}/${LEAVING_FILE}`;
+  const blocking = leavingMark(disk, directory);
   return {
-    ...leavingMark(disk, directory),
+    exists: () => blocking.exists(),
     set: async () => {
-      const file = await open(path, 'w', 0o600);
-      await file.sync().finally(() => file.close());
-      await syncDirectoryLater(directory);
+      try {
+        const file = await open(path, 'w', 0o600);
+        await file.sync().finally(() => file.close());
+        await syncDirectoryLater(directory);
+      } catch (error) {
+        // Only `disk` can use the descriptors that the node has reserved.
+        if (!lackedDescriptors(error)) throw error;
+        await blocking.set();
+      }
     },
     clear: async () => {
       await rm(path, { force: true });

@@ -26,3 +26,10 @@ t.test('the mark of a real node is written without a blocking sync', async (t) =
 t.test('a mark that cannot be written rejects', async (t) => {
   await t.rejects(systemLeavingMark(new NodeDisk(), `${testDir(t)}/missing`).set(), { code: 'ENOENT' });
 });
+
+t.test('a process without free descriptors still writes the mark', async (t) => {
+  const mark = systemLeavingMark(new NodeDisk(), testDir(t));
+  t.capture(fs.promises, 'open', () => Promise.reject(new Error('EMFILE: too many open files')));
+  await mark.set();
+  t.ok(mark.exists());
+});

@@ -6,6 +6,7 @@ import { encodeMerged, encodeMergedClose, MAX_HAND_OVER } from '../../../../prot
 import { isMember } from '../../../core/quorum.ts';
 import type { NodeId } from '../../../core/types.ts';
 import { MERGED } from '../../../machine/features.ts';
+import { pause } from '../../../util/runtime.ts';
 import { namedNodes } from '../../../util/text.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import { type WaitLimits, waitUntil } from '../../../node/loop/turn-loop.ts';
@@ -87,7 +88,7 @@ export class MemberDrain {
         // This node comes last, because it passes on what it has fetched from the others.
         if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
       } else if (leaving.includes(own)) this.#fence.close(own, this.#handOver, LEAVING_MS);
-      if (leaving.includes(own)) await this.#await(this.#fence.recorded(), waiting, "for this node's disk");
+      if (leaving.includes(own)) await this.#await(this.#fenceRecorded(), waiting, "for this node's disk");
     } catch (error) {
       this.#closeMembers(0);
       this.#fence.cancel(own, this.#handOver);
@@ -109,8 +110,7 @@ export class MemberDrain {
     if (forMs === 0) this.#fence.cancel(leader, handOver);
     else this.#fence.close(leader, handOver, forMs);
     const { openings } = this.#fence;
-    // The leader may rely on the answer after this node has restarted.
-    await this.#fence.recorded();
+    await this.#fenceRecorded();
     const open = await this.#opening();
     const question = open?.data.question();
     open?.sync.ask(leader, question);
@@ -121,6 +121,18 @@ export class MemberDrain {
     const content = question === undefined ? [] : [question];
     transport.send(leader, Lane.control, peerFrame(encodeMerged, PeerKind.mergedClosed, content, handOver));
     transport.flush();
+  }
+
+  /**
+   * Resolves when the fence would survive a restart. A node that has never heard of CRDTs waits for one election timeout at most:
+   * its cluster may remove members that do not answer at all (see `mustReach`), so a disk that hangs must not prevent that either.
+   */
+  async #fenceRecorded(): Promise<void> {
+    const { electionTimeoutMs, loop } = this.#deps;
+    const isRecorded = new AbortController();
+    const recorded = this.#fence.recorded().then(() => isRecorded.abort());
+    if (this.#opening() === null) await pause(loop.runtime, electionTimeoutMs, isRecorded.signal);
+    if (this.#opening() !== null) await recorded;
   }
 
   /** Resolves when this node has heard of CRDT data, or each leaving member has said that it has none, or cannot say. */

@@ -42,12 +42,15 @@ export class RemovalFence {
   #isMarked = false;
   /** The last write of the mark. Each write waits for the previous one, and none rejects. */
   #writing: Promise<void> = Promise.resolve();
+  /** Separates the attempts to write the mark. */
+  readonly #markPause: GrowingPause;
   #openings = 0;
 
   constructor(deps: RemovalFenceDeps, mark: LeavingMark | undefined) {
     this.#deps = deps;
     this.#mark = mark;
     this.#pause = new GrowingPause({ first: 1, growth: 2, max: 8 }, deps.electionTimeoutMs);
+    this.#markPause = new GrowingPause({ first: 1, growth: 2, max: 64 }, deps.electionTimeoutMs);
   }
 
   /** Whether this node accepts no changes, because it is being removed. */
@@ -93,11 +96,12 @@ export class RemovalFence {
     else if (requestId === this.#requestId) this.#open();
   }
 
-  /** Called in each turn: asks the leader whether this node may accept changes again. */
+  /** Called in each turn: repeats a failed write of the mark, and asks the leader whether this node may accept changes again. */
   turn(): void {
     if (!this.isClosed) return;
     const { core, id, registry, runtime, transport } = this.#deps;
     const nowMs = runtime.now();
+    if (this.#markPause.isOver(nowMs)) this.#record(true);
     if (nowMs < this.#promisedMs || !this.#pause.isOver(nowMs) || !isMember(core.config, id)) return;
     if (core.leader !== id && !registry.supports(core.leader, PeerFeature.reopen)) return;
     this.#pause.begin(nowMs);
@@ -144,8 +148,10 @@ export class RemovalFence {
     this.#writing = this.#writing
       .then(() => (isClosed ? mark.set() : mark.clear()))
       .catch((err: unknown) => {
-        // The next `close` tries again.
-        if (isClosed) this.#isMarked = false;
+        if (isClosed) {
+          this.#isMarked = false;
+          this.#markPause.begin(this.#deps.runtime.now());
+        }
         this.#deps.logger.warn(
           { err, needsOperator: isClosed },
           isClosed

@@ -4,6 +4,7 @@ import t from '../../../support/tap.ts';
 import { Lane, PeerKind } from '../../../../protocol/constants.ts';
 import { peerFrame, peerFrameKind } from '../../../../protocol/peer/peer-frame.ts';
 import { encodeMergedReopen } from '../../../../protocol/peer/peer-merged.ts';
+import { RemovalFence } from '../../../../lib/data/crdts/service/removal-fence.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
@@ -286,4 +287,33 @@ t.test('a deposed leader that has not noticed its successor grants nothing', asy
   t.equal(await ask(), 1, 'it grants the request while it has a quorum');
   rig.isolate(deposed, others);
   t.strictSame([await ask(), deposed.core.role], [0, 'leader']);
+});
+
+for (const role of ['follower', 'leader'])
+  for (const hasData of [true, false])
+    t.test(
+      `a ${role} whose disk hangs is removed only from a cluster without CRDTs; data: ${hasData}`,
+      async (t) => {
+        const rig = await Rig.start({ hasData });
+        t.capture(RemovalFence.prototype, 'recorded', () => new Promise(() => undefined));
+        const removal = rig.beginRemoval(rig.member(role));
+        await rig.run(10_000);
+        t.equal(removal.end, hasData ? undefined : 'done');
+      },
+    );
+
+t.test('a member that could not record its hand-over tries again', async (t) => {
+  const rig = await Rig.start();
+  const gone = rig.member('follower');
+  gone.storage.disk.onCall = ({ path }) => {
+    if (path.includes('journal-leaving')) throw Object.assign(new Error('I/O error'), { code: 'EIO' });
+    return undefined;
+  };
+  await rig.remove(gone, () => rig.leader!.core.config.outgoing.length > 0);
+  rig.isolate(gone);
+  await rig.run(2000);
+  gone.storage.disk.onCall = null;
+  await rig.run(10_000);
+  await rig.powerCycle(gone);
+  t.match(await rig.like(gone), REFUSAL);
 });
