@@ -56,6 +56,11 @@ export class KnownLevels {
     else if (this.#waiters.size > 0) this.#askSoon();
   }
 
+  /** Called when the cluster has gone back in time, perhaps to before an activation. */
+  forget(): void {
+    this.#levels.clear();
+  }
+
   /** Ends all waits, now and in future. */
   endWaits(): void {
     this.#isKnown = true;

@@ -144,6 +144,11 @@ export class SessionKeeper {
     else this.#session.enforcesOrder = true;
   }
 
+  /** Called when the cluster has gone back in time. Below `ORDER_LEVEL`, it would refuse every command that declares an order. */
+  forgetLevel(): void {
+    if (this.#session !== null) this.#session.enforcesOrder = this.#session.isIndependent = false;
+  }
+
   ended(session: ClientSession): void {
     if (this.#session !== session) return;
     this.#session = null;

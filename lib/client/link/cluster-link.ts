@@ -53,8 +53,8 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
   onRevoked(connection: NodeConnection, error: CordwoodError): void;
   onTooLarge(call: Call, bytes: number, place: number): void;
   onLeader(leader: LeaderHint | null): void;
-  /** See `KnownLevels.hear`. */
-  onLevels(clusterId: string, levels: Welcome['levels']): void;
+  /** See `KnownLevels.hear`. `wentBack`: the cluster's files were replaced by older ones, so its levels may be lower now. */
+  onLevels(clusterId: string, levels: Welcome['levels'], wentBack: boolean): void;
   onDrain(): void;
   /**
    * No node is connected, and every address has failed with an error that would come again. `error` is the last one.
@@ -302,8 +302,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   }
 
   onLevels(connection: NodeConnection, levels: Welcome['levels']): void {
-    if (connection === this.active) this.#events.onLevels(connection.welcome!.clusterId, levels);
-    else if (connection === this.lookout.connection) connection.welcome = { ...connection.welcome!, levels };
+    if (levels !== connection.welcome!.levels) connection.welcome = { ...connection.welcome!, levels };
+    if (connection === this.active) this.#events.onLevels(connection.welcome!.clusterId, levels, false);
   }
 
   onMembers(connection: NodeConnection, members: Welcome['members']): void {
@@ -314,7 +314,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   }
 
   onPosition(connection: NodeConnection, position: Position): void {
-    this.#rollbacks.hear(connection.welcome!.clusterId, position);
+    const { clusterId, levels } = connection.welcome!;
+    if (this.#rollbacks.hear(clusterId, position)) this.#events.onLevels(clusterId, levels, true);
   }
 
   onRevoked(connection: NodeConnection): void {

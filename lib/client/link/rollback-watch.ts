@@ -7,13 +7,15 @@ import { warnOfFault } from '../../util/warn-once.ts';
  */
 export class RollbackWatch {
   #clusterId = '';
-  /** The furthest position that any node has told. */
+  /** The furthest position that any node has reported. */
   #seen: Position | null = null;
 
-  hear(clusterId: string, position: Position): void {
+  /** Returns whether `position` shows that the cluster has gone back. */
+  hear(clusterId: string, position: Position): boolean {
     const seen = clusterId === this.#clusterId ? this.#seen : null;
-    if (seen !== null && position.index <= seen.index) {
-      if (position.timeMs <= seen.timeMs) return;
+    const isRepeated = seen !== null && position.index <= seen.index;
+    if (isRepeated) {
+      if (position.timeMs <= seen.timeMs) return false;
       warnOfFault(
         'CORDWOOD_WENT_BACK',
         `the cluster ${clusterId} has gone back in time: this client had already seen log entry ` +
@@ -24,5 +26,6 @@ export class RollbackWatch {
     }
     this.#clusterId = clusterId;
     this.#seen = position;
+    return isRepeated;
   }
 }
