@@ -281,6 +281,8 @@ export class CallRegistry {
   ready(signal?: AbortSignal): Promise<void> {
     // An aborted signal must end a producer's loop even if there is capacity.
     if (signal?.aborted === true) return Promise.reject(signal.reason as Error);
+    // While the client closes, new calls reject in the next turn. A producer must not outrun those rejections.
+    if (this.refusing !== null && !this.closed) return new Promise((resolve) => this.#runtime.defer(resolve));
     return this.#backpressure.wait(signal);
   }
 
