@@ -5,7 +5,7 @@ import { runningTimer } from './calls/running-clock.ts';
 import type { Dispatcher } from './dispatch/dispatcher.ts';
 import type { OpenWork } from './part-calls.ts';
 
-/** How long `close` waits for the answers to commands that were sent. */
+/** How long `close` waits for the next answer to the commands that were sent. */
 export const LAST_ANSWERS_MS = 2000;
 /** A client counts as busy for this long after it was seen with a command in flight. */
 const BUSY_MS = 200;
@@ -23,7 +23,8 @@ export interface DroppedCommands {
  *
  * 1. New calls are refused, except for cleanup calls.
  * 2. Waits, reads and unsent commands fail with `not_applied`.
- * 3. Sent commands and open work get a grace period. Meanwhile the client reconnects and resends as usual.
+ * 3. Sent commands and open work get a grace period. Meanwhile the client reconnects and resends as usual. The period
+ *    restarts while responses arrive, as they do for long on a slow link. The commands' own timeouts bound that.
  * 4. `end` fails the remaining calls, and disconnects. Only this step can cause the outcome `unknown`.
  */
 export class Closing implements OpenWork {
@@ -81,7 +82,12 @@ export class Closing implements OpenWork {
       if (link.active?.requests.commands === 0) this.#endUnsent(reason);
     };
     return (this.#grace = new Promise((resolve) => {
-      const cancel = runningTimer(runtime, graceMs, () => this.#endGrace?.());
+      const expire = (): void => {
+        const leftMs = this.#dispatcher.progressMs + graceMs - runtime.now();
+        if (leftMs > 0 && this.#hasCommands()) cancel = runningTimer(runtime, leftMs, expire);
+        else this.#endGrace?.();
+      };
+      let cancel = runningTimer(runtime, graceMs, expire);
       this.#endGrace = () => {
         cancel();
         this.#grace = this.#endGrace = calls.onRelease = calls.onNoLeader = undefined;
@@ -127,7 +133,11 @@ export class Closing implements OpenWork {
   }
 
   #isDone(): boolean {
-    return this.#openWork === 0 && !this.#pending().some(({ isWrite }) => isWrite);
+    return this.#openWork === 0 && !this.#hasCommands();
+  }
+
+  #hasCommands(): boolean {
+    return this.#pending().some(({ isWrite }) => isWrite);
   }
 
   /** Checks in the next turn, when the callers have handled their results: the program may exit as soon as it has closed. */

@@ -3,8 +3,11 @@
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
+import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
+import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { encodeErrorResponse, frameRequestId } from '../../protocol/client/client-codec.ts';
 import { Status } from '../../protocol/constants.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { HoldingNode } from '../server/support/holding-node.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { until } from '../support/until.ts';
@@ -129,3 +132,58 @@ for (const code of ['ABORTED', 'CLOSED'])
     sink.flush();
     await t.rejects(pop, { code, outcome: 'not_applied' });
   });
+
+t.test('a producer that awaits whenWritable does not block the close', async (t) => {
+  const { holding, client } = await open(t);
+  holding.hold();
+  const sent = client.pop('s');
+  await holding.untilHeld(1);
+  const closed = client.close();
+  let rounds = 0;
+  let failure: unknown;
+  for (; failure === undefined && rounds < 20_000; rounds++) {
+    await client.whenWritable();
+    client.push('s', rounds).catch((error: unknown) => (failure = error));
+  }
+  t.match(failure, REFUSED);
+  t.ok(rounds <= 2);
+  holding.release();
+  await Promise.all([sent, closed]);
+});
+
+/** Pops 400 kB in `count` values over a link of 50 kB/s, and closes the client as soon as the pops have been sent. */
+async function closeOnSlowLink(count: number, during: (simulation: Simulation) => void = () => undefined) {
+  const simulation = new Simulation({ seed: 1, nodes: 1, machine: () => new StackMachine() });
+  const client = simulation.client({ timeoutMs: 60_000 });
+  const pushed = client.pushMany('s', Array<string>(count).fill('v'.repeat(400_000 / count)));
+  await simulation.run(3000);
+  await pushed;
+  simulation.network.faults.add({ affects: (from) => from === 1, bytesPerMs: 50 });
+  const outcomes = Array.from({ length: count }, () =>
+    client.pop('s').then(
+      () => 'value',
+      (error: unknown) => (error as CordwoodError).outcome,
+    ),
+  );
+  await simulation.run(100);
+  const state = { isClosed: false };
+  void client.finish(new CordwoodError('CLOSED', 'closed'), 2000)!.then(() => (state.isClosed = true));
+  await simulation.run(3000);
+  during(simulation);
+  const sinceMs = simulation.events.nowMs;
+  await simulation.until('the close', () => state.isClosed, 60_000);
+  return { outcomes: [...new Set(await Promise.all(outcomes))], tookMs: simulation.events.nowMs - sinceMs };
+}
+
+for (const count of [1, 4, 400])
+  t.test(`a close waits for ${count} popped values that are still arriving`, async (t) => {
+    t.strictSame((await closeOnSlowLink(count)).outcomes, ['value']);
+  });
+
+t.test('a close ends one grace period after the responses have stopped', async (t) => {
+  const { outcomes, tookMs } = await closeOnSlowLink(400, (simulation) => {
+    for (const pipe of simulation.network.pipes) pipe.silence();
+  });
+  t.strictSame(outcomes, ['value', 'unknown']);
+  t.ok(tookMs <= 2200, `${tookMs} ms of virtual time`);
+});
