@@ -1,4 +1,4 @@
-import { readU32 } from '../../protocol/byte-writer.ts';
+import { frameEnd } from '../../protocol/client/write-frame.ts';
 import { RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { recordBodyBytes, recordKind } from '../../protocol/record.ts';
 import { EntryKind } from '../core/types.ts';
@@ -8,5 +8,5 @@ export function* frameStarts(records: Uint8Array, start = 0): Generator<number> 
   if (recordKind(records, start) !== EntryKind.batch) return;
   const body = start + RECORD_HEADER_BYTES;
   const end = body + recordBodyBytes(records, start);
-  for (let at = body; at + WRITE_HEADER_BYTES <= end; at += 4 + readU32(records, at)) yield at;
+  for (let at = body; at + WRITE_HEADER_BYTES <= end; at = frameEnd(records, at)) yield at;
 }

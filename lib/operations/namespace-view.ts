@@ -1,4 +1,4 @@
-import { ByteWriter, readU16, readU32 } from '../../protocol/byte-writer.ts';
+import { ByteWriter, readU16 } from '../../protocol/byte-writer.ts';
 import {
   encodeAdminRequest,
   encodeErrorResponse,
@@ -10,6 +10,7 @@ import {
 } from '../../protocol/client/client-codec.ts';
 import { durableEquivalent, readTopic } from '../../protocol/client/topic-frames.ts';
 import { MAX_TICKET_LENGTH, sessionIdIn, ticketOf } from '../../protocol/client/wait-ticket.ts';
+import { commandStart, frameEnd, KEY_LENGTH_BYTES, keyOf } from '../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, decodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -104,7 +105,7 @@ export class NamespaceView {
     spare = null;
     let hasRefused = false;
     for (let at = start, next: number; at < end; at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       const refusal = this.#write(bytes, at, next, out, owners, quota);
       this.#observer?.(bytes, at, next, refusal);
       if (refusal === null) continue;
@@ -200,14 +201,14 @@ export class NamespaceView {
       out.bytes(bytes, at, end);
       return null;
     }
-    if (kind !== Kind.command && kind !== Kind.keyedCommand) return this.#denied('this kind of request');
-    const body = at + WRITE_HEADER_BYTES;
-    const command = kind === Kind.command ? body : body + 2 + readU16(bytes, body);
+    const command = commandStart(bytes, at, end);
+    if (command < 0) return this.#denied('this kind of request');
     const refusal = this.#refusalOf(bytes, command, end);
     if (refusal !== null) return refusal;
     const frame = out.position;
-    out.bytes(bytes, at, body);
-    const key = command === body ? null : this.scope.keyOf(bytes.subarray(body + 2, command));
+    out.bytes(bytes, at, at + WRITE_HEADER_BYTES);
+    const givenKey = keyOf(bytes, at);
+    const key = givenKey && this.scope.keyOf(givenKey);
     if (key !== null) out.u16(key.length).bytes(key);
     const wrapped = out.position;
     this.#wrap(bytes, command, end, out);
@@ -262,11 +263,12 @@ export class NamespaceView {
       case Kind.mergedWrite:
       case Kind.keyedMergedWrite: {
         if (namespace !== DEFAULT_NAMESPACE) return NOT_IN_MACHINE;
-        const request = kind === Kind.keyedMergedWrite ? body + 2 + readU16(bytes, body) : body;
+        const request =
+          kind === Kind.keyedMergedWrite ? body + KEY_LENGTH_BYTES + readU16(bytes, body) : body;
         if (permissions !== undefined && !permissions.allowsOfService(bytes, Math.min(request, end), end))
           return this.#lacking(permissions);
         if (request === body || request > end) break;
-        const key = this.scope.keyOf(bytes.subarray(body + 2, request));
+        const key = this.scope.keyOf(bytes.subarray(body + KEY_LENGTH_BYTES, request));
         out.bytes(bytes, start, body).u16(key.length).bytes(key).bytes(bytes, request, end);
         endFrame(out, 0);
         return null;

@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../protocol/byte-writer.ts';
 import {
   decodeOpenedSession,
   encodeOpenSession,
@@ -7,6 +7,7 @@ import {
   frameRequestId,
 } from '../../protocol/client/client-codec.ts';
 import { excessOfFields } from '../../protocol/client/request-fields.ts';
+import { frameEnd } from '../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, encodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -72,7 +73,7 @@ export class SessionOwners implements Sink {
   flush(): void {
     const { buffer, position } = this.out;
     for (let at = 0, end: number; at < position; at = end) {
-      end = at + 4 + readU32(buffer, at);
+      end = frameEnd(buffer, at);
       if (frameFlags(buffer, at) === Status.ok)
         this.#remember(decodeOpenedSession(buffer, at + FRAME_HEADER_BYTES, end).id);
     }

@@ -1,4 +1,4 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { DEFERRABLE, Kind } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
@@ -252,7 +252,7 @@ export class CallRegistry {
     const { route, order, chunk, session } = call;
     const { results, first } = batch;
     const offset = batch.remove(place);
-    const bytes = readU32(chunk.writer.buffer, offset) + 4;
+    const bytes = frameEnd(chunk.writer.buffer, offset) - offset;
     const settle = (value: unknown): void => {
       results.settled(first + place, value);
     };

@@ -1,4 +1,5 @@
 import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { KEY_LENGTH_BYTES } from '../../../protocol/client/write-frame.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { badArgument } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/encodable.ts';
@@ -56,12 +57,12 @@ export function writeKey(out: ByteWriter, key: string): void {
 function writeAsciiKey(out: ByteWriter, key: string): boolean {
   const { length } = key;
   if (length === 0 || length > Limits.maxIdempotencyKeyBytes) return false;
-  out.ensure(2 + length);
+  out.ensure(KEY_LENGTH_BYTES + length);
   const { buffer, position } = out;
   for (let i = 0; i < length; i++) {
     const code = key.charCodeAt(i);
     if (code > 0x7f) return false;
-    buffer[position + 2 + i] = code;
+    buffer[position + KEY_LENGTH_BYTES + i] = code;
   }
   out.u16(length).position += length;
   return true;

@@ -1,6 +1,7 @@
 import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
-import { readU64 } from '../../../protocol/byte-writer.ts';
-import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { frameSession } from '../../../protocol/client/client-frame.ts';
+import { encodeOwnWrite } from '../../../protocol/client/write-frame.ts';
+import { Kind } from '../../../protocol/constants.ts';
 import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { type Config, EntryKind } from '../../core/types.ts';
 import { frameStarts } from '../frame-starts.ts';
@@ -55,7 +56,7 @@ export function standInsOf(
 /** The numbers of all sessions that the remaining entries use, in ascending order. Each is the time of its opening. */
 function usedSessions(records: Iterable<Uint8Array>): number[] {
   const ids = new Set<number>();
-  for (const record of records) for (const at of frameStarts(record)) ids.add(readU64(record, at + 16));
+  for (const record of records) for (const at of frameStarts(record)) ids.add(frameSession(record, at));
   ids.delete(0);
   return [...ids].sort((a, b) => a - b);
 }
@@ -74,8 +75,6 @@ function runsOf(ids: readonly number[], most: number): (readonly [first: number,
 }
 
 function openingFrames(count: number): Uint8Array {
-  const frame = Buffer.alloc(WRITE_HEADER_BYTES);
-  frame.writeUInt32LE(frame.length - 4);
-  frame[4] = Kind.openSession;
+  const frame = encodeOwnWrite(Kind.openSession);
   return Buffer.concat(Array.from({ length: count }, () => frame));
 }

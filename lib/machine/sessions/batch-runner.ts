@@ -1,4 +1,5 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { frameEndInView, REQUEST_ID_AT } from '../../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { writeNil } from '../../bytes/msgpack-in-place.ts';
@@ -102,8 +103,8 @@ export class BatchRunner {
           reads = pager.reads;
           fetchedUpTo = prefetchFrames(this.#machine, pager, bytes, view, at, end);
         }
-        const frameEnd = at + 4 + (end - at < WRITE_HEADER_BYTES ? 0 : view.getUint32(at, true));
-        if (frameEnd - at < WRITE_HEADER_BYTES || frameEnd > end) {
+        const next = end - at < WRITE_HEADER_BYTES ? at : frameEndInView(view, at);
+        if (next - at < WRITE_HEADER_BYTES || next > end) {
           throw this.#failure.record(`entry ${meta.index} is not a sequence of frames`);
         }
         while (at >= runEnd) {
@@ -122,8 +123,8 @@ export class BatchRunner {
 
         if (refused !== null)
           this.#changes.refuses =
-            isListed(refused, at - start) || this.screen?.(bytes.subarray(at, frameEnd), at - start) === true;
-        let status = runner.run(bytes, view, at, frameEnd, out, meta);
+            isListed(refused, at - start) || this.screen?.(bytes.subarray(at, next), at - start) === true;
+        let status = runner.run(bytes, view, at, next, out, meta);
         if (pager.needsMaintenance) pager.maintain();
         const body = header + FRAME_HEADER_BYTES;
         hash = ignoresOrder
@@ -131,10 +132,10 @@ export class BatchRunner {
           : fold(hash, status, out.buffer, body, out.position);
         if (reader !== null) {
           if (out.position > MAX_RUN_ANSWER_BYTES) status = withhold(out, header);
-          finishResponse(out, header, status, view.getUint32(at + 8, true));
+          finishResponse(out, header, status, view.getUint32(at + REQUEST_ID_AT, true));
         }
-        if (frames < timedFrames) timer!.executed(bytes, at, frameEnd);
-        at = frameEnd;
+        if (frames < timedFrames) timer!.executed(bytes, at, next);
+        at = next;
         frames++;
       }
     } catch (error) {

@@ -1,4 +1,5 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { frameKind } from '../../../protocol/client/client-frame.ts';
+import { DISCARD_KIND, encodeOwnWrite } from '../../../protocol/client/write-frame.ts';
 import { WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { LostRange } from '../../bytes/keyed/discard.ts';
@@ -10,7 +11,6 @@ import type { LostRange } from '../../bytes/keyed/discard.ts';
  *
  * An owner that has a name is written as that: later code may replay the entry with more collections, and number them differently.
  */
-export const DISCARD_KIND = 0x1e;
 
 type NamedRange = Omit<LostRange, 'owner'> & { readonly owner: number | string };
 
@@ -33,8 +33,6 @@ type Stored = [
 ];
 
 export function encodeDiscard({ namespace, part, ranges, onlyPauses, siding }: Discard): Uint8Array {
-  const out = new ByteWriter(256).u32(0).u8(DISCARD_KIND);
-  out.bytes(new Uint8Array(WRITE_HEADER_BYTES - out.position));
   const stored: Stored = [
     namespace ?? null,
     part,
@@ -42,9 +40,7 @@ export function encodeDiscard({ namespace, part, ranges, onlyPauses, siding }: D
   ];
   if (siding !== undefined) stored.push(true, siding);
   else if (onlyPauses === true) stored.push(true);
-  writeValue(out, stored);
-  out.patchU32(0, out.position - 4);
-  return out.take();
+  return encodeOwnWrite(DISCARD_KIND, (out) => writeValue(out, stored));
 }
 
 /** `bytes[start, end)` is the body of the frame. */
@@ -75,5 +71,5 @@ export function rangesIn({ ranges }: Discard, names: readonly string[] = []): Lo
 
 /** Whether `bytes[start, end)` is a discard. A leader that steps down passes it on with what else it has not proposed. */
 export function isDiscard(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start > WRITE_HEADER_BYTES && bytes[start + 4] === DISCARD_KIND;
+  return end - start > WRITE_HEADER_BYTES && frameKind(bytes, start) === DISCARD_KIND;
 }

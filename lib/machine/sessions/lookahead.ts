@@ -1,3 +1,5 @@
+import { frameKind } from '../../../protocol/client/client-frame.ts';
+import { frameEndInView } from '../../../protocol/client/write-frame.ts';
 import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { StateMachine } from '../state-machine.ts';
 import { noteMistake } from '../faults/callback-faults.ts';
@@ -30,8 +32,8 @@ export class Lookahead {
     const starts = this.#starts;
     let count = 0;
     while (count < GROUP && end - at >= WRITE_HEADER_BYTES) {
-      if (bytes[at + 4] === Kind.command) starts[count++] = at + WRITE_HEADER_BYTES;
-      at += 4 + view.getUint32(at, true);
+      if (frameKind(bytes, at) === Kind.command) starts[count++] = at + WRITE_HEADER_BYTES;
+      at = frameEndInView(view, at);
     }
     try {
       return count > 0 && machine.lookAhead(bytes, starts, count) ? at : end;

@@ -1,4 +1,4 @@
-import { ByteWriter, readU64 } from '../../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { frameSeq, frameSession } from '../../../protocol/client/client-frame.ts';
 import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { mix } from '../../bytes/unordered-checksum.ts';
@@ -426,8 +426,8 @@ export class ReplicatedState {
 
   /** @internal Whether the write frame at `at` repeats one that its session has had, so that it would not run again. */
   isRepeat(bytes: Uint8Array, at: number): boolean {
-    const session = this.#runner.sessions.get(readU64(bytes, at + 16));
-    const seq = readU64(bytes, at + 24);
+    const session = this.#runner.sessions.get(frameSession(bytes, at));
+    const seq = frameSeq(bytes, at);
     return session !== undefined && (seq < session.low || session.find(seq) !== ABSENT);
   }
 

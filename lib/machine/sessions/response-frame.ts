@@ -5,6 +5,7 @@ import {
   frameRequestId,
   setFrameHeader,
 } from '../../../protocol/client/client-codec.ts';
+import { frameEndInView, REQUEST_ID_AT } from '../../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -32,13 +33,13 @@ export function finishResponse(out: ByteWriter, header: number, status: number, 
 export function answerRest(view: DataView, start: number, from: number, runs: readonly ReplyRun[]): void {
   let at = from;
   for (const { end, out } of runs) {
-    for (; at < start + end; at += 4 + view.getUint32(at, true)) {
+    for (; at < start + end; at = frameEndInView(view, at)) {
       if (out === null) continue;
       const header = out.position;
       out.ensure(FRAME_HEADER_BYTES);
       out.position = header + FRAME_HEADER_BYTES;
       writeNil(out);
-      finishResponse(out, header, Status.unknown, view.getUint32(at + 8, true));
+      finishResponse(out, header, Status.unknown, view.getUint32(at + REQUEST_ID_AT, true));
     }
   }
 }

@@ -1,5 +1,6 @@
-import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
-import { encodeCommand } from '../../../protocol/client/client-codec.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeCommand, frameFlags } from '../../../protocol/client/client-codec.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
@@ -84,8 +85,6 @@ export class MachineTimer {
 
 /** Pause after commands were refused, for example because the disk is full. */
 const REFUSED_MS = 1_000;
-/** Offset of the status in a response frame. */
-const STATUS_AT = 5;
 
 interface WallTimerDeps extends Pick<CommonDeps, 'core' | 'machine' | 'clock' | 'state'> {
   readonly wallClocks: WallClocks;
@@ -155,9 +154,9 @@ export class WallTimer {
       flush: () => {
         // The commands may be spread over several entries.
         let answers = 0;
-        for (let at = 0; at < out.position; at += 4 + readU32(out.buffer, at)) answers++;
+        for (let at = 0; at < out.position; at = frameEnd(out.buffer, at)) answers++;
         if (answers < commands.length) return;
-        if (out.buffer[STATUS_AT] !== Status.ok) this.#pausedUntilMs = now + REFUSED_MS;
+        if (frameFlags(out.buffer, 0) !== Status.ok) this.#pausedUntilMs = now + REFUSED_MS;
         if (this.#sentTerm === term) this.#sentTerm = 0;
       },
     });

@@ -1,5 +1,5 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
 import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
+import { frameEnd, LENGTH_BYTES } from '../../../protocol/client/write-frame.ts';
 import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
@@ -265,7 +265,7 @@ export class PeerEvents implements TransportEvents {
     const runStart = start + FORWARD_HEADER_BYTES;
     // Whatever gets into the log reaches every replica, so the framing is checked here, whichever node sent it.
     for (let at = runStart; at < end;) {
-      const next = at + 4 <= end ? at + readU32(bytes, at) + 4 : Infinity;
+      const next = at + LENGTH_BYTES <= end ? frameEnd(bytes, at) : Infinity;
       if (
         next > end ||
         (checkWriteFrame(bytes, at, next) !== Status.ok &&

@@ -1,7 +1,14 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
 import { frameKind } from '../../../protocol/client/client-frame.ts';
 import type { EntryContent } from '../../../protocol/client/log-report.ts';
-import { Kind, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import {
+  commandStart,
+  DISCARD_KIND,
+  frameEnd,
+  keyOf,
+  RECEIPT_KIND,
+  TRIM_KEYS_KIND,
+} from '../../../protocol/client/write-frame.ts';
+import { Kind, RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { wordOf } from '../../../protocol/operations/fields.ts';
 import { declaredTable, type Operation } from '../../../protocol/operations/operation.ts';
 import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
@@ -9,10 +16,6 @@ import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
 import { arrayLength, opOf } from '../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
 import { type Config, EntryKind } from '../../core/types.ts';
-import { keyEnd } from '../../machine/sessions/keys/keyed-runner.ts';
-import { TRIM_KEYS_KIND } from '../../machine/sessions/keys/trim-frame.ts';
-import { DISCARD_KIND } from '../../machine/sessions/discard-frame.ts';
-import { RECEIPT_KIND } from '../../machine/sessions/receipt.ts';
 import type { NamedCall, StateMachine } from '../../machine/state-machine.ts';
 import { counted, oneLine } from '../../util/text.ts';
 import {
@@ -55,7 +58,7 @@ export class EntryDescriber {
     const lines: string[] = [];
     let count = 0;
     for (let frame = 0, end; frame < body.length; frame = end) {
-      end = frame + 4 + readU32(body, frame);
+      end = frameEnd(body, frame);
       if (++count <= MAX_COMMANDS_PER_ENTRY) lines.push(this.#describeFrame(body.subarray(frame, end)));
     }
     return content('commands', lines, count - lines.length);
@@ -74,12 +77,12 @@ export class EntryDescriber {
   #describeFrame(frame: Uint8Array): string {
     switch (frameKind(frame, 0)) {
       case Kind.command:
-        return this.#describeWithNamespace(frame.subarray(WRITE_HEADER_BYTES));
       case Kind.keyedCommand: {
-        const end = keyEnd(frame, WRITE_HEADER_BYTES, frame.length);
-        if (end < 0) return 'malformed command';
-        const key = Buffer.from(frame.subarray(WRITE_HEADER_BYTES + 2, end)).toString();
-        return `${this.#describeWithNamespace(frame.subarray(end))} --key ${previewText(key)}`;
+        const start = commandStart(frame, 0, frame.length);
+        if (start < 0) return 'malformed command';
+        const command = this.#describeWithNamespace(frame.subarray(start));
+        const key = keyOf(frame, 0);
+        return key === null ? command : `${command} --key ${previewText(Buffer.from(key).toString())}`;
       }
       // The nonce and the ID of a session are omitted, because they would let the reader use that session.
       case Kind.openSession:

@@ -1,4 +1,5 @@
-import { copyBytes, readU32, type ByteWriter } from '../../../protocol/byte-writer.ts';
+import { copyBytes, type ByteWriter } from '../../../protocol/byte-writer.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { recordBytes } from '../../../protocol/record.ts';
 import type { CommandCosts } from './command-costs.ts';
@@ -197,7 +198,7 @@ export class Batcher {
 
 function countFrames(bytes: Uint8Array, start: number, end: number): number {
   let count = 0;
-  for (let at = start; at < end; at += readU32(bytes, at) + 4) count++;
+  for (let at = start; at < end; at = frameEnd(bytes, at)) count++;
   return count;
 }
 

@@ -1,4 +1,4 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import type { CommandTimer } from '../../machine/sessions/batch-runner.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { COMMAND_KINDS, commandKind } from './command-kind.ts';
@@ -86,7 +86,7 @@ export class CommandCosts implements CommandTimer {
     if (this.#overall.isEmpty) return end;
     let totalMs = 0;
     for (let at = start, next: number; at < end; at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       const cost = this.#byKind[commandKind(bytes, at, next)];
       totalMs += (cost?.isKnown === true ? cost : this.#overall).ms;
       if (totalMs > ENTRY_MS && at > start) return at;

@@ -1,6 +1,6 @@
+import { nonEmptyCommandStart } from '../../../protocol/client/write-frame.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
-import { commandStart } from './command-start.ts';
 
 /** A prime, so that the remainder of a hash depends on all of its bytes. */
 export const COMMAND_KINDS = 1021;
@@ -15,7 +15,7 @@ const namespaces = new NamespaceReader();
  * know the format of a machine's commands, so this is a heuristic, and must only influence performance.
  */
 export function commandKind(bytes: Uint8Array, frameStart: number, frameEnd: number): number {
-  const outer = commandStart(bytes, frameStart, frameEnd);
+  const outer = nonEmptyCommandStart(bytes, frameStart, frameEnd);
   if (outer < 0) return 0;
   const start = Math.max(outer, namespaces.read(bytes, outer, frameEnd));
   const end = Math.max(start + 1, nameEnd(bytes, start, Math.min(frameEnd, start + MAX_NAME_BYTES)));

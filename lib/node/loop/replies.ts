@@ -5,7 +5,8 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { type ErrorCode, errorCodeOfStatus } from '../../../protocol/errors.ts';
-import { type ByteWriter, copyOf, readU32 } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import type { NodeId } from '../../core/types.ts';
 import { refusedChannel } from '../../util/diagnostics.ts';
 
@@ -115,7 +116,7 @@ export class Replies {
     // one number.
     const answer = copyOf(out.buffer, first, out.position);
     let count = 1;
-    for (let at = start + readU32(bytes, start) + 4; at < end; at += readU32(bytes, at) + 4) {
+    for (let at = frameEnd(bytes, start); at < end; at = frameEnd(bytes, at)) {
       count++;
       const next = out.position;
       out.bytes(answer);

@@ -1,6 +1,18 @@
-import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
-import { declaresOrder, encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
-import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
+import {
+  declaresOrder,
+  encodeResponse,
+  frameKind,
+  frameRequestId,
+} from '../../../protocol/client/client-codec.ts';
+import {
+  commandStart,
+  frameEnd,
+  isCommandKind,
+  keyOf,
+  nonEmptyCommandStart,
+} from '../../../protocol/client/write-frame.ts';
+import { GIVE_BACK_KEY_PREFIX, Status } from '../../../protocol/constants.ts';
 import { invariant, InvariantError } from '../../core/invariant.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
@@ -13,7 +25,6 @@ import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
-import { commandStart } from '../loop/command-start.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import { type MissingCopiesDeps, missingCopies } from '../shortage/missing-copies.ts';
@@ -35,8 +46,6 @@ const LEADER_WAIT_TIMEOUTS = 2;
 
 /** A short repeat can have a long answer, and one run may hold thousands of them. */
 const MAX_REPEATED_BYTES: number = 4 << 20;
-/** Offset of the key in a keyed command. */
-const KEY_AT: number = WRITE_HEADER_BYTES + 2;
 const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
 
 export interface AdmissionDeps
@@ -80,7 +89,7 @@ export class Admission {
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
-    this.#rivals = new HeldRivals(deps, (...run) => this.#route(...run), commandStart);
+    this.#rivals = new HeldRivals(deps, (...run) => this.#route(...run));
     this.deferred = new DeferredWrites(deps, (bytes, start, end, sink) =>
       this.#admit(bytes, start, end, sink),
     );
@@ -150,7 +159,8 @@ export class Admission {
   /** Whether the write frame at `at` is known to be a command of a client whose pipeline a retried refusal cannot reorder. */
   #toleratesRefusal(bytes: Uint8Array, at: number): boolean {
     return (
-      declaresOrder(bytes, at) || (isCommand(bytes, at) && this.#deps.state.isOfOrderedSession(bytes, at))
+      declaresOrder(bytes, at) ||
+      (isCommandKind(frameKind(bytes, at)) && this.#deps.state.isOfOrderedSession(bytes, at))
     );
   }
 
@@ -177,9 +187,9 @@ export class Admission {
     }
     const message = `this node does not lead in term ${ifTerm}, so the command was refused: end the task of that term`;
     for (let at = start, next: number; at < end; at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       // The client must still be able to open and close its session.
-      if (isCommand(bytes, at))
+      if (isCommandKind(frameKind(bytes, at)))
         replies.refuseRun(bytes, at, next, sink, Status.refused, message, 'TERM_ENDED');
       else this.#dispatch(bytes, at, next, sink);
     }
@@ -264,7 +274,7 @@ export class Admission {
     // The frames between two refused ones enter the batch together.
     let from = start;
     const objectionTo = (at: number, next: number): RequestRefusal | null => {
-      const command = commandStart(bytes, at, next);
+      const command = nonEmptyCommandStart(bytes, at, next);
       if (full !== null || cacheLimit !== null) {
         const inFlightBytes = pipeline.bytes + at - from;
         const write = { bytes, start: command, end: next, isGiveBack: isGiveBack(bytes, at), inFlightBytes };
@@ -283,7 +293,7 @@ export class Admission {
       );
     };
     for (let at = start, next: number; at < end; at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       const objection = objectionTo(at, next);
       if (objection === null) continue;
       if (at > from) pipeline.batcher.add(bytes, from, at, sink);
@@ -321,7 +331,7 @@ export class Admission {
       ofSession ??
       (key === null
         ? undefined
-        : state.answerOfKey(key, state.digestOf(bytes, at + KEY_AT + key.length, next)));
+        : state.answerOfKey(key, state.digestOf(bytes, commandStart(bytes, at, next), next)));
     if (known === undefined) return false;
     if (sink.out.position > MAX_REPEATED_BYTES) {
       replies.refuseRun(
@@ -341,23 +351,13 @@ export class Admission {
 }
 
 function needsOrderLevel(bytes: Uint8Array, start: number, end: number): boolean {
-  for (let at = start; at < end; at += 4 + readU32(bytes, at)) if (declaresOrder(bytes, at)) return true;
+  for (let at = start; at < end; at = frameEnd(bytes, at)) if (declaresOrder(bytes, at)) return true;
   return false;
-}
-
-function isCommand(bytes: Uint8Array, at: number): boolean {
-  return bytes[at + 4] === Kind.command || bytes[at + 4] === Kind.keyedCommand;
 }
 
 function isGiveBack(bytes: Uint8Array, at: number): boolean {
   const prefix = keyOf(bytes, at)?.subarray(0, GIVE_BACK.length);
   return prefix !== undefined && GIVE_BACK.equals(prefix);
-}
-
-/** Returns the idempotency key of the write frame at `at`; null if it has none. */
-function keyOf(bytes: Uint8Array, at: number): Uint8Array | null {
-  if (bytes[at + 4] !== Kind.keyedCommand) return null;
-  return bytes.subarray(at + KEY_AT, at + KEY_AT + readU16(bytes, at + WRITE_HEADER_BYTES));
 }
 
 interface HeldRun {

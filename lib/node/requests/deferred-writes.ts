@@ -1,5 +1,6 @@
-import { copyOf, readU32 } from '../../../protocol/byte-writer.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import { frameFlags, frameSession, frameWindow } from '../../../protocol/client/client-codec.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { DEFERRABLE, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
@@ -63,7 +64,7 @@ export class DeferredWrites {
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     let from = start;
     for (let at = start, next: number, left = SEARCHED_FRAMES; left > 0 && at < end; left--, at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       if (frameFlags(bytes, at) !== DEFERRABLE || next - at > MAX_FRAME_BYTES) continue;
       // The answers to a forwarded run return together, so one take would delay them all.
       if (!this.#leads || (sink.forwarded === true && next - at < end - start)) break;
@@ -87,7 +88,7 @@ export class DeferredWrites {
   /** Passes on the takes of a session whose commands have run far ahead of them. */
   #makeWay(bytes: Uint8Array, start: number, end: number): void {
     let last = start;
-    for (let at = start; at < end; at += 4 + readU32(bytes, at)) last = at;
+    for (let at = start; at < end; at = frameEnd(bytes, at)) last = at;
     if (frameWindow(bytes, last) < MAX_WINDOW) return;
     const session = frameSession(bytes, last);
     this.#releaseIf((take) => take.session === session);

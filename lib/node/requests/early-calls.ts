@@ -1,11 +1,10 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
+import { frameEnd, nonEmptyCommandStart } from '../../../protocol/client/write-frame.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { CHANGES_OF } from '../../machine/abilities.ts';
 import { route } from '../../machine/router.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Batch } from '../loop/batcher.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
-import { commandStart } from '../loop/command-start.ts';
 import type { DeferredWrites } from './deferred-writes.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -95,8 +94,8 @@ export class EarlyCalls {
     // A transaction is not held back for a worker: the longer it takes, the likelier is a conflict.
     let hasPush = false;
     for (let at = body + this.#readBytes, next: number; at < body + bodyBytes; at = next) {
-      next = at + 4 + readU32(bytes, at);
-      const start = commandStart(bytes, at, next);
+      next = frameEnd(bytes, at);
+      const start = nonEmptyCommandStart(bytes, at, next);
       const topic = start < 0 ? null : state.topicOf(bytes, start, next);
       if (topic === null && start >= 0) this.#readSteps(bytes, start, next, supplied);
       if (topic === null || !waiters.has(topic)) continue;

@@ -1,10 +1,11 @@
-import { ByteWriter, copyOf, readU32 } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import {
   encodeErrorResponse,
   frameFlags,
   frameRequestId,
   setFlags,
 } from '../../../protocol/client/client-codec.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { DEFERRABLE, Lane, MAX_PEER_BODY_BYTES, Status } from '../../../protocol/constants.ts';
 import {
   encodeForward,
@@ -69,7 +70,7 @@ export class Forwarder {
     }
     let from = start;
     for (let at = start, next: number; at < end; at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       if (frameFlags(bytes, at) !== DEFERRABLE) continue;
       // The answers to a run return together, so a command that may wait at the leader travels alone.
       if (from < at) this.#send(leader, bytes, from, at, sink, nowMs);
@@ -103,8 +104,8 @@ export class Forwarder {
     if (run?.leader !== leader) return;
     if (more) {
       // Answers come in the order of the requests. If later answers are lost, only their own outcomes are unknown.
-      for (let at = start; at < end && run.at < run.frame.length; at += readU32(bytes, at) + 4)
-        run.at += readU32(run.frame, run.at) + 4;
+      for (let at = start; at < end && run.at < run.frame.length; at = frameEnd(bytes, at))
+        run.at = frameEnd(run.frame, run.at);
     } else this.#drop(token, run);
     const { sink } = run.recipient;
     if (sink === null) return;
@@ -177,8 +178,8 @@ export class RemoteSink implements Sink {
     const { buffer, position } = this.out;
     for (let start = 0; start < position;) {
       let end = start;
-      do end += readU32(buffer, end) + 4;
-      while (end < position && end + readU32(buffer, end) + 4 - start <= MAX_REPLY_BYTES);
+      do end = frameEnd(buffer, end);
+      while (end < position && frameEnd(buffer, end) - start <= MAX_REPLY_BYTES);
       const fits = end - start <= MAX_ANSWER_BYTES;
       const answers = fits ? buffer : tooLarge(buffer, start);
       const from = fits ? start : 0;
@@ -201,7 +202,7 @@ export class RemoteSink implements Sink {
   #putInOrder(requestIds: readonly number[]): boolean {
     const { buffer, position } = this.out;
     for (; this.#answerBytes < position; this.#answers++)
-      this.#answerBytes += 4 + readU32(buffer, this.#answerBytes);
+      this.#answerBytes = frameEnd(buffer, this.#answerBytes);
     if (this.#answers < requestIds.length) return false;
     this.#answers = this.#answerBytes = 0;
     const answers = framesOf(copyOf(buffer, 0, position), 0, position);
@@ -219,7 +220,7 @@ export class RemoteSink implements Sink {
  */
 function withoutFlags(bytes: Uint8Array, start: number, end: number): Uint8Array | null {
   let plain: Uint8Array | null = null;
-  for (let at = start; at < end; at += 4 + readU32(bytes, at))
+  for (let at = start; at < end; at = frameEnd(bytes, at))
     if (frameFlags(bytes, at) === DEFERRABLE) setFlags((plain ??= copyOf(bytes, start, end)), at - start, 0);
   return plain;
 }
@@ -227,7 +228,7 @@ function withoutFlags(bytes: Uint8Array, start: number, end: number): Uint8Array
 function framesOf(bytes: Uint8Array, start: number, end: number): Uint8Array[] {
   const frames: Uint8Array[] = [];
   for (let at = start; at < end; at += frames.at(-1)!.length)
-    frames.push(bytes.subarray(at, at + readU32(bytes, at) + 4));
+    frames.push(bytes.subarray(at, frameEnd(bytes, at)));
   return frames;
 }
 

@@ -1,3 +1,4 @@
+import { nonEmptyCommandStart } from '../../../protocol/client/write-frame.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { messageOf } from '../../../protocol/errors.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
@@ -15,7 +16,6 @@ import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { isOfTick } from '../../machine/timer-pauses.ts';
 import { applyRecord } from '../../node/loop/applier.ts';
-import { commandStart } from '../../node/loop/command-start.ts';
 import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
 import { positionOf } from '../../node/repair/loss/answered-commands.ts';
 import { forecast } from '../../node/repair/loss/forecast.ts';
@@ -170,7 +170,7 @@ class Replay {
   }
 
   #screen(state: ReplicatedState, frame: Uint8Array, offset: number): boolean {
-    const start = commandStart(frame, 0, frame.length);
+    const start = nonEmptyCommandStart(frame, 0, frame.length);
     if (start < 0 || this.#inTheWay.size === 0 || !this.#isNew(state.appliedIndex, offset)) return false;
     state.pager.isChanging = false;
     const page = forecast(state, frame.subarray(start));

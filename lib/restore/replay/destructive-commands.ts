@@ -1,3 +1,5 @@
+import { frameKind } from '../../../protocol/client/client-frame.ts';
+import { commandStart, DISCARD_KIND } from '../../../protocol/client/write-frame.ts';
 import { COPY_IMPORTS, DECISION_IMPORTS, type DroppedBy } from '../../built-in/copy-imports.ts';
 import { type Config, EntryKind, type Index } from '../../core/types.ts';
 import { MapOp } from '../../data/maps/operations.ts';
@@ -6,7 +8,7 @@ import { Queues } from '../../data/queues/operations.ts';
 import { storeName } from '../../data/workflows/layout.ts';
 import { runDeletionOf } from '../../data/workflows/undo.ts';
 import { engineLevelIn } from '../../machine/features.ts';
-import { decodeDiscard, DISCARD_KIND } from '../../machine/sessions/discard-frame.ts';
+import { decodeDiscard } from '../../machine/sessions/discard-frame.ts';
 import type { DataCopy, Deletion } from '../../operations/data-copy.ts';
 import { RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
@@ -18,7 +20,7 @@ import {
   recordTimeMs,
   recordsIn,
 } from '../../../protocol/record.ts';
-import { bodyOf, commandOf, framesOf, type LoggedCommand, opIn, readChange } from './logged-commands.ts';
+import { commandOf, framesOf, type LoggedCommand, opIn, readChange } from './logged-commands.ts';
 import { ResentCommands } from './resent-commands.ts';
 
 /** A command in the log that deletes much at once. The log does not say whether it found anything to delete. */
@@ -180,8 +182,9 @@ export class DestructiveCommands {
   deletionsAt(records: Uint8Array, at: number): LoggedDeletion[] {
     const deletions: LoggedDeletion[] = [];
     for (const frame of framesOf(records, at)) {
-      const body = bodyOf(frame);
-      if (body === null) continue;
+      const start = commandStart(frame, 0, frame.length);
+      if (start < 0) continue;
+      const body = frame.subarray(start);
       for (const deletion of this.deletionsIn(commandOf(body))) deletions.push({ ...deletion, frame, body });
     }
     return deletions;
@@ -246,7 +249,7 @@ export class DestructiveCommands {
     for (const frame of framesOf(records, at)) {
       this.#resent.count(frame);
       if (this.#resent.isEarly(frame)) early.add(frame.byteOffset);
-      if (frame[4] !== DISCARD_KIND) continue;
+      if (frameKind(frame, 0) !== DISCARD_KIND) continue;
       const discard = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
       if (discard.onlyPauses === true) continue;
       const { namespace = DEFAULT_NAMESPACE, part } = discard;

@@ -1,5 +1,5 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
-import { Kind, Limits, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { commandStart, frameEnd } from '../../../protocol/client/write-frame.ts';
+import { Limits } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import { recordsIn } from '../../../protocol/record.ts';
@@ -10,7 +10,6 @@ import { TransactionOp } from '../../data/transactions/operations.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import { frameStarts } from '../../log/frame-starts.ts';
 import type { LogSlice } from '../../log/log-store.ts';
-import { keyEnd } from '../../machine/sessions/keys/keyed-runner.ts';
 import type { Elements } from '../../operations/data-copy.ts';
 
 /** A command, taken apart as far as that is cheap. A client may have sent anything, so nothing here throws. */
@@ -26,15 +25,7 @@ const wrapper = new NamespaceReader();
 
 /** Yields the write frames of the record at `at`. */
 export function* framesOf(records: Uint8Array, at: number): Generator<Uint8Array> {
-  for (const start of frameStarts(records, at))
-    yield records.subarray(start, start + 4 + readU32(records, start));
-}
-
-/** Returns what the machine gets of a frame; null if it has no command. */
-export function bodyOf(frame: Uint8Array): Uint8Array | null {
-  if (frame[4] === Kind.command) return frame.subarray(WRITE_HEADER_BYTES);
-  const start = frame[4] === Kind.keyedCommand ? keyEnd(frame, WRITE_HEADER_BYTES, frame.length) : -1;
-  return start < 0 ? null : frame.subarray(start);
+  for (const start of frameStarts(records, at)) yield records.subarray(start, frameEnd(records, start));
 }
 
 export function commandOf(body: Uint8Array): LoggedCommand {
@@ -52,7 +43,10 @@ export async function visitCommands(
 ): Promise<void> {
   for await (const { bytes } of slices)
     for (const at of recordsIn(bytes))
-      for (const body of Array.from(framesOf(bytes, at), bodyOf)) if (body !== null) visit(commandOf(body));
+      for (const frame of framesOf(bytes, at)) {
+        const start = commandStart(frame, 0, frame.length);
+        if (start >= 0) visit(commandOf(frame.subarray(start)));
+      }
 }
 
 export function namespaceDroppedBy(change: Uint8Array): unknown {

@@ -1,15 +1,16 @@
 import {
   frameDistance,
+  frameKind,
   frameSeq,
   frameSession,
   frameWindow,
   isInTurn,
 } from '../../../protocol/client/client-frame.ts';
+import { RECEIPT_KIND } from '../../../protocol/client/write-frame.ts';
 import { Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { KEY_RETENTION_LEVEL } from '../../machine/engine-levels.ts';
 import { sha256Of } from '../../machine/sessions/keys/command-digest.ts';
 import { MAX_DISPLACED_KEYS, MIN_KEY_RETENTION_MS } from '../../machine/sessions/keys/keyed-answers.ts';
-import { RECEIPT_KIND } from '../../machine/sessions/receipt.ts';
 import { defaultSessionLimits } from '../../machine/sessions/session-table.ts';
 
 /** One change of a command in the log. */
@@ -40,7 +41,7 @@ export class ResentCommands<T> {
   #numbered = new Map<string, T>();
   /** The previous content of `#numbered`. */
   #older = new Map<string, T>();
-  /** By namespace, and then by `keyOf`. */
+  /** By namespace, and then by `keyedIdOf`. */
   readonly #keyed = new Map<string, Map<string, Keyed<T>>>();
   #keyCount = 0;
   /** By session: `Session.lastOrdered`, as far as the log shows it. */
@@ -48,7 +49,7 @@ export class ResentCommands<T> {
 
   /** Must be given every frame, because the cluster remembers only the newest keys. */
   count(frame: Uint8Array): void {
-    if (frame[4] === Kind.keyedCommand || frame[4] === RECEIPT_KIND) this.#keyCount++;
+    if (frameKind(frame, 0) === Kind.keyedCommand || frameKind(frame, 0) === RECEIPT_KIND) this.#keyCount++;
   }
 
   /**
@@ -67,7 +68,7 @@ export class ResentCommands<T> {
   }
 
   add(sent: SentChange, timeMs: number, original: T): void {
-    const [number, key] = [numberOf(sent), keyOf(sent)];
+    const [number, key] = [numberOf(sent), keyedIdOf(sent)];
     if (this.#numbered.size === MOST_REMEMBERED)
       [this.#older, this.#numbered] = [this.#numbered, new Map<string, T>()];
     if (number !== '') this.#numbered.set(number, original);
@@ -83,7 +84,7 @@ export class ResentCommands<T> {
 
   /** Returns what was added with an earlier copy of the same command. */
   find(sent: SentChange, timeMs: number): T | undefined {
-    const keyed = this.#keyed.get(sent.namespace)?.get(keyOf(sent));
+    const keyed = this.#keyed.get(sent.namespace)?.get(keyedIdOf(sent));
     const isRemembered = keyed !== undefined && this.#isRetained(keyed, timeMs);
     const number = numberOf(sent);
     return (
@@ -112,8 +113,8 @@ function numberOf({ change, frame }: SentChange): string {
 }
 
 /** Returns an empty string for a command without an idempotency key. */
-function keyOf({ change, frame }: SentChange): string {
-  if (frame[4] !== Kind.keyedCommand) return '';
+function keyedIdOf({ change, frame }: SentChange): string {
+  if (frameKind(frame, 0) !== Kind.keyedCommand) return '';
   const digest = Buffer.from(sha256Of(frame, WRITE_HEADER_BYTES, frame.length)).toString('base64');
   return `${digest} ${change.byteOffset - frame.byteOffset}`;
 }

@@ -1,9 +1,10 @@
-import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeErrorResponse,
   type ErrorBody,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { Status } from '../../../protocol/constants.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import type { Sink } from '../../node/loop/replies.ts';
@@ -36,7 +37,7 @@ export class ConnectionWaiters implements Sink {
   flush(): void {
     const { buffer, position } = this.out;
     for (let at = 0; at < position;) {
-      const end = at + readU32(buffer, at) + 4;
+      const end = frameEnd(buffer, at);
       // A refused request must not get a second answer, even from a node that still answers a detached sink.
       if (this.#ids.delete(frameRequestId(buffer, at))) this.#connection.out.bytes(buffer, at, end);
       at = end;

@@ -1,7 +1,8 @@
 import { readU16 } from '../../../protocol/byte-writer.ts';
-import { isMergedKind } from '../../../protocol/client/client-frame.ts';
+import { frameKind, isMergedKind } from '../../../protocol/client/client-frame.ts';
 import { readTopic } from '../../../protocol/client/topic-frames.ts';
-import { FRAME_HEADER_BYTES, Kind, Limits, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { commandStart, KEY_LENGTH_BYTES } from '../../../protocol/client/write-frame.ts';
+import { FRAME_HEADER_BYTES, Kind, Limits } from '../../../protocol/constants.ts';
 import type { Operation } from '../../../protocol/operations/operation.ts';
 import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../bytes/namespace-reader.ts';
@@ -22,10 +23,11 @@ export class CommandNames {
 
   /** Like `of`, for the frame `bytes[start, end)`. */
   ofFrame(bytes: Uint8Array, start: number, end: number): NamedCommand | null {
-    const kind = bytes[start + 4];
-    if (kind === Kind.query || isMergedKind(kind!)) {
-      const key = start + FRAME_HEADER_BYTES;
-      return this.of(bytes, kind === Kind.keyedMergedWrite ? key + 2 + readU16(bytes, key) : key, end);
+    const kind = frameKind(bytes, start);
+    if (kind === Kind.query || isMergedKind(kind)) {
+      const body = start + FRAME_HEADER_BYTES;
+      const keyBytes = kind === Kind.keyedMergedWrite ? KEY_LENGTH_BYTES + readU16(bytes, body) : 0;
+      return this.of(bytes, body + keyBytes, end);
     }
     if (kind === Kind.publish || kind === Kind.subscribe) {
       const inner = wrapper.read(bytes, start + FRAME_HEADER_BYTES, end);
@@ -33,9 +35,8 @@ export class CommandNames {
       const target = readTopic(bytes, inner < 0 ? start + FRAME_HEADER_BYTES : inner, end) ?? '';
       return inner < 0 ? { action, target } : { action, target, namespace: wrapper.name(bytes, inner) };
     }
-    const body = start + WRITE_HEADER_BYTES;
-    if (kind === Kind.command) return this.of(bytes, body, end);
-    return kind === Kind.keyedCommand ? this.of(bytes, body + 2 + readU16(bytes, body), end) : null;
+    const command = commandStart(bytes, start, end);
+    return command < 0 ? null : this.of(bytes, command, end);
   }
 
   /** Returns the operation of a command and the name that it concerns; null if no table describes it. */

@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { readU32 } from '../../../protocol/byte-writer.ts';
 import {
   decodeLoginFields,
   encodeErrorResponse,
@@ -13,6 +12,7 @@ import {
   isMergedKind,
 } from '../../../protocol/client/client-codec.ts';
 import { type RequestHandler, RequestReader } from '../../../protocol/client/request-reader.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import {
   Kind,
   type Right,
@@ -198,7 +198,7 @@ export class Intake implements RequestHandler {
       if (this.#writesAudit !== null && this.scope === null) this.#recordWrites(bytes, at, drop);
       if (drop > at) this.#target.submit(bytes, at, drop, this.#connection);
       if (drop === end) return;
-      at = drop + 4 + readU32(bytes, drop);
+      at = frameEnd(bytes, drop);
       const { action = 'request', target } = this.#server.commandNames.ofFrame(bytes, drop, at) ?? {};
       this.#sendRecorded(audit!, 'submit', { action, target }, bytes.subarray(drop, at));
     }
@@ -253,7 +253,7 @@ export class Intake implements RequestHandler {
   countAnswers(bytes: Uint8Array, end: number): void {
     const { statuses } = this.#server.totals;
     let frames = 0;
-    for (let at = 0; at < end; at += readU32(bytes, at) + 4) {
+    for (let at = 0; at < end; at = frameEnd(bytes, at)) {
       statuses[frameFlags(bytes, at)]!++;
       frames++;
     }
@@ -360,7 +360,7 @@ export class Intake implements RequestHandler {
   #recordWrites(bytes: Uint8Array, start: number, end: number): void {
     const { commandNames } = this.#server;
     for (let at = start, next; at < end; at = next) {
-      next = at + readU32(bytes, at) + 4;
+      next = frameEnd(bytes, at);
       commandNames.count(this.#writesAudit!, this.#auth!.actor, commandNames.ofFrame(bytes, at, next));
     }
   }
@@ -522,5 +522,5 @@ function isRecorded(known: Pick<AdminOp, 'right' | 'isLocal' | 'isRoutine'> | un
 }
 
 function* requestIds(bytes: Uint8Array, start: number, end: number): Iterable<number> {
-  for (let at = start; at < end; at += readU32(bytes, at) + 4) yield frameRequestId(bytes, at);
+  for (let at = start; at < end; at = frameEnd(bytes, at)) yield frameRequestId(bytes, at);
 }

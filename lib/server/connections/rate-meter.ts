@@ -1,4 +1,4 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Limits } from '../../../protocol/constants.ts';
 import { decodeFields } from '../../../protocol/msgpack/msgpack.ts';
 import type { AuthContext } from '../access/auth-context.ts';
@@ -82,7 +82,7 @@ export class RateMeter {
   note(bytes: Uint8Array, start: number, end: number): void {
     if (this.#bucket === null) return;
     for (let at = start, next: number; at < end; at = next) {
-      next = at + 4 + readU32(bytes, at);
+      next = frameEnd(bytes, at);
       if (this.#server.renewals.has(bytes, at, next)) {
         this.#renewals.requests++;
         this.#renewals.bytes += next - at;

@@ -1,5 +1,6 @@
-import { type ByteWriter, readU16, viewOf } from '../../../../protocol/byte-writer.ts';
-import { Limits, Status } from '../../../../protocol/constants.ts';
+import { type ByteWriter, viewOf } from '../../../../protocol/byte-writer.ts';
+import { KEY_LENGTH_BYTES, keyEnd } from '../../../../protocol/client/write-frame.ts';
+import { Status } from '../../../../protocol/constants.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { namespaceOfRequest } from '../../../bytes/namespace-reader.ts';
 import { bytesOf } from '../../../bytes/short-copy.ts';
@@ -55,7 +56,7 @@ export class KeyedRunner {
     meta: ApplyMeta,
   ): number {
     const changes = this.#changes;
-    const keyAt = start + 2;
+    const keyAt = start + KEY_LENGTH_BYTES;
     const at = keyEnd(bytes, start, end);
     if (at < 0) return malformed(out, 'an idempotency key has 1 to 255 bytes');
     const hash = this.answers.hashOf(view, keyAt, at);
@@ -88,7 +89,7 @@ export class KeyedRunner {
 
   /** The same for a receipt: see `receipt.ts`. */
   receipt(bytes: Uint8Array, view: DataView, start: number, end: number, out: ByteWriter): number {
-    const keyAt = start + 2;
+    const keyAt = start + KEY_LENGTH_BYTES;
     const digestAt = keyEnd(bytes, start, end);
     const bodyAt = digestAt + DIGEST_BYTES;
     if (digestAt < 0 || bodyAt >= end) return malformed(out, 'a receipt has a key, a digest and an answer');
@@ -135,13 +136,6 @@ export class KeyedRunner {
     // Snapshots and earlier releases know only the tag, which a digest can also have by chance.
     else this.answers.add(ownerIn(bytesOf(answer.digest, 0, DIGEST_BYTES)), hash, answer, this.#limits, 0);
   }
-}
-
-/** Returns where the key at `start` ends; −1 if it is malformed. */
-export function keyEnd(bytes: Uint8Array, start: number, end: number): number {
-  const keyBytes = end - start < 2 ? 0 : readU16(bytes, start);
-  const after = start + 2 + keyBytes;
-  return keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes || after > end ? -1 : after;
 }
 
 const KEY_REUSED: RepeatedAnswer = { status: Status.keyReused, body: Uint8Array.of(0xc0) };

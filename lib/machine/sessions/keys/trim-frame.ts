@@ -1,4 +1,5 @@
-import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { frameKind } from '../../../../protocol/client/client-frame.ts';
+import { encodeOwnWrite, TRIM_KEYS_KIND } from '../../../../protocol/client/write-frame.ts';
 import { WRITE_HEADER_BYTES } from '../../../../protocol/constants.ts';
 
 /*
@@ -6,17 +7,12 @@ import { WRITE_HEADER_BYTES } from '../../../../protocol/constants.ts';
  *
  * | write header | maxBytes u64 |
  */
-export const TRIM_KEYS_KIND = 0x1d;
 const FRAME_BYTES = WRITE_HEADER_BYTES + 8;
 
 export function encodeTrimKeys(maxBytes: number): Uint8Array {
-  const out = new ByteWriter(FRAME_BYTES).u32(FRAME_BYTES - 4).u8(TRIM_KEYS_KIND);
-  return out
-    .bytes(new Uint8Array(WRITE_HEADER_BYTES - out.position))
-    .u64(maxBytes)
-    .take();
+  return encodeOwnWrite(TRIM_KEYS_KIND, (out) => out.u64(maxBytes));
 }
 
 export function isTrimKeys(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start === FRAME_BYTES && bytes[start + 4] === TRIM_KEYS_KIND;
+  return end - start === FRAME_BYTES && frameKind(bytes, start) === TRIM_KEYS_KIND;
 }

@@ -1,4 +1,5 @@
-import { copyOf, readU32 } from '../../../../protocol/byte-writer.ts';
+import { copyOf } from '../../../../protocol/byte-writer.ts';
+import { frameEnd, nonEmptyCommandStart } from '../../../../protocol/client/write-frame.ts';
 import { RECORD_HEADER_BYTES, Status } from '../../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../../protocol/peer/peer-repair.ts';
 import { recordBodyBytes, recordKind, recordsIn } from '../../../../protocol/record.ts';
@@ -6,7 +7,6 @@ import { EntryKind, type Index } from '../../../core/types.ts';
 import { REFUSALS_LEVEL } from '../../../machine/engine-levels.ts';
 import type { CommandCheck } from '../../holds/node-hold.ts';
 import type { EntryCache } from '../../loop/entry-cache.ts';
-import { commandStart } from '../../loop/command-start.ts';
 import { askLoss, type Askable } from '../../../machine/router.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
@@ -219,8 +219,8 @@ export class LostCommands {
       const body = offset + RECORD_HEADER_BYTES;
       const end = body + recordBodyBytes(bytes, offset);
       for (let at = body, next: number; at < end; at = next) {
-        next = at + 4 + readU32(bytes, at);
-        const start = commandStart(bytes, at, next);
+        next = frameEnd(bytes, at);
+        const start = nonEmptyCommandStart(bytes, at, next);
         if (start >= 0) yield { index, offset: at - body, bytes: bytes.subarray(start, next) };
       }
     }
