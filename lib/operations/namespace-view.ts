@@ -27,12 +27,12 @@ import type { Scope } from './scope.ts';
 import { SessionOwners } from './session-owners.ts';
 import { nestedIn } from '../machine/questions.ts';
 
-/** Why a request does not reach the node. It is certainly not carried out. */
+/** Why a request does not reach the node. It is certainly not executed. */
 export interface Refusal extends ErrorBody {
   readonly status: Status;
 }
 
-/** Is told of each frame that is refused, and of each write that is not. The bytes are as the caller has sent them. */
+/** Called for each refused frame, and for each accepted write. The bytes are as the caller has sent them. */
 export type ViewObserver = (bytes: Uint8Array, start: number, end: number, refusal: Refusal | null) => void;
 
 interface QuotaState {
@@ -78,7 +78,7 @@ const KEPT_BYTES = 2 << 20;
 let spare: ByteWriter | null = null;
 
 /**
- * The one place where requests are held to a scope. It takes the frames that a node takes, whichever API they come from:
+ * The one place that confines requests to a scope. It takes the frames that a node takes, whichever API they come from:
  * it refuses what the scope does not allow, and moves the rest into its namespace. Kinds of frames and admin requests that it
  * does not know are refused.
  */
@@ -218,7 +218,7 @@ export class NamespaceView {
     const replica = this.#node.replica!;
     // A repeat only fetches its first answer.
     if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return null;
-    // Servers give back through a scope without a quota.
+    // Servers put back undelivered values through a scope without a quota, so this write is no such command.
     const write = {
       bytes: out.buffer,
       start: wrapped,
@@ -342,7 +342,7 @@ export class NamespaceView {
 
   #wrap(bytes: Uint8Array, start: number, end: number, out: ByteWriter): void {
     const { prefix, user } = this.scope;
-    // Whoever has chosen a namespace can still list and drop them.
+    // A caller that has chosen a namespace can still list and drop namespaces.
     if (user !== undefined || !isAboutNamespaces(bytes, start, end)) out.bytes(prefix);
     out.bytes(bytes, start, end);
   }
@@ -390,7 +390,7 @@ function refusalFrom(run: () => Refusal | null): Refusal | null {
   }
 }
 
-/** Returns the node as a client in the same process sees it that is held to `scope`. */
+/** Returns a view of the node for an in-process client that is confined to `scope`. */
 export function nodeWithin(node: Requests, scope: Scope): Requests {
   const view = new NamespaceView(node, scope, false);
   return {

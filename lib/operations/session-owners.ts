@@ -14,12 +14,12 @@ import { decodeFields, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
 
-/** The header of a nonce as msgpack, which is how a session has it. */
+/** The size of the msgpack header that a session stores with its nonce. */
 const NONCE_HEADER_BYTES = 2;
 const MAX_REMEMBERED = 64;
 
 /**
- * Keeps one connection to the sessions of its user. Their numbers follow the clock and can be guessed, and whoever names a
+ * Confines a connection to its own user's sessions. Session IDs follow the clock and can be guessed, and whoever names a
  * session can read its answers or end it. So the nonce of each begins with a tag of its owner.
  */
 export class SessionOwners implements Sink {

@@ -19,7 +19,7 @@ import { RunningClock, TICK_MS } from './running-clock.ts';
  * (measured: 600 bytes).
  */
 const CALL_BYTES = 600;
-/** Of the calls without a time limit of their own, one in 64 per turn reads the clock. The others reuse that time. */
+/** Within one turn, only every 64th call with the default timeout reads the clock. The others reuse that time. */
 const LOOK_MASK = 63;
 
 /** A command is urgent for the last fifth of its time. A short timeout leaves more, so that a commit still fits. */
@@ -182,7 +182,7 @@ export class CallRegistry {
     else if (call.refusal === 'NO_LEADER') this.onNoLeader?.();
   }
 
-  /** Gives a call whose time is over some more. */
+  /** Extends the deadline of a call that has timed out. */
   prolong(call: Call, ms: number): void {
     this.#deadlines.remove(call);
     call.urgentMs = 0;
@@ -318,7 +318,7 @@ export class CallRegistry {
     return new Promise((_, reject) => this.#runtime.defer(() => reject(error)));
   }
 
-  /** Refuses calls from now on, too. The host must still settle the existing ones. */
+  /** Marks the client as closed, and refuses new calls. The `CallHost` must still settle the existing calls. */
   close(reason: CordwoodError): void {
     this.refuse(reason);
     this.closed = true;

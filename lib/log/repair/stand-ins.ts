@@ -6,7 +6,7 @@ import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { type Config, EntryKind } from '../../core/types.ts';
 import { frameStarts } from '../frame-starts.ts';
 
-/** Sessions that are opened in one millisecond get the numbers after it. More than this many are not looked for. */
+/** Sessions that one entry opens get consecutive IDs from the entry's time on. A stand-in opens at most this many. */
 const MAX_SESSIONS_AT_ONCE = 1000;
 
 /** Entries of which no directory has a good copy, and the times of their neighbours. A time is 0 if there is none. */

@@ -36,13 +36,13 @@ export interface CommandTimer {
 
 /** Runs the write frames of a batch in order, and writes each answer straight to the buffer of its reader. */
 export class BatchRunner {
-  /** See `ReplicatedState.answersHash`. */
+  /** A running hash of the answers to all commands. It is equal on replicas with equal state. */
   answersHash = 0;
   /** Number of frames that this process has run. */
   frames = 0;
-  /** See `ReplicatedState.failedOffset`. */
+  /** The offset in its batch of the frame that failed to apply; −1 if no frame has failed. */
   failedOffset = -1;
-  /** For the replay of `recover`: returns whether to refuse a further frame. It is asked only in entries that have a list. */
+  /** For the replay of `recover`: returns whether to refuse a further frame. Called only for entries with a `refused` list. */
   screen: ((frame: Uint8Array, offset: number) => boolean) | null = null;
   timer: CommandTimer | null = null;
   readonly #machine: StateMachine;

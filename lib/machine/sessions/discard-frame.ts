@@ -9,7 +9,7 @@ import type { LostRange } from '../../bytes/keyed/discard.ts';
  *
  * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?, siding?] |
  *
- * An owner that has a name is written as that: later code may replay the entry with more collections, and number them differently.
+ * A named owner is stored by its name, because a later program may have more collections, and number them differently.
  */
 
 type NamedRange = Omit<LostRange, 'owner'> & { readonly owner: number | string };
@@ -20,7 +20,7 @@ export interface Discard {
   readonly ranges: readonly NamedRange[];
   /** The keys stay, and only their timers pause. See `TimerPauses.narrow`. */
   readonly onlyPauses?: boolean;
-  /** The keys stay, and the first of each range is set aside or brought back. See `Siding`. */
+  /** The keys stay, and the first of each range is parked or restored. See `Siding`. */
   readonly siding?: 'aside' | 'back' | undefined;
 }
 
@@ -69,7 +69,7 @@ export function rangesIn({ ranges }: Discard, names: readonly string[] = []): Lo
     .filter(({ owner }) => owner >= 0);
 }
 
-/** Whether `bytes[start, end)` is a discard. A leader that steps down passes it on with what else it has not proposed. */
+/** Whether `bytes[start, end)` is a discard. A leader that steps down forwards it with its other unproposed writes. */
 export function isDiscard(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start > WRITE_HEADER_BYTES && frameKind(bytes, start) === DISCARD_KIND;
 }

@@ -9,7 +9,7 @@ import type { StateMachine } from '../state-machine.ts';
 
 /**
  * Loads what the next group of commands or queries in `bytes[start, end)` will need; `view` covers the same bytes.
- * Returns where the group ends. It does not validate the frames: that happens when they are carried out.
+ * Returns where the group ends. It does not validate the frames: that happens when they are executed.
  */
 export function prefetchFrames(
   machine: StateMachine,

@@ -4,7 +4,7 @@ import { WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 
 /*
  * A receipt remembers an answer under an idempotency key, like a keyed command, but brings the answer with it: the
- * machine never sees it. Nodes write receipts for requests that they carry out themselves; clients cannot send them.
+ * machine never sees it. Nodes write receipts for requests that they execute themselves; clients cannot send them.
  */
 
 export const DIGEST_BYTES = 32;

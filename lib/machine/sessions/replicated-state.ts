@@ -72,7 +72,7 @@ const KEY_SWEEP_MS = 10_000;
  * answers, even if one of them started from a snapshot. Every answer's body is one msgpack value.
  *
  * After a failure (a machine that threw, a batch that is not a sequence of frames, a restore that broke off), it
- * refuses all further work with `MACHINE_FAILED`. Only a restore brings it back.
+ * refuses all further work with `MACHINE_FAILED`. Only a restore makes it usable again.
  */
 export class ReplicatedState {
   readonly machine: StateMachine;
@@ -162,7 +162,7 @@ export class ReplicatedState {
     return this.#batches.answersHash;
   }
 
-  /** Number of write frames carried out by this process. */
+  /** Number of write frames applied by this process. */
   get frames(): number {
     return this.#batches.frames;
   }
@@ -409,7 +409,7 @@ export class ReplicatedState {
     try {
       return this.#runner.keys.answerOf(key, digest);
     } catch (error) {
-      // No turn would catch this. The next one looks at the pager.
+      // This runs outside a turn, where nothing would catch a page error. The next turn finds the bad page in the pager.
       this.#throwUnlessOfPages(error);
       return { status: Status.unknown, body: Uint8Array.of(0xc0) };
     }
@@ -424,7 +424,7 @@ export class ReplicatedState {
     return sessions.get(session)?.nonce ?? (session < Math.max(sessions.nextId, timeMs) ? null : undefined);
   }
 
-  /** @internal Whether the write frame at `at` repeats one that its session has had, so that it would not run again. */
+  /** @internal Whether the write frame at `at` is a retry that its session would not run again. */
   isRepeat(bytes: Uint8Array, at: number): boolean {
     const session = this.#runner.sessions.get(frameSession(bytes, at));
     const seq = frameSeq(bytes, at);

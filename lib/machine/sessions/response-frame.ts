@@ -77,7 +77,7 @@ export function refuseLost(out: ByteWriter): number {
   return Status.refused;
 }
 
-/** The same for a command that has run without its data: see `MachineContext.withholdAnswer`. */
+/** Like `refuseLost`, for a command that has run without its data: see `MachineContext.withholdAnswer`. */
 export function writeLostAnswer(out: ByteWriter): number {
   const message =
     'the answer was lost while the nodes recovered from damage, so nothing was handed over. What was taken returns when its lease ends';
@@ -107,7 +107,7 @@ export function checksumOf(status: number, b: Uint8Array, start: number, end: nu
   return isRefusal(status) ? status : crcOf(b, start, end, status);
 }
 
-/** Stands for both of these from `UNORDERED_DIGESTS_LEVEL` on, if the machine runs a user's code. */
+/** Replaces `fold` and `checksumOf` from `UNORDERED_DIGESTS_LEVEL` on, if the machine runs a user's code. */
 export function unorderedChecksumOf(status: number, b: Uint8Array, start: number, end: number): number {
   return isRefusal(status) ? status : mix(status, unorderedChecksum(b, start, end));
 }

@@ -72,7 +72,7 @@ export class MachineTimer {
     // Entries that are in flight call the machine, too.
     if (this.#proposed > state.appliedIndex || pipeline.proposals.inFlight > 0) return false;
     if (pipeline.batcher.queuedBytes > 0) return false;
-    // While the disks refuse all commands, clients could not renew what would expire here. As long as they take those
+    // While the disks refuse all commands, clients could not renew what would expire here. As long as they accept commands
     // that add no data, renewals pass, and without this a cache would serve its values for ever.
     return space.refusal === null || (space.hasReserve && state.machine.makesRoom !== undefined);
   }

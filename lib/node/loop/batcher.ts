@@ -208,7 +208,7 @@ function countFrames(bytes: Uint8Array, start: number, end: number): number {
  * and the next batch takes ten times as long.
  */
 const APPLY_MS = 1;
-/** At first, nothing is compiled yet. */
+/** The first batches are small, because V8 has not optimized their code yet. */
 const FIRST_BYTES = 64 << 10;
 const LEAST_BYTES = 32 << 10;
 /** The thread may wait for a core while it applies a batch. The fastest of this many did not. */
@@ -240,7 +240,7 @@ export class BatchSize {
 
   /** Called when a batch of `bytes` has been applied. */
   applied(bytes: number, tookMs: number): void {
-    // What a small batch takes says little about its bytes.
+    // Fixed costs dominate the time of a small batch, so it says little about the time per byte.
     if (bytes < this.#bytes / 2) return;
     this.#speeds.push(tookMs / bytes);
     if (this.#speeds.length > COMPARED) this.#speeds.shift();

@@ -19,7 +19,7 @@ export interface Sink {
   /** A view of its buffer is valid only until the next write, because a buffer that it has outgrown may be reused. */
   readonly out: ByteWriter;
   flush(): void;
-  /** Whether too many answers wait to be sent. Answers that can be given later are then given later. */
+  /** Whether too many answers wait to be sent. The node then postpones the answers that can wait. */
   readonly full?: boolean;
   /**
    * Whether the client still has the permission for a query that has waited. Otherwise the query is refused. The node also

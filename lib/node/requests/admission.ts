@@ -44,7 +44,7 @@ const NO_ORDER =
 /** How many election timeouts writes wait for a leader, if one can be elected. */
 const LEADER_WAIT_TIMEOUTS = 2;
 
-/** A short repeat can have a long answer, and one run may hold thousands of them. */
+/** Limits the recorded answers in a sink's buffer: a short retry can have a long answer, and a run thousands of retries. */
 const MAX_REPEATED_BYTES: number = 4 << 20;
 const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
 

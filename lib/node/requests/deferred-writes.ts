@@ -15,9 +15,9 @@ const MAX_TAKE_MS = 2000;
 const SHORT_TAKE_MS = 50;
 /** While a take has no answer, its session keeps the answers of all later commands. So only this many may overtake it. */
 const MAX_WINDOW = 128;
-/** A batch with more commands is not read for pushes (`EarlyCalls`), so a take had better join it. */
+/** A batch with more commands is not read for pushes (`EarlyCalls`), so a take joins it without waiting. */
 const MAX_QUEUED = 32;
-/** Beyond these limits, nothing waits. */
+/** A command is not deferred if that would exceed one of these limits. */
 const MAX_FRAME_BYTES = 1024;
 const MAX_TAKES = 256;
 /** Only the start of a run is searched: a long one makes an entry anyway. */
@@ -26,7 +26,7 @@ const SEARCHED_FRAMES = 4;
 interface DeferredTake {
   readonly frame: Uint8Array;
   readonly recipient: Recipient;
-  /** See `workerOf`. */
+  /** Identifies the worker by its topic and session (`workerOf`). */
   readonly worker: string;
   readonly session: number;
   readonly dueMs: number;

@@ -15,7 +15,7 @@ const MAX_SEARCHED_BYTES = 16 << 10;
 /** A batch waits for as long as the last commit took, within these bounds. After that, a second commit is as fast. */
 const MIN_WAIT_MS = 1;
 const MAX_WAIT_MS = 5;
-/** After waits in vain, up to this many batches do not wait. */
+/** After waits in which no take arrived, up to this many batches are proposed without waiting. */
 const MAX_SKIPPED = 255;
 
 export interface EarlyCallsDeps extends Pick<CommonDeps, 'state'> {
@@ -29,7 +29,7 @@ export interface EarlyCallsDeps extends Pick<CommonDeps, 'state'> {
  * and holds the batch back for a moment, so that the take joins it. That saves one of two commits.
  *
  * The worker sends the take itself, like any other. Only shortly after its last job may it have done so in advance, see
- * `DeferredWrites`. If the leader held takes for good, as a broker holds the credit of its consumers, a frozen worker would
+ * `DeferredWrites`. If the leader held takes indefinitely, as a broker holds the credit of its consumers, a frozen worker would
  * get a job, and keep it for a whole lease.
  */
 export class EarlyCalls {
@@ -40,7 +40,7 @@ export class EarlyCalls {
   /** The topics of the clients that were called for this batch, and whose commands are not in it yet. */
   readonly #awaited: number[] = [];
   #hasCome = false;
-  /** Batches that are still to go without waiting, and how many will after the next wait in vain. */
+  /** How many more batches skip the wait, and how many will skip it if the next wait brings no take. */
   #skipped = 0;
   #backoff = 0;
 
@@ -86,7 +86,7 @@ export class EarlyCalls {
     this.#hasCome = false;
   }
 
-  /** Reads the commands that have joined the batch, and calls a client for each thing that none of them takes. */
+  /** Reads the commands that have joined the batch, and notifies a waiting client of each new item that none of them takes. */
   #read({ slab: { bytes }, offset, bodyBytes }: Batch, nowMs: number): void {
     const { pipeline, state, waiters } = this.#deps;
     const body = offset + RECORD_HEADER_BYTES;

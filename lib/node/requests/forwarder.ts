@@ -216,7 +216,7 @@ export class RemoteSink implements Sink {
 
 /**
  * Returns a copy of a run without flags; null if it has none. A leader of an earlier release would
- * take the flag for a broken connection.
+ * treat a flag as a protocol error.
  */
 function withoutFlags(bytes: Uint8Array, start: number, end: number): Uint8Array | null {
   let plain: Uint8Array | null = null;

@@ -27,14 +27,14 @@ import { placesIn, withSnapshot } from './lost-pages.ts';
 /** The old directory must not change, so all pages that the log touches stay in memory. They may take this share of the host's. */
 const MEMORY_SHARE = 1 / 2;
 const LEAST_MEMORY_BYTES = 2 ** 31;
-/** An offset that is no frame's and means nothing. With it, an entry has a list, and its frames are screened. */
+/** An offset at which no frame can begin. It gives an entry a list of refusals, without which `screen` is not called. */
 const NO_FRAME = 4;
 
 /** A command that has no effect in the recovered cluster. */
 export interface DroppedCommand {
   readonly index: Index;
   readonly timeMs: number;
-  /** One that `fails` does so after an earlier loss, and may have failed the first time, too. Timers are only postponed. */
+  /** `fails`: the command fails after an earlier loss, and may have failed originally too. `timers` are only postponed. */
   readonly why: 'needs lost data' | 'fails' | 'timers';
   readonly bytes: Uint8Array;
 }
@@ -90,7 +90,7 @@ class Replay {
   readonly #amended: ReadonlyMap<Index, readonly LoggedCommand[]>;
   readonly #maxMemoryBytes = Math.max(LEAST_MEMORY_BYTES, MEMORY_SHARE * processLimitBytes());
   readonly #refused = new Map<Index, number[]>();
-  /** The records that have stopped a command. A forecast spares the thousands that may follow a run each. */
+  /** The lost records that have stopped a command. Later commands that need them are predicted, to save one replay each. */
   readonly #inTheWay = new Set<string>();
   #last: LoggedCommand = { index: 0, offset: 0 };
   #firstLoss: Index;

@@ -23,7 +23,7 @@ import {
 import { commandOf, framesOf, type LoggedCommand, opIn, readChange } from './logged-commands.ts';
 import { ResentCommands } from './resent-commands.ts';
 
-/** A command in the log that deletes much at once. The log does not say whether it found anything to delete. */
+/** A command in the log that deletes data in bulk. The log does not say whether it found anything to delete. */
 export interface DestructiveCommand {
   readonly index: Index;
   readonly timeMs: number;
@@ -156,7 +156,7 @@ export class DestructiveCommands {
     return [this.#found, ...this.#routines.values()].flat().sort((a, b) => a.index - b.index);
   }
 
-  /** Tells it the configuration before the records that follow. */
+  /** Sets the configuration that was in force before the records that follow. */
   beginAfter({ decisions, features }: Config): void {
     this.#lastDecision = decisions?.at(-1)?.number ?? 0;
     this.#resent.engineLevel = engineLevelIn(features);

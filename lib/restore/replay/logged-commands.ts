@@ -12,12 +12,12 @@ import { frameStarts } from '../../log/frame-starts.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import type { Elements } from '../../operations/data-copy.ts';
 
-/** A command, taken apart as far as that is cheap. A client may have sent anything, so nothing here throws. */
+/** A command, split into its parts without decoding their values. A client may have sent anything, so nothing here throws. */
 export interface LoggedCommand {
   readonly namespace: string;
   /** Null unless it is a transaction. */
   readonly conditions: readonly Uint8Array[] | null;
-  /** Those of a transaction, or else the command itself. */
+  /** The steps of a transaction, or else the command itself. */
   readonly changes: readonly Uint8Array[];
 }
 

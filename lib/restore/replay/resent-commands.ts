@@ -21,7 +21,7 @@ interface SentChange {
   readonly change: Uint8Array;
 }
 
-/** A client sends a command again long before this many other deletions. */
+/** How many deletions are remembered. A client resends a command long before this many others have followed it. */
 const MOST_REMEMBERED = 100_000;
 
 interface Keyed<T> {

@@ -1,7 +1,7 @@
 import { commandStart, frameEnd } from '../../../protocol/client/write-frame.ts';
 import { dropsNamespace } from '../../bytes/namespace-reader.ts';
 
-/** Returns where the first of the write frames in `bytes[start, end)` begins that drops a namespace; `end` if none does. */
+/** Returns the offset of the first write frame in `bytes[start, end)` that drops a namespace; `end` if none does. */
 export function nextDrop(bytes: Uint8Array, start: number, end: number): number {
   for (let at = start, next: number; at < end; at = next) {
     next = frameEnd(bytes, at);

@@ -92,7 +92,7 @@ export class Intake implements RequestHandler {
   dataRequests = 0;
   /** Whether the client has asked for `position` frames and notices of its uploads' progress. */
   wantsPositions = false;
-  /** The part of the data that the connection reaches; null if nothing holds it back. */
+  /** The part of the data that the connection reaches; null if it is not confined. */
   scope: Scope | null = null;
   readonly #server: ServerState;
   readonly #connection: IntakeConnection;
@@ -136,7 +136,7 @@ export class Intake implements RequestHandler {
     const onChange = (hasShrunk: boolean): void => {
       if (auth.caller.namespace !== this.#ownNamespace) this.#dismiss(MOVED, Status.busy);
       this.#renewPermissions();
-      // Their clients ask again, and are refused then if they must be.
+      // The client repeats its waiting requests, which are then checked against the new permissions.
       if (hasShrunk) this.#waits?.refuse(ASK_AGAIN, Status.busy);
       connection.onPermissionsChange(hasShrunk);
     };
@@ -337,7 +337,7 @@ export class Intake implements RequestHandler {
     }
   }
 
-  /** Passes on a frame that gets a line of its own, with its outcome. */
+  /** Passes on a frame that gets its own line in the audit log, with its outcome. */
   #sendRecorded(
     audit: AuditLog,
     way: 'submit' | 'query',
@@ -461,7 +461,7 @@ export class Intake implements RequestHandler {
     this.#renewPermissions();
   }
 
-  /** Ends the connection. What its caller has changed is still answered. */
+  /** Ends the connection. Writes that were already submitted are still answered. */
   #dismiss(reason: ErrorBody, status: Status, isMoved = true): void {
     if (isMoved) {
       this.#displaced = reason;

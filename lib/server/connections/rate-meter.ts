@@ -7,10 +7,10 @@ import type { ServerState } from './server-state.ts';
 
 /** A partial request of this size is a write, and its bytes count for the rate before the rest has arrived. */
 const LARGE_BYTES = 4 << 10;
-/** What a connection may have saved up. It is more than the client library sends in one piece. */
+/** The largest unused allowance of a connection. It exceeds the largest burst of the client library. */
 const MAX_SAVED: Amount = { requests: 2 * Limits.maxSessionWindow, bytes: 256 << 20 };
 
-/** The connection of a meter. See `Connection` for the members. */
+/** What a meter reads of its connection: `requests` counts reads and writes, and `pendingBytes` an incomplete frame. */
 export interface MeteredConnection {
   readonly address: string;
   readonly auth: AuthContext | null;
@@ -30,16 +30,16 @@ export class RateMeter {
   readonly mayHaveRate: boolean;
   /** The bucket of the input that is being served; null if there is no limit. */
   #bucket: RateBucket | null = null;
-  /** Whether the client takes itself for limited. */
+  /** Whether the client has been told that a rate limit applies. */
   #isAnnounced = false;
   #paidRequests = 0;
   #unpaidBytes = 0;
-  /** Of the input since the last payment: the renewals, and the bytes of all other complete requests for data. */
+  /** Input since the last `pay`: renewals of leases and sessions, and the bytes of all other complete reads and writes. */
   readonly #renewals = { requests: 0, bytes: 0 };
   #frameBytes = 0;
-  /** What is left of the allowance, and who has paid for it; null if the client has not asked for one. */
+  /** The unused allowance, and the bucket that was charged for it; null if the client has not requested one. */
   #saved: { requests: number; bytes: number; readonly from: RateBucket } | null = null;
-  /** Answers the request for an allowance that waits, with nothing. */
+  /** Answers the pending request for an allowance with a grant of zero. */
   #endAsk: (() => void) | null = null;
 
   constructor(server: Pick<ServerState, 'rates' | 'renewals'>, connection: MeteredConnection) {
@@ -54,7 +54,7 @@ export class RateMeter {
     return this.mayHaveRate ? this.#server.rates.bucketOf(auth?.caller ?? null, address) : null;
   }
 
-  /** Returns the field `limited` for the client. */
+  /** Returns the field `limited` of a welcome or a login response, and records that the client has been told. */
   announce(): true | undefined {
     this.#isAnnounced = this.bucket !== null;
     return this.#isAnnounced || undefined;
@@ -65,7 +65,7 @@ export class RateMeter {
     return !this.#isAnnounced && this.announce() === true;
   }
 
-  /** Input is about to be served. Returns `bucket`. */
+  /** Called before input is served. Returns the bucket that will be charged for it. */
   begin(): RateBucket | null {
     const { bucket } = this;
     // What was sent before there was a rate is not charged to it.
@@ -101,7 +101,7 @@ export class RateMeter {
     this.#unpaidBytes += bytes - renewals.bytes;
     let owedBytes = 0;
     if (saved !== null) {
-      // The client counts whole requests for data. A difference would make it wait where it cannot expect that.
+      // Count only complete reads and writes, as the client does. Otherwise it would be throttled within its allowance.
       const covered = {
         requests: Math.min(requests, saved.requests),
         bytes: Math.min(this.#frameBytes, saved.bytes),
@@ -111,7 +111,7 @@ export class RateMeter {
       requests -= covered.requests;
       owedBytes = this.#frameBytes - covered.bytes;
     } else if (requests > 0 || pendingBytes >= LARGE_BYTES) owedBytes = Math.max(0, this.#unpaidBytes);
-    // Questions about the node and the cluster cost nothing.
+    // Status, ping and admin requests are free.
     if (saved !== null || owedBytes > 0 || pendingBytes === 0) this.#unpaidBytes = 0;
     this.#frameBytes = 0;
     const isOwing = requests > 0 || owedBytes > 0;
@@ -153,17 +153,17 @@ export class RateMeter {
     };
   }
 
-  /** Whether a request for an allowance waits. */
+  /** Whether a request for an allowance is pending. */
   get isAsking(): boolean {
     return this.#endAsk !== null;
   }
 
-  /** Answers the request for an allowance that waits, so that it does not keep a connection from ending. */
+  /** Answers the pending request for an allowance, so that it does not keep a connection from ending. */
   endAsk(): void {
     this.#endAsk?.();
   }
 
-  /** Returns what is left of the allowance. Otherwise each run of a command would cost many requests. */
+  /** Refunds the unused allowance. Otherwise each short-lived client would use up far more of the rate than it sent. */
   close(): void {
     this.endAsk();
     this.#saved?.from.pay(-this.#saved.requests, -this.#saved.bytes);

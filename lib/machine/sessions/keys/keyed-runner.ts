@@ -22,7 +22,7 @@ import type { KeyedAnswer, NewAnswer } from './key-record.ts';
 import { KeyedAnswers, type KeyLimits, MAX_DISPLACED_KEYS } from './keyed-answers.ts';
 import { numbered } from './numbered-keys.ts';
 
-/** What a request gets whose key is known. */
+/** The response to a request whose idempotency key is already recorded. */
 export interface RepeatedAnswer {
   readonly status: number;
   readonly body: Uint8Array;
@@ -31,7 +31,7 @@ export interface RepeatedAnswer {
 /** Runs a command only once, however many frames contain its idempotency key. */
 export class KeyedRunner {
   answers: KeyedAnswers = new KeyedAnswers();
-  /** Only tests lower it. */
+  /** How many evicted keys are still retained for a few minutes. Only tests lower this limit. */
   maxDisplacedKeys: number = MAX_DISPLACED_KEYS;
   readonly #changes: MachineChanges;
   readonly #limits: KeyLimits;
@@ -87,7 +87,7 @@ export class KeyedRunner {
     return status;
   }
 
-  /** The same for a receipt: see `receipt.ts`. */
+  /** Applies the body of a receipt: records the answer that the frame contains, unless its key already has one. */
   receipt(bytes: Uint8Array, view: DataView, start: number, end: number, out: ByteWriter): number {
     const keyAt = start + KEY_LENGTH_BYTES;
     const digestAt = keyEnd(bytes, start, end);

@@ -3,7 +3,7 @@ import { encodeOwnWrite, TRIM_KEYS_KIND } from '../../../../protocol/client/writ
 import { WRITE_HEADER_BYTES } from '../../../../protocol/constants.ts';
 
 /*
- * A leader that is short of disk space reduces the displaced idempotency keys to a size. Clients cannot send this frame.
+ * A leader that is short of disk space limits the evicted idempotency keys to `maxBytes`. Clients cannot send this frame.
  *
  * | write header | maxBytes u64 |
  */

@@ -70,8 +70,8 @@ const REFUSAL: Objection = {
 };
 
 /**
- * Keeps commands out of the log that need lost data: those of which the leader can tell, and for a while the repeats of one that
- * was refused. Each would cost all nodes a rewind.
+ * Keeps commands that need lost data out of the log, because each would force all nodes to reload their state. The leader
+ * refuses a command if `forecast` predicts that it reads a lost page and, for a while, if it repeats a refused command.
  */
 export class LostCommands {
   readonly #deps: LostCommandsDeps;
@@ -79,7 +79,7 @@ export class LostCommands {
   readonly #pauses: PausedOperations;
   /** Records from the entry `first` on, which the cache lacks after a restart. Null while they are being read. */
   #loaded: { readonly first: Index; bytes: Uint8Array | null } | undefined;
-  /** The last command that has held this node up, with its bytes if no forecast has told of that. */
+  /** The last command that blocked this node. `unforeseen` holds its bytes if `forecast` did not predict that. */
   #blocker: {
     readonly command: LoggedCommand;
     readonly page: BadPage;
@@ -109,7 +109,7 @@ export class LostCommands {
     return this.#pauses.expire() && this.#deps.state.pager.bad.count === 0;
   }
 
-  /** Called while the state is that before a command whose page nobody supplies. If a forecast tells of it, it needs no pause. */
+  /** Called while the node is blocked before `command`, because no member can supply `page`. */
   blockedAt(command: LoggedCommand, page: BadPage): void {
     if (this.#blocker?.command === command || !this.#load(command.index)) return;
     const { bytes } =
@@ -146,7 +146,7 @@ export class LostCommands {
   #damageOf(part: Askable): readonly Place[] {
     const { options, state } = this.#deps;
     const [{ changes }, now] = [state.pager.bad, options.runtime.now()];
-    // An error of the disk counts once it has lasted.
+    // A disk error counts only if it persists.
     if (changes !== this.#damage.changes || now >= this.#damage.untilMs) {
       const byPart = new Map<Askable, Place[]>();
       for (const { store, place } of this.#pageRepair.fetch.missing()) {
