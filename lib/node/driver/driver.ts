@@ -458,6 +458,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       this.waiting.refuseAll(Status.shuttingDown, STOPPING);
       this.waiters.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));
       if (this.core.leader !== 0) this.forwarder.lost(this.core.leader);
+      // A former leader that is stopping may still owe responses.
+      this.forwarder.expire(Infinity);
       this.admin.relay.close();
       this.replies.flush();
       this.transport.flush();
