@@ -7,7 +7,7 @@ import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import type { ReloadListener } from '../transport/certificates/certificate-store.ts';
 import type { PollOutcome } from '../transport/certificates/polled-files.ts';
-import { inOrder, NodeCloseHooks } from '../util/close-hooks.ts';
+import { NodeCloseHooks } from '../util/close-hooks.ts';
 import type { Finding } from '../util/finding.ts';
 import { checkListener, EventSource } from '../util/listeners.ts';
 import { systemRuntime } from '../util/runtime.ts';
@@ -15,7 +15,6 @@ import type { Backup, BackupOptions } from './api/backup.ts';
 import type { Unready } from './status/readiness.ts';
 import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
-import { stayForWorkers } from './members/stay-for-workers.ts';
 import { backupService } from './backup/backup-service.ts';
 import { restoreIfEmpty } from './backup/restore-if-empty.ts';
 import { Driver } from './driver/driver.ts';
@@ -509,17 +508,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    */
   close(options: CloseOptions = {}): Promise<void> {
     const { transfer = true } = options;
-    const driver = this.#driver;
     this.#warnings?.look();
-    const sinceMs = driver.options.runtime.now();
-    const close = (): Promise<void> => driver.close(transfer);
-    const leaving = inOrder(
-      () => this.closeHooks.run(),
-      () => this.closeHooks.clients.run(),
-      () => (transfer ? stayForWorkers(driver, sinceMs) : undefined),
-      () => this.closeHooks.servers.run(),
-    );
-    return leaving?.then(close) ?? close();
+    return this.#driver.close(this.closeHooks, transfer);
   }
 
   /** Closes the node at the end of an `await using` block. */

@@ -41,11 +41,9 @@ export class CloseHooks {
   }
 }
 
-/** The hooks of a node. Its own run first, and end the workers of its local clients. */
+/** The hooks of a node, which `Driver.close` runs. The inherited ones end the workers of its local clients. */
 export class NodeCloseHooks extends CloseHooks {
-  /** These run when all workers have ended, because a handler may use any client. */
   readonly clients: CloseHooks = new CloseHooks();
-  /** These run last, so that a node keeps serving while it waits for other nodes. */
   readonly servers: CloseHooks = new CloseHooks();
 }
 

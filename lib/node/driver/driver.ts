@@ -9,6 +9,7 @@ import { pageFileNumber, pageFilePath } from '../../log/pages/page-directory.ts'
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
+import { inOrder, type NodeCloseHooks } from '../../util/close-hooks.ts';
 import { everyStep } from '../../util/every-step.ts';
 import { warning } from '../../util/finding.ts';
 import { tell } from '../../util/listeners.ts';
@@ -53,6 +54,7 @@ import { LeadingTerm } from '../members/leading-term.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
 import { PlannedStops } from '../members/planned-stops.ts';
+import { stayForWorkers } from '../members/stay-for-workers.ts';
 import { Successors } from '../members/successors.ts';
 import { failureOf, type NodeFailure } from '../node-failure.ts';
 import type { ResolvedOptions } from '../options/options.ts';
@@ -355,8 +357,37 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     return () => this.#failureListeners.delete(listener);
   }
 
-  /** Stops the node, once, and releases everything. With `transfer`, it first transfers leadership. */
-  close(transfer: boolean): Promise<void> {
+  /**
+   * Stops the node at once and logs the reason, because its disk or its machine can no longer be trusted. Nothing
+   * further is acknowledged.
+   */
+  onFailure(thrown: Error): void {
+    if (this.failure !== null || this.loop.stopped) return;
+    const error = (this.failure = failureOf(thrown));
+    // Do this first, so that the node stops whatever a logger or a listener does, even while it transfers leadership in
+    // order to close.
+    if (this.#closing !== null) this.#stop();
+    this.#shutDown(false).catch((err: unknown) => this.logger.error({ err }, 'the node could not be closed'));
+    this.logger.error({ err: error }, 'the node stops');
+    tell(this.#failureListeners, error);
+    // Listeners added by the logger have already been called.
+    this.#failureListeners.clear();
+  }
+
+  /** The order in which a node closes. It serves as usual until `#shutDown`. Servers close their ports after `closed`. */
+  close(hooks: NodeCloseHooks, transfer: boolean): Promise<void> {
+    const sinceMs = this.runtime.now();
+    const leaving = inOrder(
+      () => hooks.run(), // Workers end first, because a handler may use any local client.
+      () => hooks.clients.run(), // Leader tasks abort, and local clients complete their commands.
+      () => (transfer ? stayForWorkers(this, sinceMs) : undefined), // Other nodes do the same.
+      () => hooks.servers.run(), // Servers have served until now, and complete their HTTP and RESP commands.
+    );
+    return leaving?.then(() => this.#shutDown(transfer)) ?? this.#shutDown(transfer);
+  }
+
+  /** Leaves the cluster in order if `transfer` is set, ends the turns, and saves and releases everything. A failure begins here. */
+  #shutDown(transfer: boolean): Promise<void> {
     this.readRouter.close();
     const { fileWatch } = this;
     const checksFiles = fileWatch.isActive && this.failure === null;
@@ -389,43 +420,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     return this.#closing;
   }
 
-  /**
-   * Stops the node at once and logs the reason, because its disk or its machine can no longer be trusted. Nothing
-   * further is acknowledged.
-   */
-  onFailure(thrown: Error): void {
-    if (this.failure !== null || this.loop.stopped) return;
-    const error = (this.failure = failureOf(thrown));
-    // Do this first, so that the node stops whatever a logger or a listener does, even while it transfers leadership in
-    // order to close.
-    if (this.#closing !== null) this.#stop();
-    this.close(false).catch((err: unknown) => this.logger.error({ err }, 'the node could not be closed'));
-    this.logger.error({ err: error }, 'the node stops');
-    tell(this.#failureListeners, error);
-    // Listeners added by the logger have already been called.
-    this.#failureListeners.clear();
-  }
-
-  async #takeLastSnapshot(): Promise<void> {
-    if (this.failure === null && !this.holds.stopsLastSnapshot)
-      await this.snapshots.takeLast(this.fileWatch.needsSnapshot);
-  }
-
-  #saveRecentChanges(): void {
-    const isTrusted = this.failure === null && !this.holds.stopsLastSnapshot && !this.core.installing;
-    if (isTrusted && !this.space.low) this.environment.recentChanges?.save(this.state);
-  }
-
-  /** The stop does not fail, because programs may delete a directory that they no longer need before they close its node. */
-  async #checkLastFiles(): Promise<void> {
-    await this.fileWatch.saveState(() => this.#takeLastSnapshot());
-    const { loss } = this.fileWatch;
-    if (loss === null || this.failure !== null) return;
-    this.failure = failureOf(loss);
-    this.logger.error({ err: loss }, 'the node has stopped while some of its files were missing or damaged');
-  }
-
-  /** Transfers leadership, if this node has it. Services go first, because they may need a leader. */
+  /** Announces the stop, and transfers leadership if this node has it. Services go first, because they may need a leader. */
   async #resign(): Promise<void> {
     await this.services.leave();
     const isPaged = this.state.savesByReference;
@@ -471,5 +466,24 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       this.admission.releaseWaiters();
       this.loop.callWatchers();
     }
+  }
+
+  async #takeLastSnapshot(): Promise<void> {
+    if (this.failure === null && !this.holds.stopsLastSnapshot)
+      await this.snapshots.takeLast(this.fileWatch.needsSnapshot);
+  }
+
+  #saveRecentChanges(): void {
+    const isTrusted = this.failure === null && !this.holds.stopsLastSnapshot && !this.core.installing;
+    if (isTrusted && !this.space.low) this.environment.recentChanges?.save(this.state);
+  }
+
+  /** The stop does not fail, because programs may delete a directory that they no longer need before they close its node. */
+  async #checkLastFiles(): Promise<void> {
+    await this.fileWatch.saveState(() => this.#takeLastSnapshot());
+    const { loss } = this.fileWatch;
+    if (loss === null || this.failure !== null) return;
+    this.failure = failureOf(loss);
+    this.logger.error({ err: loss }, 'the node has stopped while some of its files were missing or damaged');
   }
 }
