@@ -28,6 +28,8 @@ export interface PlannedStopsDeps extends Pick<
  */
 export class PlannedStops {
   readonly #deps: PlannedStopsDeps;
+  /** The term with which this node has started. */
+  readonly #firstTerm: Term;
   /** On the leader: the voters that await their release, each with the last entry that needs it, once that has an index. */
   readonly #waiting = new Map<NodeId, Index | null>();
   /** On a stopping node: the terms in which it has last announced its stop, and been released. */
@@ -36,6 +38,7 @@ export class PlannedStops {
 
   constructor(deps: PlannedStopsDeps) {
     this.#deps = deps;
+    this.#firstTerm = deps.core.term;
   }
 
   /** Announces this node's stop, transfers leadership if it leads, and waits until no accepted write needs it. Never fails. */
@@ -96,7 +99,8 @@ export class PlannedStops {
     if (this.#releasedTerm === core.term || leader === own || !isVoter(config, own)) return false;
     if (connected.has(leader)) return registry.supports(leader, PeerFeature.stops);
     // An election may just have been won. Its winner has to commit the last entries of the previous leader.
-    return core.role !== 'preCandidate' && canElect(config, (id) => id === own || connected.has(id));
+    const isElecting = leader === 0 && core.term > this.#firstTerm && core.role !== 'preCandidate';
+    return isElecting && connected.size > 0 && canElect(config, (id) => id === own || connected.has(id));
   }
 
   /** Whether the voters that are not stopping can commit a write. A leader remains until its own writes are committed. */
