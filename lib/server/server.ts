@@ -349,6 +349,7 @@ class ClientServer extends ServerState implements Server {
     await within(halfMs, socketsClosed);
     await this.#closeClients(0);
     this.#leaveNode?.();
+    await this.conversions.drain();
     await within(halfMs, socketsClosed);
     this.sockets.destroyAll();
     await Promise.all([listenerClosed, socketsClosed]);
