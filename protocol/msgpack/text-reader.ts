@@ -7,6 +7,9 @@ const MAX_LOOP_BYTES = 24;
 const CHAR_CODES = Array.from({ length: MAX_LOOP_BYTES + 1 }, (_, length) => Array.from({ length }, () => 0));
 const MAX_CACHED_BYTES = 48;
 const CACHE_SLOTS = 1024;
+/** A miss doubles the cost of a string. After this many in a row, as in a list of unique values, some strings bypass the cache. */
+const MAX_MISSES = 64;
+const BYPASSING_READS = 1024;
 
 /**
  * Decodes strings, and caches short ones by a hash of a few of their bytes. Names of properties and commands recur in
@@ -17,6 +20,8 @@ export class TextReader {
   /** The UTF-8 form of each of `#texts`, and its length. */
   readonly #bytes = new Uint8Array(CACHE_SLOTS * MAX_CACHED_BYTES);
   readonly #lengths = new Uint8Array(CACHE_SLOTS);
+  #misses = 0;
+  #bypassing = 0;
 
   /**
    * Returns undefined for invalid UTF-8 and for a leading byte order mark, which the general decoders treat in different
@@ -25,6 +30,10 @@ export class TextReader {
   read(bytes: Uint8Array, start: number, end: number): string | undefined {
     const length = end - start;
     if (length < 2 || length > MAX_CACHED_BYTES) return decodeText(bytes, start, end);
+    if (this.#bypassing > 0) {
+      this.#bypassing--;
+      return decodeText(bytes, start, end);
+    }
     // IDs differ in their last bytes, and names anywhere.
     const hash =
       bytes[end - 1]! + 31 * bytes[end - 2]! + 67 * bytes[start]! + 131 * bytes[start + (length >> 1)]!;
@@ -34,12 +43,19 @@ export class TextReader {
       const offset = slot * MAX_CACHED_BYTES - start;
       let at = start;
       while (at < end && cached[offset + at] === bytes[at]) at++;
-      if (at === end) return this.#texts[slot];
+      if (at === end) {
+        this.#misses = 0;
+        return this.#texts[slot];
+      }
     }
     return this.#readInto(slot, bytes, start, end);
   }
 
   #readInto(slot: number, bytes: Uint8Array, start: number, end: number): string | undefined {
+    if (++this.#misses === MAX_MISSES) {
+      this.#misses = 0;
+      this.#bypassing = BYPASSING_READS;
+    }
     const text = decodeText(bytes, start, end);
     if (text === undefined) return undefined;
     const cached = this.#bytes;

@@ -30,7 +30,7 @@ export async function collectRange(
   const collect = async (isWhole: boolean): Promise<unknown[]> => {
     const pages: unknown[][] = [];
     for await (const page of readRange(calls, name, start, stop, options, isWhole)) pages.push(page);
-    return pages.flat();
+    return joined(pages);
   };
   try {
     return await collect(false);
@@ -38,6 +38,15 @@ export async function collectRange(
     if (!CordwoodError.is(error) || error.code !== 'CONFLICT' || options?.pageSize !== undefined) throw error;
     return await collect(true);
   }
+}
+
+/** `flat` takes about as long as decoding the values, and `concat` cannot take any number of arguments. */
+function joined(pages: readonly unknown[][]): unknown[] {
+  if (pages.length === 1) return pages[0]!;
+  const values = new Array<unknown>(pages.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const page of pages) for (let i = 0; i < page.length; i++) values[at++] = page[i];
+  return values;
 }
 
 /** Yields the values of a range, page by page. With `isWhole`, one page has all values if possible. */
