@@ -8,7 +8,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { Redis } from 'ioredis';
 import { freePorts } from '../bin/bench/free-ports.ts';
-import { Client, type TakeOptions } from '../lib/client/index.ts';
+import { Client, type Stack, type TakeOptions } from '../lib/client/index.ts';
 import { installed, PeerProcess } from './peers/peer-process.ts';
 import { redisVersion, startSyncedRedis } from './peers/stores/redis-server.ts';
 import { Arguments } from './support/arguments.ts';
@@ -30,10 +30,17 @@ interface Load {
   readonly needs?: string;
 }
 
+/** One call with many values, in each interface. It resolves to the values that it has read. */
+interface ListCalls {
+  readonly resp: (ioredis: Redis, name: string) => Promise<unknown[] | null>;
+  readonly library: (stack: Stack) => Promise<unknown[]>;
+}
+
 const USAGE = `
 npm run bench -- interfaces [options]
 
-  --only=NAME,...      any of: library, wait-ms, idempotency-key, nc, nc-shell, lpush, lpop, capped, http
+  --only=NAME,...      any of: library, wait-ms, idempotency-key, nc, nc-shell, lpush, lpop, capped, http,
+                       range-100, range-100-library, bulk-1000, bulk-1000-library
 ${METHOD_USAGE}
   --nodes=3            nodes of the cluster
   --data=DIR           where the data goes
@@ -43,6 +50,7 @@ const method = new SteadyState(args);
 const VALUE = 'x'.repeat(64);
 const CALLERS = 500;
 const CAP = 100;
+const MANY_VALUES = Array.from({ length: 1000 }, (_, n) => `value-${n}`.padEnd(20, '.'));
 const [RESP_CONNECTIONS, RESP_PIPELINE] = [50, 32];
 const EMPTY_SERVER = `require('node:http')
   .createServer((request, reply) => request.resume().on('end', () => reply.end('1')))
@@ -71,6 +79,15 @@ const LOADS: readonly Load[] = [
   { name: 'capped', rate: (seconds) => capped(leaderPort, seconds), baseline: 'redis-capped' },
   { name: 'empty-server', rate: (seconds) => http(emptyPort, seconds), needs: 'wrk' },
   { name: 'http', rate: (seconds) => http(leaderPort, seconds), baseline: 'empty-server', needs: 'wrk' },
+  ...listLoads('range-100', 50, 100, {
+    resp: (ioredis, name) => ioredis.lrange(name, 0, 99),
+    library: (stack) => stack.range(0, 99),
+  }),
+  ...listLoads('bulk-1000', 4, MANY_VALUES.length, {
+    resp: (ioredis, name) =>
+      ioredis.lpush(name, ...MANY_VALUES).then(() => ioredis.lpop(name, MANY_VALUES.length)),
+    library: (stack) => stack.pushMany(MANY_VALUES).then(() => stack.popMany(MANY_VALUES.length)),
+  }),
 ];
 
 try {
@@ -112,7 +129,7 @@ function report(samples: ReadonlyMap<Load, readonly number[]>): string {
   return [
     table(['load', 'compared with', 'operations/s', 'ratio'], rows, 2),
     `Peak MiB of the leader and its followers: ${peaks.join(', ')}`,
-    ...(redis === null ? [] : [`redis-capped: one ${redisVersion()}, fsync always`]),
+    ...(redis === null ? [] : [`redis-…: one ${redisVersion()}, fsync always`]),
   ].join('\n');
 }
 
@@ -203,6 +220,49 @@ async function capped(port: number, seconds: number): Promise<number> {
   } finally {
     ioredis.disconnect();
   }
+}
+
+/** Returns the loads of a call that reads `count` values: on Redis, through RESP, and through the library. */
+function listLoads(name: string, callers: number, count: number, calls: ListCalls): Load[] {
+  const repeat = async (seconds: number, call: () => Promise<unknown[] | null>): Promise<number> => {
+    const startMs = performance.now();
+    let done = 0;
+    await Promise.all(
+      Array.from({ length: callers }, async () => {
+        do {
+          const values = await call();
+          assert.ok(
+            values?.length === count && values[0] === MANY_VALUES.at(-1),
+            'a call has read the wrong values',
+          );
+          done++;
+        } while (performance.now() - startMs < 1000 * seconds);
+      }),
+    );
+    return (1000 * done) / (performance.now() - startMs);
+  };
+  const throughResp = async (port: number, seconds: number): Promise<number> => {
+    const ioredis = new Redis(port, '127.0.0.1');
+    try {
+      await ioredis.del(name);
+      await ioredis.lpush(name, ...MANY_VALUES);
+      return await repeat(seconds, () => calls.resp(ioredis, name));
+    } finally {
+      ioredis.disconnect();
+    }
+  };
+  const throughLibrary: Rate = async (seconds) => {
+    const stack = client.stack(name);
+    await stack.drop();
+    await stack.pushMany(MANY_VALUES);
+    return repeat(seconds, () => calls.library(stack));
+  };
+  const baseline = `redis-${name}`;
+  return [
+    { name: baseline, rate: (seconds) => throughResp(redis!.port, seconds), needs: 'redis-server' },
+    { name, rate: (seconds) => throughResp(leaderPort, seconds), baseline },
+    { name: `${name}-library`, rate: throughLibrary, baseline },
+  ];
 }
 
 async function http(port: number, seconds: number): Promise<number> {
