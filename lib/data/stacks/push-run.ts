@@ -71,6 +71,11 @@ export class PushRun implements FastPath {
     return true;
   }
 
+  isWorthWaiting(): boolean {
+    const parser = this.#parser;
+    return parser.count > 3 && !parser.isTyped && isPush(parser.buffer, parser.startOf(0), parser.endOf(0));
+  }
+
   /** Forgets the pushes. */
   clear(): void {
     this.#places = [];
