@@ -13,7 +13,7 @@ export interface NodeHooks {
   peerUp?(peer: NodeId): void;
   /** Called when the control lane to a peer has been lost. */
   peerDown?(peer: NodeId): void;
-  /** Called when a snapshot that this node has taken is committed, except at shutdown. */
+  /** Called when `Snapshots.maybeTake` has committed a snapshot. The snapshot at shutdown and `KeptState.commit` do not call it. */
   snapshotTaken?(): void;
   /** Called when a snapshot has replaced a state that had reached `previousIndex`. `isOwn`: the node has reloaded its own. */
   snapshotInstalled?(isOwn: boolean, previousIndex: Index): void;

@@ -5,7 +5,7 @@ import type { Index, NodeId } from '../../core/types.ts';
  * mistake here can destroy the last copy of some data. In return, they call the hooks `snapshotTaken` and `snapshotInstalled`.
  *
  * **When a snapshot may delete a page file.** A paged state keeps its data in append-only page files, and a snapshot only lists
- * the files that it needs. The pager deletes a file as soon as both of these are true:
+ * the files that it needs. `PageFiles` (lib/bytes/paging/page-files.ts) deletes a file as soon as both of these are true:
  *
  * - Neither the current state nor an open view of it, such as a backup, uses any of its records. A damaged record is in use
  *   until it is repaired, overwritten or discarded. `Evacuation` moves the intact records out of a damaged file.
@@ -18,12 +18,14 @@ import type { Index, NodeId } from '../../core/types.ts';
  * one. That commit also makes it impossible to *rewind* to the previous snapshot, that is, to reload it and replay the log.
  * Repair rewinds to rebuild pages, and to reach a state that a peer needs. A running node commits snapshots in four cases:
  *
- * 1. Its own snapshot (`Snapshots.maybeTake`) starts and commits only while no hold `stopsSnapshots`. Repair's hold does so
- *    while `PageRepair.forbidsSnapshots`, which lists the reasons. The snapshot's entries must be durable in the log.
+ * 1. Its own snapshot (`Snapshots.maybeTake`) starts only if its entries are durable in the log, and no hold `stopsSnapshots`.
+ *    Repair's hold does so while `PageRepair.forbidsSnapshots`, which lists the reasons, and is checked again between chunks.
+ *    Only a snapshot that refers to page files checks all holds again before it commits.
  * 2. Its snapshot at shutdown (`Snapshots.takeLast`) starts only if no hold `stopsLastSnapshot`, and `forbidsSnapshots` is false.
  * 3. Another node's snapshot (`SnapshotReceiver`) commits even during a repair, because it replaces the damaged state. If it has
- *    damage itself, the sender obeys `delaysTransferTo` and `filesToSendDamaged`, and the receiver refuses it while a hold
- *    `stopsDamagedInstall`: if the old state may have data that the snapshot lacks, `LastCopy` first saves that state.
+ *    damage itself, the sender obeys `delaysTransferTo` and `filesToSendDamaged`, and the receiver checks `stopsDamagedInstall`
+ *    when the transfer begins, not at the commit. If the old state may have data that the snapshot lacks, `LastCopy` first saves
+ *    that state, unless an operator has waived this, or it has already saved `MAX_SAVES` states for the same request.
  * 4. Repair commits the draft that it wrote before a rewind (`KeptState`), if replaying the log cannot reach that state again.
  */
 export interface RepairConstraints {

@@ -159,8 +159,10 @@ export class PageRepair implements RepairConstraints {
     if ((!fetch.isDone && !this.#needsRoomFirst) || this.#volume.isAwaited) return true;
     if (!this.#isActive) return false;
     // A rewind needs the current snapshot, or a peer may need a state that only a rewind can reach.
-    if (rewind.isWanted || rewind.kept.isBusy || supply.limit < this.unsavedIndex || notices.keepsSnapshot)
-      return true;
+    if (rewind.isWanted || rewind.kept.isBusy || notices.keepsSnapshot) return true;
+    // A peer is fetching pages from the state at `supply.limit`, which a later snapshot would make unreachable. A limit at or after
+    // `unsavedIndex` (normally `Infinity`) is no obstacle: this node applies nothing beyond that entry until a snapshot covers it.
+    if (supply.limit < this.unsavedIndex) return true;
     // A refused command must be saved in any case: the leader may need this node to continue before it can send a snapshot.
     if (this.unsavedIndex < Infinity) return false;
     const { receiver, repair } = this.#deps;
@@ -478,6 +480,7 @@ export class PageRepair implements RepairConstraints {
       !this.fetch.awaitsEntries
     )
       return false;
+    // `isRestored`: the file was loaded from a snapshot. Damage in any other file may still be undone by replaying the log.
     for (const { file } of bad.all()) if (!file.isRestored) return false;
     return true;
   }

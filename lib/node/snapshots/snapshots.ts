@@ -445,7 +445,8 @@ export class Snapshots {
       }
     });
     const viewMs = runtime.now() - startedMs;
-    // Locks can skip a damaged page only in a format that earlier releases cannot read, and this page may yet be repaired.
+    // The lock data type writes its newest claims to pages when a view is taken (`LockTable.saveFresh`). If a page is damaged, it
+    // saves them in a format that earlier releases cannot read. So the snapshot is postponed while that page may yet be repaired.
     const isPremature = missed?.missing === null && bad.has(missed);
     const { bytesAtOnce: bytes = 0 } = view;
     if (bytes >= this.#reportFromBytes) {

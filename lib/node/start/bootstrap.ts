@@ -33,7 +33,7 @@ import type { Introduce } from '../peers/introduce.ts';
 import { mustKnowFeatures, type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 import { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { CommandCosts } from '../loop/command-costs.ts';
-import { logGuesses } from '../repair/log/entry-fetch.ts';
+import { logGuesses } from '../repair/log/log-guesses.ts';
 import { replayChecked } from './checked-replay.ts';
 import type { RecentChanges } from '../snapshots/recent-changes.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';

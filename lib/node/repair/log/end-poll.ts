@@ -4,7 +4,7 @@ import type { QuarantineGuard } from '../../health/quarantine-guard.ts';
 import { describeDoubt, describeSilence } from '../../health/quarantine-obstacles.ts';
 import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
 
-export interface EndPollDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'> {
+interface EndPollDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'> {
   readonly quarantine: Pick<QuarantineGuard, 'advanceRecovery' | 'obstacle'>;
 }
 

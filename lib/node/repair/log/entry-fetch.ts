@@ -1,10 +1,10 @@
 import type { Index } from '../../../core/types.ts';
-import type { GuessedEntry, LogSlice } from '../../../log/log-store.ts';
+import type { LogSlice } from '../../../log/log-store.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry-copies.ts';
-import type { Logger } from '../../../util/logger.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { EntryQuestions } from './entry-questions.ts';
+import { logGuesses } from './log-guesses.ts';
 
 /** In election timeouts: how long an entry that the disk does not deliver is tried again. */
 const RETRY_TIMEOUTS = 10;
@@ -14,14 +14,6 @@ type EntryFetchDeps = Pick<CommonDeps, 'log' | 'loop' | 'options'>;
 export interface EntryCounts {
   repairedEntries: number;
   repairedEntryBytes: number;
-}
-
-export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
-  for (const { index } of guessed)
-    logger.error(
-      { index },
-      'recovered a log entry from two damaged blocks that contain identical copies of it',
-    );
 }
 
 /**
@@ -70,8 +62,7 @@ export class EntryFetch {
     if (silent.size === 0) copies.lastResortFrom = index;
     whole ??= copies.wholeCopy(own);
     if (whole === null) return own.record.length === 0 ? 'unread' : null;
-    if (whole.doubt !== undefined)
-      logGuesses(options.logger, [{ index, size: whole.size, doubt: whole.doubt }]);
+    if (whole.doubt !== undefined) logGuesses(options.logger, [{ index }]);
     // A read that has failed may succeed the next time.
     if (whole.witness !== 0) {
       this.#counts.repairedEntries++;

@@ -36,15 +36,16 @@ export class EntryQuestions {
     kinds: [PeerKind.entriesQuestion, PeerKind.entriesAnswer],
     handle: this.#handleFrame.bind(this),
   };
-  /** Called with the `stuckAt` of a question. */
-  onStuckPeer: (end: EntryId) => void = () => undefined;
   readonly #deps: EntryQuestionsDeps;
+  /** Called when a peer cannot rebuild its damaged log, which ends at `end`. */
+  readonly #onStuckPeer: (end: EntryId) => void;
   readonly #asked = new Map<number, { readonly peer: NodeId; settle(offer: EntriesAnswer | null): void }>();
   readonly #answering = new Map<NodeId, number>();
   #token: number | null = null;
 
-  constructor(deps: EntryQuestionsDeps) {
+  constructor(deps: EntryQuestionsDeps, onStuckPeer: (end: EntryId) => void) {
     this.#deps = deps;
+    this.#onStuckPeer = onStuckPeer;
   }
 
   /** All other members, including nodes that only lost entries may name. */
@@ -97,7 +98,7 @@ export class EntryQuestions {
   }
 
   async #answer(peer: NodeId, { token, stuckAt, ...range }: EntriesQuestion): Promise<void> {
-    if (stuckAt !== null) this.onStuckPeer(stuckAt);
+    if (stuckAt !== null) this.#onStuckPeer(stuckAt);
     const open = this.#answering.get(peer) ?? 0;
     if (open === MAX_QUESTIONS) return;
     this.#answering.set(peer, open + 1);

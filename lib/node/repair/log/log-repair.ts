@@ -8,9 +8,10 @@ import { describeDoubt, describeSilence } from '../../health/quarantine-obstacle
 import type { EntryCache } from '../../loop/entry-cache.ts';
 import type { PeerFrames } from '../../hooks.ts';
 import { EndPoll } from './end-poll.ts';
-import { EntryFetch, type EntryCounts, logGuesses } from './entry-fetch.ts';
+import { type EntryCounts, EntryFetch } from './entry-fetch.ts';
 import { EntryQuestions, type EntryQuestionsDeps, NO_ENTRIES } from './entry-questions.ts';
 import { LogAdoption, type LogAdoptionDeps } from './log-adoption.ts';
+import { logGuesses } from './log-guesses.ts';
 
 export interface LogRepairDeps extends EntryQuestionsDeps, LogAdoptionDeps, Pick<CommonDeps, 'clock'> {
   readonly cache: Pick<EntryCache, 'reset'>;
@@ -56,13 +57,12 @@ export class LogRepair {
     };
     this.#isOver = !core.keepDamagedLog(true);
     this.#progressMs = options.runtime.now();
-    const questions = (this.#questions = new EntryQuestions(deps));
+    const questions = (this.#questions = new EntryQuestions(deps, (end) => adoption.begin(end)));
     const fetch = new EntryFetch(deps, questions, this.counts);
-    const adoption = new LogAdoption(deps, questions);
+    const adoption: LogAdoption = new LogAdoption(deps, questions);
     this.#endPoll = new EndPoll(deps, questions);
     this.peerFrames = questions.peerFrames;
     log.fetchEntry = (index) => fetch.fetch(index);
-    questions.onStuckPeer = (end) => adoption.begin(end);
   }
 
   /** All other members, including those that are down, and nodes that only lost entries may name. */

@@ -14,7 +14,7 @@ import type { Sink } from '../../loop/replies.ts';
 import { type WaitLimits, waitUntil } from '../../loop/turn-loop.ts';
 import { cannotOpen, GIVE_UP_ALL, isAbsent } from '../../snapshots/absent-files.ts';
 import { mustLead } from '../../members/config-change.ts';
-import type { LostPage } from '../heal/page-fetch.ts';
+import type { LostPage, PageFetch } from '../heal/page-fetch.ts';
 import type { PageRepair } from '../page-repair.ts';
 import { describePlace, type Store, storesOf } from '../stores.ts';
 
@@ -36,6 +36,8 @@ export interface DiscardDeps extends Pick<
   };
 }
 
+export type RepairOutcomes = Pick<PageRepair, 'hasOutcomes'> & { fetch: Pick<PageFetch, 'lost' | 'missing'> };
+
 /** How often a discard follows a job that has moved. */
 const MAX_REPEATS = 3;
 
@@ -53,7 +55,7 @@ const PARTLY_READABLE =
 /** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
 export async function discardLost(
   deps: DiscardDeps,
-  pageRepair: PageRepair,
+  pageRepair: RepairOutcomes,
   dryRun: boolean,
   timeoutMs = 60_000,
 ): Promise<DiscardResult> {
@@ -188,7 +190,7 @@ export function rangeOf({ owner, key, before, span }: Place): LostRange {
 }
 
 /** Names the pages that no member has supplied, and that not all have denied. */
-function undecidedOf(pageRepair: PageRepair): string[] {
+function undecidedOf(pageRepair: RepairOutcomes): string[] {
   const lost = new Set(pageRepair.fetch.lost().map(({ place }) => place));
   return pageRepair.fetch
     .missing()

@@ -98,7 +98,8 @@ export class LastCopy {
       files.paths().includes(path)
     )
       return true;
-    // A half changed state cannot be saved. A rewind will undo that, or else a start, which applies nothing unasked.
+    // A half changed state cannot be saved, so this waits for a rewind. If none is possible, the node stops. A restart loads a
+    // whole state, and the node then applies no further entry until it learns that the entry is committed.
     if (state.pager.failure !== null) {
       if (this.#pageRepair.cannotRewind) failed(new CordwoodError('LOG_FAILED', HALF_CHANGED));
       return false;

@@ -5,8 +5,7 @@ import type { Siding } from '../../../machine/loss-handling.ts';
 import { DISCARD_LEVEL } from '../../../machine/engine-levels.ts';
 import { type PagedPart, pagedPartsOf } from '../../../machine/paged-parts.ts';
 import { type Discard, encodeDiscard } from '../../../machine/sessions/discard-frame.ts';
-import type { PageRepair } from '../page-repair.ts';
-import type { DiscardDeps } from './discard-lost.ts';
+import type { DiscardDeps, RepairOutcomes } from './discard-lost.ts';
 
 /** The most keys in one entry, which no other work interrupts. */
 const MAX_MOVED = 1000;
@@ -25,7 +24,7 @@ const NEEDS_ACTIVATION =
  */
 export class LostJobs {
   readonly #deps: DiscardDeps;
-  readonly #pageRepair: PageRepair;
+  readonly #pageRepair: RepairOutcomes;
   /** The values at the last check. There is nothing to do unless one of them changes. */
   #term = 0;
   #changes = 0;
@@ -33,7 +32,7 @@ export class LostJobs {
   #againMs = Infinity;
   #hasAdvised = false;
 
-  constructor(deps: DiscardDeps, pageRepair: PageRepair) {
+  constructor(deps: DiscardDeps, pageRepair: RepairOutcomes) {
     this.#deps = deps;
     this.#pageRepair = pageRepair;
   }

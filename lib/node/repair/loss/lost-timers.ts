@@ -5,8 +5,7 @@ import { DISCARD_LEVEL } from '../../../machine/engine-levels.ts';
 import type { PagedPart } from '../../../machine/paged-parts.ts';
 import { encodeDiscard } from '../../../machine/sessions/discard-frame.ts';
 import { hasAllKeys, PAUSE_MS } from '../../../machine/timer-pauses.ts';
-import type { PageRepair } from '../page-repair.ts';
-import { type DiscardDeps, rangeOf } from './discard-lost.ts';
+import { type DiscardDeps, rangeOf, type RepairOutcomes } from './discard-lost.ts';
 
 /** With more lost pages than this, all timers of their part stay paused. */
 const MAX_RANGES = 1000;
@@ -33,14 +32,14 @@ interface Series {
  */
 export class LostTimers {
   readonly #deps: DiscardDeps;
-  readonly #pageRepair: PageRepair;
+  readonly #pageRepair: RepairOutcomes;
   /** By the offset of a part's pause: what was proposed last, and when. */
   #proposed = new Map<number, { readonly crc: number; readonly atMs: number }>();
   /** By the same offset. Followers keep it, too, since a refused tick changes the leader. */
   readonly #series = new Map<number, Series>();
   #dueMs = 0;
 
-  constructor(deps: DiscardDeps, pageRepair: PageRepair) {
+  constructor(deps: DiscardDeps, pageRepair: RepairOutcomes) {
     this.#deps = deps;
     this.#pageRepair = pageRepair;
   }

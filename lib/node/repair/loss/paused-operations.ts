@@ -10,7 +10,7 @@ import type { CommonDeps } from '../../common-deps.ts';
 const PAUSE = 60;
 const MAX_PAUSES = 1000;
 
-export type PausedOperationsDeps = Pick<CommonDeps, 'core' | 'options' | 'state'>;
+type PausedOperationsDeps = Pick<CommonDeps, 'core' | 'options' | 'state'>;
 
 interface Pause {
   /** A rewind makes a new object for the same record. */
