@@ -55,7 +55,7 @@ export interface AnswerCheckDeps extends Pick<
     | 'handleQuestion'
     | 'agreed'
   >;
-  readonly repair: {
+  readonly stateRepair: {
     readonly wantedIndex: Index;
     readonly isForPage: boolean;
     begin(failure: Error, index: Index, beforeAsking: (leader: NodeId) => unknown): void;
@@ -131,7 +131,7 @@ export class AnswerCheck {
 
   /** Whether this node knows that its state is not the cluster's. */
   get isWrong(): boolean {
-    const { isForPage, wantedIndex } = this.#deps.repair;
+    const { isForPage, wantedIndex } = this.#deps.stateRepair;
     return this.#hasStopped || (wantedIndex > 0 && !isForPage);
   }
 
@@ -247,7 +247,7 @@ export class AnswerCheck {
     if (isOwn && this.isWrong) return;
     this.#deps.answerRecorder?.installed(isOwn);
     this.#tails?.installed(isOwn);
-    this.#deps.repair.end();
+    this.#deps.stateRepair.end();
     this.#sums.clear();
     this.#differing.clear();
     this.#takeOver.review();
@@ -578,11 +578,11 @@ export class AnswerCheck {
 
   #fetchState(divergence: Divergence, detail: string): void {
     const { index, peer } = divergence;
-    const { effectsExchange, logger, repair } = this.#deps;
+    const { effectsExchange, logger, stateRepair } = this.#deps;
     this.#isCatchingUp = false;
     logger.warn({ peer }, FETCHING + detail);
     const failure = new CordwoodError('STATE_DIVERGED', advice.noSource(peer, this.#deps.id) + detail);
     // The leader may have done the same as this node, and not know that it is wrong.
-    repair.begin(failure, index, (leader) => effectsExchange.testify(leader, divergence));
+    stateRepair.begin(failure, index, (leader) => effectsExchange.testify(leader, divergence));
   }
 }

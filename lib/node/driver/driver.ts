@@ -192,7 +192,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly space: SpaceGuard = new SpaceGuard(this);
   readonly memory: MemoryGuard = new MemoryGuard(this, this.environment.ram);
   readonly effectsExchange: EffectsExchange = new EffectsExchange(this);
-  readonly repair: StateRepair = new StateRepair(this);
+  readonly stateRepair: StateRepair = new StateRepair(this);
   readonly answers: AnswerCheck = new AnswerCheck(this);
   readonly lastEntries: LastEntries = new LastEntries(this);
   readonly catchUp: CatchUp = new CatchUp(this);

@@ -59,7 +59,7 @@ type PartDeps = BlockedEntryDeps &
 
 export type PageRepairDeps = PartDeps &
   Pick<CommonDeps, 'failed' | 'holds'> & {
-    readonly repair: Pick<
+    readonly stateRepair: Pick<
       StateRepair,
       'beginForPage' | 'beginOptional' | 'end' | 'isForPage' | 'isOptional' | 'source'
     >;
@@ -165,9 +165,9 @@ export class PageRepair implements RepairConstraints {
     if (supply.limit < this.unsavedIndex) return true;
     // A refused command must be saved in any case: the leader may need this node to continue before it can send a snapshot.
     if (this.unsavedIndex < Infinity) return false;
-    const { receiver, repair } = this.#deps;
+    const { receiver, stateRepair } = this.#deps;
     // The snapshot that is arriving will replace the damaged state.
-    if (repair.isForPage && receiver.isReceiving) return true;
+    if (stateRepair.isForPage && receiver.isReceiving) return true;
     // A node that is stuck at an entry keeps its files for the operator, unless a peer needs a snapshot to reach that entry.
     return (blocked.isStuck || this.#mayGetStuck) && notices.peerBefore(blocked.index) === undefined;
   }
@@ -360,7 +360,7 @@ export class PageRepair implements RepairConstraints {
   }
 
   #take(step: RepairStep, now: number): void {
-    const { options, repair, state } = this.#deps;
+    const { options, stateRepair, state } = this.#deps;
     const { bad, lost } = state.pager;
     switch (step) {
       case 'read again':
@@ -376,13 +376,13 @@ export class PageRepair implements RepairConstraints {
         break;
       case 'try a snapshot first':
       case 'fetch pages or a snapshot':
-        repair.beginOptional();
+        stateRepair.beginOptional();
         break;
       case 'fetch a snapshot':
-        repair.beginForPage(null);
+        stateRepair.beginForPage(null);
         break;
       case 'fetch a snapshot past the entry':
-        repair.beginForPage(null, 0, this.blocked.index);
+        stateRepair.beginForPage(null, 0, this.blocked.index);
         break;
       case 'fetch a snapshot or stop':
         this.#fetchSnapshot(lost ?? [...bad.all()][0]);
@@ -392,7 +392,7 @@ export class PageRepair implements RepairConstraints {
       case 'supply':
       case 'wait for an operator':
       case 'rest':
-        if (repair.isForPage) repair.end();
+        if (stateRepair.isForPage) stateRepair.end();
     }
     if (lost === null) this.#chooseSource(now);
   }
@@ -425,9 +425,9 @@ export class PageRepair implements RepairConstraints {
   }
 
   #findSuccessors(now: number): void {
-    const { repair } = this.#deps;
+    const { stateRepair } = this.#deps;
     // A peer that has denied the page may since have returned to a later state that it had kept.
-    const needsSnapshot = (repair.isForPage && !repair.isOptional) || this.blocked.isStuck;
+    const needsSnapshot = (stateRepair.isForPage && !stateRepair.isOptional) || this.blocked.isStuck;
     const needs = needsSnapshot ? 'snapshot' : this.rewind.isWanted ? 'rewind' : 'time';
     const isHeldUp = this.isOutOfService || needsSnapshot || this.#bulk.isWanted;
     this.successors = this.#betterLeaders.find(
@@ -438,13 +438,13 @@ export class PageRepair implements RepairConstraints {
 
   /** If no voter is past the blocked entry, a learner may be. Learners take turns, since one may have nothing to send. */
   #chooseSource(now: number): void {
-    const { core, options, receiver, repair } = this.#deps;
+    const { core, options, receiver, stateRepair } = this.#deps;
     const { blocked, fetch } = this;
-    if (!repair.isForPage || !blocked.isStuck || this.successors.length > 0 || blocked.isInKeptState)
-      repair.source = 0;
+    if (!stateRepair.isForPage || !blocked.isStuck || this.successors.length > 0 || blocked.isInKeptState)
+      stateRepair.source = 0;
     else if (!receiver.isReceiving) {
       const able = core.config.learners.filter((id) => fetch.needsSnapshotOf(blocked.page!, id));
-      repair.source =
+      stateRepair.source =
         able[Math.floor(now / (HAND_OVER_TIMEOUTS * options.electionTimeoutMs)) % able.length] ?? 0;
     }
   }
@@ -487,7 +487,7 @@ export class PageRepair implements RepairConstraints {
 
   /** Without a rewind, only the leader's snapshot helps, or a restart. */
   #fetchSnapshot(page: BadPage | undefined): void {
-    const { core, failed, options, repair, state } = this.#deps;
+    const { core, failed, options, stateRepair, state } = this.#deps;
     if (page === undefined) return;
     const text =
       `${PAGE_DIRECTORY}/${page.file.number}.pages cannot be read at byte ${page.position}. No data is lost: restart ` +
@@ -499,7 +499,7 @@ export class PageRepair implements RepairConstraints {
       config.members.some(({ id }) => id !== options.id && isVoter(config, id));
     // Below that level, the leader may not support the request for a snapshot.
     if (!hasOthers || state.engineLevel < PAGE_FILES_LEVEL) failed(failure);
-    else repair.beginForPage(failure, HAND_OVER_TIMEOUTS * options.electionTimeoutMs);
+    else stateRepair.beginForPage(failure, HAND_OVER_TIMEOUTS * options.electionTimeoutMs);
   }
 
   #leaveService(): void {

@@ -30,7 +30,7 @@ export interface ReceivingDeps extends Pick<
   readonly answers: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly timeline: Pick<RaftTimeline, 'add'>;
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
-  readonly repair: Pick<StateRepair, 'isOptional' | 'takesFrom' | 'wants'>;
+  readonly stateRepair: Pick<StateRepair, 'isOptional' | 'takesFrom' | 'wants'>;
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
@@ -115,7 +115,7 @@ export class SnapshotReceiver {
   begin(from: NodeId, manifest: SnapshotManifest): void {
     const isFromLeader = this.#isFromLeader(from, manifest.leaderTerm);
     this.#enqueue(async () => {
-      const isAsked = this.#deps.repair.takesFrom(from, manifest.meta.index);
+      const isAsked = this.#deps.stateRepair.takesFrom(from, manifest.meta.index);
       if (isFromLeader || isAsked || (this.#staging?.from === from && this.#isStaged(manifest)))
         await this.#begin(from, manifest);
     });
@@ -124,7 +124,7 @@ export class SnapshotReceiver {
   /** `bytes[start, end)` is the whole frame; its content is copied. */
   chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
     // A gap would stall the transfer, so this includes the chunks of a deposed leader.
-    const isAwaited = this.progress?.from === from || this.#deps.repair.takesFrom(from, chunk.index);
+    const isAwaited = this.progress?.from === from || this.#deps.stateRepair.takesFrom(from, chunk.index);
     if (!this.#isFromLeader(from, chunk.leaderTerm) && !isAwaited) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
     if (this.#queuedBytes > 16 << 20) return;
@@ -162,7 +162,7 @@ export class SnapshotReceiver {
     // The log of a node in quarantine may lack entries that the node knows to be committed.
     if (staging === null || core.quarantined || staging.manifest.meta.index > core.commitIndex) return;
     const { index } = staging.manifest.meta;
-    if (this.#deps.repair.wants(index) || index >= this.shortcutIndex) return;
+    if (this.#deps.stateRepair.wants(index) || index >= this.shortcutIndex) return;
     this.#enqueue(async () => {
       if (this.#staging === staging) await this.#drop();
     });
@@ -271,7 +271,7 @@ export class SnapshotReceiver {
   }
 
   async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
-    const { core, holds, log, repair, space, state } = this.#deps;
+    const { core, holds, log, stateRepair, space, state } = this.#deps;
     const { meta, sizeBytes, pageList = NO_PAGES, damagedSlots } = manifest;
     try {
       const theirs = decodePageList(pageList);
@@ -281,8 +281,8 @@ export class SnapshotReceiver {
       if (!mayLose && space.known && totalBytes + space.markBytes > space.freeBytes)
         core.dropDamagedLog(manifest.leaderTerm);
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
-      const isCurrent = repair.wants(meta.index) && core.termAt(meta.index) === meta.term;
-      if (mayLose && isCurrent && repair.isOptional)
+      const isCurrent = stateRepair.wants(meta.index) && core.termAt(meta.index) === meta.term;
+      if (mayLose && isCurrent && stateRepair.isOptional)
         throw new CordwoodError('BUSY', 'the offered snapshot contains damaged data');
       const slots = new Set(damagedSlots);
       const damagedFiles = [{ number: 0, slot: 0 }, ...theirs].flatMap(({ number, slot }) =>
@@ -348,7 +348,7 @@ interface InstallDeps extends Pick<
 > {
   readonly cache: EntryCache;
   readonly applier: Applier;
-  readonly repair: Pick<StateRepair, 'wants'>;
+  readonly stateRepair: Pick<StateRepair, 'wants'>;
   readonly receiver: Pick<SnapshotReceiver, 'shortcutIndex'>;
   readonly components: Pick<HookGroup, 'snapshotInstalled'>;
 }
@@ -364,7 +364,7 @@ export async function installSnapshot(
 ): Promise<boolean> {
   const { clock, core, log, state, cache, applier, options } = deps;
   const { meta } = stored;
-  const isRepair = rewinds || deps.repair.wants(meta.index);
+  const isRepair = rewinds || deps.stateRepair.wants(meta.index);
   // The shortcut may be given up while the snapshot is opened, and the log then be applied beyond it.
   const replacesState = (): boolean =>
     isRepair || (meta.index >= deps.receiver.shortcutIndex && meta.index > applier.applied);

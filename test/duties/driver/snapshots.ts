@@ -158,14 +158,14 @@ export const snapshotCases: readonly DutyCase[] = [
           await rig.append(LOG, { first: 9, commit: 6 }).run();
           own = rig.driver.log.snapshots.create(rig.core.snapshotMetaAt(6));
           await rig.run();
-          rig.driver.repair.wantedIndex = 6;
+          rig.driver.stateRepair.wantedIndex = 6;
           before(rig.core, 'snapshotInstalled', () => repairs++);
           return send(rig, image);
         },
         async (rig) => {
           // It is empty, so the node would fail if it loaded it.
           await Promise.all([(await own).commit(), rig.run()]);
-          rig.driver.repair.end();
+          rig.driver.stateRepair.end();
           await assertFollows(rig, 9);
         },
       );
@@ -226,7 +226,7 @@ export const snapshotCases: readonly DutyCase[] = [
     },
     async "a learner's snapshot is taken only for entries that are committed and durable here"() {
       const [image, rig] = [await imageAt(6), await Rig.following(LOG, 3)];
-      rig.driver.repair.source = 2;
+      rig.driver.stateRepair.source = 2;
       await send(rig, image, 0).run();
       assert.equal(rig.watch.durable.snapshotIndex, 0);
     },

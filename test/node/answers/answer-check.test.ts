@@ -19,7 +19,7 @@ t.test('answers that differ are a finding until they agree again', async (t) => 
       agreed: new Map(),
     },
     reports: { all: () => [], of: () => undefined },
-    repair: { wantedIndex: 0 },
+    stateRepair: { wantedIndex: 0 },
     wake: () => undefined,
     logger: silent,
     failed: () => t.fail('one against one decides nothing'),
@@ -45,7 +45,7 @@ t.test('of two voters, the follower stops only if it differs from its leader', a
         agreed: new Map(),
       },
       reports: { all: () => [], of: () => undefined },
-      repair: { wantedIndex: 0 },
+      stateRepair: { wantedIndex: 0 },
       wake: () => undefined,
       logger: silent,
       failed: () => (hasStopped = true),
@@ -64,9 +64,9 @@ t.test("a former leader's answer counts even if it arrives after that node's res
   const outcomeOf = (answeredBy: AnsweredBy): object => {
     const questions: ((found: Difference) => void)[] = [];
     const core = { config, role: 'follower', leader: 1, term: 1, termAt: () => 1 };
-    const repair = {
+    const stateRepair = {
       wantedIndex: 0,
-      begin: (_failure: Error, index: number) => (repair.wantedIndex = index),
+      begin: (_failure: Error, index: number) => (stateRepair.wantedIndex = index),
     };
     const check = new AnswerCheck({
       id: 2,
@@ -80,7 +80,7 @@ t.test("a former leader's answer counts even if it arrives after that node's res
         agreed: new Map(),
       },
       reports: { all: () => [], of: () => undefined },
-      repair,
+      stateRepair,
       wake: () => undefined,
       logger: silent,
     } as unknown as AnswerCheckDeps);
@@ -92,7 +92,7 @@ t.test("a former leader's answer counts even if it arrives after that node's res
     t.equal(check.holdsState, true, 'the node serves nothing while the question is open');
     questions[0]!({ index: 5, digest: 1, outcome: 'a', text: '', answeredBy });
     const findings = check.findings().map(({ code }) => code);
-    return { repairs: repair.wantedIndex, serves: !check.holdsState, findings };
+    return { repairs: stateRepair.wantedIndex, serves: !check.holdsState, findings };
   };
   t.strictSame(outcomeOf('other'), { repairs: 5, serves: false, findings: ['ANSWERS_DIFFER'] });
   t.strictSame(outcomeOf(null), { repairs: 0, serves: true, findings: [] }, 'no client had that result');

@@ -248,12 +248,12 @@ export function holdsWithRepair(): Holds {
 /** Returns the components that a sender or receiver consults, for a node that has no damage and has not diverged. */
 export function withoutFaults(): Pick<
   ReceivingDeps & SendingDeps,
-  'answers' | 'holds' | 'repair' | 'transferNotices'
+  'answers' | 'holds' | 'stateRepair' | 'transferNotices'
 > {
   return {
     holds: holdsWithRepair(),
     answers: { admits: () => true, tailsThrough: () => [] },
-    repair: { isOptional: false, takesFrom: () => false, wants: () => false },
+    stateRepair: { isOptional: false, takesFrom: () => false, wants: () => false },
     transferNotices: { pinned: Infinity, isServed: () => false, handle: () => undefined },
   };
 }

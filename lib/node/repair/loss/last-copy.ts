@@ -33,7 +33,7 @@ export interface LastCopyDeps extends Pick<
 > {
   readonly environment: { readonly savedStates?: SavedStates };
   readonly backups: { ofOwnState(tail: LogTail | null): AsyncIterable<Uint8Array> & { close(): void } };
-  readonly repair: { readonly wantedIndex: Index };
+  readonly stateRepair: { readonly wantedIndex: Index };
   readonly space: { readonly markBytes: number };
 }
 
@@ -76,7 +76,7 @@ export class LastCopy {
 
   /** Returns whether the offered snapshot may replace the state. If not, it begins to save the state. */
   release(offer: DamagedOffer): boolean {
-    const { core, environment, failed, options, repair, state } = this.#deps;
+    const { core, environment, failed, options, stateRepair, state } = this.#deps;
     const { damagedFiles, index, isLogCurrent } = offer;
     const files = environment.savedStates;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
@@ -86,8 +86,8 @@ export class LastCopy {
     if (isLogCurrent && !damagedFiles.includes(0) && index < this.#pageRepair.blocked.index) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
     if (!isLogCurrent) this.#request = null;
-    else if (this.#request?.wantedIndex !== repair.wantedIndex)
-      this.#request = { wantedIndex: repair.wantedIndex, losses: new Set(), saves: 0 };
+    else if (this.#request?.wantedIndex !== stateRepair.wantedIndex)
+      this.#request = { wantedIndex: stateRepair.wantedIndex, losses: new Set(), saves: 0 };
     // The sender has applied the entries up to `index`, but may have lost what they wrote.
     const last = isLogCurrent ? Math.max(index, state.appliedIndex) : core.lastIndex;
     const path = files.pathOf({ index: last, term: core.termAt(last) });
@@ -171,7 +171,7 @@ export class LastCopy {
   }
 
   async #save(files: SavedStates, path: string, last: Index, offer: DamagedOffer): Promise<void> {
-    const { backups, core, log, loop, options, repair, space, state } = this.#deps;
+    const { backups, core, log, loop, options, stateRepair, space, state } = this.#deps;
     const request = this.#request;
     this.#dueMs = Infinity;
     try {
@@ -203,7 +203,7 @@ export class LastCopy {
         `for cordwood recover, create the empty file ${path}, and start the node`;
       if (text !== this.#failure?.text) options.logger.error({ code: 'LAST_COPY' }, text);
       const isCurrent = (): boolean =>
-        request === null ? core.lastIndex === last : repair.wantedIndex === request.wantedIndex;
+        request === null ? core.lastIndex === last : stateRepair.wantedIndex === request.wantedIndex;
       this.#failure = { isCurrent, text };
       this.#dueMs = options.runtime.now() + RETRY * options.electionTimeoutMs;
     }
