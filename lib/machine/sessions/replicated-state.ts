@@ -447,9 +447,10 @@ export class ReplicatedState {
     return { status: session!.statusAt(slot), body: out.take() };
   }
 
-  /** @internal Whether the session of the write frame at `at` has run an ordered command. */
+  /** @internal Whether the client that has sent the write frame at `at` is known to order its commands. */
   isOfOrderedSession(bytes: Uint8Array, at: number): boolean {
-    return (this.#runner.sessions.get(frameSession(bytes, at))?.lastOrdered ?? 0) > 0;
+    const session = this.#runner.sessions.get(frameSession(bytes, at));
+    return session !== undefined && (session.knowsOrder || session.lastOrdered > 0);
   }
 
   /** Whether a command with this idempotency key has an answer. */

@@ -132,6 +132,14 @@ export class Forwarder {
     }
   }
 
+  /** Ends the runs that were sent to a former leader before `beforeMs`. It may have frozen after it announced its stop. */
+  expireAtFormerLeaders(leader: NodeId, beforeMs: number): void {
+    for (const [token, run] of this.#runs) {
+      if (run.sinceMs >= beforeMs) return;
+      if (run.leader !== leader) this.#giveUp(token, run, 'the former leader did not answer in time');
+    }
+  }
+
   #giveUp(token: number, run: ForwardedRun, message: string): void {
     this.#drop(token, run);
     const { frame, at, recipient } = run;

@@ -20,8 +20,9 @@ export interface MissingCopies {
  * Returns null unless this leader knows that too few voters can store a write. It then refuses writes, because an entry that
  * commits after its caller has given up can cost a popped value.
  *
- * A silent voter counts only together with a full disk. Without one, a leader that reaches too few voters steps down within an
- * election timeout, but a full follower still answers heartbeats, and would keep the leader in office.
+ * A silent voter counts only together with a full disk or an announced stop. A full follower still answers heartbeats, and would
+ * keep the leader in office. After a planned stop, the silent voter may have announced its own stop before this node restarted.
+ * If voters have only crashed, the leader steps down within an election timeout.
  */
 export function missingCopies(deps: MissingCopiesDeps): MissingCopies | null {
   const { core, id: own, liveness, reports, space } = deps;
@@ -30,8 +31,9 @@ export function missingCopies(deps: MissingCopiesDeps): MissingCopies | null {
   const others = memberIds(config).filter((id) => id !== own && isVoter(config, id));
   const isStopping = (id: NodeId): boolean => reports.of(id)?.stopping === true;
   const full = others.filter((id) => space.isFullAt(id));
+  const countsSilent = full.length > 0 || others.some(isStopping);
   const absent = others.filter(
-    (id) => !full.includes(id) && (isStopping(id) || (full.length > 0 && !liveness.isLive(id))),
+    (id) => !full.includes(id) && (isStopping(id) || (countsSilent && !liveness.isLive(id))),
   );
   const voters = others.filter((id) => full.includes(id) || absent.includes(id));
   if (canWrite(config, (id) => !voters.includes(id))) return null;

@@ -129,6 +129,40 @@ for (const way of ['stops', 'crashes'])
     t.equal(await removed(), 2);
   });
 
+t.test(
+  'a leader that has restarted since the stop of one follower refuses pops when the other stops',
+  async (t) => {
+    const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(1);
+    const [first, second] = followers;
+    await finish(stop(first));
+    await finish(stop(leader));
+    leader.start();
+    await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 20_000);
+    await simulation.run(3 * ELECTION_MS);
+    if (simulation.leader === second) second.run(() => void second.raft!.transferLeadershipTo(leader.id));
+    await simulation.until('the restarted node leads', () => simulation.leader === leader, 20_000);
+    const ledger: unknown[] = [];
+    const client = clientAt(leader);
+    const outcomes = Promise.all([1, 2, 3].map(() => consume(client, ledger)));
+    await simulation.until('values', () => ledger.length > 10, 5000);
+    await finish(stop(second));
+    t.strictSame(await finish(outcomes), Array(3).fill('not_applied'));
+    t.equal(await removed(), ledger.length);
+  },
+);
+
+t.test('a client that has sent only unordered commands is refused too', async (t) => {
+  const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(1);
+  const client = clientAt(leader);
+  await finish(client.command(POP, { isUnordered: true }));
+  followers[0].storage.fill(MIN_FREE_BYTES / 8);
+  await simulation.run(2 * ELECTION_MS);
+  await finish(stop(followers[1]));
+  const refusal = { code: 'NO_LEADER', outcome: 'not_applied' };
+  await t.rejects(finish(client.command(POP, { isUnordered: true })), refusal);
+  t.equal(await removed(), 1);
+});
+
 t.test('a command of an older client is not refused, and one that has run gets its response', async (t) => {
   const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1);
   const node = leader.raft!;

@@ -13,6 +13,7 @@ import { IS_DISPOSABLE } from '../../../lib/machine/abilities.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { RequestRefusal } from '../../../lib/node/holds/node-hold.ts';
 import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
+import { PeerReports } from '../../../lib/node/peers/peer-reports.ts';
 import { Admission, type AdmissionDeps } from '../../../lib/node/requests/admission.ts';
 
 const BUSY: RequestRefusal = { status: Status.busy, message: 'on hold' };
@@ -59,6 +60,7 @@ class Rig {
   };
   readonly failed = (error: Error): void => void this.#events.push(error.name);
   readonly sink: Sink = { out: new ByteWriter(), flush: () => undefined };
+  readonly reports = new PeerReports();
   readonly admission = new Admission(this as unknown as AdmissionDeps);
   readonly #events: string[] = [];
   #requestId = 0;

@@ -95,3 +95,12 @@ t.test('an answer that is too large for a peer is not forwarded, but the others 
     [9, Status.ok],
   ]);
 });
+
+t.test('a run that a former leader has not answered ends, and one at the current leader stays', async (t) => {
+  const { forwarder, refused } = forwarded();
+  forwarder.expireAtFormerLeaders(LEADER, 1);
+  forwarder.expireAtFormerLeaders(LEADER + 1, 0);
+  t.strictSame(refused, []);
+  forwarder.expireAtFormerLeaders(LEADER + 1, 1);
+  t.strictSame(refused, [{ bytes: 60, from: 0, status: Status.unknown }]);
+});
