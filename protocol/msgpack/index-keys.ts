@@ -6,14 +6,22 @@ import { Decoder, type DecoderOptions } from '@msgpack/msgpack';
  * the decoders. Values and key order are the same either way.
  */
 
-const NINE = 0x39;
+const ZERO = 0x30;
 /** An object that has had an index this high keeps its indexes in a hash table permanently. */
 const HIGHEST_INDEX = 2 ** 32 - 2;
 const MAX_INDEX_DIGITS = 10;
 
 /** Whether `key` may be an index that is far above the `size` of its object. Objects with consecutive indexes stay fast. */
 export function isSparseIndex(key: string, size: number): boolean {
-  return key.charCodeAt(0) <= NINE && key.length <= MAX_INDEX_DIGITS && Number(key) > 2 * size + 4;
+  if (key.length > MAX_INDEX_DIGITS) return false;
+  // `Number(key)` would nearly double the time for an object with consecutive indexes.
+  let index = 0;
+  for (let i = 0; i < key.length; i++) {
+    const digit = key.charCodeAt(i) - ZERO;
+    if (digit < 0 || digit > 9) return false;
+    index = 10 * index + digit;
+  }
+  return index > 2 * size + 4;
 }
 
 /** Makes V8 keep the indexes of `map` in a hash table. Call it before the first sparse index is added. */
