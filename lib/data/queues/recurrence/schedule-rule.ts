@@ -1,10 +1,13 @@
 import { MAX_DELAY_MS } from '../limits.ts';
+import { countValues } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { Cron } from './cron.ts';
 
 /** The next time of a cron schedule for which the leader has not computed one yet. */
 export const UNPLANNED = 0;
 const MAX_ZONE_LENGTH = 64;
+/** Far more than a rule has. */
+const MAX_DECODED_VALUES = 1024;
 
 /** The times of a schedule's jobs: an interval in milliseconds, or a cron expression, in UTC if it has no zone. */
 export type ScheduleRule = number | CronRule;
@@ -17,7 +20,9 @@ export interface CronRule {
 export function readRule(bytes: Uint8Array, start: number, end: number): ScheduleRule | string {
   let value: unknown;
   try {
-    value = decodeValue(bytes, start, end);
+    // Too many values are refused below. Decoding them could exhaust the heap of every replica.
+    if (countValues(bytes, start, end, MAX_DECODED_VALUES) <= MAX_DECODED_VALUES)
+      value = decodeValue(bytes, start, end);
     const [text, zone, ...more] = Array.isArray(value) ? (value as unknown[]) : [value];
     const hasZone = typeof zone === 'string' && zone.length <= MAX_ZONE_LENGTH && more.length === 0;
     if (typeof text === 'string' && (hasZone || text === value)) {

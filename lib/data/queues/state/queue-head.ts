@@ -2,6 +2,7 @@ import { DEFAULT_BACKOFF } from '../pauses.ts';
 import { getU64, setU64 } from '../../../../protocol/byte-writer.ts';
 import { EARLIER_SETTINGS, FIRST_SETTINGS, QUEUE_SETTINGS, SETTINGS_BEFORE_RUNS } from '../job-fields.ts';
 import { QueueLevel } from '../levels.ts';
+import { countValues } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedEntry } from '../../../bytes/keyed/keyed-entry.ts';
 import { NumberRow } from './number-row.ts';
@@ -186,6 +187,9 @@ export function levelOfSettings(count: number): number {
   return count > FIRST_SETTINGS + 1 ? QueueLevel.groups : QueueLevel.first;
 }
 
+/** Far more than there are settings. */
+const MAX_DECODED_VALUES = 1024;
+
 /**
  * Reads an array of settings, in which nil keeps the present value. Returns a string if something is wrong with it.
  * Until all nodes support `maxTaken`, all of them refuse it with the same message.
@@ -202,7 +206,9 @@ export function readSettings(
   const known = level >= QueueLevel.runs ? QUEUE_SETTINGS : QUEUE_SETTINGS.slice(0, beforeRuns);
   let values: unknown;
   try {
-    values = decodeValue(bytes, start, end);
+    // Too many values are refused below. Decoding them could exhaust the heap of every replica.
+    if (countValues(bytes, start, end, MAX_DECODED_VALUES) <= MAX_DECODED_VALUES)
+      values = decodeValue(bytes, start, end);
   } catch (error) {
     return (error as Error).message;
   }

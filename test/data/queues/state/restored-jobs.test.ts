@@ -4,9 +4,16 @@ import type { Client } from '../../../../lib/client/client.ts';
 import { previewJobs } from '../../../../lib/data/queues/job-preview.ts';
 import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { Queues } from '../../../../lib/data/queues/operations.ts';
-import { originalField, type OriginalJob } from '../../../../lib/data/queues/state/attempts/original-job.ts';
+import { MAX_ATTEMPTS } from '../../../../lib/data/queues/state/attempts/job-record.ts';
+import {
+  originalField,
+  type OriginalJob,
+  readOriginal,
+} from '../../../../lib/data/queues/state/attempts/original-job.ts';
 import type { PastJob } from '../../../../lib/data/queues/state/queries/past-job.ts';
 import { featureOfLevel } from '../../../../lib/machine/features.ts';
+import { Slot } from '../../../../lib/bytes/command-reader.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { RecordedJobs } from '../support/attempts.ts';
 
 function queueAt(level: number = QueueLevel.originals): RecordedJobs {
@@ -74,4 +81,22 @@ t.test('the level before refuses the field, and the preview names the consequenc
     }),
     [/^2 jobs .* new ids .* onFailed will be called again for 1 .*cordwood activate --addr db:1$/],
   );
+});
+
+t.test('the longest history is within the bound on the values of the field', async (t) => {
+  const none = new Uint8Array();
+  const attempt = {
+    outcome: 'failed',
+    startedMs: 1,
+    endedMs: 2,
+    worker: none,
+    reason: none,
+    log: none,
+  } as const;
+  const job: OriginalJob = {
+    ...{ id: 1, tries: 1, freeRuns: 0, failedMs: 0, isReported: false, lastReason: none, omitted: 0 },
+    attempts: Array.from({ length: MAX_ATTEMPTS + 1 }, () => attempt),
+  };
+  const bytes = encodeValue(originalField(job));
+  t.strictSame(readOriginal(bytes, Object.assign(new Slot(), { end: bytes.length })), job);
 });

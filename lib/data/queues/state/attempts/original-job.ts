@@ -1,3 +1,4 @@
+import { countValues } from '../../../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { Slot } from '../../../../bytes/command-reader.ts';
 import { MAX_LOG_BYTES, MAX_REASON_BYTES, MAX_TRIES, MAX_WORKER_BYTES } from '../../limits.ts';
@@ -62,6 +63,9 @@ const JOB: Layout<OriginalJob> = {
     Array.isArray(value) && value.length <= MAX_ATTEMPTS + 1 && value.every((each) => fits(ATTEMPT, each)),
 };
 
+/** A valid field has no more values than this, so a larger one need not be decoded. */
+const MAX_VALUES = 1 + Object.keys(JOB).length + (MAX_ATTEMPTS + 1) * (1 + Object.keys(ATTEMPT).length);
+
 /** Returns the value of the field `original`. */
 export function originalField(job: OriginalJob): unknown[] {
   return toArray(JOB, { ...job, attempts: job.attempts.map((attempt) => toArray(ATTEMPT, attempt)) });
@@ -69,6 +73,7 @@ export function originalField(job: OriginalJob): unknown[] {
 
 /** Reads the field `original` of the command in `bytes`. Returns null if it is malformed. */
 export function readOriginal(bytes: Uint8Array, { start, end }: Slot): OriginalJob | null {
+  if (countValues(bytes, start, end, MAX_VALUES) > MAX_VALUES) return null;
   let field: unknown;
   try {
     field = decodeValue(bytes, start, end);
