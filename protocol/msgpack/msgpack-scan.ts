@@ -19,6 +19,9 @@ export const INVALID = -2;
 /** One level more than values may have, because popMany returns them in an array. */
 export const MAX_ANSWER_DEPTH: number = Limits.maxValueDepth + 1;
 
+/** Allows for the lists and records around the values in a response, such as a page of entries. */
+export const MAX_RESPONSE_DEPTH: number = Limits.maxValueDepth + 8;
+
 /** No scan goes deeper. */
 export const MAX_DEPTH = 1024;
 /**

@@ -3,7 +3,7 @@ import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeGeneral, decodeValue } from '../../../protocol/msgpack/msgpack-decode.ts';
-import { MAX_ANSWER_DEPTH } from '../../../protocol/msgpack/msgpack-scan.ts';
+import { MAX_RESPONSE_DEPTH } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { readPlain } from '../../../protocol/msgpack/plain-reader.ts';
 import { sentenceOf } from './refusals.ts';
 
@@ -23,10 +23,10 @@ export function decodeAnswerValue(status: number, bytes: Uint8Array, start: numb
  * Buffer serves those who stored either: `toString('base64')` of a `Uint8Array` gives `71,73,70` without an error.
  */
 export function decodeOrKeep(bytes: Uint8Array, start: number, end: number): unknown {
-  const plain = readPlain(bytes, start, end, MAX_ANSWER_DEPTH, copyToBuffer);
+  const plain = readPlain(bytes, start, end, MAX_RESPONSE_DEPTH, copyToBuffer);
   if (plain !== undefined) return plain;
   try {
-    return withBuffers(decodeGeneral(bytes, start, end));
+    return withBuffers(decodeGeneral(bytes, start, end, MAX_RESPONSE_DEPTH));
   } catch (cause) {
     throw undecodable(cause, copyOf(bytes, start, end));
   }
@@ -49,7 +49,7 @@ function withBuffers(value: unknown): unknown {
 /** Like `decodeValue`, but an error contains the bytes, because the caller of a pop has no other way to get them. */
 export function decodePlain(bytes: Uint8Array, start: number, end: number): unknown {
   try {
-    return decodeValue(bytes, start, end);
+    return decodeValue(bytes, start, end, MAX_RESPONSE_DEPTH);
   } catch (cause) {
     throw undecodable(cause, copyOf(bytes, start, end));
   }

@@ -2,7 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Field, isOneField, type Shape } from '../../../protocol/operations/fields.ts';
 import type { Datum, Fields, Operation } from '../../../protocol/operations/operation.ts';
-import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
+import { MAX_RESPONSE_DEPTH, msgpackEnd } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import {
   arrayLength,
@@ -165,7 +165,7 @@ export function eachElement(
   if (count < 0) throw unexpected('it is not an array');
   for (let i = 1, at = start + headerBytes(bytes[start]!); i <= count; i++) {
     // The last element is often a large value, and need not be walked through.
-    const next = i === count ? end : skipValue(bytes, at, end);
+    const next = i === count ? end : msgpackEnd(bytes, at, end, MAX_RESPONSE_DEPTH);
     if (next <= at) throw unexpected('it is truncated');
     visit(at, next);
     at = next;

@@ -2,7 +2,7 @@ import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Kind, Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { MergedKindName } from '../operations.ts';
-import { skipValue } from '../../../../protocol/msgpack/msgpack-scan.ts';
+import { MAX_RESPONSE_DEPTH, msgpackEnd } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { decodePlain } from '../../../machine/shared/answer-value.ts';
 import { NotText } from '../../../machine/shared/operation-codec.ts';
 import type { CallMaker } from '../../../client/calls/call-maker.ts';
@@ -85,8 +85,8 @@ export class CrdtCalls implements Calls {
   #unwrapping<T>(decode: Decode<T>): Decode<T> {
     return (status, bytes, start, end) => {
       if (status !== Status.ok) return decode(status, bytes, start, end);
-      const next = bytes[start] === PAIR ? skipValue(bytes, start + 1, end) : -1;
-      const unheard = next === -1 ? null : decodePlain(bytes, next, end);
+      const next = bytes[start] === PAIR ? msgpackEnd(bytes, start + 1, end, MAX_RESPONSE_DEPTH) : -1;
+      const unheard = next < 0 ? null : decodePlain(bytes, next, end);
       if (!Array.isArray(unheard))
         throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid CRDT response');
       this.unheard = unheard as number[];
