@@ -1,10 +1,11 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { Encoded } from '../../protocol/msgpack/encoded.ts';
 import { isContainer } from '../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
-import { arrayLength, headerBytes, mapLength, msgpackEnd } from '../bytes/msgpack-in-place.ts';
+import { arrayLength, headerBytes, mapLength, msgpackEnd, strLength } from '../bytes/msgpack-in-place.ts';
 import { AS_OBJECTS, type ValueCodec } from '../machine/shared/operation-codec.ts';
 
 /*
@@ -18,19 +19,6 @@ export const MAX_STEPS_DEPTH: number = Limits.maxValueDepth + 3;
 const MAX_MEMBERS = 128;
 /** Limit for an array or map that is neither a value nor `data`, such as a lock. */
 const MAX_MEMBER_BYTES = 4096;
-
-/** A msgpack array or map that has not been decoded. */
-export class Encoded {
-  readonly bytes: Uint8Array;
-  readonly start: number;
-  readonly end: number;
-
-  constructor(bytes: Uint8Array, start: number, end: number) {
-    this.bytes = bytes;
-    this.start = start;
-    this.end = end;
-  }
-}
 
 /** Decodes a scalar, and leaves an array or a map as it is. */
 export function shallowValue(bytes: Uint8Array, start = 0, end: number = bytes.length): unknown {
@@ -68,6 +56,17 @@ export function* eachStep(list: unknown): Generator<unknown, void, undefined> {
     if (members < 0 || members > MAX_MEMBERS)
       throw new CordwoodError('MALFORMED', 'a step must be an object with the fields of its operation');
   }
+}
+
+/** Returns the items of a list of texts, whether it is encoded or not; null for anything else. */
+export function textsOf(list: unknown): string[] | null {
+  if (lengthOf(list) < 0) return null;
+  if (!(list instanceof Encoded))
+    return (list as unknown[]).every((item) => typeof item === 'string') ? (list as string[]) : null;
+  const { bytes, start, end } = list;
+  for (let at = start + headerBytes(bytes[start]!); at < end; at = msgpackEnd(bytes, at, end, 0))
+    if (strLength(bytes, at, end) < 0) return null;
+  return decodeValue(bytes, start, end) as string[];
 }
 
 /**

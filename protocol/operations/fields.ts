@@ -57,7 +57,7 @@ export interface FieldDetails {
    * of these operations, on the request's `name`. One that merely `includes` it is not enough. A refusal suggests the first.
    */
   readonly needsAbove?: readonly { readonly above: number; readonly anyOf: readonly string[] }[] | undefined;
-  /** @internal A `data` field with the steps of a transaction. From JSON, its `run` gets them encoded: see `eachStep`. */
+  /** @internal A `data` field with a list of steps. From JSON, its `run` gets them encoded: see `encoded-steps.ts`. */
   readonly holdsSteps?: boolean | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;

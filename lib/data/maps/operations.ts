@@ -66,6 +66,7 @@ export const MAX_MAP_KEY_BYTES = 512;
 export const MAX_TTL_MS: number = 2 ** 40;
 /** Maximum number of conditions and changes in a transaction, taken together. */
 export const MAX_TRANSACTION_STEPS = 10_000;
+export const TOO_MANY_STEPS: string = `A transaction has at most ${MAX_TRANSACTION_STEPS} conditions and changes.`;
 
 /** Maximum number of keys in the ranges that one transaction has read. Checking them takes a few milliseconds. */
 export const MAX_KEYS_IN_RANGES = 20_000;

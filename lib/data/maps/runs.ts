@@ -1,4 +1,5 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Field, fieldsOf } from '../../../protocol/operations/fields.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import { withKeyAdvice } from '../../client/calls/keyed-refusal.ts';
@@ -7,7 +8,7 @@ import { AS_GIVEN, contentOfMember, eachStep, lengthOf } from '../../operations/
 import { malformed } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
 import { type MapTransaction, writeTransaction } from './client/map-codec.ts';
-import { Maps } from './operations.ts';
+import { Maps, MAX_TRANSACTION_STEPS, TOO_MANY_STEPS } from './operations.ts';
 
 export async function transact(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   const answer = await sendBody(client, Maps.transact, commandOf(fields), call);
@@ -21,6 +22,9 @@ export async function transact(client: Client, fields: Fields, call: RunOptions)
 /** A function of its own, so that the steps are garbage while the command waits for its answer. */
 function commandOf(fields: Fields): Uint8Array {
   const [conditions, changes] = Maps.transact.sends;
+  // The machine would refuse them too, but only after this node has made objects for all of them.
+  if (lengthOf(fields['conditions'] ?? []) + lengthOf(fields['changes'] ?? []) > MAX_TRANSACTION_STEPS)
+    throw new CordwoodError('BAD_COMMAND', TOO_MANY_STEPS);
   const transaction = {
     conditions: stepsOf(fields, conditions!),
     changes: stepsOf(fields, changes!),

@@ -20,7 +20,7 @@ import { MAX_STEPS, ORIGIN_LEVEL, TransactionOp, Transactions } from './operatio
 /** Commits conditions and changes that came as JSON. */
 export async function commit(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   // The machine would refuse them too, but only after this node has made objects for all of them.
-  if (Math.max(0, lengthOf(fields['conditions'])) + lengthOf(fields['changes']) > MAX_STEPS)
+  if (lengthOf(fields['conditions'] ?? []) + lengthOf(fields['changes'] ?? []) > MAX_STEPS)
     throw new CordwoodError('LIMIT', sentenceOf(['tooManySteps', MAX_STEPS])!);
   const conditions = stepsIn(fields, 'conditions', 'read');
   const changes = stepsIn(fields, 'changes', 'write');

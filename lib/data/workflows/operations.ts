@@ -54,6 +54,7 @@ const running = optional(
 const runOf = (field: string): Field => optional(record(field, [text('workflow'), id]));
 const retried = data('steps', {
   names: 'none',
+  holdsSteps: true,
   of: text('name'),
   help: 'failed steps to retry even though later steps have started, in JSON: ["ship"]',
 });

@@ -1,4 +1,5 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { bytesOfValue, Encoded } from '../../../protocol/msgpack/encoded.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
@@ -6,6 +7,7 @@ import type { QueryOptions } from '../../client/options.ts';
 import { call as send, type PinningCalls } from '../../client/part-calls.ts';
 import { decodeOrKeep } from '../../machine/shared/answer-value.ts';
 import type { Run } from '../../operations/data-type.ts';
+import { textsOf } from '../../operations/encoded-steps.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { MAX_PAGE_LENGTH, type RunOptions } from '../../operations/run-operation.ts';
 import { Maps } from '../maps/operations.ts';
@@ -19,6 +21,7 @@ import { describeRun, noRun } from './errors.ts';
 import { type Head, type Message, RunKeys, type StepRecord, storeName } from './layout.ts';
 import { checkName, checkSize, checkWorkflowName, MAX_EVENT_BYTES, MAX_VALUE_BYTES } from './limits.ts';
 import type { RunFailure, RunState, RunSummary } from './types.ts';
+import { shownRecord } from './shown-record.ts';
 
 /* Carries out the operations of the table, for HTTP, RESP and the commands. */
 
@@ -62,7 +65,10 @@ function run(serve: (request: Request) => Promise<Result | null>, action?: strin
     const fingerprint =
       idempotencyKey === undefined ? undefined : [action, name, id, fields['event'], value, ...flags];
     const command = { timeoutMs, signal, idempotencyKey, fingerprint };
-    return serve({ store: new RunStore(callsOf(client), name), id, fields, query: queryOf(call), command });
+    const inputKey = 'id' in fields ? new RunKeys(id).input : null;
+    const shown = (key: string, stored: Uint8Array): unknown => shownRecord(stored, key === inputKey);
+    const store = new RunStore(callsOf(client), name, action === undefined ? shown : undefined);
+    return serve({ store, id, fields, query: queryOf(call), command });
   };
 }
 
@@ -82,7 +88,7 @@ function valueIn({ value }: Fields, what: string, maxBytes: number): unknown {
 }
 
 function encoded(value: unknown): Uint8Array | undefined {
-  return value === undefined ? undefined : encodeValue(value);
+  return value === undefined ? undefined : bytesOfValue(value);
 }
 
 function shownError(error: RunFailure | undefined): Result | undefined {
@@ -142,9 +148,11 @@ export const RUNS: Readonly<Record<string, Run>> = {
 
   start: run(({ store, id, fields, command }) => {
     const { group, priority, reuseId } = fields as { group?: string; priority?: number; reuseId?: boolean };
+    const input = valueIn(fields, 'the input of a run', MAX_VALUE_BYTES);
     return startRun(
       store,
-      valueIn(fields, 'the input of a run', MAX_VALUE_BYTES),
+      // The objects become garbage at once, and not only after the commit.
+      typeof input === 'object' && input !== null ? new Encoded(encodeValue(input)) : input,
       { id, group, priority, reuseId },
       command,
     );
@@ -187,11 +195,13 @@ export const RUNS: Readonly<Record<string, Run>> = {
 
   result: run(async ({ store, id, fields, query }) => {
     const head = await awaitEnd(store, id, (fields['waitMs'] ?? 0) as number, query);
-    return head.state === 'running' ? null : { value: encodeValue(resultOf(store.workflow, id, head)) };
+    return head.state === 'running' ? null : { value: bytesOfValue(resultOf(store.workflow, id, head)) };
   }),
 
   send: run(async ({ store, id, fields, command }) => {
     const value = valueIn(fields, 'the value of an event', MAX_EVENT_BYTES);
+    // The event is stored as a record, which counts towards the nesting depth of its value.
+    asMalformed(() => encodeValue({ value }));
     await sendEvent(store, id, { event: fields['event'] as string, value }, command);
     return { sent: true };
   }, 'send'),
@@ -205,7 +215,7 @@ export const RUNS: Readonly<Record<string, Run>> = {
           ? undefined
           : {
               cursor: `${padded(revision)}/${key.slice(inbox.length)}`,
-              item: { name: event, sentMs, value: encodeValue(value) },
+              item: { name: event, sentMs, value: bytesOfValue(value) },
             },
     );
     return { events: items, next };
@@ -224,9 +234,9 @@ export const RUNS: Readonly<Record<string, Run>> = {
   }, 'cancel'),
 
   retry: run(async ({ store, id, fields: { steps }, command }) => {
-    if (steps !== undefined && (!Array.isArray(steps) || steps.some((name) => typeof name !== 'string')))
-      throw malformed('"steps" must be a list of names');
-    return { retried: await retryRun(store, id, steps as string[] | undefined, command) };
+    const names = steps === undefined ? undefined : textsOf(steps);
+    if (names === null) throw malformed('"steps" must be a list of names');
+    return { retried: await retryRun(store, id, names, command) };
   }, 'retry'),
 
   held: run(async ({ store, fields, query }) => {

@@ -63,6 +63,23 @@ t.test('a run is started, signalled, read, retried and deleted', async (t) => {
   t.match(await http('GET', run), [404, { error: { code: 'NOT_FOUND' } }]);
 });
 
+t.test('large inputs, results and values are shown unchanged', async (t) => {
+  const list = Array.from({ length: 1000 }, (_, i) => ({ 404: i, name: 'é' }));
+  const flow = client.workflow('large', (run, input: object) => run.step('echo', () => input));
+  working(t, flow);
+  for (const [id, value] of Object.entries({ list, record: { value: list, result: list, other: list } })) {
+    await http('POST', '/large/runs', { id, input: value });
+    t.strictSame(await http('GET', `/large/runs/${id}/result?waitMs=30000`), [200, { value }]);
+    const [, run] = (await http('GET', `/large/runs/${id}`)) as [number, Record<string, unknown>];
+    t.strictSame([run['state'], run['input'], run['result']], ['done', value, value]);
+    const [, page] = (await http('GET', `/large/runs/${id}/steps`)) as [
+      number,
+      { steps: { value: unknown }[] },
+    ];
+    t.strictSame(page.steps[0]!.value, value);
+  }
+});
+
 t.test('a start that is repeated with its key starts one run, and wrong names are refused', async (t) => {
   const first = await http('POST', '/keyed/runs', { input: 1 }, 'k');
   t.strictSame(await http('POST', '/keyed/runs', { input: 1 }, 'k'), first);

@@ -9,7 +9,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
 import { MAX_LOCK_NAME_BYTES } from '../../locks/operations.ts';
-import { MapOp, Maps, MAX_TRANSACTION_STEPS, TRANSACTION_STEPS } from '../operations.ts';
+import { MapOp, Maps, MAX_TRANSACTION_STEPS, TOO_MANY_STEPS, TRANSACTION_STEPS } from '../operations.ts';
 import { canBeDurable, hasDurableMark } from './durable-mark.ts';
 import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
 import { rangeOf } from './map-entries.ts';
@@ -78,8 +78,7 @@ export class MapCommand {
   putBytes(bytes: Uint8Array): number {
     const counts = [this.conditions, this.steps].map(({ start, end }) => arrayLength(bytes, start, end));
     if (Math.min(...counts) < 0) return this.reader.fail('The conditions and the changes must be arrays.');
-    if (counts[0]! + counts[1]! > MAX_TRANSACTION_STEPS)
-      return this.reader.fail(`A transaction has at most ${MAX_TRANSACTION_STEPS} conditions and changes.`);
+    if (counts[0]! + counts[1]! > MAX_TRANSACTION_STEPS) return this.reader.fail(TOO_MANY_STEPS);
     let putBytes = 0;
     const isValid =
       this.eachStep(bytes, this.conditions, () => true) &&

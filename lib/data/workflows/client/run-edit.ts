@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { bytesOfValue } from '../../../../protocol/msgpack/encoded.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { activeTraceparent } from '../../../util/open-telemetry.ts';
 import { MapInTransaction } from '../../maps/client/map-in-transaction.ts';
@@ -212,7 +213,7 @@ export class RunEdit {
 
   /** Returns `hasInput` for the head. */
   putInput(input: unknown): true | undefined {
-    const bytes = encodeValue(input);
+    const bytes = bytesOfValue(input);
     checkSize('the input of a run', bytes, MAX_VALUE_BYTES);
     if (input === undefined) this.map.delete(this.keys.input);
     else this.putEncoded(this.keys.input, bytes);

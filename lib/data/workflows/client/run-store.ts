@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { call, callInSteps, type PinningCalls, whileWaiting } from '../../../client/part-calls.ts';
 import { machineError } from '../../../machine/shared/answer-value.ts';
-import { AS_OBJECTS, readAnswer, writeRequest } from '../../../machine/shared/operation-codec.ts';
+import { AS_BYTES, AS_OBJECTS, readAnswer, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { movableClocks } from '../../../util/movable-timer.ts';
 import { Maps } from '../../maps/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
@@ -25,6 +25,9 @@ export interface Page<Value = unknown> {
   readonly bytes: number;
 }
 
+/** `stored` is valid only during the call. */
+type DecodeEntry = (key: string, stored: Uint8Array) => unknown;
+
 const PAGE_LENGTH = 1000;
 const runners = new WeakMap<PinningCalls, TransactionRunner<Attempt>>();
 
@@ -41,8 +44,11 @@ export class RunStore {
   /** That of its map and of the queue of its runs. */
   readonly name: string;
   readonly #runner: TransactionRunner<Attempt>;
+  readonly #decode: DecodeEntry | undefined;
 
-  constructor(calls: PinningCalls, workflow: string) {
+  /** @param decode replaces the usual decoding of the values in a `page` */
+  constructor(calls: PinningCalls, workflow: string, decode?: DecodeEntry) {
+    this.#decode = decode;
     this.calls = calls;
     this.workflow = workflow;
     this.name = storeName(workflow);
@@ -84,7 +90,12 @@ export class RunStore {
       options,
       (status, bytes, start, end) => {
         if (status !== Status.ok) throw machineError(status, bytes, start, end);
-        const page = readAnswer(Maps.list.answers!, bytes, start, end, AS_OBJECTS) as Page<Value>;
+        const decode = this.#decode;
+        const codec = decode === undefined ? AS_OBJECTS : AS_BYTES;
+        const page = readAnswer(Maps.list.answers!, bytes, start, end, codec) as Page<Value>;
+        if (decode !== undefined)
+          for (const entry of page.entries as readonly { key: string; value?: unknown }[])
+            if (entry.value !== undefined) entry.value = decode(entry.key, entry.value as Uint8Array);
         return Object.assign(page, { bytes: end - start });
       },
       (out) =>
