@@ -208,10 +208,26 @@ function rangeOf({ min, max }: Field): string {
   return max === Number.MAX_SAFE_INTEGER ? `from ${min}` : `from ${min} to ${max}`;
 }
 
+/** Converts JSON text to msgpack. It throws the errors of `jsonToMsgpack`. */
+type JsonConverter = (text: Uint8Array, maxDepth?: number) => Uint8Array;
+
+let convertJson: JsonConverter = (text, maxDepth) => jsonToMsgpack(text, maxDepth).bytes;
+
+/** @internal Calls `parse`, which must be synchronous, and lets `converter` handle all the JSON that it meets. */
+export function withJsonConverter<Parsed>(converter: JsonConverter, parse: () => Parsed): Parsed {
+  const usual = convertJson;
+  convertJson = converter;
+  try {
+    return parse();
+  } finally {
+    convertJson = usual;
+  }
+}
+
 /** Encodes JSON text as it is stored. */
 export function parseJson(text: Uint8Array, what: string, maxDepth?: number): Uint8Array {
   try {
-    return jsonToMsgpack(text, maxDepth).bytes;
+    return convertJson(text, maxDepth);
   } catch (error) {
     const problem = error instanceof SyntaxError ? `${what} is not JSON` : 'not a value that can be stored';
     throw malformed(`${problem}: ${(error as Error).message}`);

@@ -61,10 +61,10 @@ export function* replySteps(asked: OperationRequest, result: Result, form: Form)
   const { lists } = asked.operation;
   if (isJson(asked, form)) yield* jsonSteps(out, shownOf(asked, result));
   else if (list !== null) yield* listSteps(out, list, linesOf(asked));
-  else if (lists === undefined) appendText(out, textOf(asked, result));
+  else if (lists === undefined) yield* textSteps(out, asked, result);
   else
     for (const item of result[lists] as Datum[]) {
-      appendText(out, textOf(asked, { [lists]: [item] }));
+      yield* textSteps(out, asked, { [lists]: [item] });
       yield;
     }
   const type = isJson(asked, form) ? JSON_TYPE : TEXT;
@@ -80,9 +80,29 @@ function linesOf({ view }: OperationRequest): ListSyntax {
 }
 
 /** A name is answered exactly as it was sent, except among other columns. */
-function textOf(asked: OperationRequest, result: Result): string {
-  const lines = textLines(asked, result, asked.view.isJson === true ? cellOf : plainText);
-  return lines.reduce((text, line) => `${text}${line}\n`, '');
+function cellFor({ view }: OperationRequest): typeof cellOf {
+  return view.isJson === true ? cellOf : plainText;
+}
+
+function textOf(asked: OperationRequest, result: Result, cell = cellFor(asked)): string {
+  return textLines(asked, result, cell).reduce((text, line) => `${text}${line}\n`, '');
+}
+
+/** Writes the text of a record. A first pass finds the large values that it shows, which are then converted in slices. */
+function* textSteps(out: ByteWriter, asked: OperationRequest, result: Result): Steps {
+  const cell = cellFor(asked);
+  const large = new Map<unknown, ByteWriter>();
+  const draft = textOf(asked, result, (datum) => {
+    if (!(datum instanceof Uint8Array) || datum.length <= LARGE_VALUE_BYTES) return cell(datum);
+    large.set(datum, new ByteWriter(datum.length));
+    return '';
+  });
+  for (const [value, line] of large) yield* largeValueSteps(line, value as Uint8Array, linesOf(asked));
+  const converted: typeof cellOf = (datum) => {
+    const line = large.get(datum);
+    return line === undefined ? cell(datum) : line.buffer.toString(undefined, 0, line.position - 1);
+  };
+  appendText(out, large.size === 0 ? draft : textOf(asked, result, converted));
 }
 
 function smallJson(datum: Datum): string | Uint8Array {

@@ -23,6 +23,7 @@ import { shownOf } from '../../operations/show-result.ts';
 import { KEY_FLAGS, parseWords, usageOf, usageWithOptions, Vocabulary } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
 import type { Conversions, Release } from '../conversions.ts';
+import { hasLargeWords, parseLarge } from './large-json.ts';
 import { Converted, itemSteps, Line, OK, type RespReply, ValueList } from './reply.ts';
 import type { RespParser } from './resp-parser.ts';
 
@@ -155,6 +156,20 @@ export class DataCommands {
    * @throws CordwoodError `MALFORMED`
    */
   parse(name: string, words: readonly Word[]): Command | Line {
+    if (!hasLargeWords(words)) return this.#parse(name, words);
+    const { draft, complete } = parseLarge(words, (given) => this.#parse(name, given));
+    if (complete === null || draft instanceof Line) return draft;
+    return {
+      right: draft.right,
+      way: 'alone',
+      mayBeLarge: true,
+      waits: draft.waits === true,
+      renews: draft.renews === true,
+      run: async (client, call) => ((await complete()) as Command).run(client, call),
+    };
+  }
+
+  #parse(name: string, words: readonly Word[]): Command | Line {
     const own = this.#callNames.has(name) ? this.#ownCall(words) : undefined;
     if (own !== undefined) return ownCommand(own, words.slice(own.part === undefined ? 1 : 2));
     const syntax = this.#vocabulary.find(words, name);
