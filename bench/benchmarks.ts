@@ -198,6 +198,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'how long the largest request of each kind blocks a node',
     short: '--nodes=1 --rounds=1 --stacks=10 --only=list --limit=60000',
   },
+  'pauses operations': {
+    program: 'pauses/operations',
+    measures: "each operation's longest pause, with its most expensive input on each interface",
+    short: '--only=queues.progress --limit=60000',
+  },
   'pauses collections': {
     program: 'pauses/collections',
     measures: 'how long commands, a snapshot and a restart block a large machine of your own',
