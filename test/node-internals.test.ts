@@ -19,6 +19,7 @@ import { readShared } from '../lib/transport/read-buffer.ts';
 import { connectionBelow, TlsAcceptor } from '../lib/transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES, skipChainConversion, writeInPieces } from '../lib/transport/tls/tls-socket.ts';
 import { Preloads } from '../lib/util/preloads.ts';
+import { moduleUrl } from './support/module-path.ts';
 import { root } from './support/root.ts';
 import { socketPair } from './support/socket-pair.ts';
 import { tlsPair } from './support/tls-pair.ts';
@@ -187,6 +188,22 @@ t.test('the garbage collector can be called without a flag', async (t) => {
   processMemory().collect();
   t.equal(garbage.deref(), undefined);
 });
+
+t.test(
+  'a program keeps the flag that exposes the garbage collector, and does not get it otherwise',
+  async (t) => {
+    const program = `
+    import { setFlagsFromString } from 'node:v8';
+    import { runInNewContext } from 'node:vm';
+    import { processMemory } from ${JSON.stringify(moduleUrl('lib/node/shortage/process-memory.ts'))};
+    if (process.argv[1] === 'exposes') setFlagsFromString('--expose-gc');
+    processMemory().collect();
+    process.stdout.write(runInNewContext('typeof gc'));`;
+    const typeOfGc = (how: string): string =>
+      execFileSync(process.execPath, ['--input-type=module', '-e', program, how], { encoding: 'utf8' });
+    t.strictSame([typeOfGc('exposes'), typeOfGc('plain')], ['function', 'undefined']);
+  },
+);
 
 t.test('V8 knows the flags that a node sets', async (t) => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });

@@ -1,4 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
+import { hasNodeFlag, YOUNG_GENERATION } from '../../lib/util/node-flags.ts';
 import { watchSpareCpu } from './spare-cpu.ts';
 
 /**
@@ -27,14 +28,17 @@ const OPTIMIZE =
 const STARTED_MS = 4_000;
 
 /**
- * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node.
+ * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node. A setting is skipped if
+ * the operator has given a related flag.
  *
  * Call this after the program's code has been loaded: if flags differ from those Node was built with, V8 does not use
  * its code cache for Node's own modules (50 ms of a start).
  */
 export function tuneV8(): void {
-  setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  setTimeout(() => watchSpareCpu(setThreshold), STARTED_MS).unref();
+  if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
+  if (!hasNodeFlag(/interrupt-budget|invocation-count-for-turbofan/))
+    setTimeout(() => watchSpareCpu(setThreshold), STARTED_MS).unref();
+  if (hasNodeFlag(YOUNG_GENERATION)) return;
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));

@@ -28,3 +28,11 @@ function flagsOf(words: readonly string[], isInVariable: boolean): NodeFlag[] {
   }
   return flags;
 }
+
+/** Whether the process was started with an option whose name matches `pattern`. */
+export function hasNodeFlag(pattern: RegExp): boolean {
+  return nodeFlags().some(({ name }) => pattern.test(name));
+}
+
+/** Matches V8's options for the size of the young generation. */
+export const YOUNG_GENERATION: RegExp = /semi-space/;

@@ -159,6 +159,9 @@ function collector(): Collect {
   if (gc !== undefined) return gc;
   if (Bun !== undefined) return () => Bun.gc(true);
   try {
+    // The program may have set the flag at run time, and must then keep it.
+    const ofProgram = runInNewContext('globalThis.gc') as Collect | undefined;
+    if (ofProgram !== undefined) return ofProgram;
     setFlagsFromString('--expose-gc');
     const exposed = runInNewContext('gc') as Collect;
     setFlagsFromString('--no-expose-gc');

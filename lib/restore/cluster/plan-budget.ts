@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { containerUsedBytes } from '../../node/shortage/memory-limits.ts';
 import { processMemory } from '../../node/shortage/process-memory.ts';
+import { hasNodeFlag, YOUNG_GENERATION } from '../../util/node-flags.ts';
 import type { MemoryBudget } from '../replay/past-state.ts';
 
 const MIB = 1 << 20;
@@ -33,7 +34,7 @@ export class PlanBudget implements MemoryBudget {
 
   constructor() {
     // The young generation would grow to 128 MiB.
-    setFlagsFromString('--semi-space-growth-factor=1');
+    if (!hasNodeFlag(YOUNG_GENERATION)) setFlagsFromString('--semi-space-growth-factor=1');
   }
 
   check(): void {

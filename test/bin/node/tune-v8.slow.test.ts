@@ -24,16 +24,23 @@ const PROGRAM = `
   churn();
 `;
 
-function youngBytes(...args: readonly string[]): number[] {
+function youngBytes(args: readonly string[] = [], NODE_OPTIONS = ''): number[] {
   const text = execFileSync(process.execPath, ['--input-type=module', '-e', PROGRAM, ...args], {
     encoding: 'utf8',
+    env: { ...process.env, NODE_OPTIONS },
   });
   return text.trim().split('\n').map(Number);
 }
 
 t.test('the young generation of a node stays small, even after it has started a thread', async (t) => {
   const [usual] = youngBytes();
-  const sizes = youngBytes('node');
+  const sizes = youngBytes(['node']);
   t.equal(sizes.length, 2);
   for (const size of sizes) t.ok(size <= usual! / 4, `${size} bytes, and ${usual} without the settings`);
+});
+
+t.test("an operator's size of the young generation stays in effect", async (t) => {
+  const [small] = youngBytes(['node']);
+  for (const size of youngBytes(['node'], '--max_semi_space_size=64'))
+    t.ok(size >= 4 * small!, `${size} bytes`);
 });
