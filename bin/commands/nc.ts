@@ -71,7 +71,7 @@ For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with 
 
   seq 100000 | sed 's/^/push 1 /' | cordwood nc | tail -1
 
-In a terminal, Tab completes commands and options, Ctrl-R searches the history,
+In a terminal, Tab completes commands and names, Ctrl-R searches the history,
 and Ctrl-C cancels a wait. status prints JSON only in a pipe or with --json.
 Lines are saved in ~/.cordwood_history, or in $CORDWOOD_HISTORY (empty: nowhere).
 A line is not saved if it begins with a space or appears to contain a secret.

@@ -13,7 +13,7 @@ import { VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
 import { watchStatus } from '../log/watch-status.ts';
 import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
-import { withOwnCommand } from '../../lib/command-line/own-command.ts';
+import { ownCommand, withOwnCommand } from '../../lib/command-line/own-command.ts';
 import { printError, printLine } from '../../lib/command-line/print.ts';
 
 /** Adds the commands that look at a running cluster. */
@@ -53,7 +53,9 @@ async function showStatus(options: ClusterOptions): Promise<void> {
     const why = found.find(({ status }) => status?.whyNoLeader)?.status?.whyNoLeader;
     const problems = advice(found);
     for (const problem of problems) printError(problem);
-    if (!led && (problems.length === 0 || found.some(({ status }) => status !== null)))
+    const isAnswered = found.some(({ status }) => status !== null);
+    if (!isAnswered && problems.length === 0) printError(silenceText(found));
+    else if (isAnswered && !led)
       printError(
         `no node knows a leader${why ? `: ${withOwnCommand(why).replace(/^no leader( yet)?: /, '')}` : ''}`,
       );
@@ -68,6 +70,13 @@ async function showStatus(options: ClusterOptions): Promise<void> {
     }
   }
   if (!led) process.exitCode = ExitCode.notApplied;
+}
+
+function silenceText(found: readonly FoundNode[]): string {
+  const silence = `no node answered at ${found.map(({ address }) => address).join(', ')}`;
+  // A node may be running behind a port that is open or cannot be reached.
+  if (found.some(({ problem }) => problem !== 'ECONNREFUSED')) return `no node knows a leader: ${silence}`;
+  return `${silence}: start a cluster with "${ownCommand()} local up", or name a running node with --addr`;
 }
 
 async function showMembers(options: ClusterOptions): Promise<void> {

@@ -11,7 +11,7 @@ import { inUtf8 } from '../../lib/command-line/input.ts';
 import type { Word } from '../../lib/operations/line-words.ts';
 import { History, MAX_HISTORY_LINES } from './history.ts';
 import { HistorySearch } from './history-search.ts';
-import { complete } from './line-help.ts';
+import { complete, completeStackName, endsWithStackName } from './line-help.ts';
 import { type LineOptions, LineRunner } from './line-runner.ts';
 
 /** The largest frame a node accepts, with some room for the command's words. */
@@ -48,6 +48,7 @@ export async function converse(
   };
   const lines = interactive
     ? typedLines(
+        client,
         runner,
         input,
         output,
@@ -82,6 +83,7 @@ export async function converse(
 
 /** Yields the lines that a person types, and shows the prompt whenever all of them have their replies. */
 async function* typedLines(
+  client: Client,
   runner: LineRunner,
   input: Readable,
   output: Writable,
@@ -97,7 +99,17 @@ async function* typedLines(
     terminal: true,
     history: saved,
     historySize: MAX_HISTORY_LINES,
-    completer: (line: string) => complete(line, isShellStyle),
+    completer: (line: string, answer: (error: null, result: [string[], string]) => void) => {
+      if (!endsWithStackName(line)) {
+        answer(null, complete(line, isShellStyle));
+        return;
+      }
+      const typed = editor.line;
+      void completeStackName(client, line, isShellStyle).then((result) => {
+        // Keys that arrived together with the Tab may have changed the line, or ended the session.
+        if (isOpen) answer(null, editor.line === typed ? result : [[], '']);
+      });
+    },
   });
   // The editor cannot redraw a line on a dumb terminal.
   if (process.env['TERM'] !== 'dumb') HistorySearch.attach(editor, input, saved);

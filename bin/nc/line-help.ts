@@ -1,3 +1,5 @@
+import type { Client } from '../../lib/client/index.ts';
+import { Stacks } from '../../lib/data/stacks/operations.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { flagsOf, isRestOfLine, type Syntax, usageOf } from '../../lib/operations/words.ts';
 
@@ -45,7 +47,7 @@ export function helpOn(topic: string, isInteractive: boolean): string {
     rows.push(
       '',
       `More commands: help ${GROUPS.join(' | ')}`,
-      'Tab completes commands and options. Ctrl-R searches the history. Ctrl-C cancels a wait.',
+      'Tab completes commands, options and stacks. Ctrl-R searches the history. Ctrl-C cancels a wait.',
     );
   return rows.join('\n');
 }
@@ -80,4 +82,41 @@ export function complete(line: string, isShellStyle: boolean): [candidates: stri
   else if (syntax !== undefined && last.startsWith('-') && (isShellStyle || !isRestOfLine(syntax)))
     candidates = flagsOf(syntax);
   return [candidates.filter((one) => one.startsWith(last)).map((one) => `${one} `), last];
+}
+
+const STACK_OPERATIONS: ReadonlySet<unknown> = new Set(Object.values(Stacks));
+/** The editor takes no keys while it waits for names. */
+const NAMES_TIMEOUT_MS = 1000;
+const MAX_NAMES = 1000;
+
+/** Whether the last word of `line` stands for the name of a stack. */
+export function endsWithStackName(line: string): boolean {
+  const [first, ...others] = line.trimStart().split(/ +/);
+  const syntax = ALL_LINES.find(({ words }) => words[0] === first!.toLowerCase());
+  if (syntax === undefined || !STACK_OPERATIONS.has(syntax.operation)) return false;
+  if (others.some((word) => word.startsWith('-'))) return false;
+  const hasTwoNames = syntax.operation === Stacks.move || syntax.operation === Stacks.rename;
+  return others.length === 1 || (others.length === 2 && hasTwoNames);
+}
+
+/** Like `complete`, with the names of stacks. There are no candidates if the cluster does not list them. */
+export async function completeStackName(
+  client: Client,
+  line: string,
+  isShellStyle: boolean,
+): Promise<[candidates: string[], word: string]> {
+  const prefix = line.slice(line.lastIndexOf(' ') + 1);
+  // Other names cannot be typed as they are, or could send escape sequences to the terminal.
+  const typeable = isShellStyle ? /^[^\s\p{C}'"\\]+$/u : /^[^\s\p{C}]+$/u;
+  const names: string[] = [];
+  try {
+    for await (const { name } of client.list({ prefix, pageSize: MAX_NAMES, timeoutMs: NAMES_TIMEOUT_MS })) {
+      // The editor would insert what these have in common, which the remaining names may lack.
+      if (names.push(name) === MAX_NAMES)
+        return [[prefix, ...names.filter((one) => typeable.test(one))], prefix];
+    }
+  } catch {
+    return [[], prefix];
+  }
+  return [names.filter((name) => typeable.test(name)).map((name) => `${name} `), prefix];
 }

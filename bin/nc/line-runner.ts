@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { nextTick } from 'node:process';
 import type { Writable } from 'node:stream';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
-import { counted, oneLine } from '../../lib/util/text.ts';
+import { counted, nearName, oneLine } from '../../lib/util/text.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
@@ -30,7 +30,7 @@ import {
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { TO_UTF8 } from '../../lib/command-line/input.ts';
 import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
-import { ALL_LINES, helpOn } from './line-help.ts';
+import { ALL_LINES, FIRST_WORDS, helpOn } from './line-help.ts';
 import { LineOrder, type OrderedLine } from './line-order.ts';
 import { lineReply } from './line-reply.ts';
 import { OtherWaits } from './other-waits.ts';
@@ -378,8 +378,11 @@ export class LineRunner {
       const help = helpOn(topic, isForPerson);
       return otherLine(line, number, async () => (json ? JSON.stringify({ help }) : help));
     }
-    if (word !== 'quit' && word !== 'exit')
-      throw malformed(`unknown command ${JSON.stringify(shownWord(word, line))}; try help`);
+    if (word !== 'quit' && word !== 'exit') {
+      const meant = nearName(word, FIRST_WORDS);
+      const advice = meant === undefined ? '' : ` (did you mean ${meant}?)`;
+      throw malformed(`unknown command ${JSON.stringify(shownWord(word, line))}${advice}; try help`);
+    }
     this.#hasStartedAll = true;
     this.#isStopped = true;
     return null;

@@ -117,7 +117,10 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     process.stderr.write(`${line}\n`);
     // The node may no longer be able to close cleanly, but its open resources must not keep the process alive.
     await Promise.race([closeAfterFault(server, node), delay(2_000, null, { ref: false })]);
-    return exitCode === ExitCode.usage ? exitCode : ExitCode.failed;
+    // A service manager must not restart a node whose --id or --cluster is wrong.
+    const isMisnamed =
+      node === undefined && CordwoodError.is(error) && ['WRONG_NODE', 'WRONG_CLUSTER'].includes(error.code);
+    return isMisnamed || exitCode === ExitCode.usage ? ExitCode.usage : ExitCode.failed;
   } finally {
     supervisor.detach();
     await drained();

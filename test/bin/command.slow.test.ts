@@ -223,15 +223,28 @@ t.test('if a directory is started with another list, the error names the right c
   const start = (cluster: string): Promise<CommandResult> =>
     run(['--id', '1', '--cluster', cluster, '--port', String(port), '--data', dataDir]);
   t.match(await start(`127.0.0.1:${two}`), {
-    code: 5,
+    code: 2,
     stderr:
       /^cordwood: WRONG_CLUSTER .*; check whether the directory belongs to another cluster\. .*--peer-listen .*If the directory contains no data yet .*, remove the directory/m,
   });
   const grown = await start(`127.0.0.1:${one},127.0.0.1:${two}`);
-  t.equal(grown.code, 5);
+  t.equal(grown.code, 2);
   const lists = `--cluster 127.0.0.1:${one}, but the node was started with 127.0.0.1:${one},127.0.0.1:${two}; to add nodes`;
   t.match(grown.stderr, lists);
   t.match(grown.stderr, `member add 2 127.0.0.1:${two} --addr 127.0.0.1:${port}`);
+  const list = `127.0.0.1:${one},127.0.0.1:${two}`;
+  const other = await run(['--id', '2', '--cluster', list, '--port', String(port), '--data', dataDir]);
+  t.match(other, { code: 2, stderr: /^cordwood: WRONG_NODE /m });
+});
+
+t.test('with nothing running, status says where it looked and how to start a cluster', async (t) => {
+  const [port] = await freePorts(1);
+  const { code, stderr } = await run(['status', '--addr', `127.0.0.1:${port}`]);
+  t.equal(code, 3);
+  t.match(
+    stderr,
+    new RegExp(`^no node answered at 127.0.0.1:${port}: start a cluster with ".*cordwood local up"`),
+  );
 });
 
 t.test(

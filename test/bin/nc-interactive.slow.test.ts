@@ -4,7 +4,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { converse } from '../../bin/nc/converse.ts';
-import { complete, helpOn } from '../../bin/nc/line-help.ts';
+import { complete, endsWithStackName, helpOn } from '../../bin/nc/line-help.ts';
 import { Client, defineMachine } from '../../lib/index.ts';
 import { shellWords } from '../../lib/operations/shell-words.ts';
 import { startServer } from '../../lib/server/index.ts';
@@ -114,6 +114,21 @@ t.test('words beyond ASCII are echoed as they were typed', async (t) => {
     input: `Größe a\n プッシュ\n${'薪'.repeat(41)}\npop a --待つ\n`,
   });
   t.match(stdout.split('\n'), ['"Größe"', '"プッシュ"', `"${'薪'.repeat(40)}"`, '--待つ', '']);
+});
+
+t.test('Tab completes the names of stacks, and a misspelt command gets a suggestion', async (t) => {
+  for (const name of ['woodpile', 'woodshed', 'woodpile\x1b[2J', 'woodpile two'])
+    await client.push(name, 'birch');
+  const type = session(t);
+  await type('size woodp', /woodp/);
+  await type('\t', /ile /);
+  await type('\r', /\n.*1\n/);
+  await type('move woodpile woods', /woods/);
+  await type('\t', /hed /);
+  await type('\r', /birch/);
+  await type('psuh woodpile oak\r', /unknown command "psuh" \(did you mean push\?\); try help/);
+  const lines = ['pop ', 'pop w', 'pop', 'push woodpile w', 'pop woodpile --w', 'get w', 'help pop'];
+  t.strictSame(lines.filter(endsWithStackName), ['pop ', 'pop w']);
 });
 
 t.test('completion and help', async (t) => {

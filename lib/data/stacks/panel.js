@@ -13,6 +13,7 @@ import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
 /** @type {Kind<Sized>} */
 export const panel = {
   title: 'Stacks',
+  isFirst: true,
   path: 'stacks',
   facts: ({ size }) => counted(size, 'value'),
   open: openStack,

@@ -59,6 +59,7 @@ const feed = new Feed({
 /** Maximum age of the charts if the messages do not include new figures. */
 const HISTORY_MS = 10_000;
 const MAX_RETRY_MS = 8_000;
+const DATA_LINK = '#names';
 
 async function loadHistory() {
   try {
@@ -101,6 +102,11 @@ async function begin(retryMs = 1_000) {
 /** Opens what the address names after its `#`, as soon as the user may read. */
 function followLink() {
   if (location.hash === RAFT_LINK && !login.isOpen) return followAddress(() => openRaftPage(session));
+  if (location.hash === DATA_LINK) {
+    followAddress();
+    // The browser could not scroll there while another page hid the section.
+    return document.querySelector(DATA_LINK)?.scrollIntoView();
+  }
   const [, path, name = '', query] = /^#(\w+)\/([^?]+)\??(.*)$/.exec(location.hash) ?? [];
   const follow = panels.find((panel) => panel.path === path)?.follow;
   if (follow === undefined || login.isOpen || !session.rights.includes('read')) return followAddress();
@@ -155,7 +161,13 @@ function fill(id, ...content) {
 
 function show() {
   fill('who', whoView());
-  fill('views', !login.isOpen && mayReadLog(session) && h('a', { href: RAFT_LINK }, 'Raft'));
+  fill(
+    'views',
+    !login.isOpen && [
+      h('a', { href: DATA_LINK }, panels.find(({ isFirst }) => isFirst)?.title ?? 'Data'),
+      mayReadLog(session) && [' · ', h('a', { href: RAFT_LINK }, 'Raft')],
+    ],
+  );
   fill('work', !login.isOpen && work.view(session.rights));
   const isStale = overview !== null && feed.isStale;
   document.body.classList.toggle('stale', isStale);

@@ -272,3 +272,14 @@ t.test('the charts keep a second whose time is a millisecond early', { skip }, a
   })`);
   t.strictSame(kept, [0, 1, 2, null, 4]);
 });
+
+t.test('stacks come first among the data, one click from the top', { skip }, async (t) => {
+  await Promise.all([client.push('first', 1), client.map('first').put('key', 1)]);
+  const page = await open('reader');
+  await page.getByText(/^As of /).waitFor();
+  const title = page.locator('#names h3').first();
+  t.equal(await title.textContent(), 'Stacks');
+  await page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name: 'Stacks' }).click();
+  const { y } = (await title.boundingBox())!;
+  t.ok(y >= 0 && y < page.viewportSize()!.height, `at ${y} px`);
+});

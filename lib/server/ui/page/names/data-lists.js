@@ -36,6 +36,7 @@ export class DataLists {
     this.#lists = panels
       .filter(({ isListed = true }) => isListed)
       .filter(({ isForOperators = false }) => !isForOperators || namespace === undefined)
+      .sort((a, b) => Number(b.isFirst === true) - Number(a.isFirst === true))
       .map((panel) => new Names(panel, update));
   }
 

@@ -12,6 +12,7 @@ import { button, faultView } from '../widgets.js';
  * @typedef {object} Kind
  * @property {string} title
  * @property {boolean} [isForOperators] whether it is hidden from users that are confined to a namespace
+ * @property {boolean} [isFirst] whether its list comes before the others, and has a link in the header
  * @property {boolean} [isListed] false if its items are opened only from elsewhere
  * @property {string} path below `v1/`, and the name of the list in the answer
  * @property {(item: Item) => string} facts the text beside the name
