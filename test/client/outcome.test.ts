@@ -230,7 +230,7 @@ t.test('the stack of an error leads to the caller', async (t) => {
   };
   t.match(
     await stackOf(() => client.pop('none')),
-    /^CordwoodError: the stack does not exist\n[^]*at async stackOf /,
+    /^CordwoodError: stack "none" does not exist\n[^]*at async stackOf /,
   );
   t.match(await stackOf(() => Promise.all([client.pop('none')])), /at async stackOf /);
   const unreachable = { addresses: ['127.0.0.1:1'], connectTimeoutMs: 20 };

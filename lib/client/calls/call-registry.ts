@@ -2,6 +2,7 @@ import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { DEFERRABLE, Kind } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import { withRequest } from './request-body.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
 import { Backpressure, Drains } from './waiters.ts';
 import type { CallBatch } from './call-batch.ts';
@@ -197,6 +198,7 @@ export class CallRegistry {
       const ageMs = releasedMs === null ? undefined : this.#runtime.now() - releasedMs;
       result = call.decode(status, bytes, start, end, ageMs);
     } catch (error) {
+      withRequest(error, call.chunk.writer.buffer, call.offset);
       this.release(call);
       resolve(rejectWithCallerStack(errorOf(call, error)));
       return;
@@ -231,7 +233,7 @@ export class CallRegistry {
     end: number,
   ): void {
     const { results, first } = batch;
-    batch.remove(place);
+    const offset = batch.remove(place);
     call.session?.release(call.seq + place);
     call.count--;
     this.outstanding -= call.queue.weight;
@@ -241,7 +243,7 @@ export class CallRegistry {
     try {
       result = results.decodeOf(first + place)(status, bytes, start, end);
     } catch (error) {
-      results.failed(first + place, errorOf(call, error));
+      results.failed(first + place, errorOf(call, withRequest(error, call.chunk.writer.buffer, offset)));
       return;
     }
     results.succeeded(first + place, result);

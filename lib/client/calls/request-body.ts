@@ -1,6 +1,7 @@
-import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
+import { frameKind } from '../../../protocol/client/client-frame.ts';
 import { KEY_LENGTH_BYTES } from '../../../protocol/client/write-frame.ts';
-import { Limits } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Kind, Limits, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { badArgument } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/encodable.ts';
 import { unwritable } from './call-errors.ts';
@@ -66,4 +67,32 @@ function writeAsciiKey(out: ByteWriter, key: string): boolean {
   }
   out.u16(length).position += length;
   return true;
+}
+
+type Describe = (body: Uint8Array) => string;
+
+const descriptions = new WeakMap<object, Describe>();
+
+/**
+ * Lets a decoder word its error with the request. Calls share their decoders, so a decoder does not know its request, and a
+ * closure for each call would slow the calls that succeed.
+ */
+export function describedByRequest(error: Error, describe: Describe): Error {
+  descriptions.set(error, describe);
+  return error;
+}
+
+/** Completes an error of `describedByRequest`, given the frame of its call at `at`. Returns any error. */
+export function withRequest(error: unknown, bytes: Uint8Array, at: number): unknown {
+  const describe = descriptions.get(error as object);
+  if (describe === undefined) return error;
+  const kind = frameKind(bytes, at);
+  let start = at + (kind === Kind.query ? FRAME_HEADER_BYTES : WRITE_HEADER_BYTES);
+  if (kind === Kind.keyedCommand) start += KEY_LENGTH_BYTES + readU16(bytes, start);
+  try {
+    (error as Error).message = describe(bytes.subarray(start, at + 4 + readU32(bytes, at)));
+  } catch {
+    // The general message is still true.
+  }
+  return error;
 }

@@ -161,12 +161,20 @@ const TLS_RULES: Rules<NodeTlsOptions> = {
   loopback: flag,
 };
 
+const REPLICA_OPTIONS = ['voters', 'instance', 'replaceAfterMs', 'formerClusterName', 'strictClusterName'];
+
 /**
  * Checks the options and fills in the defaults.
  *
  * @throws CordwoodError `BAD_OPTION`, naming the option
  */
 export function resolveOptions(options: NodeOptions): ResolvedOptions {
+  const ofReplica = REPLICA_OPTIONS.find((name) => Object.hasOwn(Object(options) as object, name));
+  if (ofReplica !== undefined)
+    throw badOption(
+      ofReplica,
+      'requires autopilot: true. Add that option, or remove this one and pass id and cluster',
+    );
   checkOptions(options, RULES);
   if (options.tls !== undefined) checkOptions(options.tls, TLS_RULES, 'tls.');
   const fault = faultOfName(options.machine);

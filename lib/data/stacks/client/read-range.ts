@@ -4,10 +4,11 @@ import type { Decode } from '../../../client/calls/call.ts';
 import { cannotObey } from '../../../client/calls/check-call.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { type Calls, limitOfPages } from '../../../client/part-calls.ts';
-import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { decodePlain } from '../../../machine/shared/answer-value.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { shown } from '../../../util/check-options.ts';
 import { Stacks, wholeRangeLimit } from '../operations.ts';
+import { stackError } from './stack-error.ts';
 
 export interface StackRangeOptions extends QueryOptions {
   /** Number of values to fetch per request. A request also stops at about 1 MiB. Default 10,000. */
@@ -98,6 +99,6 @@ export function assertIndexes(...indexes: readonly number[]): void {
 }
 
 const decodePage: Decode<Page> = (status, bytes, start, end) => {
-  if (status !== Status.ok) throw machineError(status, bytes, start, end, 'the stack does not exist');
+  if (status !== Status.ok) throw stackError(status, bytes, start, end);
   return decodePlain(bytes, start, end) as Page;
 };

@@ -6,7 +6,7 @@ import { writeArrayHeader } from '../../../../protocol/msgpack/msgpack-write.ts'
 import { decodeValue, writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
-import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { decodePlain } from '../../../machine/shared/answer-value.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import { withTraits } from '../../../client/calls/decode-traits.ts';
 import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
@@ -18,6 +18,7 @@ import { call, type Calls, limitOfPages, listItems, withoutFields } from '../../
 import { decodePopped, decodeTaken, Stack } from './stack.ts';
 import { BOUND_FIELDS, maxSizeIn, type StackBound, type StackPushOptions } from './stack-bound.ts';
 import { warnOfHandleOptions } from '../../../util/handle-options.ts';
+import { stackError } from './stack-error.ts';
 
 export interface ListOptions extends QueryOptions {
   /** List only names that begin with this text. */
@@ -341,7 +342,3 @@ function decodeValues(status: number, bytes: Uint8Array, start: number, end: num
 
 const decodePoppedBytes = withTraits(decodeTakenBytes, { takes: true });
 const decodePoppedValues = withTraits(decodeValues, { takes: true });
-
-function stackError(status: number, bytes: Uint8Array, start: number, end: number): CordwoodError {
-  return machineError(status, bytes, start, end, 'the stack does not exist');
-}

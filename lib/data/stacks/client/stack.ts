@@ -6,11 +6,12 @@ import type { Decode } from '../../../client/calls/call.ts';
 import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from '../../../client/options.ts';
 import { call, type Calls } from '../../../client/part-calls.ts';
-import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { decodePlain } from '../../../machine/shared/answer-value.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { Stacks } from '../operations.ts';
 import { collectRange, readRange, type StackRangeOptions } from './read-range.ts';
 import { assertSize, type StackPushOptions } from './stack-bound.ts';
+import { stackError } from './stack-error.ts';
 
 /** The methods of `Client` that a `Stack` uses. */
 export interface StackCalls {
@@ -193,7 +194,7 @@ export class Stack<T = unknown> {
 export function decodeTaken(status: number, bytes: Uint8Array, start: number, end: number): unknown {
   if (status === Status.ok) return decodePlain(bytes, start, end);
   if (status === Status.empty) return undefined;
-  throw machineError(status, bytes, start, end, 'the stack does not exist');
+  throw stackError(status, bytes, start, end);
 }
 
 /** @internal Like `decodeTaken`, for a command that removes the value. */

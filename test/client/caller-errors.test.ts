@@ -1,0 +1,72 @@
+import t from '../support/tap.ts';
+import { Client, RaftNode } from '../../lib/index.ts';
+import { startTestNode } from '../../lib/testing/test-node.ts';
+
+const { client, node, close } = await startTestNode();
+t.teardown(close);
+
+const failureOf = (call: () => Promise<unknown>): Promise<Error> =>
+  call().then(
+    () => new Error('it succeeded'),
+    (error: unknown) => error as Error,
+  );
+const firstFrame = ({ stack }: Error): string | undefined => /^\s+at .*/m.exec(stack!)?.[0];
+
+t.test("the trace of a call that the client refuses starts at the program's call", async (t) => {
+  const closed = Client.local(node);
+  await closed.close();
+  const pile = client.stack('pile');
+  let deep: unknown = Symbol('deep');
+  for (let i = 0; i < 12; i++) deep = [deep];
+  const calls = {
+    onClosed: () => closed.stack('pile').push(1),
+    withTimeout: () => pile.push(1, { timeoutMs: -1 }),
+    withWait: () => pile.pop({ waitMs: 1, timeoutMs: -1 }),
+    withLevel: () => pile.top({ level: 'any' as never }),
+    withDeepValue: () => pile.push(deep),
+    withMany: () => client.pushMany([['pile', deep]]),
+    onMap: () => client.map('map').put('key', deep),
+  };
+  for (const [name, call] of Object.entries(calls)) t.match(firstFrame(await failureOf(call)), name);
+});
+
+t.test("an error of the program's own code keeps its trace", async (t) => {
+  const own = new TypeError('no luck');
+  const { stack } = own;
+  const value = {
+    get field(): never {
+      throw own;
+    },
+  };
+  t.equal(await failureOf(() => client.push('pile', value)), own);
+  t.equal(own.stack, stack);
+});
+
+t.test('NOT_FOUND names the stack', async (t) => {
+  const calls: ((name: string) => Promise<unknown>)[] = [
+    (name) => client.pop(name),
+    (name) => client.popEncoded(name, { idempotencyKey: name }),
+    (name) => client.popMany(name, 2),
+    (name) => client.top(name),
+    (name) => client.size(name, { level: 'local' }),
+    (name) => client.rename(name, 'other'),
+    (name) => client.stack(name).move('other'),
+    (name) => client.stack(name).range(),
+  ];
+  // Calls that are made together share a batch.
+  const names = ['oak', 'bü"che', 'ash', 'elm'];
+  for (const call of calls) {
+    const errors = await Promise.all(names.map((name) => failureOf(() => call(name))));
+    t.strictSame(
+      errors.map(({ message }) => message.split('. ')[0]),
+      names.map((name) => `stack ${JSON.stringify(name)} does not exist`),
+    );
+  }
+});
+
+t.test('an option of replicas names the missing option autopilot', async (t) => {
+  await t.rejects(RaftNode.start({ voters: 3, dataDir: 'unused' }), {
+    code: 'BAD_OPTION',
+    message: /^voters requires autopilot: true/,
+  });
+});
