@@ -14,6 +14,7 @@ import {
 import type { Client } from '../client/index.ts';
 import { callback, checkOptions, flag, wholeNumber } from '../util/check-options.ts';
 import { isolated } from '../util/listeners.ts';
+import { inOwnContext } from '../util/own-context.ts';
 import { ServerGroup } from './server-group.ts';
 import { ANY_TEXT, CLIENT, storedKey, warner } from './shared.ts';
 
@@ -90,7 +91,7 @@ class CordwoodAdapter extends ClusterAdapter {
         durable,
         silenceMs,
         onMessage: (message) => this.#receive(message as ClusterMessage),
-        onError: (error) => isolated(() => onError(error)),
+        onError: inOwnContext((error) => isolated(() => onError(error))),
       },
     );
     // Clients reconnect as soon as a server starts. The others would leave them out of their results until it is listed.

@@ -14,6 +14,7 @@ import {
   type Rules,
   wholeNumber,
 } from '../util/check-options.ts';
+import { inOwnContext } from '../util/own-context.ts';
 import { onOwnThread } from './stores/file-calls.ts';
 import { copyingStore } from './stores/copying-store.ts';
 
@@ -120,7 +121,7 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
     throw badOption('backupTo.restoreIfEmpty', 'needs a store with create()');
   const opened: OpenStore =
     store === undefined
-      ? openStore(url!, credentials)
+      ? openStore(url!, credentials && inOwnContext(credentials))
       : { store: copyingStore(store), shown: 'the backup store' };
   if (
     opened.directory !== undefined &&

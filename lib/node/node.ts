@@ -11,6 +11,7 @@ import { NodeCloseHooks } from '../util/close-hooks.ts';
 import type { Finding } from '../util/finding.ts';
 import { checkListener, EventSource } from '../util/listeners.ts';
 import { systemRuntime } from '../util/runtime.ts';
+import { ListenerContexts } from '../util/own-context.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
 import type { Unready } from './status/readiness.ts';
 import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
@@ -106,6 +107,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   readonly closeHooks: NodeCloseHooks = new NodeCloseHooks();
   readonly #driver: Driver;
   readonly #leaderTasks: LeaderTasks;
+  readonly #contexts = new ListenerContexts();
   #warnings: NodeWarnings | null = null;
 
   protected constructor(driver: unknown) {
@@ -248,11 +250,11 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** Advanced: backpressure for `submit`. Calls `callback` when the node is no longer `saturated`. */
   onRoom(callback: () => void): () => void {
-    return this.#driver.admission.onRoom(checkListener(callback));
+    return this.#driver.admission.onRoom(this.#contexts.bind(checkListener(callback)));
   }
 
   onLeader(listener: (leader: LeaderInfo | null) => void): () => void {
-    return this.#driver.leaderWatch.on(checkListener(listener));
+    return this.#driver.leaderWatch.on(this.#contexts.bind(checkListener(listener)));
   }
 
   /**
@@ -284,7 +286,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * listener throws is reported as an uncaught exception.
    */
   onFailure(listener: (error: NodeFailure) => void): () => void {
-    return this.#driver.whenFailed(checkListener(listener));
+    return this.#driver.whenFailed(this.#contexts.bind(checkListener(listener)));
   }
 
   /**
@@ -424,7 +426,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * node, such as its server. Returns a function that unregisters `source`.
    */
   addFindings(source: () => readonly Finding[]): () => void {
-    return this.#driver.view.addFindings(checkListener(source));
+    return this.#driver.view.addFindings(this.#contexts.bind(checkListener(source)));
   }
 
   /** @internal Announces this node's findings from now on. */

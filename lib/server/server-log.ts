@@ -1,6 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import { isolated } from '../util/listeners.ts';
-import type { Logger } from '../util/logger.ts';
+import { inOwnContext } from '../util/own-context.ts';
+import { type Logger, loggerTo } from '../util/logger.ts';
 
 /** At most one log line of each kind in this time, so that a flood of bad clients does not flood the log. */
 const LOG_EVERY_MS = 5_000;
@@ -11,7 +12,8 @@ export class ServerLog {
   readonly #lastLogged = new Map<string, number>();
 
   constructor(logger: Logger | undefined) {
-    this.#logger = logger;
+    this.#logger =
+      logger && loggerTo(inOwnContext((level, fields, message) => logger[level](fields, message)));
   }
 
   info(fields: object, message: string): void {

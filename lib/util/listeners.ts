@@ -1,4 +1,5 @@
 import { badArgument } from '../../protocol/errors.ts';
+import { inOwnContext, ListenerContexts } from './own-context.ts';
 
 /**
  * Checks a listener when it is added. Otherwise the mistake would show only when the listener is called, in the middle
@@ -45,19 +46,25 @@ type Listener<Event> = (event: Event) => void;
 export abstract class EventSource<Events extends object> {
   /** By event name: each listener as it was given, and what is called for it. One that is added twice is called once. */
   readonly #listeners = new Map<keyof Events, Map<Listener<never>, Listener<never>>>();
+  readonly #contexts = new Map<keyof Events, ListenerContexts>();
 
   /** Calls `listener` at each event. The returned function removes it. */
   on<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): () => void {
-    this.#listenersOf(name).set(checkListener(listener), listener);
+    checkListener(listener);
+    if (!this.#contexts.has(name)) this.#contexts.set(name, new ListenerContexts());
+    this.#listenersOf(name).set(listener, this.#contexts.get(name)!.bind(listener));
     return () => void this.off(name, listener);
   }
 
   /** Calls `listener` at the next event only. */
   once<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): this {
-    this.#listenersOf(name).set(checkListener(listener), (event) => {
-      this.off(name, listener);
-      listener(event);
-    });
+    this.#listenersOf(name).set(
+      checkListener(listener),
+      inOwnContext((event) => {
+        this.off(name, listener);
+        listener(event);
+      }),
+    );
     return this;
   }
 

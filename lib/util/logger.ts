@@ -1,6 +1,7 @@
 import { debuglog, inspect } from 'node:util';
 import { isolated } from './listeners.ts';
 import { oneLine } from './text.ts';
+import { inOwnContext } from './own-context.ts';
 
 const debug = debuglog('cordwood');
 
@@ -47,9 +48,11 @@ export const silent: Logger = loggerTo(() => undefined);
 /** Returns the logger of node `id`. It logs to `given`, if there is one, and to stderr with `NODE_DEBUG=cordwood`. */
 export function loggerOf(given: Logger | undefined, id: number): Logger {
   if (given === undefined && !isDebugging) return silent;
-  return loggerTo((level, fields, message) => {
-    if (isDebugging) debugLine({ node: id, level, ...fields }, message);
-    // Lines are written in the middle of other work, and one that fails must not interrupt a turn or a shutdown.
-    isolated(() => given?.[level](fields, message));
-  });
+  return loggerTo(
+    inOwnContext((level, fields, message) => {
+      if (isDebugging) debugLine({ node: id, level, ...fields }, message);
+      // Lines are written in the middle of other work, and one that fails must not interrupt a turn or a shutdown.
+      isolated(() => given?.[level](fields, message));
+    }),
+  );
 }

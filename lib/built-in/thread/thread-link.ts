@@ -3,6 +3,7 @@ import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Lent, pack, unpack } from './crossing.ts';
+import { inOwnContext } from '../../util/own-context.ts';
 
 /** The functions that one thread offers to the other. */
 type Offer<Side> = { readonly [Name in keyof Side]: (...args: never[]) => unknown };
@@ -168,7 +169,7 @@ export class ThreadLink<Other extends Offer<Other>> {
   #pack(value: unknown, signals?: Map<number, AbortSignal>): unknown {
     return pack(value, (lent) => {
       const id = ++this.#lastId;
-      if (typeof lent === 'function') this.#offered.set(id, lent);
+      if (typeof lent === 'function') this.#offered.set(id, inOwnContext(lent));
       else signals?.set(id, lent);
       return id;
     });

@@ -11,6 +11,7 @@ import { inOrder, NodeCloseHooks } from '../../util/close-hooks.ts';
 import type { Finding } from '../../util/finding.ts';
 import { checkListener, EventSource, isolated } from '../../util/listeners.ts';
 import { soon } from '../../util/runtime.ts';
+import { ListenerContexts } from '../../util/own-context.ts';
 import { NodeThread } from './node-thread.ts';
 import type { FACTS, Node, Views } from './sides.ts';
 import { openThreadBackup } from './thread-backup.ts';
@@ -85,6 +86,7 @@ class ThreadNode extends EventSource<NodeEvents> {
   readonly closed: Promise<void>;
   readonly closeHooks = new NodeCloseHooks();
   readonly #thread: NodeThread;
+  readonly #contexts = new ListenerContexts();
   readonly #sources = new Set<() => readonly Finding[]>();
   #findingsTimer: NodeJS.Timeout | undefined;
 
@@ -155,11 +157,12 @@ class ThreadNode extends EventSource<NodeEvents> {
   }
 
   addFindings(source: () => readonly Finding[]): () => void {
-    this.#sources.add(checkListener(source));
+    const bound = this.#contexts.bind(checkListener(source));
+    this.#sources.add(bound);
     if (!this.#thread.isOver)
       this.#findingsTimer ??= setInterval(() => this.#sendFindings(), FINDINGS_MS).unref();
     return () => {
-      if (this.#sources.delete(source)) this.#sendFindings();
+      if (this.#sources.delete(bound)) this.#sendFindings();
     };
   }
 

@@ -1,6 +1,7 @@
 import { MAX_TOKEN_LENGTH } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { unquoted } from '../../util/text.ts';
+import { inOwnContext } from '../../util/own-context.ts';
 import { sharedFiles } from './shared-files.ts';
 
 /** Returns the token for a new connection. */
@@ -21,7 +22,7 @@ export function tokenSource(
     throw new CordwoodError('BAD_OPTION', 'give token or tokenFile, not both');
   if (tokenFile !== undefined) return () => tokenIn(tokenFile);
   if (token === undefined) return null;
-  return async () => checked(typeof token === 'string' ? token : await token(), 'token');
+  return inOwnContext(async () => checked(typeof token === 'string' ? token : await token(), 'token'));
 }
 
 async function tokenIn(path: string): Promise<string> {

@@ -15,6 +15,7 @@ import {
   signal,
 } from '../../util/check-options.ts';
 import { checkListener } from '../../util/listeners.ts';
+import { inOwnContext } from '../../util/own-context.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import { Publisher } from './topics/publisher.ts';
 import { Receiver } from './topics/receiver.ts';
@@ -126,8 +127,8 @@ export class Topic<Message = unknown> {
     const subscriber = new Subscriber(this.#calls, {
       name: this.name,
       isDurable: this.#isDurable,
-      listener: listener as (message: unknown) => void,
-      onMissed: options.onMissed,
+      listener: inOwnContext(listener as (message: unknown) => void),
+      onMissed: options.onMissed && inOwnContext(options.onMissed),
       signal: options.signal,
     });
     await subscriber.start(this.#receiver);

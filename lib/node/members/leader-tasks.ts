@@ -4,6 +4,7 @@ import { callback, checkOptions, required } from '../../util/check-options.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { warnOfFault } from '../../util/warn-once.ts';
+import { inOwnContext } from '../../util/own-context.ts';
 
 /** What a task of `node.whileLeader` receives. */
 export interface LeaderTaskContext {
@@ -43,7 +44,11 @@ export class LeaderTasks {
   add(task: LeaderTask, options: LeaderTaskOptions = {}): () => void {
     checkOptions({ task }, { task: required(callback) });
     checkOptions(options, { onError: callback });
-    const supervised = new SupervisedTask(task, options.onError ?? warn, this.#runtime);
+    const supervised = new SupervisedTask(
+      inOwnContext(task),
+      inOwnContext(options.onError ?? warn),
+      this.#runtime,
+    );
     this.#tasks.add(supervised);
     supervised.follow(this.#term);
     return () => {

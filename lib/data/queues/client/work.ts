@@ -2,6 +2,7 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
+import { inOwnContext } from '../../../util/own-context.ts';
 import { AmbiguityWarning, type BatchResults, withResults } from './worker/batch-results.ts';
 import { FailedJobs, type OnFailed } from './worker/failed-jobs.ts';
 import { describeFailure } from './failure.ts';
@@ -65,7 +66,7 @@ async function run<Value>(
   if (onFailed !== undefined && typeof onFailed !== 'function')
     throw badArgument(new TypeError('onFailed must be a function'));
   refuseGeneratorFunction('onFailed', onFailed);
-  const worker = new Worker(source, options, { ...routine, onError });
+  const worker = new Worker(source, options, { ...routine, onError: inOwnContext(onError) });
   const failed = onFailed && new FailedJobs(source, onFailed, worker.feed);
   const told = failed?.run().catch((error: unknown) => worker.fail(error));
   await worker.ended.finally(() => told);

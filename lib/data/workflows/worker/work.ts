@@ -10,6 +10,7 @@ import {
 import { replayChecks } from '../../../util/replay-checks.ts';
 import { pause } from '../../../util/runtime.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
+import { inOwnContext } from '../../../util/own-context.ts';
 import { describeFailure } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
@@ -59,6 +60,7 @@ export async function workOnRuns(
     onError = warner(store.workflow),
     onFailed,
   } = options;
+  const tell = inOwnContext<Parameters<typeof onError>, unknown>(onError);
   const stop = new LinkedSignal(options.signal);
   const { signal } = stop;
   let failure: { readonly error: unknown } | undefined;
@@ -84,7 +86,6 @@ export async function workOnRuns(
     },
     // If that ended the worker, a run whose error cannot be logged would end each worker in turn.
     onError: (error, where) => {
-      const tell: (...given: Parameters<typeof onError>) => unknown = onError;
       new Promise((resolve) => resolve(tell(error, where))).catch((thrown: unknown) =>
         warner(store.workflow)(
           new AggregateError([thrown, error], 'the onError callback threw an error'),
