@@ -243,7 +243,7 @@ t.test('with nothing running, status says where it looked and how to start a clu
   t.equal(code, 3);
   t.match(
     stderr,
-    new RegExp(`^no node answered at 127.0.0.1:${port}: start a cluster with ".*cordwood local up"`),
+    new RegExp(`^cordwood: no node answered at 127.0.0.1:${port}: start a cluster with ".+ local up"`),
   );
 });
 
