@@ -15,7 +15,7 @@ function reportsOf(connected: ReadonlySet<number>, refuses: ReadonlySet<number>)
     answers: { lastIndex: 0, lastSum: 0 },
     core: { quarantined: false, config: { members: [{ id: 1 }, { id: 2 }, { id: 3 }] } },
     options: { id: 1, electionTimeoutMs: TIMEOUT_MS, runtime },
-    space: { freeBytes: 1 << 30, low: false },
+    space: { freeBytes: 1 << 30, low: false, full: false },
     memory: { full: false },
     health: { unwell: false },
     reports: { ownIdentities: 0 },

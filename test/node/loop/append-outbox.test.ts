@@ -84,6 +84,7 @@ t.test('a former leader does not send entries that it was still reading from dis
     admission: { passOnHeld: () => undefined },
     transfers: { stop: () => undefined, resign: () => undefined },
     forwarder: { lost: () => undefined },
+    reports: { of: () => undefined },
     catchUp: { doubt: () => undefined },
     leaderWatch: { follow: () => undefined },
     timeline: { followElection: () => undefined },
