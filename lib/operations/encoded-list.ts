@@ -19,8 +19,6 @@ export const SLICE_BYTES: number = 16 << 10;
 /** A larger value may take too long for one slice. */
 export const LARGE_VALUE_BYTES: number = 64 << 10;
 
-const WIDE_HEADER_BYTES = 5;
-
 /** How an interface writes the values of a list. */
 export interface ListSyntax {
   /** The byte between two values, if there is one. */
@@ -88,26 +86,13 @@ export function listBytes(list: Uint8Array): number {
 /** Returns one encoded list with the values of all. */
 export function joinLists(lists: readonly Uint8Array[]): Uint8Array {
   if (lists.length === 1) return lists[0]!;
-  const out = new ByteWriter(lists.reduce((sum, { length }) => sum + length, WIDE_HEADER_BYTES));
+  const out = new ByteWriter(lists.reduce((sum, { length }) => sum + length, 5));
   writeWideArrayHeader(
     out,
     lists.reduce((sum, list) => sum + listLength(list), 0),
   );
   for (const list of lists) out.bytes(list, headerBytes(list[0]!));
   return out.buffer.subarray(0, out.position);
-}
-
-/** Returns an encoded list with the first `count` values, and one with the others. */
-export function splitList(list: Uint8Array, count: number): [Uint8Array, Uint8Array] {
-  const first = headerBytes(list[0]!);
-  let at = first;
-  for (let i = 0; i < count; i++) at = skipValue(list, at, list.length);
-  const part = (length: number, start: number, end: number): Uint8Array => {
-    const out = new ByteWriter(WIDE_HEADER_BYTES + end - start);
-    writeWideArrayHeader(out, length);
-    return out.bytes(list, start, end).buffer;
-  };
-  return [part(count, first, at), part(listLength(list) - count, at, list.length)];
 }
 
 /** Converts a whole list without a pause. A node does so only for a small one: see `Conversions`. */

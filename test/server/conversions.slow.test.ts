@@ -184,26 +184,6 @@ t.test('a range past the limit is refused from its first answer, without any con
   );
 });
 
-t.test(
-  'pipelined pops with a count share a commit, and get the values that they would get in turn',
-  async (t) => {
-    const { node, port } = await serveOneNode(t, { limits });
-    const stack = Client.local(node).stack('s');
-    // One pop removes three of the large values.
-    const values = times(20, (n) => [n, 'x'.repeat(n < 9 ? 300_000 : 1)]);
-    await stack.pushMany(values.toReversed());
-    const submits = t.capture(node, 'submit', node.submit.bind(node));
-    const client = new RespClient(port);
-    const commands = ['LPOP s 5', 'LPOP s 1', 'LPOP s 6', 'LPUSH s b a', 'LPOP s 2', 'LPOP s 99', 'LPOP s 2'];
-    const [first, second, third] = [values.slice(0, 5), values.slice(5, 6), values.slice(6, 12)].map(respOf);
-    const wanted = [first, second, third, ':10 *2 $1 a $1 b', respOf(values.slice(12)), '*-1'];
-    t.ok((await client.say(...commands)) === wanted.join(' '));
-    submits();
-    t.equal(await client.say('LPUSH s 1 2 3 4', 'LPOP s 2', 'LPOP s 2'), ':4 *2 $1 4 $1 3 *2 $1 2 $1 1');
-    t.equal(submits().length, 1);
-  },
-);
-
 t.test('a list of several pages has all its records', async (t) => {
   const { node, port } = await serveOneNode(t, { limits });
   const names = times(2500, (n) => `s${1000 + n}`);
@@ -211,30 +191,6 @@ t.test('a list of several pages has all its records', async (t) => {
   const wanted = names.map((name) => `*4 $4 name $5 ${name} $4 size :1`);
   t.ok((await new RespClient(port).say('list', 'PING')) === `*2500 ${wanted.join(' ')} +PONG`);
 });
-
-for (const stopped of ['server', 'node'] as const)
-  t.test(`popped values survive if the ${stopped} stops between two slices`, async (t) => {
-    const served = await serveOneNode(t, { limits: { ...limits, closeGraceMs: 400 } });
-    const { node, port } = served;
-    const events = times(3000, event);
-    for (const name of ['a', 'b']) await Client.local(node).pushMany(name, events.toReversed());
-    const { paused, resume } = pauseConversions(t);
-    const drains = t.capture(Conversions.prototype, 'drain', Reflect.get(Conversions.prototype, 'drain'));
-    const resp = new RespClient(port).say('LPOP a 3000');
-    const http = ask(port, '/v1/stacks/b/pop', { body: '{"count":3000}' });
-    await until('both conversions', () => paused() === 2);
-    let isClosed = false;
-    const closed = (async () => {
-      if (stopped === 'node') await node.close();
-      await served.server.close();
-      isClosed = true;
-    })();
-    await until('the server to wait', () => isClosed || drains.calls.length > 0);
-    resume();
-    t.ok((await resp) === respOf(events));
-    t.ok((await http).text === `${JSON.stringify({ values: events })}\n`);
-    await closed;
-  });
 
 t.test('the node answers others between the slices of a reply', async (t) => {
   const { node, port } = await serveOneNode(t, { limits });

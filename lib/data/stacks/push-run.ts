@@ -71,11 +71,6 @@ export class PushRun implements FastPath {
     return true;
   }
 
-  isWorthWaiting(): boolean {
-    const parser = this.#parser;
-    return parser.count > 3 && !parser.isTyped && isPush(parser.buffer, parser.startOf(0), parser.endOf(0));
-  }
-
   /** Forgets the pushes. */
   clear(): void {
     this.#places = [];

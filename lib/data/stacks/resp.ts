@@ -29,7 +29,6 @@ import {
 } from '../../server/resp/data-commands.ts';
 import { NO_LIST, OK, ValueList } from '../../server/resp/reply.ts';
 import { depthsOf, MAX_RESULT_BYTES, StackLevel, StackOp, Stacks } from './operations.ts';
-import { type Pop, PopLine } from './pop-line.ts';
 import { PushRun } from './push-run.ts';
 import { range } from './runs.ts';
 
@@ -112,6 +111,11 @@ function popOf(context: RespContext, name: string, more?: Fields): Command {
   return operationCommand(requestOf(Stacks.pop, more === undefined ? fields : Object.assign(fields, more)));
 }
 
+/** One pop stops at 1 MiB, so a count may take several. A reply is put together in memory, so it ends here. */
+const MAX_REPLY_BYTES = 16 << 20;
+/** The reply with that many bytes of one-byte values would exceed `maxOutputBytes`, and the values would be lost. */
+const MAX_POPPED_VALUES = 8 << 20;
+
 function lpop(args: readonly Word[], context: RespContext): Command {
   if (args.length === 1) return popOf(context, nameIn(args[0]!));
   // With any other number of arguments, this throws the usage of `pop`.
@@ -130,17 +134,24 @@ function lpopMany(args: readonly Word[], context: RespContext): Command {
     const size = commands['llen']!([name], context);
     return { ...size, run: async (client, call) => ((await size.run(client, call)) === 0 ? NO_LIST : []) };
   }
+  const pop = (more: Fields): Command => popOf(context, name, more);
+  const first = pop({ count });
   const run: Command['run'] = async (client, call) => {
-    const pop: Pop = async (most) => {
-      const reply = await popOf(context, name, { count: most }).run(client, call);
-      return (reply as ValueList | null)?.parts[0] ?? null;
-    };
-    const group = call.group!;
-    const line = group.shared instanceof PopLine ? group.shared : (group.shared = new PopLine());
-    const parts = await line.take(count, pop);
-    return parts.length === 0 ? NO_LIST : new ValueList(parts);
+    const pieces: Uint8Array[] = [];
+    let [popped, bytes] = [0, 0];
+    let piece = (await first.run(client, call)) as ValueList | null;
+    while (piece !== null && piece.count > 0) {
+      pieces.push(piece.parts[0]!);
+      popped += piece.count;
+      bytes += listBytes(piece.parts[0]!);
+      if (popped === count || bytes > MAX_REPLY_BYTES || popped > MAX_POPPED_VALUES) break;
+      // What has been popped exists nowhere else, so it is returned whatever becomes of the rest.
+      const rest = pop({ count: count - popped }).run(client, call);
+      piece = (await rest.catch(() => null)) as ValueList | null;
+    }
+    return popped === 0 ? NO_LIST : new ValueList(pieces);
   };
-  return { right: 'write', way: 'alone', mayBeLarge: true, group: `lpop ${name}`, run };
+  return { ...first, way: 'alone', run };
 }
 
 function blpop(args: readonly Word[], context: RespContext): Command {
@@ -186,9 +197,6 @@ function lindex(args: readonly Word[]): Command {
   };
   return { ...top, run };
 }
-
-/** A reply is put together in memory, so a range ends here. */
-const MAX_REPLY_BYTES = 16 << 20;
 
 function lrange(args: readonly Word[]): Command {
   if (args.length !== 3) throw malformed('usage: LRANGE NAME START STOP');

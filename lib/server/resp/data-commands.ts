@@ -32,11 +32,6 @@ export interface Command {
   /** Null for commands about the connection itself. */
   readonly right: Right | null;
   readonly way: PipelineWay;
-  /**
-   * For a write that runs `alone` only because it may send further commands. It may join earlier writes, because it sends its
-   * first command at once, and commands of the same group may join it, because they keep their order themselves.
-   */
-  readonly group?: string;
   /** Whether its reply may have megabytes. */
   readonly mayBeLarge?: boolean;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
@@ -46,16 +41,8 @@ export interface Command {
   run(client: Client, call: CommandCall): Promise<RespReply>;
 }
 
-/** The commands of a group that are under way together. `shared` is for their own use. */
-export interface CommandGroup {
-  readonly name: string;
-  shared?: unknown;
-}
-
 export type CommandCall = RunOptions & {
   readonly waiter?: Waiter | undefined;
-  /** Set for a command that has a `group`. */
-  readonly group: CommandGroup | null;
   /** For a command that converts its reply itself. */
   readonly conversions: Conversions;
   readonly version: 2 | 3;
@@ -93,8 +80,6 @@ export interface FastPath {
   readonly length: number;
   /** Adds the parser's command, if it is such a write. */
   add(): boolean;
-  /** Whether the parser's command is a write of so many words that it should stay in the parser until it may start. */
-  isWorthWaiting(): boolean;
   clear(): void;
   /** Sends the writes, which must be before the parser gets more bytes. `onReplies` must not call the client. */
   send(client: Client, timeoutMs: number, onReplies: (replies: readonly RespReply[]) => void): void;

@@ -36,7 +36,6 @@ import { type Commanded, ConnectionCommands } from './connection-commands.ts';
 import {
   type Command,
   type CommandCall,
-  type CommandGroup,
   commandNameOf,
   type DataCommands,
   type FastPath,
@@ -137,12 +136,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #ended = 0;
   /** The way of the commands that may join those under way. */
   #way: Command['way'] = 'alone';
-  /** The group that a command may join. It closes with its first reply, for the reason that `isLargeReply` gives. */
-  #group: CommandGroup | null = null;
   /** Whether the latest read had a result above `MAX_PIPELINED_RESULT_BYTES`. */
   #readsLarge = false;
-  /** Whether the next command was put back into the parser, to take the fast path when it may start. */
-  #awaitsFastPath = false;
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
@@ -430,7 +425,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     for (let others = 0; others < MAX_COMMANDS;) {
       const command = this.#next;
       if (command !== null) {
-        if (!this.#mayStart(command.way, this.#maxUnderWay(command), command.group)) return;
+        if (!this.#mayStart(command.way, this.#maxUnderWay(command))) return;
         if (bucket !== null && !this.#pay(command, bucket)) return;
         this.#next = null;
         this.#start(command);
@@ -441,8 +436,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
         this.#awaitRate(bucket);
         return;
       }
-      if (this.#awaitsFastPath && !this.#mayStart('write', MAX_FAST_WRITES)) return;
-      this.#awaitsFastPath = false;
       if (!this.#findCommand()) return;
       this.#isOwing = false;
       if (
@@ -452,15 +445,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       ) {
         if (bucket !== null) this.#pace.pay(this.#parser.bytes);
         continue;
-      }
-      if (
-        bucket === null &&
-        this.#fastPath?.isWorthWaiting() === true &&
-        !this.#mayStart('write', MAX_FAST_WRITES)
-      ) {
-        this.#parser.putBack();
-        this.#awaitsFastPath = true;
-        return;
       }
       this.#sendFastWrites();
       this.#understand();
@@ -499,12 +483,10 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     return way === 'read' && this.#readsLarge ? 1 : MAX_LARGE_COMMANDS;
   }
 
-  #mayStart(way: Command['way'], max: number, group?: string): boolean {
+  #mayStart(way: Command['way'], max: number): boolean {
     const underWay = this.#underWay;
     if (underWay === 0) return true;
-    const joins =
-      group === undefined ? mayJoin(way, this.#way) : this.#way === 'write' || group === this.#group?.name;
-    return joins && underWay < max && this.#scope === this.intake.scope;
+    return mayJoin(way, this.#way) && underWay < max && this.#scope === this.intake.scope;
   }
 
   /** Answers the parser's command, or makes it the next one. */
@@ -560,7 +542,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     this.#wait = waits === true ? new AbortController() : null;
     const ending = this.#wait?.signal;
-    if (command.group !== undefined) this.#group ??= { name: command.group };
     const { limits, commandNames, conversions } = this.server;
     const record = right === null ? null : recordRequest(commandNames, this.auth);
     const call = {
@@ -568,7 +549,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       signal: isBlockingRead(command) ? (this.#readWait = new AbortController()).signal : undefined,
       waiter: ending && this.#waiterUntil(ending),
       onCommand: record?.onCommand,
-      group: this.#group,
       conversions,
       version: this.#own.version,
     };
@@ -604,7 +584,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #onEnd(started: Started, outcome: unknown, isError: boolean): void {
     if (started.state === 'dropped') return;
     const { command, record, ending } = started;
-    this.#group = null;
     let reply = outcome as RespReply;
     try {
       if (isDirect(command))

@@ -142,12 +142,6 @@ export class RespParser {
     return true;
   }
 
-  /** Lets `next` find the same command again. Call it before the parser gets more bytes. */
-  putBack(): void {
-    this.#at = this.#start -= this.bytes;
-    this.found--;
-  }
-
   #readArray(): boolean {
     const { buffer, position } = this.#input;
     if (this.#missing === 0) {
