@@ -36,6 +36,7 @@ interface Job {
 export class Conversions {
   readonly #pages: MemoryPool;
   readonly #wholes: MemoryPool;
+  readonly #joinedPages: MemoryPool;
   /** The jobs that can continue. They take turns, a slice each. */
   readonly #ready = new Fifo<Job>();
   readonly #ofWrites = new Set<Promise<unknown>>();
@@ -46,6 +47,7 @@ export class Conversions {
     const maxBytes = Math.min(maxTotalOutputBytes / 4, 128 << 20);
     this.#pages = new MemoryPool(maxBytes);
     this.#wholes = new MemoryPool(maxBytes);
+    this.#joinedPages = new MemoryPool(maxBytes);
   }
 
   /** Counts a result of this size. Returns false if it must not be converted without a pause. */
@@ -66,6 +68,14 @@ export class Conversions {
   /** Like `tryReserve`, but waits. The caller must hold no other reservation, or two callers could wait for each other. */
   async reserve(bytes: number): Promise<Release> {
     return this.tryReserve(bytes) ?? this.#poolOf(bytes).take(MEMORY_PER_BYTE * bytes);
+  }
+
+  /**
+   * Reserves memory for a reply that is put together from several pages. The caller may hold a reservation from `reserve`, as a
+   * repeated read does: this memory has its own pool, whose holders wait for no other.
+   */
+  async reserveForPages(bytes: number): Promise<Release> {
+    return this.#joinedPages.tryTake(bytes) ?? this.#joinedPages.take(bytes);
   }
 
   run<Output>(steps: Steps<Output>): Promise<Output> {

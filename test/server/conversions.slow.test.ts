@@ -105,12 +105,15 @@ t.test(
   async (t) => {
     const { node, port } = await serveOneNode(t, { limits });
     const stack = Client.local(node).stack('s');
-    const events = times(20_000, event);
+    const events = times(900, (id) => ({ ...event(id), text: 'x'.repeat(1000) }));
     await stack.pushMany(events.toReversed());
     const { paused, resume } = pauseConversions(t);
-    const replies = new RespClient(port).say(
-      'LRANGE s 0 -1',
-      'LRANGE s 0 -1',
+    const client = new RespClient(port);
+    // After a small result, ranges of few values start together.
+    await client.say('LRANGE s 0 0');
+    const replies = client.say(
+      'LRANGE s 0 999',
+      'LRANGE s 0 999',
       'PING',
       'size s',
       'LRANGE s 0 0',
@@ -123,10 +126,10 @@ t.test(
     const wanted = [
       respOf(events),
       respOf([7, ...events]),
-      '+PONG :20001',
+      '+PONG :901',
       respOf([7]),
       respOf([7, events[0]]),
-      ':19999',
+      ':899',
     ];
     t.ok((await replies) === wanted.join(' '));
   },
@@ -142,7 +145,7 @@ t.test('a pipeline of large reads proceeds only as fast as its client reads', as
   const client = new RespClient(port);
   let bytes = 0;
   client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
-  client.socket.pause().write(Buffer.concat(times(100, () => encode('LRANGE', 's', '0', '-1'))));
+  client.socket.pause().write(Buffer.concat(times(100, () => encode('LRANGE', 's', '0', '999'))));
   await until(
     'a full socket',
     () => (server as unknown as { output: { bytes: number } }).output.bytes > 1 << 20,
@@ -190,6 +193,53 @@ t.test('a list of several pages has all its records', async (t) => {
   await Client.local(node, { timeoutMs: 60_000 }).pushMany(names.map((name) => [name, 1] as const));
   const wanted = names.map((name) => `*4 $4 name $5 ${name} $4 size :1`);
   t.ok((await new RespClient(port).say('list', 'PING')) === `*2500 ${wanted.join(' ')} +PONG`);
+});
+
+t.test('a repeated read that has grown to several pages does not wait for its own memory', async (t) => {
+  const { node, server, port } = await serveOneNode(t, { limits });
+  const local = Client.local(node, { timeoutMs: 60_000 });
+  const large = 'y'.repeat(2_000_000);
+  await local.map('m').put('a', large);
+  const { conversions } = server as unknown as { conversions: Conversions };
+  const release = await conversions.reserve(15_000_000);
+  const waits = t.capture(Conversions.prototype, 'reserve', Reflect.get(Conversions.prototype, 'reserve'));
+  const list = new RespClient(port).say('map list m --values');
+  await until('the list to wait', () => waits.calls.length === 1);
+  const next = conversions.reserve(15_000_000);
+  await local.map('m').put('b', large);
+  release();
+  t.match((await list).slice(0, 3), '*2 ');
+  (await next)();
+});
+
+for (const range of ['0 -1', '0 999'])
+  t.test(`a pipeline of large ranges ${range} begins with one read`, async (t) => {
+    const { node, port } = await serveOneNode(t, { limits });
+    await Client.local(node).pushMany(
+      's',
+      times(500, () => 'x'.repeat(1000)),
+    );
+    const { paused, resume } = pauseConversions(t);
+    const queries = t.capture(StackMachine.prototype, 'query', Reflect.get(StackMachine.prototype, 'query'));
+    const replies = new RespClient(port).say(...times(8, () => `LRANGE s ${range}`));
+    await until('the first conversion', () => paused() > 0);
+    t.equal(queries.calls.length, 1);
+    resume();
+    await replies;
+    t.equal(queries.calls.length, 8);
+  });
+
+t.test('pipelined pops with a count wait for the reply to the previous one', async (t) => {
+  const { node, port } = await serveOneNode(t, { limits });
+  const stack = Client.local(node).stack('s');
+  await stack.pushMany(times(900, () => 'x'.repeat(1000)));
+  const { paused, resume } = pauseConversions(t);
+  const replies = new RespClient(port).say(...times(8, () => 'LPOP s 100'));
+  await until('the first conversion', () => paused() > 0);
+  t.equal(await stack.size(), 800);
+  resume();
+  await replies;
+  t.equal(await stack.size(), 100);
 });
 
 t.test('the node answers others between the slices of a reply', async (t) => {

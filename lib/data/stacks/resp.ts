@@ -198,13 +198,17 @@ function lindex(args: readonly Word[]): Command {
   return { ...top, run };
 }
 
+const MAX_JOINED_RANGE_VALUES = 1000;
+
 function lrange(args: readonly Word[]): Command {
   if (args.length !== 3) throw malformed('usage: LRANGE NAME START STOP');
   const fields = { name: nameIn(args[0]!), start: indexIn(args[1]!), stop: indexIn(args[2]!) };
-  // A range within the limit is one query, so it may join other reads.
+  // Each range in progress may hold 16 MiB, so only one that is known to be short joins other reads.
+  const { start, stop } = fields;
+  const isShort = start < 0 === stop < 0 && stop - start < MAX_JOINED_RANGE_VALUES;
   return {
     right: 'read',
-    way: 'read',
+    way: isShort ? 'read' : 'alone',
     mayBeLarge: true,
     run: (client, call) => readLrange(client, call, fields),
   };

@@ -332,8 +332,8 @@ async function wholeList(client: Client, request: OperationRequest, call: Comman
     for await (const page of eachPage(client, request, call)) {
       const items = itemsOf(operation, page!);
       if (reply === undefined && (page!['next'] === null || items.length === fields['limit'])) return items;
-      // A reservation is several times its size, and this reply ends at its limit.
-      release ??= await conversions.reserve(MAX_LIST_BYTES / 4);
+      // The reply ends at its limit, and is copied when its buffer grows.
+      release ??= await conversions.reserveForPages(2 * MAX_LIST_BYTES);
       reply ??= new Converted(FIRST_LIST_BYTES);
       await conversions.run(itemSteps(reply.out, items, version));
       reply.count = (reply.count ?? 0) + items.length;

@@ -136,8 +136,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #ended = 0;
   /** The way of the commands that may join those under way. */
   #way: Command['way'] = 'alone';
-  /** Whether the latest read had a result above `MAX_PIPELINED_RESULT_BYTES`. */
-  #readsLarge = false;
+  /** Whether the latest read had a result above `MAX_PIPELINED_RESULT_BYTES`. Until the first result, that is assumed. */
+  #readsLarge = true;
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
