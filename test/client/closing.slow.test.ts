@@ -151,6 +151,15 @@ t.test('a producer that awaits whenWritable does not block the close', async (t)
   await Promise.all([sent, closed]);
 });
 
+t.test('a producer that ignores its errors does not block the event loop after the close', async (t) => {
+  const { client } = await open(t);
+  await client.close();
+  const state = { hasTurned: false };
+  void setImmediate().then(() => (state.hasTurned = true));
+  for (let rounds = 0; !state.hasTurned && rounds < 20_000; rounds++) await client.whenWritable();
+  t.ok(state.hasTurned);
+});
+
 /** Pops 400 kB in `count` values over a link of 50 kB/s, and closes the client as soon as the pops have been sent. */
 async function closeOnSlowLink(count: number, during: (simulation: Simulation) => void = () => undefined) {
   const simulation = new Simulation({ seed: 1, nodes: 1, machine: () => new StackMachine() });

@@ -1,7 +1,7 @@
 import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { DEFERRABLE, Kind } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import { type Runtime, systemRuntime } from '../../util/runtime.ts';
 import { withRequest } from './request-body.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
 import { Backpressure, Drains } from './waiters.ts';
@@ -283,8 +283,10 @@ export class CallRegistry {
   ready(signal?: AbortSignal): Promise<void> {
     // An aborted signal must end a producer's loop even if there is capacity.
     if (signal?.aborted === true) return Promise.reject(signal.reason as Error);
-    // While the client closes, new calls reject in the next turn. A producer must not outrun those rejections.
-    if (this.refusing !== null && !this.closed) return new Promise((resolve) => this.#runtime.defer(resolve));
+    // A producer must not block the event loop after a close has begun: it may learn of that close only in the next turn.
+    // A simulated clock may stand still once the client is closed.
+    if (this.refusing !== null && (!this.closed || this.#runtime === systemRuntime))
+      return new Promise((resolve) => this.#runtime.defer(resolve));
     return this.#backpressure.wait(signal);
   }
 
