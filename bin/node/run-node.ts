@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
+import { isListRefusal } from '../../lib/node/peers/cluster-list.ts';
 import { dedicateProcess, processMemory } from '../../lib/node/shortage/process-memory.ts';
 import { throwIfAborted } from '../../lib/util/runtime.ts';
 import { shellCommand } from '../../lib/util/text.ts';
@@ -117,9 +118,9 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     process.stderr.write(`${line}\n`);
     // The node may no longer be able to close cleanly, but its open resources must not keep the process alive.
     await Promise.race([closeAfterFault(server, node), delay(2_000, null, { ref: false })]);
-    // A service manager must not restart a node whose --id or --cluster is wrong.
+    // A service manager must not restart a node whose --id or --cluster does not match its own directory.
     const isMisnamed =
-      node === undefined && CordwoodError.is(error) && ['WRONG_NODE', 'WRONG_CLUSTER'].includes(error.code);
+      node === undefined && CordwoodError.is(error) && (error.code === 'WRONG_NODE' || isListRefusal(error));
     return isMisnamed || exitCode === ExitCode.usage ? ExitCode.usage : ExitCode.failed;
   } finally {
     supervisor.detach();

@@ -237,6 +237,24 @@ t.test('if a directory is started with another list, the error names the right c
   t.match(other, { code: 2, stderr: /^cordwood: WRONG_NODE /m });
 });
 
+t.test('a joining node that finds two clusters exits with 5, so that it is restarted', async (t) => {
+  const directory = testDir(t);
+  const [one, two, own, port] = (await freePorts(4)).map((free) => `127.0.0.1:${free}`) as [
+    string,
+    string,
+    string,
+    string,
+  ];
+  const alone = (address: string, name: string): Promise<RaftNode> =>
+    RaftNode.start({ id: 1, cluster: [address], dataDir: path.join(directory, name) });
+  await using first = await alone(one, 'one');
+  await using second = await alone(two, 'two');
+  await Promise.all([first.ready(), second.ready()]);
+  const place = ['--port', port.split(':')[1]!, '--data', path.join(directory, 'new')];
+  const result = await run(['--id', '3', '--join', '--cluster', `${one},${two},${own}`, ...place]);
+  t.match(result, { code: 5, stderr: /^cordwood: WRONG_CLUSTER .*belong to different clusters/m });
+});
+
 t.test('with nothing running, status says where it looked and how to start a cluster', async (t) => {
   const [port] = await freePorts(1);
   const { code, stderr } = await run(['status', '--addr', `127.0.0.1:${port}`]);

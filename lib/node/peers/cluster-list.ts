@@ -10,6 +10,8 @@ import type { ResolvedOptions } from '../options/options.ts';
 
 type Begun = Pick<ResolvedOptions, 'clusterName' | 'members'>;
 
+const listRefusals = new WeakSet<CordwoodError>();
+
 /**
  * Returns the cluster's id. Nodes that are started with the same list calculate the same id before they have met. Names
  * distinguish two clusters on the same addresses. A node that joins later gets the id from a member.
@@ -113,7 +115,14 @@ export function checkList(path: string, identity: Identity, options: ResolvedOpt
       'name: start the node with the name (--cluster-name) that the cluster was created with'
     : `${path} belongs to a cluster that was created with --cluster ${listText(members)}, but ` +
       `the node was started with ${listText(options.members)}; ${adviceOn(members, options)}`;
-  throw new CordwoodError('WRONG_CLUSTER', what);
+  const error = new CordwoodError('WRONG_CLUSTER', what);
+  listRefusals.add(error);
+  throw error;
+}
+
+/** Whether `checkList` threw `error`. Other errors with its code judge the answers of other nodes, which may change. */
+export function isListRefusal(error: CordwoodError): boolean {
+  return listRefusals.has(error);
 }
 
 /**
