@@ -3,8 +3,9 @@ import { type NodeFlag, nodeFlags } from './node-flags.ts';
 import { lackedDescriptors } from './open-files.ts';
 
 const PRELOAD = /^(?:-r|--require|--import|--loader|--experimental-loader)$/;
+const REQUIRE = /^(?:-r|--require)$/;
 
-/** The preloads that a thread has failed with, and then started without. Later threads omit them at once. */
+/** The preloads that a thread has failed with, and then started without. Later threads first try without them. */
 const failing = new Set<string>();
 
 /** The options of a `Worker` that decide what it preloads. */
@@ -21,6 +22,7 @@ export interface ThreadFlags {
 export class Preloads {
   readonly #usesCommandLine: boolean;
   readonly #all: readonly NodeFlag[];
+  readonly #preloads: readonly NodeFlag[];
   /** The preloads that the next thread runs. */
   #active: readonly NodeFlag[];
 
@@ -28,46 +30,57 @@ export class Preloads {
   constructor(usesCommandLine: boolean) {
     this.#usesCommandLine = usesCommandLine;
     this.#all = nodeFlags().filter(({ isInVariable }) => isInVariable || usesCommandLine);
-    this.#active = this.#all.filter((flag) => PRELOAD.test(flag.name) && !failing.has(textOf(flag)));
+    this.#preloads = this.#all.filter(({ name }) => PRELOAD.test(name));
+    this.#active = this.#preloads.filter((flag) => !failing.has(textOf(flag)));
   }
 
   /** If so, a thread can be started with `flags`, and given its work at once. */
   get isEmpty(): boolean {
-    return this.#active.length === 0;
+    return this.#preloads.length === 0;
   }
 
   get flags(): ThreadFlags {
     return this.#flagsWith(this.#active);
   }
 
-  /** Sentences to append to the message of a thread's failure, or none if the thread had no preloads. */
+  /** Sentences to append to the message of a thread's failure, or none if the process has no preloads. */
   get advice(): string {
-    if (this.isEmpty) return '';
-    return (
-      `. Node also runs preloaded files in Cordwood's threads (${this.#active.map(textOf).join(', ')}). ` +
-      'If one of them is the cause, let it open ports and start agents only if isMainThread of node:worker_threads is true'
-    );
+    const omitted = this.#preloads.filter((flag) => !this.#active.includes(flag));
+    let advice = '';
+    if (this.#active.length > 0)
+      advice +=
+        `. Node also runs preloaded files in Cordwood's threads (${listOf(this.#active)}). ` +
+        'If one of them is the cause, let it open ports and start agents only if isMainThread of node:worker_threads is true';
+    if (omitted.length > 0)
+      advice +=
+        `. The thread ran without some preloaded files (${listOf(omitted)}), because a thread had failed with them. ` +
+        'If the thread needs one of them, make sure that all of them can run in a worker thread';
+    return advice;
   }
 
   /**
-   * Starts a thread with all preloads. If that fails, tries without each of them in turn, and then without any.
+   * Starts a thread with the preloads that have not failed. If that fails, tries all preloads, because the earlier failure
+   * may have been transient; then all but one, only one, and none.
    *
-   * @param start resolves when the thread has called `prepareThread`, and must give it no work until then
+   * @param start resolves when the thread has called `prepareThread`, and must give it no work until then. If `loadsLate`
+   * is true, the thread's event loop runs before its own file does.
    * @throws the error of the first attempt
    */
-  async start<Thread>(start: (flags: ThreadFlags) => Promise<Thread>): Promise<Thread> {
-    const all = this.#active;
+  async start<Thread>(start: (flags: ThreadFlags, loadsLate: boolean) => Promise<Thread>): Promise<Thread> {
+    const startWith = (kept: readonly NodeFlag[]): Promise<Thread> =>
+      start(
+        this.#flagsWith(kept),
+        kept.some(({ name }) => !REQUIRE.test(name)),
+      );
     try {
-      return await start(this.flags);
+      return await startWith(this.#active);
     } catch (error) {
       if (isShortage(error)) throw error;
-      // Loaders usually come first, so the search begins at the end.
-      const attempts = all.map((omitted) => all.filter((flag) => flag !== omitted)).toReversed();
-      if (all.length > 1) attempts.push([]);
-      for (const kept of attempts) {
-        const thread = await start(this.#flagsWith(kept)).catch(() => null);
+      for (const kept of this.#alternatives()) {
+        const thread = await startWith(kept).catch(() => null);
         if (thread === null) continue;
-        for (const flag of all) if (!kept.includes(flag)) failing.add(textOf(flag));
+        for (const flag of this.#preloads) failing.add(textOf(flag));
+        for (const flag of kept) failing.delete(textOf(flag));
         this.#active = kept;
         return thread;
       }
@@ -75,8 +88,17 @@ export class Preloads {
     }
   }
 
+  /** The sets of preloads to try after the active one has failed, each only once. */
+  #alternatives(): (readonly NodeFlag[])[] {
+    const all = this.#preloads;
+    const sets = [all, ...withoutEach(all), ...withoutEach(this.#active), ...all.map((flag) => [flag]), []];
+    const distinct = new Map(sets.map((set) => [listOf(set), set]));
+    distinct.delete(listOf(this.#active));
+    return [...distinct.values()];
+  }
+
   #flagsWith(preloads: readonly NodeFlag[]): ThreadFlags {
-    const omitted = this.#all.filter((flag) => PRELOAD.test(flag.name) && !preloads.includes(flag));
+    const omitted = this.#preloads.filter((flag) => !preloads.includes(flag));
     if (omitted.length === 0) return this.#usesCommandLine ? {} : { execArgv: [] };
     const dropsVariable = omitted.some(({ isInVariable }) => isInVariable);
     const execArgv = this.#all
@@ -99,6 +121,15 @@ export function prepareThread(): void {
 
 function textOf({ words }: NodeFlag): string {
   return words.join(' ');
+}
+
+function listOf(flags: readonly NodeFlag[]): string {
+  return flags.map(textOf).join(', ');
+}
+
+/** Loaders usually come first, so the last preload is the first to be omitted. */
+function withoutEach(flags: readonly NodeFlag[]): NodeFlag[][] {
+  return flags.map((omitted) => flags.filter((flag) => flag !== omitted)).toReversed();
 }
 
 /** A shortage may have passed by the next attempt, and a preload would then be blamed for it. */
