@@ -207,7 +207,7 @@ export async function programText(start, { plugins = [], ...options } = {}) {
   return code;
 }
 
-/** The start of a thread that gives one task to the default export of `file`: see `newTextThread`. */
+/** The start of a thread that gives one task to the default export of `file`: see `newPlainThread`. */
 export const serving = (file) => `import serve, { prepareThread } from ${JSON.stringify(file)};
 import { workerData as control } from 'node:worker_threads';
 control.on('message', function receive(task) {

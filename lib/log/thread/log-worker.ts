@@ -28,6 +28,7 @@ import type { LogEngine } from '../engine/log-engine.ts';
 import type { LogMender } from '../engine/log-mender.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
+import { takeTask } from './take-task.ts';
 
 export { prepareThread } from '../../util/preloads.ts';
 
@@ -374,3 +375,5 @@ class CountingDisk extends NodeDisk {
     return bytes;
   }
 }
+
+takeTask('log-worker', serveLog);

@@ -8,6 +8,7 @@ import { PageDirectory, RETRY_MS } from '../pages/page-directory.ts';
 import { JOB_RANGE, PageChannel, type PageThreadTask, Stage, Word } from './page-channel.ts';
 import { PageReads } from './page-reads.ts';
 import { signalStart, toPlainError } from './thread-messages.ts';
+import { takeTask } from './take-task.ts';
 
 export { prepareThread } from '../../util/preloads.ts';
 
@@ -95,3 +96,5 @@ export default async function servePages(task: PageThreadTask): Promise<void> {
   directory.close();
   port.close();
 }
+
+takeTask('page-worker', servePages);

@@ -17,6 +17,7 @@ import {
   type ToSnapshotThread,
 } from './thread-messages.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
+import { takeTask } from './take-task.ts';
 
 export { prepareThread } from '../../util/preloads.ts';
 
@@ -72,3 +73,5 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
     });
   });
 }
+
+takeTask('snapshot-worker', serveSnapshots);

@@ -134,8 +134,8 @@ function newThread(name: WorkerName, mayWait: boolean): StartedThread {
   const preloads = new Preloads(typeof source !== 'string');
   if (preloads.isEmpty || !mayWait) return { ...launch(name, source, preloads.flags, false), preloads };
   // The task's port cannot be taken back from a thread that has died, so the thread must first show that it runs.
-  const prepared = preloads.start(async (flags) => {
-    const thread = launch(name, source, flags, true);
+  const prepared = preloads.start(async (flags, loadsLate) => {
+    const thread = launch(name, source, flags, true, loadsLate);
     await Promise.race([thread.prepare(), thread.died]).catch(async (error: unknown) => {
       await thread.destroy();
       throw error;
@@ -152,11 +152,18 @@ function newThread(name: WorkerName, mayWait: boolean): StartedThread {
   };
 }
 
-function launch(name: WorkerName, source: URL | string, flags: ThreadFlags, isOnTrial: boolean): TaskThread {
+function launch(
+  name: WorkerName,
+  source: URL | string,
+  flags: ThreadFlags,
+  isOnTrial: boolean,
+  loadsLate = false,
+): TaskThread {
   try {
+    // Piscina sends its first message to `parentPort`. If a thread loads late, a preload that listens there takes it.
     const thread =
-      typeof source === 'string'
-        ? newTextThread(name, source, flags)
+      typeof source === 'string' || loadsLate
+        ? newPlainThread(name, source, flags)
         : newPool(name, source.href, flags, isOnTrial);
     // The task reports the failure, if there ever is a task.
     thread.died.catch(() => {});
@@ -214,13 +221,19 @@ interface TaskThread {
 }
 
 /**
- * A thread whose program is given as text, so it needs no file. The program takes its only task from the port in
- * `workerData`, and answers there when the task has ended.
+ * A thread without a pool, whose program is a text or a file that calls `takeTask`. The program takes its only task from
+ * the port in `workerData`, and answers there when the task has ended.
  */
-function newTextThread(name: WorkerName, program: string, flags: ThreadFlags): TaskThread {
-  const options = { ...flags, eval: true, name: `cordwood-${name}` };
+function newPlainThread(name: WorkerName, source: URL | string, flags: ThreadFlags): TaskThread {
+  const isText = typeof source === 'string';
+  const options = { ...flags, eval: isText, name: `cordwood-${name}` };
   const { worker, port: control } = withPrivatePort(
-    (port) => new Worker(program, { ...options, workerData: port, transferList: [port] }),
+    (port) =>
+      new Worker(source, {
+        ...options,
+        workerData: isText ? port : { [options.name]: port },
+        transferList: [port],
+      }),
   );
   const died = new Promise<never>((_, reject) => {
     worker.on('error', reject);
@@ -229,9 +242,11 @@ function newTextThread(name: WorkerName, program: string, flags: ThreadFlags): T
   // Without a task, the thread does not keep the process alive.
   worker.unref();
   const ask = (request: unknown, ...ports: MessagePort[]): Promise<void> =>
-    new Promise((resolve) => {
+    new Promise((resolve, reject) => {
       worker.ref();
-      control.once('message', () => resolve());
+      control.once('message', (answer?: { error: Error } | null) =>
+        answer ? reject(answer.error) : resolve(),
+      );
       control.postMessage(request, ports);
     });
   return {

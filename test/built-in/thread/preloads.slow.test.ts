@@ -115,3 +115,17 @@ t.test('a start that fails even so names the preload and the remedy', async (t) 
     });
   }
 });
+
+t.test(
+  'a preload that listens on parentPort and then waits does not stop a thread from starting',
+  async (t) => {
+    const agent = `
+    import { parentPort } from 'node:worker_threads';
+    parentPort?.on('message', () => {});
+    await new Promise((resolve) => setTimeout(resolve, 50));`;
+    for (const thread of [false, true]) {
+      const run = { files: { 'agent.mjs': agent }, flags: ['--import', './agent.mjs'], thread };
+      t.match(await runProgram(testDir(t), run), { code: 0, stdout: 'ann bob cat\n' });
+    }
+  },
+);
