@@ -11,7 +11,7 @@ import { NodeCloseHooks } from '../util/close-hooks.ts';
 import type { Finding } from '../util/finding.ts';
 import { checkListener, EventSource } from '../util/listeners.ts';
 import { systemRuntime } from '../util/runtime.ts';
-import { ListenerContexts } from '../util/own-context.ts';
+import { inOwnContext, ListenerContexts } from '../util/own-context.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
 import type { Unready } from './status/readiness.ts';
 import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
@@ -107,7 +107,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   readonly closeHooks: NodeCloseHooks = new NodeCloseHooks();
   readonly #driver: Driver;
   readonly #leaderTasks: LeaderTasks;
-  readonly #contexts = new ListenerContexts();
+  readonly #leaderContexts = new ListenerContexts();
+  readonly #failureContexts = new ListenerContexts();
+  readonly #findingContexts = new ListenerContexts();
   #warnings: NodeWarnings | null = null;
 
   protected constructor(driver: unknown) {
@@ -250,11 +252,13 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** Advanced: backpressure for `submit`. Calls `callback` when the node is no longer `saturated`. */
   onRoom(callback: () => void): () => void {
-    return this.#driver.admission.onRoom(this.#contexts.bind(checkListener(callback)));
+    return this.#driver.admission.onRoom(inOwnContext(checkListener(callback)));
   }
 
   onLeader(listener: (leader: LeaderInfo | null) => void): () => void {
-    return this.#driver.leaderWatch.on(this.#contexts.bind(checkListener(listener)));
+    return this.#leaderContexts.register(checkListener(listener), (bound) =>
+      this.#driver.leaderWatch.on(bound),
+    );
   }
 
   /**
@@ -286,7 +290,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * listener throws is reported as an uncaught exception.
    */
   onFailure(listener: (error: NodeFailure) => void): () => void {
-    return this.#driver.whenFailed(this.#contexts.bind(checkListener(listener)));
+    return this.#failureContexts.register(checkListener(listener), (bound) => this.#driver.whenFailed(bound));
   }
 
   /**
@@ -426,7 +430,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * node, such as its server. Returns a function that unregisters `source`.
    */
   addFindings(source: () => readonly Finding[]): () => void {
-    return this.#driver.view.addFindings(this.#contexts.bind(checkListener(source)));
+    return this.#findingContexts.register(checkListener(source), (bound) =>
+      this.#driver.view.addFindings(bound),
+    );
   }
 
   /** @internal Announces this node's findings from now on. */

@@ -71,6 +71,7 @@ export abstract class EventSource<Events extends object> {
   /** Removes a listener that `on` or `once` added. */
   off<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): this {
     this.#listeners.get(name)?.delete(listener);
+    this.#contexts.get(name)?.release(listener);
     return this;
   }
 

@@ -162,6 +162,7 @@ class ThreadNode extends EventSource<NodeEvents> {
     if (!this.#thread.isOver)
       this.#findingsTimer ??= setInterval(() => this.#sendFindings(), FINDINGS_MS).unref();
     return () => {
+      this.#contexts.release(source);
       if (this.#sources.delete(bound)) this.#sendFindings();
     };
   }
