@@ -99,7 +99,7 @@ export interface ServerLimits {
 
   /**
    * How long `close` waits for replies that are in progress. Default 2,000. If it is not set, HTTP and Redis commands that
-   * have started also get their normal timeout. If it is set, they fail after half of this time.
+   * have started also get their normal timeout, and so do unsent replies. If it is set, commands fail after half of this time.
    */
   readonly closeGraceMs: number;
 }

@@ -32,6 +32,9 @@ import type { DataType } from '../operations/data-type.ts';
 import type { DataCommands } from './resp/data-commands.ts';
 import type { SharedClients } from './shared-clients.ts';
 
+/** The interval at which a closing server checks whether its last replies have left. */
+const OUTPUT_CHECK_MS = 50;
+
 /** How long clients have to move to a new leader before a closing server ends their connections. */
 const DRAIN_MS = 100;
 
@@ -351,6 +354,11 @@ class ClientServer extends ServerState implements Server {
     this.#leaveNode?.();
     await this.conversions.drain();
     await within(halfMs, socketsClosed);
+    // A reply on a slow link may carry the only copy of popped values.
+    const untilMs = performance.now() + this.limits.commandTimeoutMs;
+    if (this.options.limits?.closeGraceMs === undefined)
+      while (this.sockets.hasUnsentOutput && performance.now() < untilMs)
+        await within(OUTPUT_CHECK_MS, socketsClosed);
     this.sockets.destroyAll();
     await Promise.all([listenerClosed, socketsClosed]);
     await this.#statsd?.close();

@@ -242,6 +242,34 @@ t.test('pipelined pops with a count wait for the reply to the previous one', asy
   t.equal(await stack.size(), 100);
 });
 
+t.test('a closing server waits for a client that reads its popped values late', async (t) => {
+  const { node, server, port } = await serveOneNode(t, { limits });
+  const local = Client.local(node, { timeoutMs: 60_000 });
+  for (let i = 0; i < 5; i++)
+    await local.pushMany(
+      's',
+      times(3000, () => 'x'.repeat(1000)),
+    );
+  const client = new RespClient(port);
+  let bytes = 0;
+  client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
+  client.socket.pause().write(encode('LPOP', 's', '15000'));
+  const { sockets } = server as unknown as { sockets: { hasUnsentOutput: boolean } };
+  await until('a full socket', () => sockets.hasUnsentOutput);
+  const prototype = Object.getPrototypeOf(sockets) as object;
+  // The server asks only when its usual grace period is over.
+  Object.defineProperty(sockets, 'hasUnsentOutput', {
+    get: (): unknown => {
+      client.socket.resume();
+      return Reflect.get(prototype, 'hasUnsentOutput', sockets);
+    },
+  });
+  await server.close();
+  client.socket.resume();
+  await until('the end of the connection', () => client.socket.destroyed);
+  t.ok(bytes >= '*15000\r\n'.length + 15_000 * ('$1000\r\n\r\n'.length + 1000));
+});
+
 t.test('the node answers others between the slices of a reply', async (t) => {
   const { node, port } = await serveOneNode(t, { limits });
   const events = times(100_000, event);

@@ -98,6 +98,11 @@ export class ClientSockets {
     if (this.#open.size > 0) await new Promise<void>((resolve) => (this.#lastClosed = resolve));
   }
 
+  /** Whether a client has yet to receive a reply that only this process has. */
+  get hasUnsentOutput(): boolean {
+    return [...this.#open].some(({ writableLength }) => writableLength > 0);
+  }
+
   destroyAll(): void {
     for (const socket of this.#open) socket.destroy();
   }

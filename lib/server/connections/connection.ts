@@ -213,7 +213,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
       this.#stopTimer = inputDeadline(server.limits.closeGraceMs, () => socket.destroy());
     };
     // The last answers may take long on a slow link. `OutputBudget` ends the connection if they stop moving.
-    if (reason === undefined) socket.once('finish', closeSoon);
+    if (reason === undefined || reason.code === 'SHUTTING_DOWN') socket.once('finish', closeSoon);
     else closeSoon();
   }
 
