@@ -1,6 +1,11 @@
 import t from '../support/tap.ts';
-import { Client, RaftNode } from '../../lib/index.ts';
-import { startTestNode } from '../../lib/testing/test-node.ts';
+import type * as Library from '../../lib/index.ts';
+import type * as TestNodes from '../../lib/testing/test-node.ts';
+import { moduleUrl } from '../support/module-path.ts';
+
+// The client recognizes its own frames by their files, so it must not come from the bundle of the tests.
+const { Client, RaftNode } = (await import(moduleUrl('lib/index.ts'))) as typeof Library;
+const { startTestNode } = (await import(moduleUrl('lib/testing/test-node.ts'))) as typeof TestNodes;
 
 const { client, node, close } = await startTestNode();
 t.teardown(close);
