@@ -9,6 +9,7 @@ import { readInput } from '../../../lib/machine/defined/read-input.ts';
 import { decodeOrKeep } from '../../../lib/machine/shared/answer-value.ts';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { MAX_ANSWER_DEPTH, MAX_RESPONSE_DEPTH, msgpackEnd } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { readPlain } from '../../../protocol/msgpack/plain-reader.ts';
 import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { Random } from '../../support/random.ts';
@@ -50,9 +51,15 @@ t.test('the reader either declines a value or agrees with the library', async (t
 
 t.test('values and errors are those of version 0.8.0', async (t) => {
   const readOldInput: typeof readInput = (bytes, start, end) => readInput(bytes, start, end, false);
+  // That version refused a response in which lists enclosed a value of the greatest depth. All other outcomes must be equal.
+  const decodeOldAnswer: typeof decodeOrKeep = (bytes, start, end) => {
+    const fits = (depth: number): boolean => msgpackEnd(bytes, start, end, depth) === end;
+    const wasTooDeep = fits(MAX_RESPONSE_DEPTH) && !fits(MAX_ANSWER_DEPTH);
+    return wasTooDeep ? decodeOrKeep(Uint8Array.of(0xc1), 0, 1) : decodeOrKeep(bytes, start, end);
+  };
   const random = new Random(1);
   const inputs = Array.from({ length: 3000 }, () => oddMsgpack(random));
-  const digests = [decodeValue, decodeOrKeep, readInput, readOldInput].map((decoder) => {
+  const digests = [decodeValue, decodeOldAnswer, readInput, readOldInput].map((decoder) => {
     const outcomes = inputs.map((bytes, i) =>
       outcomeOf(() => decoder(i % 2 === 0 ? padded(bytes) : copyOf(padded(bytes)), 1, 1 + bytes.length)),
     );
