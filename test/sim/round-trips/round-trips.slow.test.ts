@@ -59,8 +59,10 @@ async function withSession(client: Client): Promise<Client> {
   return client;
 }
 
-function clientIn(node: SimNode): Promise<Client> {
-  return deployment.inNode(node, (raft) => withSession(Client.local(raft)));
+async function clientIn(node: SimNode): Promise<Client> {
+  const client = await deployment.inNode(node, (raft) => withSession(Client.local(raft)));
+  // The script's process has another clock than the node. The client takes that jump for a freeze, and confirms its session once.
+  return withSession(client);
 }
 
 const counts = new Map<string, number[]>();
