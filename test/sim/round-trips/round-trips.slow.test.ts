@@ -59,10 +59,9 @@ async function withSession(client: Client): Promise<Client> {
   return client;
 }
 
-async function clientIn(node: SimNode): Promise<Client> {
-  const client = await deployment.inNode(node, (raft) => withSession(Client.local(raft)));
-  // The script's process has another clock than the node. The client takes that jump for a freeze, and confirms its session once.
-  return withSession(client);
+function clientIn(node: SimNode): Promise<Client> {
+  // The script's clock is minutes apart from the node's. With the default lifetime, the client would take that for a freeze.
+  return deployment.inNode(node, (raft) => withSession(Client.local(raft, { sessionTtlMs: 86_400_000 })));
 }
 
 const counts = new Map<string, number[]>();
