@@ -43,6 +43,13 @@ const DELETED = [
   'test/client/handle-options.test.ts',
   // It checks that every kind of renewal overtakes a delayed write.
   'test/data/transactions/in-a-cluster.slow.test.ts',
+  // They send the deepest and the most expensive requests of every data type.
+  ...['test/operations/deepest-values.test.ts', 'test/operations/request-costs.slow.test.ts'],
+  ...[
+    'bench/pauses/operations.ts',
+    'bench/support/load/costly-data.ts',
+    'bench/support/load/costly-requests.ts',
+  ],
   // They start Redis with a helper of BullMQ's tests.
   ...['test/data/stacks/against-redis.slow.test.ts', 'test/bin/export/other-formats.slow.test.ts'],
 ];
