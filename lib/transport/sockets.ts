@@ -48,7 +48,7 @@ const NAME_FAULTS: Readonly<Record<string, string>> = {
 /** An address to connect to. */
 export interface Destination extends Address {
   /** If the host name has several IP addresses, these are tried after the others, and in this order. */
-  readonly lastIps?: readonly string[];
+  readonly lastIps?: readonly string[] | undefined;
 }
 
 /** Returns the socket option that applies `Destination.lastIps`. */

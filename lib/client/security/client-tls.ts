@@ -14,7 +14,7 @@ import {
   readCertificates,
   secureOptions,
 } from '../../transport/certificates/read-certificates.ts';
-import { type Destination, dialSecurely } from '../../transport/sockets.ts';
+import { dialSecurely } from '../../transport/sockets.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import { sharedFiles } from './shared-files.ts';
 
@@ -63,7 +63,10 @@ export class ClientTls {
    *
    * @throws CordwoodError `BAD_OPTION` if the client's own files cannot be used
    */
-  async dial(address: Destination, onBytes?: (bytes: Buffer) => void): Promise<TLSSocket> {
+  async dial(
+    address: Address & { readonly lastIps?: readonly string[] | undefined },
+    onBytes?: (bytes: Buffer) => void,
+  ): Promise<TLSSocket> {
     const used = await this.#current();
     const socket = dialSecurely('client', address, used.context, onBytes);
     socket.once('secureConnect', () => {
