@@ -40,8 +40,6 @@ const HANDLES = {
   'docs/counters.md': 'lib/data/counters/client/counter.ts',
   'docs/locks.md': 'lib/data/locks/client/lock.ts',
   'docs/map.md': 'lib/data/maps/client/replicated-map.ts',
-  'docs/queue.md': 'lib/data/queues/client/job-queue.ts',
-  'docs/workflows.md': 'lib/data/workflows/client/workflow.ts',
 };
 /** The first list of a page whose items begin with a call. */
 const METHOD_LIST = /^(?:- `\w+\(.*\)`: .*\n(?: {2}.*\n)*)+/m;

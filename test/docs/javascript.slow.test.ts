@@ -111,7 +111,7 @@ const FRAGMENTS = new Map([
     },
   ],
   [
-    "docs/cron.md: import { Client } from 'cordwood/client';",
+    "docs/queue.md: import { Client } from 'cordwood/client';",
     {
       before: '',
       after: `
