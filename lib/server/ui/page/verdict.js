@@ -13,6 +13,15 @@ export const LEVELS = {
   unknown: { symbol: '?', word: 'Unknown' },
 };
 
+const COPIED = 'Copied';
+
+/**
+ * The command that was copied last. Each update of the page renders its confirmation again.
+ *
+ * @type {string | null}
+ */
+let copiedCommand = null;
+
 /** @param {keyof typeof LEVELS} level */
 export function symbolOf(level) {
   return h('span', { class: `symbol ${level}`, 'aria-hidden': 'true' }, LEVELS[level].symbol);
@@ -79,7 +88,8 @@ export function findingsView(overview) {
     notes.length > 0 &&
       h(
         'details',
-        { class: 'notes' },
+        // Without a key, the notes would be created again, closed, whenever the list above them appears or disappears.
+        { key: 'notes', class: 'notes' },
         h('summary', null, notes.length === 1 ? '1 note' : `${notes.length} notes`),
         h('ul', { class: 'findings' }, notes.map(findingView)),
       ),
@@ -119,7 +129,7 @@ function findingView({ level, code, node, about, message, since, steps, command 
 
 /** @param {string} command */
 function commandView(command) {
-  const status = h('span', { role: 'status', class: 'small' });
+  const status = h('span', { role: 'status', class: 'small' }, command === copiedCommand && COPIED);
   return h('div', { class: 'command' }, h('code', null, command), button('Copy', copy), status);
 }
 
@@ -133,5 +143,6 @@ function copy({ currentTarget }) {
   getSelection()?.selectAllChildren(/** @type {Element} */ (text));
   // The newer interface exists only on encrypted pages, but commands are needed most before TLS is set up.
   document.execCommand('copy');
-  status?.replaceChildren('Copied');
+  copiedCommand = text?.textContent ?? null;
+  status?.replaceChildren(COPIED);
 }

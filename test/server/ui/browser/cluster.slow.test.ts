@@ -163,6 +163,33 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await cluster.remove(waiting);
   });
 
+  await t.test(
+    'an update of the findings keeps the notes open, and the confirmation of a copy',
+    async (t) => {
+      // This renders made-up findings, because a test cannot choose when the warnings of a real cluster end.
+      const seen = await page.evaluate(`(async () => {
+      const [{ render }, { findingsView }] = await Promise.all([import('/ui/element.js'), import('/ui/verdict.js')]);
+      const finding = (level, command) => ({ level, code: command, node: 1, message: 'm', since: null, steps: [], command });
+      const [note, warning] = [finding('info', 'first'), finding('warning', 'second')];
+      const section = document.body.appendChild(document.createElement('section'));
+      render(section, findingsView({ findings: [note] }));
+      section.querySelector('summary').click();
+      section.querySelector('button').click();
+      const seen = [[warning, note], [note]].map((findings) => {
+        render(section, findingsView({ findings }));
+        const statuses = [...section.querySelectorAll('[role=status]')].map((status) => status.textContent);
+        return [section.querySelector('details').open, ...statuses];
+      });
+      section.remove();
+      return seen;
+    })()`);
+      t.strictSame(seen, [
+        [true, '', 'Copied'],
+        [true, 'Copied'],
+      ]);
+    },
+  );
+
   await t.test('a node can be removed after its plan is shown', async (t) => {
     const { id } = cluster.nodes.find((node) => node !== follower)!;
     await button(new RegExp(`^Change node ${id}`)).click();
