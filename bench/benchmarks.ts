@@ -24,7 +24,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   },
   published: {
     program: 'published',
-    measures: 'the comparisons of docs/performance.md, except outages',
+    measures: 'the comparisons of docs/performance.md',
     short: '--only=footprint',
   },
   peers: {

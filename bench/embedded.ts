@@ -11,12 +11,11 @@ import { startHashicorp } from './peers/raft/hashicorp.ts';
 import { startLibraft } from './peers/raft/libraft.ts';
 import { Arguments } from './support/arguments.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
-import { withHugePages } from '../bin/node/huge-pages.ts';
 import type { FromEmbedded, ToEmbedded } from './support/embedded-node.ts';
 import type { Operation } from './support/load/load-job.ts';
 import { freePorts } from '../bin/bench/free-ports.ts';
 import { Histogram } from '../bin/bench/histogram.ts';
-import { LOAD_FLAGS } from './support/load/loaders.ts';
+import { loadSettings } from './support/load/loaders.ts';
 import { type Point, type PointSpec, round } from './support/load/measure.ts';
 import { medians } from './support/report/medians.ts';
 import { resetPeak, sumCpuMs, usageOf } from './support/probes/process-usage.ts';
@@ -38,6 +37,7 @@ ${METHOD_USAGE}
   --warm=1                 seconds of load before each window
   --nodes=3                processes
   --log-ahead=512          MiB of room made ready ahead of each node's log before anything is measured
+  --plain-client           runs Cordwood's processes with the default memory settings of Node
   --beside=libraft,hashicorp   who takes turns with it, as far as they are installed; none: nobody
   --data=DIR               where the nodes' data goes
   --json                   a line of JSON for each point in place of the table
@@ -52,6 +52,7 @@ const args = new Arguments(USAGE, {
   warm: '1',
   nodes: '3',
   'log-ahead': '512',
+  'plain-client': '',
   beside: 'libraft,hashicorp',
   data: '',
   json: '',
@@ -67,8 +68,7 @@ class Member {
   onMessage: (message: FromEmbedded) => void = () => undefined;
   readonly #child: ChildProcess = fork(PROGRAM, {
     serialization: 'advanced',
-    execArgv: [...LOAD_FLAGS, ...process.execArgv],
-    env: withHugePages(process.env),
+    ...loadSettings(args.flag('plain-client'), process.execArgv),
   });
   readonly #gone: Promise<void>;
 

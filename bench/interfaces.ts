@@ -10,7 +10,7 @@ import { Redis } from 'ioredis';
 import { freePorts } from '../bin/bench/free-ports.ts';
 import { Client, type Stack, type TakeOptions } from '../lib/client/index.ts';
 import { installed, PeerProcess } from './peers/peer-process.ts';
-import { redisVersion, startSyncedRedis } from './peers/stores/redis-server.ts';
+import { redisVersion, startRedisGroup } from './peers/stores/redis-server.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, COMMAND } from './support/cluster.ts';
 import { METHOD_OPTIONS, METHOD_USAGE, SteadyState } from './support/method/steady-state.ts';
@@ -34,13 +34,15 @@ interface Load {
 interface ListCalls {
   readonly resp: (ioredis: Redis, name: string) => Promise<unknown[] | null>;
   readonly library: (stack: Stack) => Promise<unknown[]>;
+  /** A read is also measured on a Redis with replicas. A write is not, because `resp` does not wait for them. */
+  readonly isRead: boolean;
 }
 
 const USAGE = `
 npm run bench -- interfaces [options]
 
   --only=NAME,...      any of: library, wait-ms, idempotency-key, nc, nc-shell, lpush, lpop, capped, http,
-                       range-100, range-100-library, bulk-1000, bulk-1000-library
+                       range-100, range-100-library, range-100-replicated-redis, bulk-1000, bulk-1000-library
 ${METHOD_USAGE}
   --nodes=3            nodes of the cluster
   --data=DIR           where the data goes
@@ -64,7 +66,8 @@ const leaderPort = Number(leader.address.split(':')[1]);
 await using client = await Client.connect({ addresses: [leader.address], timeoutMs: 60_000 });
 const [emptyPort] = (await freePorts(1)) as [number];
 const emptyServer = new PeerProcess(process.execPath, ['-e', EMPTY_SERVER, String(emptyPort)], directory);
-const redis = await startSyncedRedis(directory);
+const redis = await startRedisGroup(path.join(directory, 'redis'), 0);
+const replicatedRedis = await startRedisGroup(path.join(directory, 'replicated-redis'), 2);
 const withKey = (): TakeOptions => ({ idempotencyKey: randomUUID() });
 
 const LOADS: readonly Load[] = [
@@ -82,11 +85,13 @@ const LOADS: readonly Load[] = [
   ...listLoads('range-100', 50, 100, {
     resp: (ioredis, name) => ioredis.lrange(name, 0, 99),
     library: (stack) => stack.range(0, 99),
+    isRead: true,
   }),
   ...listLoads('bulk-1000', 4, MANY_VALUES.length, {
     resp: (ioredis, name) =>
       ioredis.lpush(name, ...MANY_VALUES).then(() => ioredis.lpop(name, MANY_VALUES.length)),
     library: (stack) => stack.pushMany(MANY_VALUES).then(() => stack.popMany(MANY_VALUES.length)),
+    isRead: false,
   }),
 ];
 
@@ -101,7 +106,7 @@ try {
   assert.equal((await cluster.leader()).id, leader.id, 'the leader has changed during the measurement');
   process.stdout.write(`${report(samples)}\n\n${method.summary()}\n`);
 } finally {
-  await Promise.all([emptyServer.kill(), redis?.server.kill()]);
+  await Promise.all([emptyServer.kill(), redis?.kill(), replicatedRedis?.kill()]);
 }
 
 function chosenLoads(): Load[] {
@@ -129,7 +134,9 @@ function report(samples: ReadonlyMap<Load, readonly number[]>): string {
   return [
     table(['load', 'compared with', 'operations/s', 'ratio'], rows, 2),
     `Peak MiB of the leader and its followers: ${peaks.join(', ')}`,
-    ...(redis === null ? [] : [`redis-…: one ${redisVersion()}, fsync always`]),
+    ...(redis === null
+      ? []
+      : [`redis-…: one ${redisVersion()}, fsync always; …-replicated-redis: with 2 replicas`]),
   ].join('\n');
 }
 
@@ -258,10 +265,17 @@ function listLoads(name: string, callers: number, count: number, calls: ListCall
     return repeat(seconds, () => calls.library(stack));
   };
   const baseline = `redis-${name}`;
+  const replicated: Load = {
+    name: `${name}-replicated-redis`,
+    rate: (seconds) => throughResp(replicatedRedis!.port, seconds),
+    baseline,
+    needs: 'redis-server',
+  };
   return [
     { name: baseline, rate: (seconds) => throughResp(redis!.port, seconds), needs: 'redis-server' },
     { name, rate: (seconds) => throughResp(leaderPort, seconds), baseline },
     { name: `${name}-library`, rate: throughLibrary, baseline },
+    ...(calls.isRead ? [replicated] : []),
   ];
 }
 

@@ -1,8 +1,10 @@
-/** `npm run bench -- objects`: pushes and pops of objects, beside a Redis list of JSON, with default settings throughout. */
+/** `npm run bench -- objects`: pushes and pops of objects, beside Redis lists of JSON, with default settings throughout. */
 import assert from 'node:assert/strict';
+import path from 'node:path';
 import { Redis } from 'ioredis';
 import { Client } from '../lib/client/index.ts';
-import { NO_REDIS, redisVersion, startSyncedRedis } from './peers/stores/redis-server.ts';
+import { NO_REDIS, redisVersion, startRedisGroup } from './peers/stores/redis-server.ts';
+import { ReplicatedList } from './peers/stores/replicated-list.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
 import { closedLoop, LOOP_SPEED, type LoopSample } from './support/method/closed-loop.ts';
@@ -39,26 +41,34 @@ const disk = new DiskCounters(directory);
 await using cluster = await Cluster.start({ nodes: 3, directory });
 await using client = await Client.connect({ addresses: cluster.addresses });
 const stack = client.stack<Order>('orders');
-const systems: OrderStack[] = [
-  { name: 'Cordwood', push: (order) => stack.push(order), pop: () => stack.pop() },
-];
-const started = await startSyncedRedis(directory);
-const redis = started && new Redis(started.port, '127.0.0.1', { enableAutoPipelining: true });
-if (redis === null) process.stderr.write(`Redis is left out: ${NO_REDIS}\n`);
-else
-  systems.unshift({
-    name: redisVersion(),
-    push: (order) => redis.lpush('orders', JSON.stringify(order)),
-    pop: async () => JSON.parse((await redis.lpop('orders'))!) as Order,
-  });
+const systems: OrderStack[] = [];
+const stops: (() => unknown)[] = [];
 
 try {
+  await addRedis(0);
+  await addRedis(2);
+  systems.push({ name: 'Cordwood', push: (order) => stack.push(order), pop: () => stack.pop() });
   const samples = await method.compare({ load, systems, measure, ...LOOP_SPEED });
   const rates = comparisonTable(samples, [{ title: 'operations/s', of: LOOP_SPEED.speedOf }]);
   process.stdout.write(`Pushes and pops of ${load}\n\n${rates}\n\n${method.summary()}\n`);
 } finally {
-  redis?.disconnect();
-  await started?.server.kill();
+  for (const stop of stops) await stop();
+}
+
+async function addRedis(replicas: number): Promise<void> {
+  const group = await startRedisGroup(path.join(directory, `redis-${replicas}`), replicas);
+  if (group === null) return void process.stderr.write(`Redis is left out: ${NO_REDIS}\n`);
+  const redis = new Redis(group.port, '127.0.0.1', { enableAutoPipelining: true });
+  stops.push(
+    () => redis.disconnect(),
+    () => group.kill(),
+  );
+  const list = replicas === 0 ? redis : new ReplicatedList(redis);
+  systems.push({
+    name: replicas === 0 ? redisVersion() : `the same with ${replicas} replicas and WAIT 1`,
+    push: (order) => list.lpush('orders', JSON.stringify(order)),
+    pop: async () => JSON.parse((await list.lpop('orders'))!) as Order,
+  });
 }
 
 /** Checks that each order is popped as often as it was pushed, and compares its last copy with the original. */

@@ -28,12 +28,13 @@ npm run bench -- peers [options]
 
   --peers=etcd,redis,redis+wait,zookeeper,bare   who takes part beside Cordwood; only when named:
                        ioredis (Redis or Valkey through ioredis with auto-pipelining; push, mixed and top),
+                       ioredis+wait (the same with two replicas, and WAIT 1 after each pipeline),
                        antietcd, antietcd+interval (npm ci --prefix bench/peers)
   --loads=1x1,256x1,256x16,256x256,1000x1,10000x1   calls under way x connections
   --ops=push           push; many (Cordwood's pushes are handed over together);
                        top (etcd: linearizable get; Redis: LINDEX);
                        beside etcd alone: put, get;
-                       beside ioredis alone: mixed (pushes and pops in turn)
+                       beside ioredis and ioredis+wait alone: mixed (pushes and pops in turn)
   --values=64          bytes of a value
 ${METHOD_USAGE}
   --warm=1             seconds of load before each window
@@ -125,7 +126,8 @@ function invite(name: string): Promise<Contestant | Absent> {
     case 'redis+wait':
       return startRedis(directory, disk, true);
     case 'ioredis':
-      return startIoredis(path.join(directory, name), args.flag('plain-client'));
+    case 'ioredis+wait':
+      return startIoredis(path.join(directory, name), args.flag('plain-client'), name === 'ioredis+wait');
     case 'zookeeper':
       return startZookeeper(path.join(directory, 'zookeeper'), disk);
     case 'antietcd':

@@ -1,32 +1,32 @@
-/** `npm run bench -- published`: measures the comparisons of docs/performance.md except outages, and prints the tables. */
+/** `npm run bench -- published`: measures the comparisons of docs/performance.md, and prints the tables. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { Arguments } from './support/arguments.ts';
 
-/** The arguments of `npm run bench` for each comparison. None of them changes the method's defaults. */
+const VALKEYS = 'peers --peers=ioredis,ioredis+wait --ops=mixed --log-ahead=0 --plain-client';
+
+/**
+ * The arguments of `npm run bench` for each comparison. None of them changes the method's defaults, and all nodes and
+ * clients run with their default settings.
+ */
 const COMPARISONS: Readonly<Record<string, string>> = {
-  stacks: 'peers --peers=ioredis --ops=mixed --loads=16x1,1000x1 --log-ahead=0 --plain-client',
+  stacks: `${VALKEYS} --loads=1x1,16x1,1000x1`,
   objects: 'objects',
-  'default-jobs': 'jobs --conc=100 --rates= --log-ahead=0',
-  'default-puts': 'peers --peers=etcd --ops=put --loads=1000x1 --log-ahead=0 --plain-client',
-  'large-values':
-    'peers --peers=ioredis --ops=mixed --loads=16x1 --values=262144 --log-ahead=0 --plain-client',
-  pushes: 'peers --peers=redis --loads=1x1,1000x1 --log-ahead=0 --plain-client',
+  'large-values': `${VALKEYS} --loads=16x1 --values=262144`,
   interfaces: 'interfaces',
-  distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd',
-  // At this rate, etcd and its caller need more than two cores, so their latency would not measure pipelining.
-  'distance-busy': 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=5000 --beside=none',
-  jobs: 'jobs --log-ahead=256',
-  puts: 'peers --peers=etcd --ops=put --loads=1x1,1000x1 --log-ahead=256',
-  embedded: 'embedded --machine=count --ops=many --conc=1000,10000 --beside=libraft --log-ahead=256',
-  snapshots: 'latency --rate=4000 --systems=cordwood,redis',
-  zones: 'zones',
-  web: 'web --parts=requests --wirings=redis,default,recommended,bare-read --heat=30',
+  jobs: 'jobs --log-ahead=0',
+  puts: 'peers --peers=etcd --ops=put --loads=1x1,1000x1 --log-ahead=0 --plain-client',
+  pushes: 'peers --peers=redis --loads=1000x1 --log-ahead=0 --plain-client',
+  embedded: 'embedded --machine=count --ops=many --conc=1000 --beside=libraft --log-ahead=0 --plain-client',
+  web: 'web --parts=requests --wirings=redis,default,recommended --heat=30',
   'web-delay': 'web --parts=requests --wirings=redis,recommended --conc=1 --trip-ms=1',
-  bullmq: 'bullmq --stores=redis,postgres,three',
-  transactions: 'transactions',
-  workflows: 'workflows',
+  bullmq: 'bullmq --stores=redis,three --log-ahead=0',
+  transactions: 'transactions --log-ahead=0',
+  workflows: 'workflows --log-ahead=0',
+  zones: 'zones',
+  distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd',
   failover: 'failover --faults=kill',
+  outages: 'failover outages',
   footprint: 'footprint --idle=0',
 };
 
@@ -38,7 +38,7 @@ npm run bench -- published [options]
   --data=DIR           where all data goes
 
 All comparisons together take over an hour, and need an otherwise idle machine. A system that is not installed is left
-out, with a line that says so.
+out, with a line that says so. The outages need etcd.
 `;
 
 const args = new Arguments(USAGE, { only: Object.keys(COMPARISONS).join(), chart: '', data: '' });
@@ -54,7 +54,9 @@ if (args.text('chart') !== '' && !args.list('only').includes('jobs')) {
 const main = fileURLToPath(new URL('main.js', import.meta.url));
 for (const name of args.list('only')) {
   process.stdout.write(`\n== ${name}: npm run bench -- ${COMPARISONS[name]}\n\n`);
-  const words = [main, ...COMPARISONS[name]!.split(' '), `--data=${args.text('data')}`];
+  const words = [main, ...COMPARISONS[name]!.split(' ')];
+  // The hosts of the outages keep their data in memory.
+  if (name !== 'outages') words.push(`--data=${args.text('data')}`);
   if (name === 'jobs') words.push(`--chart=${args.text('chart')}`);
   const { status, signal } = spawnSync(process.execPath, words, { stdio: 'inherit' });
   if (status !== 0) process.exitCode = 1;

@@ -93,7 +93,7 @@ t.test(
   'stack operations beside ioredis',
   { skip: installed('redis-server') === null && 'it needs redis-server' },
   async (t) => {
-    const load = ['--peers=ioredis', '--ops=push,mixed,top', '--json'];
+    const load = ['--peers=ioredis,ioredis+wait', '--ops=push,mixed,top', '--json'];
     const { code, stdout, stderr } = await bench('peers', '--short', ...load, `--data=${testDir(t)}`);
     t.equal(code, 0, stderr);
     const points = stdout
@@ -102,7 +102,9 @@ t.test(
       .map((line) => JSON.parse(line) as Point);
     t.strictSame(
       points.map(({ op, peer, verified, faults }) => [op, peer, verified > 0, faults]),
-      ['push', 'mixed', 'top'].flatMap((op) => ['ioredis', 'cordwood'].map((peer) => [op, peer, true, []])),
+      ['push', 'mixed', 'top'].flatMap((op) =>
+        ['ioredis', 'ioredis+wait', 'cordwood'].map((peer) => [op, peer, true, []]),
+      ),
     );
   },
 );

@@ -6,26 +6,31 @@ import type { Point, PointSpec } from '../../support/load/measure.ts';
 import { DiskCounters } from '../../support/probes/disk-counters.ts';
 import { Meter } from '../contestant.ts';
 import { ListLoad } from './list-load.ts';
+import { ReplicatedList } from './replicated-list.ts';
 
 /** One point to measure, and the server to measure it on. */
 export interface IoredisJob {
   readonly name: string;
   readonly port: number;
-  readonly pid: number;
+  readonly pids: readonly number[];
+  readonly isReplicated: boolean;
   readonly directory: string;
   readonly spec: PointSpec;
 }
 
-async function measure({ name, port, pid, directory, spec }: IoredisJob): Promise<Point> {
+async function measure({ name, port, pids, isReplicated, directory, spec }: IoredisJob): Promise<Point> {
   const clients = Array.from(
     { length: spec.connections },
     () => new Redis(port, '127.0.0.1', { enableAutoPipelining: true, retryStrategy: () => null }),
   );
   await Promise.all(clients.map((client) => client.ping()));
-  const load = new ListLoad(clients, spec);
+  const load = new ListLoad(
+    isReplicated ? clients.map((client) => new ReplicatedList(client)) : clients,
+    spec,
+  );
   await load.prefill();
   const generator = new LoadGenerator(load, spec.outstanding, spec.ratePerS);
-  const meter = new Meter(new DiskCounters(directory), [pid]);
+  const meter = new Meter(new DiskCounters(directory), pids);
   const times = { warmMs: spec.warmS * 1000, measureMs: spec.measureS * 1000 };
   const timing = await timeLoad(generator, times, meter);
   const verdict = await load.verify();

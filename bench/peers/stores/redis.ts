@@ -2,17 +2,14 @@ import { connect } from 'node:net';
 import path from 'node:path';
 import type { DiskCounters } from '../../support/probes/disk-counters.ts';
 import type { Point, PointSpec } from '../../support/load/measure.ts';
-import { until } from '../../support/until.ts';
 import { type Absent, type Contestant, Meter } from '../contestant.ts';
-import type { PeerProcess } from '../peer-process.ts';
-import { NO_REDIS, startSyncedRedis } from './redis-server.ts';
+import { NO_REDIS, startRedisGroup } from './redis-server.ts';
 import { type PipelineProtocol, runPipelineLoad } from './pipeline-load.ts';
 
 const MINUS = 0x2d;
 const DOLLAR = 0x24;
 const LINE_FEED = 0x0a;
 const KEY = 'bench';
-const REPLICA_WAIT_MS = 10_000;
 
 /**
  * Redis with an append-only file and fsync always. A single Redis does not survive the loss of its disk. With
@@ -25,37 +22,15 @@ export async function startRedis(
   replicas: boolean,
 ): Promise<Contestant | Absent> {
   const name = replicas ? 'redis+wait' : 'redis';
-  const ports: number[] = [];
-  const servers: PeerProcess[] = [];
-  for (let i = 0; i < (replicas ? 3 : 1); i++) {
-    const started = await startSyncedRedis(path.join(directory, `${name}-${i + 1}`), [
-      ...['--repl-diskless-sync-delay', '0'],
-      ...(i === 0 ? [] : ['--replicaof', `127.0.0.1 ${ports[0]!}`]),
-    ]);
-    if (started === null) return { name, why: NO_REDIS };
-    ports.push(started.port);
-    servers.push(started.server);
-  }
-  if (replicas) await replicated(ports[0]!);
+  const group = await startRedisGroup(path.join(directory, name), replicas ? 2 : 0);
+  if (group === null) return { name, why: NO_REDIS };
   return {
     name,
     terms: replicas
       ? 'append-only file, fsync always, 2 replicas, WAIT 1 after each push; no automatic failover'
       : 'one server, append-only file, fsync always; a copy on one disk only',
-    measure: (spec) =>
-      measureRedis(
-        name,
-        ports[0]!,
-        replicas,
-        new Meter(
-          disk,
-          servers.map(({ pid }) => pid),
-        ),
-        spec,
-      ),
-    stop: async () => {
-      await Promise.all(servers.map((server) => server.kill()));
-    },
+    measure: (spec) => measureRedis(name, group.port, replicas, new Meter(disk, group.pids), spec),
+    stop: () => group.kill(),
   };
 }
 
@@ -117,12 +92,4 @@ function call(port: number, words: readonly string[]): Promise<string> {
       resolve(data.toString('latin1'));
     });
   });
-}
-
-function replicated(port: number): Promise<true> {
-  const joined = async (): Promise<true | undefined> => {
-    const online = (await call(port, ['INFO', 'replication'])).match(/state=online/g)?.length ?? 0;
-    return online === 2 || undefined;
-  };
-  return until(joined, REPLICA_WAIT_MS, 'the replicas do not join');
 }

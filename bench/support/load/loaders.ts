@@ -12,7 +12,7 @@ const MAX_OUTSTANDING = 60_000;
  * Each call lives until it is answered. With V8's young generation of 16 MB and ten thousand calls in flight, most of
  * them are copied while they wait, which takes a third of all CPU time of the load.
  */
-export const LOAD_FLAGS: readonly string[] = ['--max-semi-space-size=64'];
+const LOAD_FLAGS: readonly string[] = ['--max-semi-space-size=64'];
 
 /** Returns how a load process is started. A plain one has the defaults of Node, as most users' programs do. */
 export function loadSettings(isPlain: boolean, execArgv: readonly string[] = []): ForkOptions {

@@ -1,0 +1,61 @@
+import type { ChainableCommander, Redis } from 'ioredis';
+import type { ListClient } from './list-load.ts';
+
+type Reply = [error: Error | null, result: unknown];
+
+/**
+ * A Redis list whose writes resolve once a replica has them, so that two copies exist, as in a cluster of three nodes.
+ * The writes of one tick share a pipeline, as with auto-pipelining, and the pipeline ends with `WAIT 1`.
+ *
+ * `WAITAOF` would also wait for the replica's fsync. However, it takes about half a second for each pipeline on
+ * Valkey 9, so a comparison with it would only measure that delay.
+ */
+export class ReplicatedList implements ListClient {
+  readonly #redis: Redis;
+  /** The pipeline of this tick; null before the tick's first write. */
+  #open: { readonly pipeline: ChainableCommander; readonly replies: Promise<Reply[]> } | null = null;
+
+  constructor(redis: Redis) {
+    this.#redis = redis;
+  }
+
+  lpush(key: string, value: Buffer | string): Promise<number> {
+    return this.#write((pipeline) => pipeline.lpush(key, value));
+  }
+
+  lpop(key: string): Promise<string | null> {
+    return this.#write((pipeline) => pipeline.lpop(key));
+  }
+
+  lpopBuffer(key: string): Promise<Buffer | null> {
+    return this.#write((pipeline) => pipeline.lpopBuffer(key));
+  }
+
+  rpopBuffer(key: string, count: number): Promise<Buffer[] | null> {
+    return this.#write((pipeline) => pipeline.rpopBuffer(key, count));
+  }
+
+  lindexBuffer(key: string, index: number): Promise<Buffer | null> {
+    return this.#redis.lindexBuffer(key, index);
+  }
+
+  #write<Result>(addTo: (pipeline: ChainableCommander) => unknown): Promise<Result> {
+    if (this.#open === null) {
+      const pipeline = this.#redis.pipeline();
+      this.#open = { pipeline, replies: this.#sendAfterTick(pipeline) };
+    }
+    const { pipeline, replies } = this.#open;
+    const index = pipeline.length;
+    addTo(pipeline);
+    return replies.then((all) => all[index]![1] as Result);
+  }
+
+  async #sendAfterTick(pipeline: ChainableCommander): Promise<Reply[]> {
+    await new Promise((resolve) => process.nextTick(resolve));
+    this.#open = null;
+    // With a timeout of 0, WAIT replies only when a replica has acknowledged the writes.
+    const replies = (await pipeline.wait(1, 0).exec())!;
+    for (const [error] of replies) if (error !== null) throw error;
+    return replies;
+  }
+}
