@@ -9,7 +9,7 @@ const repeats = new RepeatLimiter(60_000, 100);
 let emit = (code: string, message: string): void =>
   process.emitWarning(message, { type: 'CordwoodWarning', code });
 
-/** Emits a process warning. docs/warnings.md lists the codes. */
+/** Emits a process warning. docs/findings.md lists the codes. */
 export function warnProcess(code: string, message: string): void {
   emit(code, message);
 }

@@ -10,16 +10,14 @@ import { FindingCodes } from '../../lib/util/finding.ts';
 import { root } from '../support/root.ts';
 import { readDocument } from './support/fences.ts';
 
-/** Returns the cells of each row of the table with this first heading, with links reduced to their text. */
+/** Returns the cells of each row of the tables with this first heading, with links reduced to their text. */
 function rowsOf(page: string, firstHeading: string): string[][] {
-  const table = readDocument(page)
-    .split('\n\n')
-    .find((block) => block.startsWith(`| ${firstHeading} |`))!;
-  const lines = table
+  return readDocument(page)
     .replaceAll(/\[([^\]]+)\]\([^)]+\)/g, '$1')
-    .trim()
-    .split('\n');
-  return lines.slice(2).map((line) => line.slice(2, -2).split(' | '));
+    .split('\n\n')
+    .filter((block) => block.startsWith(`| ${firstHeading} |`))
+    .flatMap((table) => table.trim().split('\n').slice(2))
+    .map((line) => line.slice(2, -2).split(' | '));
 }
 
 t.test('docs/findings.md lists exactly the codes that findings have', async (t) => {
@@ -30,7 +28,7 @@ t.test('docs/findings.md lists exactly the codes that findings have', async (t) 
 // test/surface compares these names with the metrics of a running node.
 t.test('docs/metrics.md lists exactly the published metrics, with their types', async (t) => {
   const { metrics } = JSON.parse(readDocument('test/surface/surface.json')) as { metrics: object };
-  const listed = rowsOf('docs/metrics.md', 'metric').map(([name, , type]) => [/\w+/.exec(name!)![0], type]);
+  const listed = rowsOf('docs/metrics.md', 'metric').map(([name, type]) => [/\w+/.exec(name!)![0], type]);
   t.strictSame(Object.fromEntries(listed), metrics);
   t.equal(listed.length, Object.keys(metrics).length, 'no metric is listed twice');
 });

@@ -13,7 +13,7 @@ t.test('the manual lists every process warning, and no other', async (t) => {
     .join('\n');
   const codesIn = (text: string, pattern: RegExp): string[] => [...new Set(text.match(pattern))].sort();
   t.strictSame(
-    codesIn(readFileSync(`${root}/docs/warnings.md`, 'utf8'), /(?<=^\| `)CORDWOOD_\w+/gm),
+    codesIn(readFileSync(`${root}/docs/findings.md`, 'utf8'), /(?<=^\| `)CORDWOOD_\w+/gm),
     codesIn(sources, /(?<!env\[')(?<=')CORDWOOD_\w+(?=')/g),
   );
   const calls = sources.match(/process\.emitWarning\([^]*?\);\n/g)!;

@@ -220,7 +220,7 @@ export interface NodeOptions {
   readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
   /**
    * The node's logger. Without a logger, conditions that endanger data or need an operator are emitted as process
-   * warnings (docs/warnings.md).
+   * warnings (docs/findings.md).
    */
   readonly logger?: Logger | undefined;
   /** Clock, timers and random numbers, for tests and the simulator. */
