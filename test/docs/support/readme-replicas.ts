@@ -35,8 +35,8 @@ export async function runReadmeReplicas(t: Test, cwd: string): Promise<void> {
   const [, line] = replicas[busy]!.stdout().split('\n');
   replicas[busy] = run();
   await until('the same replica to work again', () => replicas[busy]!.stdout().includes(line!));
-  replicas[busy]!.child.kill('SIGTERM');
-  t.equal((await replicas[busy]!.finished).code, 0, 'SIGTERM closes a replica');
+  replicas[busy].child.kill('SIGTERM');
+  t.equal((await replicas[busy].finished).code, 0, 'SIGTERM closes a replica');
   // On a busy host, a start may take long enough to be reported, by that replica or by one that waits for it.
   const slowStart = /^.*\[CORDWOOD_(START_WAITS|QUORUM_UNREACHABLE)\].*\n(\(Use `node.*\n)?/gm;
   t.equal(errors().replace(slowStart, ''), '', 'no replica has complained');
