@@ -79,7 +79,7 @@ spec:
           lifecycle:
             # Give clients time to switch to other nodes before this node stops.
             preStop: { sleep: { seconds: 5 } }
-          # Allow twice the data size plus 200 MB; see docs/sizing.md.
+          # To choose the memory size, see docs/sizing.md, "Memory".
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 1Gi }

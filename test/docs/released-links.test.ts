@@ -10,14 +10,14 @@ import { readDocument } from './support/fences.ts';
 /** The pages and sections that the messages, alerts and deployment files of any release name. Never remove an entry. */
 const RELEASED: Readonly<Record<string, readonly string[]>> = {
   'docs/deploy.md': ['A lost volume', 'TLS and identities', 'Backups'],
-  'docs/embedding.md': ['Collections'],
+  'docs/embedding.md': ['Collections', 'When a callback fails'],
   'docs/errors.md': [],
   'docs/http.md': [],
   'docs/members.md': ['A new address', 'Add or remove a node'],
   'docs/monitoring.md': ['Metrics'],
   'docs/operations.md': ['A new address', 'Quorum lost'],
   'docs/recovery.md': ['Quorum lost', 'Two histories', 'Volume snapshots'],
-  'docs/replicas.md': ['Scaling down to one'],
+  'docs/replicas.md': ['Scaling down to one', 'Unused directories'],
   'docs/schemas.md': ['Types that msgpack lacks'],
   'docs/security.md': ['In ten minutes'],
   'docs/sizing.md': ['Disk', 'Memory'],

@@ -62,7 +62,7 @@ import { withFactory } from '../../../machine/factories.ts';
 /**
  * Limits of the stack machine. They affect results, so **they must be the same on every node of a cluster, and never
  * change**: a node runs log entries again when it starts, and with a higher limit, a push that was refused before would
- * succeed. To change the limits, create a new cluster from a backup (docs/embedding.md).
+ * succeed. To change the limits, create a new cluster from a backup (docs/backup.md).
  */
 export interface StackLimits {
   /** Maximum number of stacks. Default 1,000,000. */
