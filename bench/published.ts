@@ -6,8 +6,8 @@ import { Arguments } from './support/arguments.ts';
 const VALKEYS = 'peers --peers=ioredis,ioredis+wait --ops=mixed --log-ahead=0 --plain-client';
 
 /**
- * The arguments of `npm run bench` for each comparison. None of them changes the method's defaults, and all nodes and
- * clients run with their default settings.
+ * The arguments of `npm run bench` for each comparison. None of them shortens the method's warm-up, windows or rounds, and
+ * none tunes a node or a client.
  */
 const COMPARISONS: Readonly<Record<string, string>> = {
   stacks: `${VALKEYS} --loads=1x1,16x1,1000x1`,
@@ -26,7 +26,9 @@ const COMPARISONS: Readonly<Record<string, string>> = {
   zones: 'zones',
   distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd',
   failover: 'failover --faults=kill',
-  outages: 'failover outages',
+  outages: 'failover outages --faults=partition,mtu,connection,slow-disk,hung-disk',
+  // The effect of packet loss varies most between trials.
+  'packet-loss': 'failover outages --faults=loss --rounds=12',
   footprint: 'footprint --idle=0',
 };
 
@@ -38,7 +40,7 @@ npm run bench -- published [options]
   --data=DIR           where all data goes
 
 All comparisons together take over an hour, and need an otherwise idle machine. A system that is not installed is left
-out, with a line that says so. The outages need etcd.
+out, with a line that says so. \`outages\` and \`packet-loss\` need etcd.
 `;
 
 const args = new Arguments(USAGE, { only: Object.keys(COMPARISONS).join(), chart: '', data: '' });
@@ -56,7 +58,7 @@ for (const name of args.list('only')) {
   process.stdout.write(`\n== ${name}: npm run bench -- ${COMPARISONS[name]}\n\n`);
   const words = [main, ...COMPARISONS[name]!.split(' ')];
   // The hosts of the outages keep their data in memory.
-  if (name !== 'outages') words.push(`--data=${args.text('data')}`);
+  if (!words.includes('outages')) words.push(`--data=${args.text('data')}`);
   if (name === 'jobs') words.push(`--chart=${args.text('chart')}`);
   const { status, signal } = spawnSync(process.execPath, words, { stdio: 'inherit' });
   if (status !== 0) process.exitCode = 1;

@@ -2,6 +2,8 @@ import type { ChainableCommander, Redis } from 'ioredis';
 import type { ListClient } from './list-load.ts';
 
 type Reply = [error: Error | null, result: unknown];
+/** Not the class itself: `bench/peers` may have its own copy of ioredis, whose class is a different type. */
+type Connection = Pick<Redis, 'pipeline' | 'lindexBuffer'>;
 
 /**
  * A Redis list whose writes resolve once a replica has them, so that two copies exist, as in a cluster of three nodes.
@@ -11,11 +13,11 @@ type Reply = [error: Error | null, result: unknown];
  * Valkey 9, so a comparison with it would only measure that delay.
  */
 export class ReplicatedList implements ListClient {
-  readonly #redis: Redis;
+  readonly #redis: Connection;
   /** The pipeline of this tick; null before the tick's first write. */
   #open: { readonly pipeline: ChainableCommander; readonly replies: Promise<Reply[]> } | null = null;
 
-  constructor(redis: Redis) {
+  constructor(redis: Connection) {
     this.#redis = redis;
   }
 
