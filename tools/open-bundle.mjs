@@ -1,5 +1,5 @@
 // Loads a script that bundle-tests.mjs has written.
-import { existsSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import * as timers from 'node:timers';
@@ -10,21 +10,36 @@ import { compileFunction } from 'node:vm';
 const root = fileURLToPath(new URL('..', import.meta.url));
 const opened = new Map();
 
-/** Parsing a script takes half a second, so the first process saves the result for all others with the same V8 and flags. */
+/**
+ * Parsing a script takes a third of a second, so the first process saves the result for all others with the same V8 and flags.
+ * V8 also rejects a cache that was made with another startup snapshot. Such a cache is removed, and the next process replaces it.
+ */
 function compile(file, parameters) {
   const cache = `${file}.${statSync(file).mtimeMs}-${cachedDataVersionTag()}.cache`;
-  const options = existsSync(cache) ? { cachedData: readFileSync(cache) } : { produceCachedData: true };
+  const cachedData = readCache(cache);
   // The script is ASCII, and Latin-1 is much faster to decode than UTF-8.
   const code = readFileSync(file).toString('latin1');
+  const options = cachedData === undefined ? { produceCachedData: true } : { cachedData };
   const compiled = compileFunction(code, parameters, { filename: file, ...options });
-  if (compiled.cachedDataProduced)
-    try {
+  try {
+    if (compiled.cachedDataRejected) rmSync(cache, { force: true });
+    if (compiled.cachedDataProduced) {
       writeFileSync(`${cache}.${process.pid}`, compiled.cachedData, { flag: 'wx' });
       renameSync(`${cache}.${process.pid}`, cache);
-    } catch {
-      // Some tests restrict what their programs may write. Another process saves the cache.
     }
+  } catch {
+    // Some tests restrict what their programs may write. Another process saves the cache.
+  }
   return compiled;
+}
+
+function readCache(cache) {
+  try {
+    return readFileSync(cache);
+  } catch (error) {
+    if (error.code !== 'ENOENT') throw error;
+    return undefined;
+  }
 }
 
 /** Returns an object with a loader function for each module of the script. */

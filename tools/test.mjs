@@ -47,12 +47,11 @@ delete env.NODE_EXTRA_CA_CERTS;
 // From Node 22 on, these processes then do not parse the same modules again.
 env.NODE_COMPILE_CACHE ??= `${root}build/compile-cache`;
 
-const withSnapshot = (name, flags) =>
-  usesSnapshots === '1' ? [...flags, ...startupSnapshot(`${root}build/${name}`, flags)] : flags;
-const computingFlags = withSnapshot('computing', COMPUTING_FLAGS);
-const simulationFlags = withSnapshot('simulation', SIMULATION_FLAGS);
-for (const flag of withSnapshot('default', []))
-  env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ''} ${JSON.stringify(flag)}`;
+const withSnapshot = (flags) =>
+  usesSnapshots === '1' ? [...flags, ...startupSnapshot(`${root}build`, flags)] : flags;
+const computingFlags = withSnapshot(COMPUTING_FLAGS);
+const simulationFlags = withSnapshot(SIMULATION_FLAGS);
+for (const flag of withSnapshot([])) env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ''} ${JSON.stringify(flag)}`;
 
 const running = new Set();
 
