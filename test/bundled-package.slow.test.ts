@@ -9,7 +9,7 @@ import { build } from 'esbuild';
 import t from './support/tap.ts';
 import { root } from './support/root.ts';
 import { start } from './support/run-program.ts';
-import { compiledDirectory } from './support/built.ts';
+import { compiledDirectory, distDirectory } from './support/built.ts';
 
 // Not below the checkout, whose node_modules a bundle must not find.
 const base = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-bundled-'));
@@ -17,12 +17,7 @@ t.teardown(() => fs.rmSync(base, { recursive: true, force: true }));
 const app = path.join(base, 'app');
 const installed = path.join(app, 'node_modules/cordwood');
 const dist = path.join(installed, 'dist');
-for (const folder of ['lib', 'protocol', 'bin'])
-  fs.cpSync(path.join(compiledDirectory(), folder), path.join(dist, folder), {
-    recursive: true,
-    filter: (file) => !/\.(map|ts)$/.test(file),
-  });
-fs.mkdirSync(path.join(dist, 'bench'));
+fs.cpSync(distDirectory(), dist, { recursive: true, filter: (file) => !file.endsWith('.ts') });
 fs.copyFileSync(path.join(root, 'package.json'), path.join(installed, 'package.json'));
 fs.symlinkSync(path.join(root, 'node_modules'), path.join(installed, 'node_modules'));
 
@@ -36,13 +31,6 @@ function run(code: string): Promise<string> {
   fs.writeFileSync(path.join(app, 'program.mjs'), code);
   return node(app, 'program.mjs');
 }
-
-const tool = (name: string): string => JSON.stringify(pathToFileURL(path.join(root, 'tools', name)).href);
-t.equal(
-  await run(`await (await import(${tool('bundle.mjs')})).embedPrograms(${JSON.stringify(dist)});
-    await (await import(${tool('bundle-library.mjs')})).bundleLibrary(${JSON.stringify(dist)});`),
-  '',
-);
 
 const NODES = `
   import { Client, RaftNode } from 'cordwood';

@@ -6,6 +6,7 @@ import { RUNS_SOURCES } from './module-path.ts';
 import { root } from './root.ts';
 
 const PRODUCT_FOLDERS = ['lib', 'protocol', 'bin'];
+const BUILD_TOOLS = ['prepare.mjs', 'bundle.mjs', 'bundle-library.mjs'];
 
 const modifiedMs = (...names: string[]): number =>
   statSync(path.join(root, ...names), { throwIfNoEntry: false })?.mtimeMs ?? -Infinity;
@@ -34,7 +35,9 @@ export function compiledDirectory(): string {
 
 /** Returns the path of dist/, which is what users install. A test never gets a build that is older than the sources. */
 export function distDirectory(): string {
-  if (isOutdated('dist/bin/cordwood.js', PRODUCT_FOLDERS)) {
+  const command = 'dist/bin/cordwood.js';
+  const hasNewerTool = BUILD_TOOLS.some((name) => modifiedMs('tools', name) > modifiedMs(command));
+  if (hasNewerTool || isOutdated(command, PRODUCT_FOLDERS)) {
     // Compiled tests run in parallel, so one of them must not replace dist/ while the others use it.
     if (!RUNS_SOURCES) throw new Error('dist/ is missing or older than the sources. Run `npm run build`.');
     runScript('build');
