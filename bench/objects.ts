@@ -45,8 +45,7 @@ const systems: OrderStack[] = [];
 const stops: (() => unknown)[] = [];
 
 try {
-  await addRedis(0);
-  await addRedis(2);
+  if (await addRedis(0)) await addRedis(2);
   systems.push({ name: 'Cordwood', push: (order) => stack.push(order), pop: () => stack.pop() });
   const samples = await method.compare({ load, systems, measure, ...LOOP_SPEED });
   const rates = comparisonTable(samples, [{ title: 'operations/s', of: LOOP_SPEED.speedOf }]);
@@ -55,9 +54,13 @@ try {
   for (const stop of stops) await stop();
 }
 
-async function addRedis(replicas: number): Promise<void> {
+/** Resolves to false if Redis is not installed. */
+async function addRedis(replicas: number): Promise<boolean> {
   const group = await startRedisGroup(path.join(directory, `redis-${replicas}`), replicas);
-  if (group === null) return void process.stderr.write(`Redis is left out: ${NO_REDIS}\n`);
+  if (group === null) {
+    process.stderr.write(`Redis is left out: ${NO_REDIS}\n`);
+    return false;
+  }
   const redis = new Redis(group.port, '127.0.0.1', { enableAutoPipelining: true });
   stops.push(
     () => redis.disconnect(),
@@ -69,6 +72,7 @@ async function addRedis(replicas: number): Promise<void> {
     push: (order) => list.lpush('orders', JSON.stringify(order)),
     pop: async () => JSON.parse((await list.lpop('orders'))!) as Order,
   });
+  return true;
 }
 
 /** Checks that each order is popped as often as it was pushed, and compares its last copy with the original. */

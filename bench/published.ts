@@ -1,9 +1,11 @@
 /** `npm run bench -- published`: measures the comparisons of docs/performance.md, and prints the tables. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { FAULTS } from './outages/faults.ts';
 import { Arguments } from './support/arguments.ts';
 
 const VALKEYS = 'peers --peers=ioredis,ioredis+wait --ops=mixed --log-ahead=0 --plain-client';
+const FAULTS_BUT_LOSS = Object.keys(FAULTS).filter((name) => name !== 'loss');
 
 /**
  * The arguments of `npm run bench` for each comparison. None of them shortens the method's warm-up, windows or rounds, and
@@ -26,7 +28,7 @@ const COMPARISONS: Readonly<Record<string, string>> = {
   zones: 'zones',
   distance: 'zones --callers=leader --ops=put,get --trip-ms=70 --sync-ms=0 --rates=500 --beside=etcd',
   failover: 'failover --faults=kill',
-  outages: 'failover outages --faults=partition,mtu,connection,slow-disk,hung-disk',
+  outages: `failover outages --faults=${FAULTS_BUT_LOSS.join()}`,
   // The effect of packet loss varies most between trials.
   'packet-loss': 'failover outages --faults=loss --rounds=12',
   footprint: 'footprint --idle=0',
