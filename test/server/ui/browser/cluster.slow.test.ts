@@ -4,10 +4,16 @@ import { TestCluster } from '../../../support/cluster/test-cluster.ts';
 import { until } from '../../../support/until.ts';
 import { TestBrowser } from '../support/browser.ts';
 
+/**
+ * A node that pauses for an election timeout loses its leadership, or makes the leader refuse a change. A busy disk causes
+ * such pauses with the default.
+ */
+const ARGS = ['--election-timeout-ms', '4000'];
+
 const browser = await TestBrowser.start(t);
 
 t.test('a cluster of three is shown', { skip: browser === null && 'there is no browser' }, async (t) => {
-  const cluster = await TestCluster.start(t);
+  const cluster = await TestCluster.start(t, { args: ARGS });
   const client = await cluster.client();
   const leader = await cluster.leader();
   const follower = cluster.nodes.find((node) => node !== leader)!;
@@ -17,11 +23,22 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
   const rows = page.getByRole('row', { name: /^Node \d/ });
   const row = (id: number) => page.getByRole('row', { name: new RegExp(`^Node ${id}\\b`) });
   const button = (name: string | RegExp) => page.getByRole('button', { name });
+  const allConnected = () =>
+    until('the leader to reach all nodes', async () =>
+      (await (await cluster.leader()).status())?.peers.every(({ connected }) => connected),
+    );
+  /** Returns the text with which a change has ended: its success, or the reason for its failure. */
+  const outcome = async (): Promise<string | null> => {
+    const dialog = page.getByRole('dialog');
+    await dialog.getByRole('button', { name: 'Close' }).waitFor();
+    return dialog.locator('p').first().textContent();
+  };
   await row(leader.id).getByText('Leader').waitFor();
   t.equal(await rows.count(), 3);
 
   await t.test('leadership can be transferred with the keyboard alone', async (t) => {
     const heir = cluster.nodes.find((node) => node !== leader && node !== follower)!;
+    await allConnected();
     await button(new RegExp(`^Change node ${heir.id}`)).focus();
     await page.keyboard.press('Enter');
     await button(`Make node ${heir.id} the leader …`).focus();
@@ -34,7 +51,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await page.keyboard.press('Backspace');
     await page.keyboard.type(String(heir.id));
     await page.keyboard.press('Enter');
-    await page.getByText('Done.').waitFor();
+    t.equal(await outcome(), 'Done.');
     await page.keyboard.press('Escape');
     await row(heir.id).getByText('Leader').waitFor();
     t.equal((await heir.status())?.role, 'leader');
@@ -192,6 +209,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
 
   await t.test('a node can be removed after its plan is shown', async (t) => {
     const { id } = cluster.nodes.find((node) => node !== follower)!;
+    await allConnected();
     await button(new RegExp(`^Change node ${id}`)).click();
     await button(`Remove node ${id} permanently …`).click();
     await page.getByLabel(/^Type/).waitFor();
@@ -199,7 +217,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     t.equal((await follower.status())?.config.voters.length, 3, 'nothing has happened yet');
     await page.getByLabel(/^Type/).fill(String(id));
     await button(`Remove node ${id} permanently`).click();
-    await page.getByText('Done.').waitFor();
+    t.equal(await outcome(), 'Done.');
     await until('two nodes', async () => (await rows.count()) === 2);
   });
   t.strictSame(browser!.faults, []);
