@@ -6,6 +6,10 @@ import type { PageFile } from './page-files.ts';
 
 /** The path of the dashboard. */
 const PAGE_PATH = '/ui/';
+/** Metrics are labelled with the paths of routes, so these paths must not change. */
+const FILE_PATHS = ['/ui/:file', '/ui/:folder/:file'];
+/** The paths of `pageFileRoutes`. */
+export const PAGE_FILE_PATHS: ReadonlySet<string> = new Set(['/ui', PAGE_PATH, ...FILE_PATHS]);
 
 /**
  * The page may not load anything from other sites, send anything to them, or be part of another page. Inline scripts
@@ -44,9 +48,7 @@ export function pageFileRoutes(files: ReadonlyMap<string, PageFile>): Route[] {
   return [
     get('/ui', () => toPage('ui/')),
     get(PAGE_PATH, (request) => fileReply(files.get('index.html'), request)),
-    // Metrics are labelled with the paths of routes, so these paths must not change.
-    get('/ui/:file', file),
-    get('/ui/:folder/:file', file),
+    ...FILE_PATHS.map((path) => get(path, file)),
   ];
 }
 

@@ -12,6 +12,14 @@ import type { Route } from '../http/http-routes.ts';
 
 type AuthOf = (incoming: IncomingMessage) => AuthContext | undefined;
 
+/** Why later requests of the page will be refused. The page explains that before anybody enters a token. */
+interface Obstacles {
+  /** The page's host name, if `--allow-host` lacks it. */
+  readonly unknownHost?: string | undefined;
+  /** The request has an `Authorization` header without a valid token. That header overrides the cookie of a login. */
+  readonly hasForeignAuthorization?: true | undefined;
+}
+
 const PATH = '/ui/session';
 
 /**
@@ -23,9 +31,15 @@ const PATH = '/ui/session';
  * DELETE /ui/session             ends it
  * ```
  *
+ * The answer to GET also has the fields of `Obstacles`.
+ *
  * @param authOf returns the context of a request's connection; undefined if identities are not checked
+ * @param unknownHostOf returns the host name of a request if pages may not use it
  */
-export function sessionRoutes(authOf: AuthOf): Route[] {
+export function sessionRoutes(
+  authOf: AuthOf,
+  unknownHostOf: (incoming: IncomingMessage) => string | null,
+): Route[] {
   const route = (method: Route['method'], handle: Route['handle']): Route => ({
     method,
     path: PATH,
@@ -33,7 +47,14 @@ export function sessionRoutes(authOf: AuthOf): Route[] {
     handle,
   });
   return [
-    route('GET', ({ incoming }) => describe(authOf(incoming))),
+    route('GET', ({ incoming }) => {
+      const auth = authOf(incoming);
+      const isRefused = auth?.isOpen === false && auth.caller.via !== 'token';
+      return describe(auth, undefined, {
+        unknownHost: unknownHostOf(incoming) ?? undefined,
+        hasForeignAuthorization: (isRefused && incoming.headers.authorization !== undefined) || undefined,
+      });
+    }),
     route('POST', (request) => logIn(authOf(request.incoming), request)),
     route('DELETE', ({ incoming }) => {
       const auth = authOf(incoming);
@@ -54,10 +75,10 @@ async function logIn(auth: AuthContext | undefined, { incoming, body }: Request)
   return describe(auth, sessionCookie(incoming.headers, isHttps(incoming), auth.openSession()));
 }
 
-function describe(auth: AuthContext | undefined, cookie?: string): Reply {
+function describe(auth: AuthContext | undefined, cookie?: string, obstacles?: Obstacles): Reply {
   const headers = cookie === undefined ? undefined : { 'set-cookie': cookie };
   if (auth === undefined || auth.isOpen)
-    return jsonReply(200, { login: 'none', name: null, rights: Rights }, headers);
+    return jsonReply(200, { login: 'none', name: null, rights: Rights, ...obstacles }, headers);
   const { caller } = auth;
   const isKnown = caller.via !== 'none';
   const session = {
@@ -65,6 +86,7 @@ function describe(auth: AuthContext | undefined, cookie?: string): Reply {
     name: isKnown ? caller.name : null,
     rights: rightsOf(caller),
     namespace: caller.namespace,
+    ...obstacles,
   };
   return jsonReply(200, session, headers);
 }

@@ -4,7 +4,7 @@ import { isLoopback } from '../../../../protocol/address.ts';
 import { NEEDS_TLS } from '../../arrivals/sniff.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import { errorReply, type Reply } from '../http-reply.ts';
-import { leadToTls } from '../../ui/page-routes.ts';
+import { leadToTls, PAGE_FILE_PATHS } from '../../ui/page-routes.ts';
 import { isHost, rememberLast } from './http-router.ts';
 
 /**
@@ -43,17 +43,32 @@ export function defencePolicy(listenHost = '127.0.0.1', allowedHosts: readonly s
 export function refusalOf(headers: IncomingHttpHeaders, policy: DefencePolicy): string | null {
   const host = headers.host?.toLowerCase();
   const origin = headers.origin;
-  if (host !== undefined && host !== '' && !isLoopbackHost(host)) {
-    const name = hostName(host);
-    const known = policy.hosts.has(name) || (!policy.loopback && isIP(name) !== 0);
-    if (!known && (policy.loopback || origin !== undefined))
-      return 'this node does not accept the host name in the Host header; allow the name with --allow-host';
-  }
+  const unknown = policy.loopback || origin !== undefined ? unknownHostName(headers, policy) : null;
+  if (unknown !== null)
+    return `this node does not accept the host name in the Host header; allow the name with --allow-host ${unknown}`;
   const site = headers['sec-fetch-site'];
-  if (site === 'cross-site') return 'cross-site requests from web pages are refused';
+  if (site === 'cross-site') return CROSS_SITE;
   if (origin === undefined) return null;
   if (host !== undefined && isOwnPage(origin, host, site, policy)) return null;
   return "cross-origin requests from web pages are refused; if the node is behind a proxy, add the page's host name with --allow-host";
+}
+
+const CROSS_SITE = 'cross-site requests from web pages are refused';
+
+/** Returns the host name of a request if pages may not use it; otherwise null. */
+export function unknownHostName(headers: IncomingHttpHeaders, policy: DefencePolicy): string | null {
+  const host = headers.host?.toLowerCase();
+  if (host === undefined || host === '' || isLoopbackHost(host)) return null;
+  const name = hostName(host);
+  return policy.hosts.has(name) || (!policy.loopback && isIP(name) !== 0) ? null : name;
+}
+
+/**
+ * The dashboard's files contain nothing about the cluster, so they load under any name, and the page can report a
+ * missing option. Browsers send `Origin` even for a page's own modules.
+ */
+function refusalOfPageFile(headers: IncomingHttpHeaders): string | null {
+  return headers['sec-fetch-site'] === 'cross-site' ? CROSS_SITE : null;
 }
 
 /**
@@ -111,7 +126,7 @@ export function refuseHead(
   if (hosts > 1) return errorReply(400, 'MALFORMED', 'there is more than one Host header');
   if (hosts === 0 && httpVersion === '1.1') return errorReply(400, 'MALFORMED', 'the Host header is missing');
   if (!isHost(headers.host ?? '')) return errorReply(400, 'MALFORMED', 'invalid Host header');
-  const refused = refusalOf(headers, policy);
+  const refused = PAGE_FILE_PATHS.has(path) ? refusalOfPageFile(headers) : refusalOf(headers, policy);
   return refused === null ? null : errorReply(403, 'UNAUTHORIZED', refused);
 }
 

@@ -8,6 +8,7 @@ import { pageFileRoutes } from '../../ui/page-routes.ts';
 import { sessionRoutes } from '../../ui/session-routes.ts';
 import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
 import { connectionOf, HttpConnection } from './http-connection.ts';
+import { defencePolicy, unknownHostName } from './http-defence.ts';
 import { createHttpServer } from './http-server.ts';
 import { LIVE_ROUTE, LiveStream, loadWebSockets } from './live-stream.ts';
 import { logRoute } from './log-route.ts';
@@ -48,10 +49,12 @@ export class HttpGateway {
     const machine = holdingsOf(node);
     const data = dataRoutes(machine, extensions);
     const served = server.dataTypes.filter((type) => isServed(machine, type));
-    const dashboard =
-      options.ui === false
-        ? []
-        : [...sessionRoutes(({ socket }) => connectionOf(socket).auth ?? undefined), ...pageFileRoutes(page)];
+    const policy = defencePolicy(options.listen.host, options.allowedHosts);
+    const sessions = sessionRoutes(
+      ({ socket }) => connectionOf(socket).auth ?? undefined,
+      ({ headers }) => unknownHostName(headers, policy),
+    );
+    const dashboard = options.ui === false ? [] : [...sessions, ...pageFileRoutes(page)];
     const routes = [
       ...nodeRoutes(node, { routes: data, types: server.dataTypes }, dashboard.length > 0),
       ...dashboard,

@@ -10,7 +10,36 @@ import { button, buttons, field, form } from './widgets.js';
  * @property {boolean} [raftLog] whether the app that serves the page has enabled the Raft page
  * @property {boolean} [isMounted] whether an app serves the page, and so no WebSocket
  * @property {string} [namespace] the one that the user is confined to
+ * @property {string} [unknownHost] the page's host name, if the node does not accept it
+ * @property {boolean} [hasForeignAuthorization] whether requests arrive with credentials that are not a token
  */
+
+/**
+ * Explains why the node will refuse requests of this page, if a reason is known.
+ *
+ * @param {Session} known
+ */
+export function obstaclesView({ unknownHost, hasForeignAuthorization }) {
+  return [
+    unknownHost !== undefined &&
+      h(
+        'p',
+        { class: 'fault' },
+        'This node refuses logins and changes under this host name. Start the node with ',
+        h('code', null, `--allow-host ${unknownHost}`),
+        ' (in a program: ',
+        h('code', null, 'allowedHosts'),
+        '), or open the page at its IP address.',
+      ),
+    hasForeignAuthorization === true &&
+      h(
+        'p',
+        { class: 'fault' },
+        'A login cannot succeed, because requests reach the node with credentials that are not a valid token. ',
+        'If a proxy uses basic authentication, configure it to remove the Authorization header.',
+      ),
+  ];
+}
 
 /** Whether others can read the connection over which this page was loaded. */
 function isExposed() {

@@ -6,7 +6,7 @@ import { h, render } from './element.js';
 import { eventsView } from './events.js';
 import { Feed } from './feed.js';
 import { History, LATEST } from './history.js';
-import { logIn, loginView, logOut, session as askSession, whyNot } from './login.js';
+import { logIn, loginView, logOut, obstaclesView, session as askSession, whyNot } from './login.js';
 import { DataLists } from './names/data-lists.js';
 import { nodesView, pageOf } from './nodes.js';
 import { followAddress } from './page.js';
@@ -77,8 +77,8 @@ async function begin(retryMs = 1_000) {
     session = await askSession();
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
-    // The node answers everybody here, so it is the app or a proxy in front of it that refuses.
-    const isLoggedOut = [401, 403].includes(error.status);
+    // The node refuses only a host name here. Any other refusal comes from the app, or from a proxy in front of it.
+    const isLoggedOut = [401, 403].includes(error.status) && !error.message.includes('--allow-host');
     feed.fault = isLoggedOut ? 'Your session has expired. Reload the page to log in again.' : error.message;
     if (isLoggedOut) followAddress();
     update();
@@ -88,8 +88,8 @@ async function begin(retryMs = 1_000) {
   feed.fault = null;
   dataLists = new DataLists(session, update);
   work.stop();
-  login.isOpen = !session.rights.includes('read');
-  if (session.login === 'done' && login.isOpen)
+  login.isOpen = !mayRead();
+  if (session.login === 'done' && !session.rights.includes('read'))
     login.fault = `${session.name ?? ''} does not have the permission "read".`;
   if (!login.isOpen) void work.load();
   followLink();
@@ -97,6 +97,11 @@ async function begin(retryMs = 1_000) {
   if (!login.isOpen && session.namespace === undefined) feed.start(session.isMounted === true);
   else dataLists.setReadable(!login.isOpen);
   update();
+}
+
+/** With credentials that it does not know, the node refuses even what anonymous users may do. */
+function mayRead() {
+  return session.rights.includes('read') && session.hasForeignAuthorization !== true;
 }
 
 /** Opens what the address names after its `#`, as soon as the user may read. */
@@ -123,6 +128,10 @@ async function onToken(token) {
   try {
     session = await logIn(token);
     await begin();
+    if (session.login === 'possible' && session.hasForeignAuthorization !== true) {
+      login.isOpen = true;
+      login.fault = 'The token is valid, but the browser or a proxy has dropped the cookie of the login.';
+    }
   } catch (error) {
     login.fault = whyNot(error);
   }
@@ -161,6 +170,7 @@ function fill(id, ...content) {
 
 function show() {
   fill('who', whoView());
+  fill('notice', obstaclesView(session));
   fill(
     'views',
     !login.isOpen && [
@@ -175,7 +185,7 @@ function show() {
     document.title = 'Cordwood';
     for (const id of ['findings', 'nodes', 'history', 'events', 'clients', 'names']) fill(id);
     if (login.isOpen) {
-      const onCancel = session.rights.includes('read') ? () => void begin() : null;
+      const onCancel = mayRead() ? () => void begin() : null;
       fill(
         'verdict',
         loginView(login.fault, login.isBusy, (token) => void onToken(token), onCancel),

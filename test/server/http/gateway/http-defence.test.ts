@@ -1,7 +1,11 @@
 // @shares-process
 import type { IncomingHttpHeaders } from 'node:http';
 import t from '../../../support/tap.ts';
-import { defencePolicy, refusalOf } from '../../../../lib/server/http/gateway/http-defence.ts';
+import {
+  defencePolicy,
+  refusalOf,
+  unknownHostName,
+} from '../../../../lib/server/http/gateway/http-defence.ts';
 import { formOf } from '../../../../lib/server/http/content-types.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -66,6 +70,29 @@ t.test('pages under a name that was redirected to this node are refused, whateve
     const refused = refusalOf({ host, origin: `http://${host}`, 'sec-fetch-site': 'same-origin' }, open);
     t.match(refused, /--allow-host/, host);
   }
+});
+
+t.test("only the dashboard's files load under an unknown name", async (t) => {
+  const server = await startServer({ node: new FakeNode(), listen: { port: 0 } });
+  t.teardown(() => server.close());
+  const statusOf = async (path: string, headers: Record<string, string>, method = 'GET'): Promise<number> =>
+    (await ask(server.port, path, { method, headers })).status;
+  const named = { host: 'db1.example', origin: 'https://db1.example' };
+  const proxied = { host: '127.0.0.1', origin: 'http://db1.example' };
+  for (const headers of [named, proxied]) {
+    for (const path of ['/ui/', '/ui/main.js', '/ui/raft/raft-page.js'])
+      t.equal(await statusOf(path, headers), 200, path);
+    for (const path of ['/ui/session', '/v1/status', '/v1/overview', '/ui/../v1/status'])
+      t.equal(await statusOf(path, headers), 403, path);
+    t.equal(await statusOf('/ui/session', headers, 'POST'), 403);
+  }
+  t.equal(await statusOf('/ui/main.js', { 'sec-fetch-site': 'cross-site' }), 403);
+});
+
+t.test('a host name is unknown unless it is allowed, an IP address or a loopback name', async (t) => {
+  t.equal(unknownHostName({ host: 'DB1.example:12380' }, open), 'db1.example');
+  for (const host of ['stacks.example:12380', '10.1.2.3:1', 'localhost'])
+    t.equal(unknownHostName({ host }, open), null);
 });
 
 t.test('a refused request changes nothing', async (t) => {

@@ -114,5 +114,5 @@ t.test('a page under a name that was redirected to the node is refused', { skip 
   t.strictSame(statuses, [403, 403]);
   t.equal(node.commandsApplied, 0);
   await page.goto(`${url}/ui/`);
-  t.match(await page.textContent('body'), /--allow-host/);
+  t.match(await page.locator('#verdict:has(h1)').textContent(), /--allow-host/);
 });
