@@ -38,6 +38,7 @@ export interface Command {
   readonly waits?: boolean;
   /** Whether it renews a lease, and so does not count for its caller's rate. */
   readonly renews?: boolean;
+  /** A read may be run again, if there was no memory for its first result. So this must not consume the command's input. */
   run(client: Client, call: CommandCall): Promise<RespReply>;
 }
 

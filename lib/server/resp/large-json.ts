@@ -24,7 +24,7 @@ export function hasLargeWords(words: readonly Word[]): boolean {
 /**
  * Converting megabytes of JSON would block the node for several heartbeats, so such a command is parsed twice. The `draft`
  * lacks the JSON. `complete` converts it, in slices or in another thread, and parses the words again; it is null if the
- * words have no JSON. Call it at most once.
+ * words have no JSON. Further calls of `complete` return the first outcome, because a read may run again.
  */
 export function parseLarge<Parsed>(
   words: readonly Word[],
@@ -39,7 +39,7 @@ export function parseLarge<Parsed>(
   if (texts.length === 0) return { draft, complete: null };
   // The words are views on the connection's input.
   const copies = words.map((word) => (typeof word === 'string' ? word : Buffer.from(word)));
-  const complete = async (): Promise<Parsed> => {
+  const convert = async (): Promise<Parsed> => {
     const outcomes = (await convertAll(texts.splice(0))).values();
     const next = (): Uint8Array => {
       const outcome = outcomes.next().value!;
@@ -48,7 +48,8 @@ export function parseLarge<Parsed>(
     };
     return withJsonConverter(next, () => parse(copies.splice(0)));
   };
-  return { draft, complete };
+  let completed: Promise<Parsed> | undefined;
+  return { draft, complete: () => (completed ??= convert()) };
 }
 
 /** Stops at the first error, which becomes the last outcome. */

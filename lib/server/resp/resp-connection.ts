@@ -58,6 +58,8 @@ import type { SharedClients } from '../shared-clients.ts';
 const MAX_FAST_WRITES = 16_384;
 const MAX_COMMANDS = 1_024;
 const MAX_LARGE_COMMANDS = 32;
+/** No further command starts while so many bytes are under way. On a slow link between the nodes, they would time out. */
+const MAX_BYTES_UNDER_WAY = 1 << 20;
 /** Reads with larger results run one at a time: the replies to all of a pipeline could exceed `maxOutputBytes`. */
 const MAX_PIPELINED_RESULT_BYTES = 256 << 10;
 /** A larger reply is sent from the buffer in which it was converted. */
@@ -77,6 +79,8 @@ const RENEWAL_BYTES = 64;
 interface Due {
   replies: readonly RespReply[] | null;
   version: 2 | 3;
+  /** The size of the commands, while it counts as under way. */
+  inputBytes?: number;
 }
 
 /** A command in progress. */
@@ -132,6 +136,9 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     onError: (started, error) => this.#onEnd(started, error, true),
   };
   #underWay = 0;
+  #bytesUnderWay = 0;
+  /** The size of the commands that the fast path has collected, but not sent yet. */
+  #fastBytes = 0;
   /** Commands that have ended, but that the flow still counts: it may read more input, which a listener must not do. */
   #ended = 0;
   /** The way of the commands that may join those under way. */
@@ -444,6 +451,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
         this.#fastPath?.add() === true
       ) {
         if (bucket !== null) this.#pace.pay(this.#parser.bytes);
+        this.#fastBytes += this.#parser.bytes;
         continue;
       }
       this.#sendFastWrites();
@@ -486,7 +494,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #mayStart(way: Command['way'], max: number): boolean {
     const underWay = this.#underWay;
     if (underWay === 0) return true;
-    return mayJoin(way, this.#way) && underWay < max && this.#scope === this.intake.scope;
+    const hasRoom = underWay < max && this.#bytesUnderWay + this.#fastBytes < MAX_BYTES_UNDER_WAY;
+    return hasRoom && mayJoin(way, this.#way) && this.#scope === this.intake.scope;
   }
 
   /** Answers the parser's command, or makes it the next one. */
@@ -511,9 +520,11 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const writes = this.#fastPath;
     if (writes === null || writes.length === 0) return;
     const count = writes.length;
+    const inputBytes = this.#fastBytes;
+    this.#fastBytes = 0;
     const refusal = this.intake.admit('write', count);
     if (refusal === null) {
-      const due: Due = { replies: null, version: this.#own.version };
+      const due: Due = { replies: null, version: this.#own.version, inputBytes };
       this.#expect(due, 'write', count);
       writes.send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs, (replies) =>
         this.#fill(due, replies),
@@ -555,6 +566,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const started: Started = {
       replies: null,
       version: this.#own.version,
+      inputBytes: this.#parser.bytes,
       command,
       record,
       ending,
@@ -692,6 +704,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.#way = way;
     this.#scope = this.intake.scope;
     this.#underWay += count;
+    this.#bytesUnderWay += due.inputBytes!;
     this.flow.count(count);
   }
 
@@ -699,6 +712,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     due.replies = replies;
     if (this.#onLogin !== null) due.version = this.#own.version;
     this.#underWay -= replies.length;
+    this.#bytesUnderWay -= due.inputBytes!;
+    due.inputBytes = 0;
     this.#wait = this.#onLogin = null;
     this.#ended += replies.length;
     // After the client has settled the other commands of this turn, so that there is one write.

@@ -1,8 +1,11 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
+import { collection, defineMachine } from '../../../lib/index.ts';
 import { waitingJsonBytes } from '../../../lib/server/http/json/json-thread.ts';
+import { startServer } from '../../../lib/server/index.ts';
 import { oneLine } from '../../../lib/util/text.ts';
+import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { until } from '../../support/until.ts';
 import { ask } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
@@ -54,4 +57,22 @@ t.test('a large value among other columns has the same text as a small one', asy
       const reply = await ask(port, '/v1/maps/text?values&format=text');
       t.ok(reply.text.split('\t').at(-1) === `${oneLine(text as string)}\n`, reply.text.slice(0, 40));
     }
+});
+
+t.test('a query with large JSON can run again after it has waited for memory', async (t) => {
+  const machine = defineMachine({
+    name: 'shop',
+    collections: { items: collection<number>() },
+    commands: {},
+    queries: { many: (_state, ids: string[]) => ids.map(() => 'x'.repeat(200)) },
+  });
+  const own = await (await MemoryCluster.start(t, 1, { machineOf: () => machine })).leader();
+  const limits = { maxTotalOutputBytes: 16 << 20, commandTimeoutMs: 60_000 };
+  const server = await startServer({ node: own, listen: { port: 0 }, limits });
+  t.teardown(() => server.close());
+  const ids = Array.from({ length: 2000 }, (_, n) => String(n).padStart(36, '0'));
+  const query = encode('many', JSON.stringify(ids));
+  const wanted = JSON.stringify(ids.map(() => 'x'.repeat(200)));
+  const replies = await Promise.all(Array.from({ length: 8 }, () => new RespClient(server.port).say(query)));
+  for (const reply of replies) t.ok(reply === `$${wanted.length} ${wanted}`, reply.slice(0, 60));
 });
