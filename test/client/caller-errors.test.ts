@@ -47,6 +47,26 @@ t.test("an error of the program's own code keeps its trace", async (t) => {
   t.equal(own.stack, stack);
 });
 
+t.test('a BUSY refusal formats no stack trace', async (t) => {
+  await using small = Client.local(node, { maxQueuedBytes: 100_000 });
+  const value = 'x'.repeat(60_000);
+  const first = small.push('events', value);
+  let formatted = 0;
+  const original = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace');
+  Error.prepareStackTrace = () => `trace ${++formatted}`;
+  // Some versions of V8 format a trace when the error is created.
+  void new Error('plain');
+  const forOneError = formatted;
+  const refused = [small.push('events', value), small.pushMany([['events', value]])].map((call) =>
+    failureOf(() => call),
+  );
+  if (original === undefined) Reflect.deleteProperty(Error, 'prepareStackTrace');
+  else Object.defineProperty(Error, 'prepareStackTrace', original);
+  t.equal(formatted, 3 * forOneError);
+  t.match(await Promise.all(refused), [{ code: 'BUSY' }, { code: 'BUSY' }]);
+  await first;
+});
+
 t.test('NOT_FOUND names the stack', async (t) => {
   const calls: ((name: string) => Promise<unknown>)[] = [
     (name) => client.pop(name),

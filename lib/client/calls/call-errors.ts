@@ -17,8 +17,12 @@ const OWN_DIRECTORY =
  * Makes the stack trace of an error start at the program's call, which must still be on the stack. V8 records ten frames, and
  * the client's own would use up all of them. An error of the program, such as one from `toJSON`, keeps its trace. In an
  * app's bundle the frames cannot be told apart, so the trace only gets longer.
+ *
+ * `BUSY` keeps its plain trace. It is no mistake of the caller, and it arrives in bursts when the process is overloaded, while
+ * formatting a trace costs several times as much as the rest of the refusal.
  */
 export function fromCaller<Refusal extends Error>(error: Refusal): Refusal {
+  if (CordwoodError.is(error) && error.code === 'BUSY') return error;
   const limit = Error.stackTraceLimit;
   const { stack } = error;
   if (typeof stack !== 'string' || !(limit > 0)) return error;
