@@ -49,14 +49,24 @@ const NAME_FAULTS: Readonly<Record<string, string>> = {
 export interface Destination extends Address {
   /** If the host name has several IP addresses, these are tried after the others, and in this order. */
   readonly lastIps?: readonly string[] | undefined;
+  /** Called when the look-up of the host name ends. Unlike the `lookup` event, this also happens after the socket is destroyed. */
+  readonly onLookedUp?: (() => void) | undefined;
 }
 
-/** Returns the socket option that applies `Destination.lastIps`. */
-function lookupOption(lastIps: readonly string[] = []): { lookup?: LookupFunction } {
-  if (lastIps.length === 0) return {};
+/** Returns the socket option that applies `lastIps` and `onLookedUp`. */
+function lookupOption({ lastIps = [], onLookedUp }: Destination): { lookup?: LookupFunction } {
+  if (lastIps.length === 0 && onLookedUp === undefined) return {};
   return {
     lookup(host, options, callback) {
+      if (lastIps.length === 0) {
+        dns.lookup(host, options, (...result) => {
+          onLookedUp?.();
+          callback(...result);
+        });
+        return;
+      }
       dns.lookup(host, { ...options, all: true }, (error, found) => {
+        onLookedUp?.();
         if (error) {
           callback(error, []);
           return;
@@ -76,15 +86,12 @@ function lookupOption(lastIps: readonly string[] = []): { lookup?: LookupFunctio
  * @example
  * const socket = dial('client', { host: '127.0.0.1', port: 12380 }, (bytes) => splitter.push(bytes, onFrame));
  */
-export function dial(
-  kind: PortKind,
-  { host, port, lastIps }: Destination,
-  onBytes?: (bytes: Buffer) => void,
-): Socket {
+export function dial(kind: PortKind, destination: Destination, onBytes?: (bytes: Buffer) => void): Socket {
+  const { host, port } = destination;
   return connect({
     host,
     port,
-    ...lookupOption(lastIps),
+    ...lookupOption(destination),
     noDelay: true,
     keepAlive: true,
     keepAliveInitialDelay: PORTS[kind].dialled.keepAliveMs,
@@ -98,14 +105,15 @@ export function dial(
  */
 export function dialSecurely(
   kind: PortKind,
-  { host, port, lastIps }: Destination,
+  destination: Destination,
   secureContext: SecureContext,
   onBytes?: (bytes: Buffer) => void,
 ): TLSSocket {
+  const { host, port } = destination;
   const socket = connectSecurely({
     host,
     port,
-    ...lookupOption(lastIps),
+    ...lookupOption(destination),
     secureContext,
     // Proxies in front of a node use this name to choose the node. An IP address is not allowed here.
     ...(isIP(host) === 0 ? { servername: host } : {}),

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
+import { TcpChannel } from '../../lib/client/link/tcp-channel.ts';
 import { authority, nodeCertificate } from '../transport/certificates/support/certificate-files.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 
@@ -24,6 +25,22 @@ t.test('a slow name server does not prevent a connection', async (t) => {
   await using client = await Client.connect({ addresses, connectTimeoutMs: 60_000 });
   t.equal(await client.push('a', 1), 1);
   t.equal(lookups, 1);
+});
+
+t.test('a closed channel reports the end of its look-up', async (t) => {
+  const { lookup } = dns;
+  t.teardown(() => (dns.lookup = lookup));
+  let finish!: (error: Error) => void;
+  dns.lookup = ((_host: string, _options: unknown, callback: typeof finish) => {
+    finish = callback;
+  }) as unknown as typeof lookup;
+  const channel = new TcpChannel('slow.test:1');
+  const nothing = (): void => undefined;
+  channel.open({ onOpen: nothing, onData: nothing, onDrain: nothing, onClose: nothing });
+  channel.close();
+  t.equal(channel.lookingUp, true);
+  finish(new Error('not found'));
+  t.equal(channel.lookingUp, false);
 });
 
 // Only Linux has all of 127.0.0.0/8 without further setup.

@@ -27,7 +27,7 @@ export interface Channel {
    * The frame is valid until the next call.
    */
   queryNow?(bytes: Uint8Array, start: number, end: number): ByteWriter | null;
-  /** Whether the name of the host is still being looked up. */
+  /** Whether the name of the host is still being looked up. Closing the channel does not end a look-up. */
   readonly lookingUp?: boolean;
   /** @internal The IP address of the other side; until the connection is accepted, the first one of the host name. */
   readonly ip?: string | undefined;

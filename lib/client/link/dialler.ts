@@ -1,10 +1,12 @@
+import { isIP } from 'node:net';
+import { parseAddress } from '../../../protocol/address.ts';
 import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { runningTimer } from '../calls/running-clock.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
-import type { OpenChannel } from './channel.ts';
+import type { Channel, OpenChannel } from './channel.ts';
 import type { Lookout } from './lookout.ts';
 import { NodeConnection, type ConnectionEvents } from './node-connection.ts';
 
@@ -49,7 +51,8 @@ export interface DialState {
  * - Another node leads: the leader is dialled while the active connection stays.
  * - The active node is silent, is stopping, or has not reached a leader for a while: other nodes are tried in the same
  *   way.
- * - Spare addresses (see `AddressBook`) take part only when every primary address has failed.
+ * - Spare addresses (see `AddressBook`) take part only when every primary address has failed. A spare host name also waits
+ *   until no look-up is pending.
  * - A host name with several IP addresses, whose node is silent for a second, is dialled again at its next IP address.
  */
 export class Dialler {
@@ -62,6 +65,8 @@ export class Dialler {
   readonly #dials = new Map<NodeConnection, Dial>();
   /** IP addresses whose nodes have been silent, the most recent one last. */
   readonly #silentIps = new Set<string>();
+  /** Channels whose look-ups may be pending, including those that were given up. */
+  #lookUps: Channel[] = [];
   readonly #staggerMs: number;
   #lastDialAt = -Infinity;
   /** A call needs a leader and the active node knows none, so the client asks one other node. */
@@ -166,9 +171,21 @@ export class Dialler {
   /** Dials the next address if it is due. Returns when to check again. */
   #dialAny(now: number): number {
     const spares = this.#book.spares();
-    if (spares.length === 0 || this.#primariesFailAt() <= now) return this.#dialExcept([], now);
+    if (spares.length === 0 || this.#primariesFailAt() <= now) return this.#dialWithSpares(spares, now);
     const wakeAt = this.#dialExcept(spares, now);
     return this.#wantsAnother() ? Math.min(wakeAt, this.#primariesFailAt()) : wakeAt;
+  }
+
+  /**
+   * Node.js runs only two look-ups at a time, and cannot cancel one. Behind a port forward, the members' internal names may take
+   * seconds to fail, and the look-up of the primary name would wait behind them.
+   */
+  #dialWithSpares(spares: readonly string[], now: number): number {
+    const isLookingUp = this.#lookUps.some(({ lookingUp }) => lookingUp);
+    const names = isLookingUp ? spares.filter((address) => isIP(parseAddress(address).host) === 0) : [];
+    const wakeAt = this.#dialExcept(names, now);
+    // No event reports the end of a look-up.
+    return names.length > 0 && this.#wantsAnother() ? Math.min(wakeAt, now + this.#staggerMs) : wakeAt;
   }
 
   /**
@@ -256,6 +273,7 @@ export class Dialler {
     const cancelTimer = this.#startTimer(connection, timeoutMs);
     const dial: Dial = { connection, startedAt: this.#runtime.now(), cancelTimer };
     this.#dials.set(connection, dial);
+    this.#lookUps = [...this.#lookUps, connection.channel].filter(({ lookingUp }) => lookingUp);
     if (connection.channel.lookingUp === true) this.#dialNextIpLater(dial);
     connection.open();
   }

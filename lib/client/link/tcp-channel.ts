@@ -26,7 +26,8 @@ export class TcpChannel implements Channel {
   readonly #ips: string[] = [];
 
   constructor(address: string, tls: ClientTls | null = null, silentIps: readonly string[] = []) {
-    this.#address = { ...parseAddress(address), lastIps: silentIps };
+    const onLookedUp = (): void => void (this.#lookingUp = false);
+    this.#address = { ...parseAddress(address), lastIps: silentIps, onLookedUp };
     this.#tls = tls;
     this.#lookingUp = isIP(this.#address.host) === 0;
   }
@@ -46,6 +47,7 @@ export class TcpChannel implements Channel {
         else this.#use(socket, 'secureConnect', events);
       },
       (error: unknown) => {
+        this.#lookingUp = false;
         this.#end(events, error as Error);
       },
     );
@@ -120,7 +122,6 @@ export class TcpChannel implements Channel {
     let failure: Error | undefined;
     this.#socket = socket;
     socket.on('lookup', (error: Error | null, ip: string) => {
-      this.#lookingUp = false;
       if (!error) this.#ips.push(ip);
     });
     socket.on(whenOpen, () => {

@@ -239,6 +239,32 @@ t.test('other members are dialled if the known address is silent on a new connec
   t.strictSame(dialled(setup), ['a:1', 'b:1', 'c:1']);
 });
 
+t.test(
+  'no spare name is looked up while another look-up is pending, but spare IP addresses are dialled',
+  async (t) => {
+    const setup = setUp(t, 'a:1');
+    const { dials } = setup;
+    const lookUps = (): FakeChannel[] => dials.filter(({ address }) => address.startsWith('service'));
+    dials[0]!.welcome(1, LEADER, 'one', membersAt('a:1', 'service-2:1', 'service-3:1', '10.0.0.4:1'));
+    setup.runtime.advance(1000);
+    dials[0]!.fail();
+    dials.at(-1)!.fail();
+    await pass(setup, 300);
+    t.equal(lookUps().length, 1);
+    t.ok(dialled(setup).includes('10.0.0.4:1'));
+
+    const reconnected = dials.findLast(({ address }) => address === 'a:1')!;
+    reconnected.welcome(1, LEADER);
+    t.ok(lookUps()[0]!.isClosed);
+    reconnected.fail();
+    await pass(setup, 1500);
+    t.equal(lookUps().length, 1, 'a look-up continues after its dial was given up');
+    lookUps()[0]!.lookingUp = false;
+    await pass(setup, 100);
+    t.equal(lookUps().length, 2);
+  },
+);
+
 t.test('with preferLeader: false, other members are never dialled', async (t) => {
   const setup = withSpares(t, { preferLeader: false });
   setup.dials[0]!.fail();
