@@ -91,7 +91,7 @@ const MAX_FOLDED_BYTES = 24;
 /**
  * Adds an answer to a running, signed hash of 32 bits (FNV-1a over its status, its length and its first bytes). The text
  * of a refusal is left out, because it may differ between versions of a program or of Node: a single different letter
- * would stop a cluster that is upgraded node by node.
+ * would stop a cluster that is upgraded node by node. The package's own texts must still never change: see `shared/refusals.ts`.
  */
 export function fold(hash: number, status: number, b: Uint8Array, start: number, end: number): number {
   let h = Math.imul(hash ^ status, 0x01000193);

@@ -7,8 +7,11 @@ import { writeArrayHeader, writeNil, writeText, writeUint } from '../../bytes/ms
  * What people read when a machine refuses a command.
  *
  * Replicas compare their answers, also while a cluster is being upgraded, and a node that differs from a majority stops.
- * So a machine answers with bytes that never change, and the sentences are added where the answer is read. Only
- * the texts of `badCommand` and `limit` are not compared: those may be corrected where they are.
+ * So a machine answers with bytes that never change, and the sentences are added where the answer is read.
+ *
+ * This also holds for the texts of `badCommand` and `limit`, which replicas do not compare. The length of a stored response
+ * counts towards `maxSessionBytes`, `maxAnswerBytes` and `maxKeyBytes`, which decide whether later commands run. With a longer
+ * text, a replay would refuse commands that were acknowledged. test/machine/applied-texts.slow.test.ts pins every text.
  */
 
 /** Refuses a command: writes a code from the `refusals` of its table with its details, and returns `status`. */
@@ -38,12 +41,18 @@ const GIVE_PART =
   'CounterPart for counters and rate limiters, LockPart for locks, TransactionPart for transactions';
 
 /**
- * Sentences that version 0.1.0 answered with. Its replicas compare every letter, so `apply` writes them permanently, and
- * what is on the right is shown instead.
+ * Sentences that `apply` has written in a release, and therefore writes permanently. The text on the right is shown instead.
  */
 const CORRECTED: readonly (readonly [RegExp, string])[] = [
   [/^Unknown operation\.$/, `the machine does not know this operation: upgrade all nodes, or ${GIVE_PART}`],
   [/^The command has too many fields\.$/, '$& If it uses a new feature, upgrade all nodes.'],
+  // The response does not say which limit applies, and a client does not know the options of the machine.
+  [
+    /^(The stacks have reached their limit)\.$/,
+    '$1 of 1000000 stacks, or the maxStacks or maxBytes that was given to StackMachine. ' +
+      'Until the upgrade of an older cluster is activated, they are also limited to 4294967296 bytes.',
+  ],
+  [/^(The maps have reached their limit)\.$/, '$1 of 4294967296 bytes.'],
   // A machine of the user's gets the operations for which there is no part.
   [/^Not a (command|query)\. Send .*$/s, `$& If this request came from a built-in data type, ${GIVE_PART}.`],
   [

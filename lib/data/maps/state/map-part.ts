@@ -655,6 +655,6 @@ function tooManyCleared(out: ByteWriter): number {
 }
 
 function overLimit(out: ByteWriter): number {
-  writeText(out, `The maps have reached their limit of ${MAX_BYTES} bytes.`);
+  writeText(out, 'The maps have reached their limit.');
   return Status.limit;
 }

@@ -140,9 +140,8 @@ export class StackDryRun implements DryRun {
       this.#pushedBytes += stackBytes(name.end - name.start);
     }
     const { maxBytes, maxStacks } = this.#limits;
-    if (this.#newStacks > 0 && this.#table.count + this.#newStacks > maxStacks)
-      return overLimit(out, maxStacks, 'stacks');
-    return this.#table.bytes + this.#pushedBytes > maxBytes ? overLimit(out, maxBytes, 'bytes') : Status.ok;
+    const isTooMany = this.#newStacks > 0 && this.#table.count + this.#newStacks > maxStacks;
+    return isTooMany || this.#table.bytes + this.#pushedBytes > maxBytes ? overLimit(out) : Status.ok;
   }
 
   #draftOf(name: Slot): StackDraft {
@@ -183,8 +182,7 @@ export function writePeek(
   return Status.ok;
 }
 
-/** Replicas do not compare this text. */
-export function overLimit(out: ByteWriter, limit: number, unit: 'stacks' | 'bytes'): number {
-  writeText(out, `The stacks have reached their limit of ${limit} ${unit}.`);
+export function overLimit(out: ByteWriter): number {
+  writeText(out, 'The stacks have reached their limit.');
   return Status.limit;
 }

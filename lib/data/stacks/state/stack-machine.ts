@@ -449,9 +449,8 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     const { start, end, number: count } = op === StackOp.pushMany ? this.#reader.slot('values') : this.#value;
     const need = op === StackOp.create ? 0 : itemBytesOf(bytes, start, end);
     const needInAll = need + (found === undefined ? stackBytes(name.end - name.start) : 0);
-    if (this.#exceedsLimit(needInAll)) return overLimit(out, this.limits.maxBytes, 'bytes');
-    if (found === undefined && table.count >= this.limits.maxStacks)
-      return overLimit(out, this.limits.maxStacks, 'stacks');
+    if (this.#exceedsLimit(needInAll)) return overLimit(out);
+    if (found === undefined && table.count >= this.limits.maxStacks) return overLimit(out);
     const stack = found ?? table.create(name.bytes, name.start, name.end);
     if (op === StackOp.create) return answerNil(out, Status.ok);
     table.trim(stack, keptBy(op, reader, stack.size));
@@ -475,7 +474,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   #push(stack: SlabStack, bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
     const need = itemBytes(end - start);
-    if (this.#exceedsLimit(need)) return overLimit(out, this.limits.maxBytes, 'bytes');
+    if (this.#exceedsLimit(need)) return overLimit(out);
     this.#table.touch(stack);
     this.#table.bytes += need;
     stack.push(bytes, start, end);
@@ -510,10 +509,11 @@ export class StackMachine extends LeveledMachine implements StateMachine {
       stack.top(out);
       return Status.ok;
     }
-    if (found === undefined && table.count >= this.limits.maxStacks)
-      return overLimit(out, this.limits.maxStacks, 'stacks');
-    if (found === undefined && this.#exceedsLimit(stackBytes(to.end - to.start)))
-      return overLimit(out, this.limits.maxBytes, 'bytes');
+    if (
+      found === undefined &&
+      (table.count >= this.limits.maxStacks || this.#exceedsLimit(stackBytes(to.end - to.start)))
+    )
+      return overLimit(out);
     const valueAt = out.position;
     table.touch(stack);
     stack.pop(out);
@@ -537,8 +537,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   #rename(stack: SlabStack, out: ByteWriter): number {
     const to = this.#reader.slot('to');
     if (this.#find(to) !== undefined) return refuseWith(out, Status.conflict, 'stackExists');
-    if (this.#exceedsLimit(to.end - to.start - stack.nameBytes))
-      return overLimit(out, this.limits.maxBytes, 'bytes');
+    if (this.#exceedsLimit(to.end - to.start - stack.nameBytes)) return overLimit(out);
     this.#topics?.touch(to.bytes, to.start, to.end, StackOp.pop);
     this.#table.rename(stack, to.bytes, to.start, to.end);
     writeUint(out, stack.size);

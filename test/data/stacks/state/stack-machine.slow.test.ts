@@ -189,13 +189,6 @@ t.test('a limit that is undefined has its default', async (t) => {
   });
 });
 
-t.test('a refusal names the limit that was reached', async (t) => {
-  const m = new StackMachine({ maxStacks: 1, maxBytes: 5000 });
-  run(m, [StackOp.push, 'a', 1]);
-  t.match(run(m, [StackOp.push, 'b', 1]).value, 'limit of 1 stacks');
-  t.match(run(m, [StackOp.push, 'a', 'x'.repeat(5000)]).value, 'limit of 5000 bytes');
-});
-
 t.test('limits must be whole numbers', async (t) => {
   for (const limit of [0, -1, 1.5, NaN, Infinity, '5', null]) {
     for (const name of ['maxStacks', 'maxBytes']) {
