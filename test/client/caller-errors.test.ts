@@ -55,7 +55,7 @@ t.test('a BUSY refusal formats no stack trace', async (t) => {
   const original = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace');
   Error.prepareStackTrace = () => `trace ${++formatted}`;
   // Some versions of V8 format a trace when the error is created.
-  void new Error('plain');
+  Error.captureStackTrace({});
   const forOneError = formatted;
   const refused = [small.push('events', value), small.pushMany([['events', value]])].map((call) =>
     failureOf(() => call),

@@ -34,54 +34,61 @@ export function textsInSources(root: string): string[] {
     return parsed.get(file)!;
   };
 
-  const definitionOf = (name: string, source: ts.SourceFile): string | undefined => {
+  const definitionOf = (name: string, source: ts.SourceFile): [ts.Expression, ts.SourceFile] | null => {
+    if (!/^[A-Z_\d]+$/.test(name)) return null;
     for (const statement of source.statements) {
       if (ts.isVariableStatement(statement))
         for (const { name: declared, initializer } of statement.declarationList.declarations)
-          if (declared.getText(source) === name) return initializer?.getText(source).replace(/\s+/g, ' ');
+          if (initializer && declared.getText(source) === name) return [initializer, source];
       if (!ts.isImportDeclaration(statement)) continue;
       const names = statement.importClause?.namedBindings;
       const { text } = statement.moduleSpecifier as ts.StringLiteral;
-      if (names && ts.isNamedImports(names) && names.elements.some((each) => each.name.text === name))
+      if (
+        text.startsWith('.') &&
+        names &&
+        ts.isNamedImports(names) &&
+        names.elements.some((each) => each.name.text === name)
+      )
         return definitionOf(name, parse(path.join(path.dirname(source.fileName), text)));
     }
-    return undefined;
+    return null;
+  };
+  const show = (node: ts.Expression, source: ts.SourceFile): string => {
+    if (ts.isStringLiteralLike(node)) return node.text;
+    if (ts.isTemplateExpression(node))
+      return (
+        node.head.text +
+        node.templateSpans.map((span) => show(span.expression, source) + span.literal.text).join('')
+      );
+    const definition = ts.isIdentifier(node) ? definitionOf(node.text, source) : null;
+    return `{${definition?.[0].getText(definition[1]).replace(/\s+/g, ' ') ?? ''}}`;
   };
 
   const texts = new Set<string>();
-  for (const file of sources) {
-    const source = parse(path.join(root, file));
-    const show = (node: ts.Expression): string => {
-      if (ts.isStringLiteralLike(node)) return node.text;
-      if (ts.isTemplateExpression(node))
-        return node.templateSpans.reduce(
-          (text, span) => text + show(span.expression) + span.literal.text,
-          node.head.text,
-        );
-      const isConstant = ts.isIdentifier(node) && /^[A-Z_\d]+$/.test(node.text);
-      return `{${(isConstant && definitionOf(node.text, source)) || ''}}`;
-    };
-    const visit = (node: ts.Node): void => {
-      if (ts.isCallExpression(node)) {
-        const callee = node.expression.getText(source);
-        if (NOT_WRITTEN.test(callee)) return;
-        if (callee === 'refuseWith') texts.add(`[${node.arguments.slice(2).map(show).join(', ')}]`);
-        else if (WRITERS.test(callee))
-          for (const argument of node.arguments)
-            if (ts.isStringLiteralLike(argument)) texts.add(argument.text);
-      } else if (ts.isStringLiteralLike(node) || ts.isTemplateExpression(node)) {
-        if (
-          show(node)
-            .replace(/\{[^}]*\}/g, '')
-            .includes(' ')
-        )
-          texts.add(show(node));
-      }
-      ts.forEachChild(node, visit);
-    };
-    visit(source);
-  }
+  const visit = (node: ts.Node, source: ts.SourceFile): void => {
+    if (ts.isCallExpression(node)) {
+      const callee = node.expression.getText(source);
+      if (NOT_WRITTEN.test(callee)) return;
+      const shown = (from: readonly ts.Expression[]): string[] => from.map((each) => show(each, source));
+      if (callee === 'refuseWith') texts.add(`[${shown(node.arguments.slice(2)).join(', ')}]`);
+      else if (WRITERS.test(callee)) for (const text of shown(node.arguments.filter(isText))) texts.add(text);
+    } else if (isText(node)) {
+      const text = show(node, source);
+      if (text.replace(/\{[^}]*\}/g, '').includes(' ')) texts.add(text);
+    } else if (ts.isImportSpecifier(node)) {
+      // A text may be defined outside the code that writes it.
+      const definition = definitionOf(node.name.text, source);
+      if (definition !== null && (isText(definition[0]) || ts.isBinaryExpression(definition[0])))
+        visit(...definition);
+    }
+    ts.forEachChild(node, (child) => visit(child, source));
+  };
+  for (const source of sources.map((file) => parse(path.join(root, file)))) visit(source, source);
   return [...texts].sort();
+}
+
+function isText(node: ts.Node): node is ts.StringLiteralLike | ts.TemplateExpression {
+  return ts.isStringLiteralLike(node) || ts.isTemplateExpression(node);
 }
 
 const FIELDS: readonly unknown[] = ['a', 1, true, ['a'], { a: 1 }, null, -1];
