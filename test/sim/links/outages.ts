@@ -29,6 +29,9 @@ export const outages: Readonly<Record<string, (run: LinkRun) => Promise<void>>> 
   async 'the leader cannot receive full-sized packets'(run) {
     run.impair(run.followers, [run.leader], WRONG_MTU);
     await run.finish(run.clientOf(run.followers[0]!, 6000).push('ballast', new Uint8Array(2000)));
+    // The push can succeed while the impaired node still leads.
+    const hasNewLeader = (): boolean => run.followers.some((node) => node === run.simulation.leader);
+    await run.simulation.until('another node leads', hasNewLeader, 6000);
     servedWithin(1000, await run.serve(run.followers[0]!, 2000));
   },
   async 'the leader and a minority are behind a tunnel with a wrong MTU'(run) {
