@@ -12,6 +12,7 @@ import type { Replies } from './loop/replies.ts';
 import type { TurnLoop } from './loop/turn-loop.ts';
 import type { ResolvedOptions } from './options/options.ts';
 import type { Introduce } from './peers/introduce.ts';
+import type { LaggingFollowers } from './peers/lagging-followers.ts';
 import type { Quiescence, Liveness } from './peers/liveness.ts';
 import type { PeerRegistry } from './peers/peer-registry.ts';
 import type { PeerReports } from './peers/peer-reports.ts';
@@ -50,6 +51,7 @@ export interface CommonDeps {
   readonly registry: PeerRegistry;
   readonly reports: PeerReports;
   readonly liveness: Liveness;
+  readonly laggards: LaggingFollowers;
   readonly quiescence: Quiescence;
   readonly introduce: Introduce;
 }

@@ -47,7 +47,7 @@ export const GUARD_TURNS: readonly string[] = [
 /** `dataRepair` and `services` are groups. They are listed even for hooks that no member has, so that a new one is not skipped. */
 export const HOOK_ORDER: HookOrder = {
   // These run last. Add a new component here, unless one of those above depends on its result.
-  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links', 'stops'],
+  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links', 'laggards', 'stops'],
   peerUp: [
     'successors',
     'telemetry',

@@ -10,7 +10,15 @@ import type { Leadership } from './leadership.ts';
 
 export interface PlannedStopsDeps extends Pick<
   CommonDeps,
-  'connected' | 'core' | 'electionTimeoutMs' | 'id' | 'liveness' | 'loop' | 'registry' | 'reports'
+  | 'connected'
+  | 'core'
+  | 'electionTimeoutMs'
+  | 'id'
+  | 'laggards'
+  | 'liveness'
+  | 'loop'
+  | 'registry'
+  | 'reports'
 > {
   readonly leadership: Pick<Leadership, 'resign' | 'settle'>;
   readonly pipeline: Pick<Pipeline, 'batcher' | 'pauses'>;
@@ -22,8 +30,8 @@ export interface PlannedStopsDeps extends Pick<
  *
  * 1. A stopping voter says so in its report, and keeps storing entries.
  * 2. The leader stops counting on it, and refuses writes if too few voters remain (`missingCopies`).
- * 3. The leader *releases* the voter: at once if the others suffice, and otherwise when the writes that it accepted before
- *    step 2 are committed.
+ * 3. The leader *releases* the voter: at once if the others suffice and have caught up, and otherwise when the writes that
+ *    it accepted before step 2 are committed.
  * 4. The voter stops when it is released, or after an election timeout.
  */
 export class PlannedStops {
@@ -43,15 +51,17 @@ export class PlannedStops {
 
   /** Announces this node's stop, transfers leadership if it leads, and waits until no accepted write needs it. Never fails. */
   async leave(): Promise<void> {
-    const { core, electionTimeoutMs, leadership, loop, pipeline, reports } = this.#deps;
+    const { core, electionTimeoutMs, laggards, leadership, loop, pipeline, reports } = this.#deps;
     const leads = (): boolean => core.role === 'leader';
     const hasLed = leads();
+    // Only the leader knows how far its followers are.
+    const leavesLaggard = hasLed && !canWrite(core.config, (id) => laggards.hasCaughtUp(id));
     reports.ownStopping = true;
     this.#announce();
     await leadership.resign();
     const limits = { deadlineMs: loop.now + electionTimeoutMs };
     // The successor has heard the announcement before its election. It may run new code, whose entries this node had better not apply.
-    if (!hasLed || !this.#othersSuffice())
+    if (!hasLed || leavesLaggard || !this.#othersSuffice())
       await waitUntil(loop, () => !this.#awaitsRelease(), limits, '').catch(() => undefined);
     // A leader that was stopping too may have chosen this node before it heard the announcement.
     if (!hasLed) await leadership.resign();
@@ -72,14 +82,17 @@ export class PlannedStops {
   }
 
   turn(): void {
-    const { core, pipeline, reports, reportSender } = this.#deps;
+    const { core, laggards, pipeline, reports, reportSender } = this.#deps;
     if (reports.ownStopping && core.leader !== 0 && core.term !== this.#toldTerm) this.#announce();
     if (this.#waiting.size === 0) return;
     if (core.role !== 'leader') this.#waiting.clear();
+    const othersSuffice = this.#othersSuffice((id) => laggards.hasCaughtUp(id));
+    // A new leader accepts writes until it knows that a follower lags, and those writes may need the stopping voters.
+    if (!othersSuffice && this.#othersSuffice((id) => !laggards.isLate(id))) return;
     for (const [peer, known] of this.#waiting) {
       const last = known ?? (pipeline.batcher.queuedBytes === 0 ? core.lastIndex : null);
       this.#waiting.set(peer, last);
-      if (!this.#othersSuffice() && (last === null || core.commitIndex < last)) continue;
+      if (!othersSuffice && (last === null || core.commitIndex < last)) continue;
       this.#waiting.delete(peer);
       reportSender.send(peer);
     }
@@ -104,12 +117,13 @@ export class PlannedStops {
   }
 
   /** Whether the voters that are not stopping can commit a write. A leader remains until its own writes are committed. */
-  #othersSuffice(): boolean {
+  #othersSuffice(keepsUp: (id: NodeId) => boolean = () => true): boolean {
     const { core, id: own, liveness, reports } = this.#deps;
     return canWrite(core.config, (id) => {
       if (id === core.leader) return true;
       const report = reports.of(id);
-      return id !== own && liveness.canVote(id) && report?.stopping !== true && report?.low !== true;
+      const stays = id !== own && report?.stopping !== true;
+      return stays && liveness.canVote(id) && report?.low !== true && keepsUp(id);
     });
   }
 }

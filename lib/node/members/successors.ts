@@ -1,5 +1,5 @@
 import { canElect, canWrite } from '../../core/quorum.ts';
-import type { Index, NodeId } from '../../core/types.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerBacklogs } from '../health/peer-backlogs.ts';
 import type { LinkChecks } from '../links/link-checks.ts';
@@ -13,7 +13,7 @@ const SILENT_HEARTBEATS = 3;
 
 export interface SuccessorsDeps extends Pick<
   CommonDeps,
-  'core' | 'holds' | 'liveness' | 'options' | 'registry' | 'reports'
+  'core' | 'holds' | 'laggards' | 'liveness' | 'options' | 'registry' | 'reports'
 > {
   readonly backlog: Pick<ApplyBacklog, 'usualMsFor'>;
   readonly peerBacklogs: Pick<PeerBacklogs, 'estimateOf'>;
@@ -31,8 +31,6 @@ export class Successors {
   readonly #timeoutMs: number;
   readonly #connectedSinceMs = new Map<NodeId, number>();
   readonly #wellSinceMs = new Map<NodeId, number>();
-  /** The commit index at the last two calls of `observe`. */
-  #commits: readonly [earlier: Index, later: Index] = [0, 0];
 
   constructor(deps: SuccessorsDeps) {
     this.#deps = deps;
@@ -47,7 +45,6 @@ export class Successors {
   /** Called several times per election timeout, on followers too. A voter that has sent no report does not count as well. */
   observe(nowMs: number): void {
     const { core, links, liveness, peerBacklogs, reports } = this.#deps;
-    this.#commits = [this.#commits[1], core.commitIndex];
     for (const id of core.config.voters) {
       const isWell = reports.of(id)?.unwell === false && liveness.canVote(id) && !links.isUnreliable(id);
       if (!isWell || peerBacklogs.estimateOf(id) >= BEHIND_MS) this.#wellSinceMs.delete(id);
@@ -104,7 +101,8 @@ export class Successors {
 
   /** Returns no voter unless this node leads. */
   #voters(nowMs: number, asksOlder: boolean): VoterFacts[] {
-    const { backlog, core, holds, links, liveness, options, peerBacklogs, registry, reports } = this.#deps;
+    const { backlog, core, holds, laggards, links, liveness, options, peerBacklogs, registry, reports } =
+      this.#deps;
     return core.config.voters.flatMap((id): VoterFacts | [] => {
       const progress = core.progressOf(id);
       if (id === options.id || progress === undefined || !liveness.canVote(id)) return [];
@@ -120,7 +118,7 @@ export class Successors {
         match,
         isReplicating: state === 'replicate',
         isUpToDate: match >= core.commitIndex || lacksOnlyHeld,
-        isLagging: match < this.#commits[0] && !lacksOnlyHeld,
+        isLagging: laggards.isLate(id) || match === 0,
         inflightBytes,
         silentMs: nowMs - lastActiveMs,
         isSilent: nowMs - Math.max(lastActiveMs, excusedMs) > SILENT_HEARTBEATS * options.heartbeatMs,

@@ -4,7 +4,10 @@ import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from './space-guard.ts';
 
-export interface MissingCopiesDeps extends Pick<CommonDeps, 'core' | 'id' | 'liveness' | 'reports'> {
+export interface MissingCopiesDeps extends Pick<
+  CommonDeps,
+  'core' | 'id' | 'laggards' | 'liveness' | 'reports'
+> {
   readonly space: Pick<SpaceGuard, 'isFullAt'>;
 }
 
@@ -20,12 +23,12 @@ export interface MissingCopies {
  * Returns null unless this leader knows that too few voters can store a write. It then refuses writes, because an entry that
  * commits after its caller has given up can cost a popped value.
  *
- * A silent voter counts only together with a full disk or an announced stop. A full follower still answers heartbeats, and would
+ * A silent or lagging voter is missing only together with a full disk or an announced stop. A full follower still answers heartbeats, and would
  * keep the leader in office. After a planned stop, the silent voter may have announced its own stop before this node restarted.
  * If voters have only crashed, the leader steps down within an election timeout.
  */
 export function missingCopies(deps: MissingCopiesDeps): MissingCopies | null {
-  const { core, id: own, liveness, reports, space } = deps;
+  const { core, id: own, laggards, liveness, reports, space } = deps;
   if (!reports.someLow && !reports.someStopping) return null;
   const { config } = core;
   const others = memberIds(config).filter((id) => id !== own && isVoter(config, id));
@@ -35,11 +38,14 @@ export function missingCopies(deps: MissingCopiesDeps): MissingCopies | null {
   const absent = others.filter(
     (id) => !full.includes(id) && (isStopping(id) || (countsSilent && !liveness.isLive(id))),
   );
-  const voters = others.filter((id) => full.includes(id) || absent.includes(id));
+  const isFullOrAbsent = (id: NodeId): boolean => full.includes(id) || absent.includes(id);
+  const late = others.filter((id) => countsSilent && !isFullOrAbsent(id) && laggards.isLate(id));
+  const voters = others.filter((id) => isFullOrAbsent(id) || late.includes(id));
   if (canWrite(config, (id) => !voters.includes(id))) return null;
   const message =
     'the leader refuses writes until enough voters can store them' +
     (absent.length === 0 ? '' : `; start or reconnect ${namedNodes(absent)}`) +
+    (late.length === 0 ? '' : `; wait until ${namedNodes(late)} can catch up`) +
     (full.length === 0 ? '' : `; the disk is nearly full on ${namedNodes(full)}`);
   return { voters, full, message };
 }
