@@ -7,6 +7,7 @@ import {
   type ConnectionOptions,
   namespaceOption,
   securityOptions,
+  isTimeoutGiven,
 } from '../../lib/command-line/cluster-options.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer, time } from '../../lib/command-line/numbers.ts';
@@ -93,7 +94,13 @@ interface NcOptions extends ConnectionOptions, LineOptions {
   readonly hex?: boolean;
 }
 
-async function runNc(host: string | undefined, port: string | undefined, options: NcOptions): Promise<void> {
+async function runNc(
+  host: string | undefined,
+  port: string | undefined,
+  given: NcOptions,
+  command: Command,
+): Promise<void> {
+  const options = { ...given, isTimeoutGiven: isTimeoutGiven(command) };
   const target = port === undefined ? host : `${isIPv6(host!) ? `[${host}]` : host}:${port}`;
   if (target !== undefined && options.addr !== undefined)
     throw new UsageError('give host:port or --addr, not both');

@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { nextTick } from 'node:process';
 import type { Writable } from 'node:stream';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
+import { Stacks } from '../../lib/data/stacks/operations.ts';
 import { counted, nearName, oneLine } from '../../lib/util/text.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
@@ -39,6 +40,8 @@ import { WaitingTakes } from './waiting-takes.ts';
 
 export interface LineOptions {
   readonly timeout: number;
+  /** See `RunOptions.isTimeoutGiven`. */
+  readonly isTimeoutGiven?: boolean;
   /** Maximum number of lines in progress at a time. */
   readonly window: number;
   readonly json?: boolean;
@@ -145,7 +148,7 @@ export class LineRunner {
     this.#output = output;
     this.#options = options;
     this.#order = new LineOrder(options.window);
-    this.#call = { timeoutMs: options.timeout };
+    this.#call = { timeoutMs: options.timeout, isTimeoutGiven: options.isTimeoutGiven };
     // An output that has ended takes everything, and tells the writer that it is lost.
     for (const event of ['drain', 'error', 'close'])
       output.on(event, () => {
@@ -389,14 +392,14 @@ export class LineRunner {
   }
 
   /**
-   * A pop or take that begins to wait with no line behind it does not delay the writes that arrive afterwards. A program or
+   * A pop, move or take that begins to wait with no line behind it does not delay the writes that arrive afterwards. A program or
    * person that converses with `nc` may supply the awaited value that way. Such a write must not overtake a take for which
    * there is a value already, so the take lets the earlier ones end, and then makes a first attempt without waiting.
    */
   async #wait(line: Line, request: OperationRequest, call: RunOptions): Promise<Result | null> {
     // After this, `run` has either found another line or asked for more input.
     await Promise.resolve();
-    if (request.operation.removes === undefined)
+    if (request.operation.removes === undefined && request.operation !== Stacks.move)
       return this.#otherWaits.run(request, (one) => runWhole(this.#client, one, call));
     const followsOthers = !this.#order.hasLoneWait;
     return this.#takes.run(
@@ -421,7 +424,7 @@ export class LineRunner {
     const { waitMs: _, ...fields } = request.fields;
     try {
       // Without the signal, because the answer may be the only copy of the value.
-      const result = await runWhole(this.#client, { ...request, fields }, { timeoutMs: call.timeoutMs });
+      const result = await runWhole(this.#client, { ...request, fields }, this.#call);
       if (result !== null) return result;
     } catch (error) {
       // The wait repeats a refusal or outlasts it, as it does if the stack or a leader is missing.

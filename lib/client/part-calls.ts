@@ -196,6 +196,7 @@ export function decoderOf<T>(operation: Operation): Decode<T> {
     throw withFaultOf(operation, errorOf(status, bytes, start, end));
   };
   if (operation.removes !== undefined) decode.takes = true;
+  if (operation.removes === 'value') decode.isPop = true;
   decoders.set(operation, decode);
   return decode as Decode<T>;
 }

@@ -29,6 +29,11 @@ export function clusterOptions(command: Command, timeoutMs = 5_000): Command {
     .option('--json', 'print JSON');
 }
 
+/** Whether the command line itself has `--timeout`, which is then a hard limit. */
+export function isTimeoutGiven(command: Command): boolean {
+  return command.getOptionValueSource('timeout') === 'cli';
+}
+
 /** Adds the option of commands that use data. */
 export function namespaceOption(command: Command): Command {
   return command.option('--namespace <name>', 'use the data of this namespace ($CORDWOOD_NAMESPACE)');

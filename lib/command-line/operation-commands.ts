@@ -9,7 +9,13 @@ import { oneLine } from '../util/text.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
 import type { Fields, Operation, Result } from '../../protocol/operations/operation.ts';
 import { withClient } from './with-client.ts';
-import { clusterOptions, namespaceOption, type ClusterOptions, idempotencyKey } from './cluster-options.ts';
+import {
+  clusterOptions,
+  namespaceOption,
+  type ClusterOptions,
+  idempotencyKey,
+  isTimeoutGiven,
+} from './cluster-options.ts';
 import { asUsage, ExitCode, NegativeAnswer, UsageError } from './exit-codes.ts';
 import { warnIfShort } from './numbers.ts';
 import { readValues } from './input.ts';
@@ -75,7 +81,7 @@ function registerOperation(parent: Command, syntax: Syntax): void {
       ...named.map(([name, attribute]) => [name, given[attribute]] as const),
     ];
     const fields = Object.fromEntries(entries.filter(([, content]) => content !== undefined));
-    await runCommand(operation, fields, given);
+    await runCommand(operation, fields, { ...given, isTimeoutGiven: isTimeoutGiven(command) });
   });
 }
 
@@ -131,6 +137,7 @@ interface OperationOptions extends ClusterOptions {
   readonly raw?: boolean;
   readonly idempotencyKey?: string;
   readonly key?: string;
+  readonly isTimeoutGiven?: boolean;
 }
 
 /** Carries out an operation, and prints its result. Values are given as the words of the command line. */
@@ -152,7 +159,11 @@ export async function runCommand(
       const refusal = await dataTypeOf(operation)?.mistakenKey?.(client, request, options.key, { timeoutMs });
       if (typeof refusal === 'string') throw new UsageError(refusal);
     }
-    const call = { timeoutMs, idempotencyKey: options.idempotencyKey ?? options.key };
+    const call = {
+      timeoutMs,
+      isTimeoutGiven: options.isTimeoutGiven,
+      idempotencyKey: options.idempotencyKey ?? options.key,
+    };
     const isJson = options.json === true || options.jsonLines === true;
     const isOneObject = isJson && request.view.isOneObject === true && options.jsonLines !== true;
     if (lists === undefined || isOneObject) {

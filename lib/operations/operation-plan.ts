@@ -24,6 +24,8 @@ export interface OperationPlan {
   readonly isAlone: boolean;
   /** Whether it is exactly one command of the machine. */
   readonly isOneCommand: boolean;
+  /** Whether its result has the only copy of the values that it removes. */
+  readonly isPop: boolean;
   /** Whether its result may have megabytes. */
   readonly mayBeLarge: boolean;
   /** Whether the answer `false` stands for `notFound`. */
@@ -47,6 +49,7 @@ export const planOf: (operation: Operation) => OperationPlan = derived((operatio
     send: type?.send,
     isAlone: hasSteps || isPaged || op === undefined || (run !== undefined && sendsAtOnce !== true),
     isOneCommand: right === 'write' && !hasSteps && !isPaged && (run ?? type?.send) === undefined,
+    isPop: operation.removes === 'value',
     mayBeLarge: !answered.every(isSmall),
     isFalseMissing:
       notFound !== undefined && answers !== undefined && isOneField(answers) && answers.type === 'flag',

@@ -14,6 +14,8 @@ export interface NamedCommand {
 /** How an API wants a request to be carried out. */
 export interface RunOptions {
   readonly timeoutMs: number;
+  /** @internal The caller has set `timeoutMs` itself, so it is a hard limit even for a pop. */
+  readonly isTimeoutGiven?: boolean | undefined;
   readonly idempotencyKey?: string | undefined;
   /** Ends a wait. A command that takes something is not given up once it has been sent. */
   readonly signal?: AbortSignal | undefined;

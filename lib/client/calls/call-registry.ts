@@ -132,6 +132,8 @@ export class CallRegistry {
     // The leader holds a deferrable command on purpose.
     if (call.wantsSession && call.route.flags !== DEFERRABLE) call.urgentMs = urgentMsOf(timeoutMs);
     this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
+    if (options?.timeoutMs === undefined || options.isDefaultTimeout === true)
+      call.defaultTimeoutMs = timeoutMs;
     call.awaitsAnswer = options?.awaitsAnswer === true;
     call.isUpkeep = options?.isRenewal === true || options?.isUpkeep === true;
     if (call.route.isBackground === true) this.#background++;
@@ -175,11 +177,12 @@ export class CallRegistry {
   }
 
   /**
-   * Called when a call that certainly did not run has returned to its queue. If it is being stopped, another copy could wait
-   * for an election, and run after its caller has given up.
+   * Called when a call that certainly did not run has returned to its queue. If it is being stopped, or its own time is
+   * over, another copy could wait for an election, and run after its caller has given up.
    */
   noteRefused(call: Call): void {
     if (this.#aborted.has(call)) this.#host.onAborted(call, this.#aborted.get(call));
+    else if (call.isInExtension) this.#host.onExpired(call);
     else if (call.refusal === 'NO_LEADER') this.onNoLeader?.();
   }
 
@@ -268,6 +271,8 @@ export class CallRegistry {
       bytes,
     );
     single.urgentMs = call.urgentMs;
+    single.defaultTimeoutMs = call.defaultTimeoutMs;
+    single.sentMs = call.sentMs;
     single.session = session;
     single.seq = session === null ? 0 : call.seq + place;
     call.count--;

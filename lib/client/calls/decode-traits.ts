@@ -5,6 +5,8 @@
 export interface DecodeTraits {
   /** The answer carries what the command has removed or taken. Once sent, the command has `ABORTED_TAKE_MS` after an abort. */
   takes?: boolean;
+  /** The answer has the only copy of what the command removes. See `CallOutcomes.expired`. */
+  isPop?: boolean;
   /** The call frees something that other clients wait for, so a closing client still sends it. */
   isCleanup?: boolean;
   /** Called whenever the time of a sent command is over. Returns whether the command continues for `OVERTIME_STEP_MS`. */

@@ -110,8 +110,8 @@ const PAUSE_MS = 20;
 export async function takeWhenReady<T>(
   calls: TakeCalls,
   command: Uint8Array,
-  decode: Decode<T>,
-  { waitMs = 0, idempotencyKey, signal, timeoutMs, awaitsAnswer }: TakeOptions,
+  decode: CallDecode<T>,
+  { waitMs = 0, idempotencyKey, signal, timeoutMs, isDefaultTimeout, awaitsAnswer }: TakeOptions,
 ): Promise<T> {
   const { runtime } = calls;
   if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_ADMIN_WAIT_MS)
@@ -129,13 +129,14 @@ export async function takeWhenReady<T>(
   const send: SendStep = (key, body, read) => {
     // Each step has a decoder of its own.
     read.wantsOvertime = wantsOvertime;
+    read.isPop = decode.isPop === true;
     // With a signal that has fired meanwhile, the command is not sent.
     const fired = signal?.aborted === true ? signal : undefined;
     // Only calls without options are batched.
     const isPlain = (fired ?? key ?? timeoutMs ?? awaitsAnswer) === undefined;
     return calls.send(
       body,
-      isPlain ? undefined : { signal: fired, timeoutMs, awaitsAnswer, idempotencyKey: key },
+      isPlain ? undefined : { signal: fired, timeoutMs, isDefaultTimeout, awaitsAnswer, idempotencyKey: key },
       read,
     );
   };

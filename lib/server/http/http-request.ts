@@ -115,7 +115,8 @@ export function namespaceOf({ headers }: IncomingMessage, query: URLSearchParams
 function callOptions(incoming: IncomingMessage, limits: ServerLimits): RequestCallOptions {
   const timeoutMs = timeoutOf(incoming, limits);
   const key = incoming.headers['idempotency-key'];
-  if (key === undefined) return { timeoutMs };
+  const isTimeoutGiven = hasTimeout(incoming);
+  if (key === undefined) return { timeoutMs, isTimeoutGiven };
   // Node decodes headers as Latin-1; this restores the bytes that were sent.
   const bytes = Buffer.from(String(key), 'latin1');
   if (bytes.length === 0 || bytes.length > Limits.maxIdempotencyKeyBytes || !isUtf8(bytes)) {
@@ -124,7 +125,7 @@ function callOptions(incoming: IncomingMessage, limits: ServerLimits): RequestCa
       `Idempotency-Key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes of UTF-8`,
     );
   }
-  return { timeoutMs, idempotencyKey: bytes.toString('utf8') };
+  return { timeoutMs, isTimeoutGiven, idempotencyKey: bytes.toString('utf8') };
 }
 
 /** Whether the request itself says how long it may take. */

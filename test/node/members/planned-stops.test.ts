@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import type { Client, CordwoodError } from '../../../lib/client/index.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { Replies } from '../../../lib/node/loop/replies.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -208,4 +209,110 @@ t.test('a follower whose leader is frozen stops after an election timeout', asyn
   const { leader, followers, finish, stop } = await stocked(1);
   leader.pause();
   t.ok((await finish(stop(followers[0]))) < 1.1 * ELECTION_MS);
+});
+
+/** Lets a follower return with a backlog that takes it 20 s. */
+async function returnLate({ simulation, finish, stop }: Awaited<ReturnType<typeof stocked>>, late: SimNode) {
+  await finish(stop(late));
+  const loader = simulation.client();
+  for (let n = 0; n < 20; n++) await finish(loader.push('ballast', new Uint8Array(50_000)));
+  simulation.network.faults.add({ affects: (_, to) => to === late.id, bytesPerMs: 50 });
+  return () => late.start();
+}
+
+const KEEPS_LOG = {
+  options: {
+    electionTimeoutMs: ELECTION_MS,
+    heartbeatMs: 100,
+    minFreeBytes: MIN_FREE_BYTES,
+    snapshotLogBytes: 64 << 20,
+  },
+};
+
+for (const way of [
+  'the other follower stops',
+  'the leader stops',
+  'the other disk is full',
+  'it returns after the stop',
+])
+  t.test(`a follower is catching up, and ${way}`, async (t) => {
+    const cluster = await stocked(1, KEEPS_LOG);
+    const { simulation, leader, followers, clientAt, finish, stop, removed } = cluster;
+    const [late, other] = followers;
+    const start = await returnLate(cluster, late);
+    const [stays, leaves] = way === 'the leader stops' ? [other, leader] : [leader, other];
+    const client = clientAt(stays);
+    const ledger: unknown[] = [await finish(client.pop('s'))];
+    if (way !== 'it returns after the stop') start();
+    await simulation.run(ELECTION_MS);
+    if (way === 'the other disk is full') {
+      other.storage.fill(MIN_FREE_BYTES / 8);
+      await simulation.run(2 * ELECTION_MS);
+    }
+    const outcomes = new Set<string>();
+    const consumers = [1, 2, 3].map(async () => {
+      for (let n = 0; n < 4; n++) outcomes.add(await consume(client, ledger));
+    });
+    await simulation.run(20);
+    if (way !== 'the other disk is full') await finish(stop(leaves));
+    if (way === 'it returns after the stop') await simulation.run(3 * ELECTION_MS).then(start);
+    await finish(Promise.all(consumers));
+    t.strictSame([...outcomes], ['not_applied']);
+    await t.rejects(finish(client.pop('s')), { message: new RegExp(`until node ${late.id} can catch up`) });
+    ledger.push(await finish(client.pop('s', { timeoutMs: 60_000 })));
+    t.equal(await removed(), ledger.length);
+  });
+
+t.test('a follower that lags a little causes no refusal during a stop', async (t) => {
+  const { refuseRun } = Replies.prototype as { refuseRun: Replies['refuseRun'] };
+  const refusals: string[] = [];
+  Replies.prototype.refuseRun = function (...run) {
+    refusals.push(run[5]);
+    refuseRun.apply(this, run);
+  };
+  t.teardown(() => void (Replies.prototype.refuseRun = refuseRun));
+  for (const role of ['follower', 'leader']) {
+    const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1);
+    const [slow, other] = followers;
+    simulation.network.faults.add({ affects: (_, to) => to === slow.id, delayMs: 40 });
+    const [stays, leaves] = role === 'leader' ? [other, leader] : [leader, other];
+    const ledger: unknown[] = [];
+    void consume(clientAt(stays), ledger);
+    await simulation.until('values', () => ledger.length > 100, 5000);
+    t.ok(slow.core.lastIndex < leader.core.commitIndex, 'it lacks committed entries');
+    t.ok((await finish(stop(leaves))) < 100, role);
+    const before = ledger.length;
+    await simulation.until('more values', () => ledger.length > before + 10, 5000);
+    t.strictSame(
+      refusals.filter((message) => message.includes('refuses writes')),
+      [],
+      role,
+    );
+  }
+});
+
+t.test('pops that wait for a stopped majority lose no value, whenever it returns', async (t) => {
+  for (const seed of [1, 2, 3]) {
+    const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(seed);
+    const client = clientAt(leader);
+    const ledger: unknown[] = [await finish(client.pop('s'))];
+    await finish(Promise.all(followers.map(stop)));
+    simulation.network.faults.add({ affects: (from, to) => from < 1000 && to < 1000, delayMs: 60 });
+    const pops: Promise<unknown>[] = [];
+    for (let ms = 0; ms < 5000; ms += 20) {
+      if (ms === 2500) followers[0].start();
+      const pop = client.pop('s', seed === 3 ? { waitMs: 1 } : undefined);
+      pops.push(
+        pop.then(
+          (value) => {
+            if (value !== undefined) ledger.push(value);
+          },
+          (error: unknown) => (error as CordwoodError).outcome,
+        ),
+      );
+      await simulation.run(20);
+    }
+    t.strictSame([...new Set(await finish(Promise.all(pops)))], ['not_applied', undefined], `seed ${seed}`);
+    t.equal(await removed(), ledger.length, `seed ${seed}`);
+  }
 });

@@ -340,5 +340,5 @@ function decodeValues(status: number, bytes: Uint8Array, start: number, end: num
   return values;
 }
 
-const decodePoppedBytes = withTraits(decodeTakenBytes, { takes: true });
-const decodePoppedValues = withTraits(decodeValues, { takes: true });
+const decodePoppedBytes = withTraits(decodeTakenBytes, { takes: true, isPop: true });
+const decodePoppedValues = withTraits(decodeValues, { takes: true, isPop: true });

@@ -1,6 +1,6 @@
 import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.ts';
+import { assertLastOptions } from '../../../client/calls/check-call.ts';
 import { withTraits } from '../../../client/calls/decode-traits.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import { checkArguments, listOfValues } from '../../../client/calls/ignored-arguments.ts';
@@ -146,19 +146,18 @@ export class Stack<T = unknown> {
 
   /**
    * Atomically pops the top value and pushes it onto `to`, which is created if necessary. Resolves to the value, or to
-   * undefined if this stack is empty. It does not wait.
+   * undefined if this stack is empty. With `waitMs`, it waits that long for a value, in the same line as waiting pops,
+   * even if this stack does not exist yet. Whatever fails, the value is on one of the two stacks.
    *
-   * @throws CordwoodError `NOT_FOUND` if this stack does not exist
+   * @throws CordwoodError `NOT_FOUND` if this stack does not exist, and `waitMs` is not set
    */
-  async move(to: string | Stack<T>, options?: CommandOptions): Promise<T | undefined> {
+  async move(to: string | Stack<T>, options?: TakeOptions): Promise<T | undefined> {
     if (arguments.length > 1) options = checkArguments('stack.move', arguments, 1, options);
     // Another client may belong to another namespace or cluster.
     if (typeof to !== 'string' && !(to instanceof Stack && to.#client === this.#client))
       throw badArgument(new TypeError('move takes the name of a stack, or a stack of the same client'));
-    if ((options as TakeOptions | undefined)?.waitMs !== undefined)
-      throw cannotObey('waitMs', 'use it with pop()');
     const fields = { name: this.name, to: typeof to === 'string' ? to : to.name };
-    return this.#requests.write(options, decodePopped, (out) =>
+    return this.#requests.write(options, decodeMoved, (out) =>
       writeRequest(out, Stacks.move, fields, AS_OBJECTS),
     ) as Promise<T | undefined>;
   }
@@ -198,4 +197,6 @@ export function decodeTaken(status: number, bytes: Uint8Array, start: number, en
 }
 
 /** @internal Like `decodeTaken`, for a command that removes the value. */
-export const decodePopped: Decode<unknown> = withTraits(decodeTaken, { takes: true });
+export const decodePopped: Decode<unknown> = withTraits(decodeTaken, { takes: true, isPop: true });
+
+const decodeMoved = withTraits(decodeTaken, { takes: true });

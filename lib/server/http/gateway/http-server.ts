@@ -25,8 +25,9 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number): Se
   // limited anyway.
   server.maxHeadersCount = 0;
   // If nothing moves on a connection for longer than any command may take, either it is dead or the client does not
-  // read its reply.
-  server.timeout = Math.max(limits.maxCommandTimeoutMs, limits.commandTimeoutMs) + 5_000;
+  // read its reply. A pop can get the default timeout a second time.
+  const { commandTimeoutMs, maxCommandTimeoutMs } = limits;
+  server.timeout = Math.max(maxCommandTimeoutMs, commandTimeoutMs) + commandTimeoutMs + 5_000;
   // A client that has finished sending (`nc -N`) still waits for its answers.
   (server as { httpAllowHalfOpen?: boolean }).httpAllowHalfOpen = true;
   // Node checks request timeouts only on servers that listen, but this one's sockets come from elsewhere.
