@@ -63,6 +63,11 @@ export interface Stock {
   readonly isLimited?: boolean;
   /** @internal Whether all that the command takes comes back if its sender has died, so that the leader may hold it longer. */
   readonly mayWaitLong?: boolean;
+  /**
+   * @internal Names what the command takes from. Within a namespace, commands with the same `sourceName` wait in one line, so
+   * they must report the same stock and topic. Without it, only identical commands share a line.
+   */
+  readonly sourceName?: string;
 }
 
 /**

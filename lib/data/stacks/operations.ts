@@ -87,7 +87,7 @@ const count = integer('count', {
 const waitMs = time('waitMs', {
   max: MAX_ADMIN_WAIT_MS,
   unit: 's',
-  help: 'how long to wait for a value; waiting clients are woken in order, but a pop without a wait can overtake them',
+  help: 'how long to wait for a value; waiting clients are woken in order, but a pop or move without a wait can overtake them',
 });
 /** For the commands of Redis, where a list ends with its last value. */
 const dropsEmpty = optional(flag('dropsEmpty', { since: StackLevel.unlimited }));
@@ -250,7 +250,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       help: 'Atomically pops the top value and pushes it onto the stack TO, which is created if necessary. Prints the value.',
       since: StackLevel.trim,
       inTransactions: true,
-      takes: [name, target],
+      takes: [name, target, optional(waitMs)],
       answers: value(),
       notFound,
       empty,

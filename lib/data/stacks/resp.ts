@@ -51,6 +51,7 @@ export const commands: NonNullable<RespExtension['commands']> = {
   lmove,
   del,
   blpop,
+  blmove,
 };
 
 export const lists: NonNullable<RespExtension['lists']> = new Map([[Stacks.range, wholeRange]]);
@@ -68,8 +69,8 @@ export const advice: NonNullable<RespExtension['advice']> = [
     `${ONE_END}: use LPUSH. For first in, first out, change both sides to queue push and queue take`,
   ],
   [
-    /^(b?rpoplpush|blmove)$/,
-    `${ONE_END}: LMOVE FROM TO LEFT LEFT moves the newest value, without waiting. For jobs, change both sides to queue push and queue take`,
+    /^b?rpoplpush$/,
+    `${ONE_END}: LMOVE and BLMOVE with LEFT LEFT move the newest value. For jobs, change both sides to queue push and queue take`,
   ],
   [
     /^(lset|linsert|lrem|lpos|sort(_ro)?)$/,
@@ -156,21 +157,35 @@ function lpopMany(args: readonly Word[], context: RespContext): Command {
 
 function blpop(args: readonly Word[], context: RespContext): Command {
   if (args.length !== 2) throw malformed('usage: BLPOP NAME SECONDS, for one stack');
-  const text = headOf(args[1]!, 400, 'latin1');
+  const ms = waitMsIn(args[1]!);
+  const key = nameIn(args[0]!);
+  return blocking(
+    ms,
+    (waitMs) => popOf(context, key, { waitMs }),
+    (value) => [key, value],
+  );
+}
+
+/** Parses the timeout of a blocking command, for which 0 means no limit. */
+function waitMsIn(word: Word): number {
+  const text = headOf(word, 400, 'latin1');
   const seconds = text.trim() === '' ? NaN : Number(text);
   // Earlier versions took a unit, too.
   const ms = Number.isNaN(seconds) ? millisecondsOf(text, 's') : Math.ceil(seconds * 1000);
   if (!(ms >= 0 && ms < Infinity)) throw malformed('the timeout must be a number of seconds; 0: no timeout');
-  const key = nameIn(args[0]!);
-  const pop = (more: Fields): Command => popOf(context, key, more);
+  return ms || Infinity;
+}
+
+/** Returns a command that waits up to `ms` for a value. It repeats `take`, because one wait lasts at most a day. */
+function blocking(ms: number, take: (waitMs: number) => Command, replyTo: (value: Datum) => Datum): Command {
   const run: Command['run'] = async (client, call) => {
-    for (let leftMs = ms || Infinity; leftMs > 0; leftMs -= MAX_ADMIN_WAIT_MS) {
-      const value = await pop({ waitMs: Math.min(leftMs, MAX_ADMIN_WAIT_MS) }).run(client, call);
-      if (value !== null) return [key, value as Datum];
+    for (let leftMs = ms; leftMs > 0; leftMs -= MAX_ADMIN_WAIT_MS) {
+      const value = await take(Math.min(leftMs, MAX_ADMIN_WAIT_MS)).run(client, call);
+      if (value !== null) return replyTo(value as Datum);
     }
     return NO_LIST;
   };
-  return { ...pop({ waitMs: 1 }), run };
+  return { ...take(1), run };
 }
 
 function nameIn(word: Word): string {
@@ -337,7 +352,7 @@ function ifActiveByThen(name: string, command: Command): Command {
     if (isActive()) return command.run(client, call);
     throw new CordwoodError(
       'UNSUPPORTED',
-      'LTRIM and LMOVE do not run until the upgrade is finalized. When all nodes are upgraded and you no longer need to roll back, run: cordwood activate',
+      'LTRIM, LMOVE and BLMOVE do not run until the upgrade is finalized. When all nodes are upgraded and you no longer need to roll back, run: cordwood activate',
     );
   };
   return { ...command, way: 'alone', run };
@@ -359,6 +374,19 @@ function lmove(args: readonly Word[], context: RespContext): Command {
     throw malformed(`${ONE_END}: use LMOVE FROM TO LEFT LEFT`);
   const [name, to] = [nameIn(args[0]!), nameIn(args[1]!)];
   return onceActive(context, name, operationCommand(requestOf(Stacks.move, { name, to, dropsEmpty: true })));
+}
+
+function blmove(args: readonly Word[], context: RespContext): Command {
+  if (args.length !== 5 || !isWord(args[2], 'left') || !isWord(args[3], 'left'))
+    throw malformed(`${ONE_END}: use BLMOVE FROM TO LEFT LEFT SECONDS`);
+  const [name, to] = [nameIn(args[0]!), nameIn(args[1]!)];
+  const move = (waitMs: number): Command =>
+    operationCommand(requestOf(Stacks.move, { name, to, dropsEmpty: true, waitMs }));
+  return onceActive(
+    context,
+    name,
+    blocking(waitMsIn(args[4]!), move, (value) => value),
+  );
 }
 
 /** So many drops of one `DEL` are in progress at a time. */

@@ -10,12 +10,13 @@ const EARLY_CALL_MS = 50;
 /** The whole line is searched for clients that are gone each time that this share of it has come or left. */
 const SWEEP_SHARE = 8;
 
-/** The clients that wait for something that one command can take, in the order in which they came. */
+/** The clients that wait to take something from one source, in the order in which they came. */
 export class WaiterLine {
-  /** The command's bytes as latin1. */
+  /** The key of the line in `Waiters`. */
   readonly name: string;
   /** Whether there was something to take at the last look. */
   hasStock = false;
+  /** The command of the first client. Those of the others have the same stock. */
   readonly #command: Uint8Array;
   readonly #left: (waiter: Waiter) => void;
   #waiters: Waiter[] = [];

@@ -4,6 +4,7 @@ import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
 import { FairShares } from '../../util/fair-shares.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { covers, neededFor } from '../../machine/features.ts';
+import type { Stock } from '../../machine/state-machine.ts';
 import type { CommandWaiters } from '../../machine/work-context.ts';
 import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
 import { type Watch, Watchlist } from './watchlist.ts';
@@ -19,8 +20,8 @@ type WaitersDeps = Pick<CommonDeps, 'core' | 'state' | 'wake'>;
 
 /**
  * Clients that wait until there is something for their command to take, such as a value on an empty stack. They wait at
- * the leader, in one line for each command. When something has come, the first client is called, and sends its command
- * like any other. So nothing waits in the log, and nothing is lost with a client that has vanished: another one is
+ * the leader, in one line for each source (`Stock.sourceName`). When something has come, the first client is called, and sends
+ * its command like any other. So nothing waits in the log, and nothing is lost with a client that has vanished: another one is
  * called.
  */
 export class Waiters {
@@ -63,7 +64,8 @@ export class Waiters {
     wake();
     if (core.role !== 'leader') throw notLeader();
     state.pager.bad.lastMissed = null;
-    if (state.stock(request.command) === null) {
+    const stock = state.stock(request.command);
+    if (stock === null) {
       // The command itself will find out what has become of that page.
       const hasMissed = (state.pager.bad.lastMissed as unknown) !== null;
       // This node is about to hand over.
@@ -75,7 +77,7 @@ export class Waiters {
         return;
       }
       const message =
-        'this command cannot wait, so it was not run: omit waitMs, or wait with pop({ waitMs }) on a stack or take({ waitMs }) ' +
+        'this command cannot wait, so it was not run: omit waitMs, or wait with pop or move on a stack or take({ waitMs }) ' +
         'on a queue. A custom state machine must contain that data type';
       throw new CordwoodError('UNSUPPORTED', message);
     }
@@ -86,7 +88,7 @@ export class Waiters {
     if (!this.#bytes.hasRoomFor(namespace))
       throw new CordwoodError('BUSY', 'too many clients are waiting in blocking take requests: retry later');
     const { command, waitMs, waitedMs, ticket, key, count = 1, isGone, settle, fail } = request;
-    const watch = this.#lineOf(command, namespace);
+    const watch = this.#lineOf(command, namespace, stock);
     const line = watch.item;
     const [sinceMs, dueMs] = [nowMs - waitedMs, nowMs + waitMs];
     const worker = workerOf(watch.topic, sessionIdIn(ticket) ?? 0);
@@ -186,12 +188,16 @@ export class Waiters {
     }
   }
 
-  #lineOf(command: Uint8Array, namespace: string): Watch<WaiterLine> {
+  #lineOf(command: Uint8Array, namespace: string, { sourceName, taken }: Stock): Watch<WaiterLine> {
     const { state } = this.#deps;
-    const name = Buffer.from(command.buffer, command.byteOffset, command.length).toString('latin1');
+    // The first character is beyond latin1, so the two kinds of names cannot collide.
+    const name =
+      sourceName === undefined
+        ? Buffer.from(command.buffer, command.byteOffset, command.length).toString('latin1')
+        : `\u0100${namespace}/${sourceName}`;
     let watch = this.#lines.get(name);
     if (watch !== undefined) return watch;
-    const line = new WaiterLine(name, command, state.stock(command)?.taken ?? 0, (waiter) => {
+    const line = new WaiterLine(name, command, taken, (waiter) => {
       this.#byTicket.delete(waiter.ticket);
       this.#countWait(waiter.worker, -1);
       this.#bytes.add(namespace, -bytesOf(waiter));

@@ -65,7 +65,7 @@ t.test('no Redis command finalizes an upgrade', async (t) => {
   );
 
   await redis.say('LPUSH s a b c');
-  for (const command of ['LTRIM s 0 0', 'LMOVE s t LEFT LEFT'])
+  for (const command of ['LTRIM s 0 0', 'LMOVE s t LEFT LEFT', 'BLMOVE s t LEFT LEFT 0'])
     t.match(await redis.say(command), /^-UNSUPPORTED .*cordwood activate/, command);
   t.equal(await redis.say('LPOP s', 'LINDEX s -1', 'LRANGE s 0 0', 'DEL s'), '$1 c $1 a *1 $1 b :1');
   t.ok(leader.members().features.includes('level:3'));

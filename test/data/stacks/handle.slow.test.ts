@@ -69,7 +69,7 @@ t.test('a refused or mistaken call changes nothing', async (t) => {
     () => stack.clear(1 as never),
     () => stack.range({ start: 1 } as never),
     () => stack.move(other.stack('x')),
-    () => stack.move('x', { waitMs: 1 } as never),
+    () => stack.move('x', { waitMs: -1 }),
     () => stack.move('x', { maxSize: 1 } as never),
   ])
     await t.rejects(call(), { code: 'BAD_OPTION' });

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import type { Client } from '../../../lib/built-in/client.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import {
   type ApiName,
@@ -13,6 +14,7 @@ import {
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import { type Program, unless } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
+import { consumeOne } from './support/safe-consumer.ts';
 
 const push = (value: string): Request<unknown> => ({
   client: (client, options) => client.push('s', value, options),
@@ -28,6 +30,20 @@ const pop = (waitMs: number): Request<string> => ({
   waitMs,
   read: ({ value }) => value as string,
 });
+
+const moveTo = (to: string, waitMs: number): Request<string> => ({
+  client: (client, options) => client.stack<string>('s').move(to, { ...options, waitMs }),
+  http: ['POST', '/v1/stacks/s/move', { to }],
+  resp: ['move', 's', to],
+  waitMs,
+  read: ({ value }) => value as string,
+});
+
+/** Resolves when the cluster has the operations of 0.7.0. A leader of an earlier release does not know them. */
+async function untilUpgraded(program: Program, client: Client): Promise<void> {
+  while ((await program.attempt(() => client.stack('none').clear(), 'BAD_COMMAND')).outcome !== 'applied')
+    await program.pause();
+}
 
 async function drain(program: Program, ledger: Ledger): Promise<void> {
   const stack = (await program.connect()).stack<string>('s');
@@ -92,6 +108,50 @@ const hangingUp = (name: RawApiName): Workload => ({
   },
 });
 
+/** Consumers move each value to a stack of their own. No event excuses a loss. Some values are large. */
+const moving = (name: ApiName): Workload => ({
+  name: `stacks: consumers that move, ${name}`,
+  since: '0.7.0',
+  canEmbed: name === 'client',
+  create() {
+    const ledger = new Ledger();
+    /** A consumer takes over the stack of one whose process has ended. */
+    const owners: Program[] = [];
+    const claimStack = (program: Program): string => {
+      const free = owners.findIndex(({ endpoint }) => endpoint.runtime.dead);
+      const at = free === -1 ? owners.length : free;
+      owners[at] = program;
+      return `own/${at}`;
+    };
+    return {
+      async main(program) {
+        const [client, api] = [await program.connect(), await openApi(name, program)];
+        await untilUpgraded(program, client);
+        const consumers = [claimStack(program), claimStack(program)].map(async (own) => {
+          await program.insist(() => client.create(own));
+          const move = () => api.send(moveTo(own, pick(program.rng, [50, 3000])));
+          const work = (value: string): void => ledger.receive(program, value.trimEnd(), true);
+          return () => program.attempt(() => consumeOne(client, own, move, work), 'CONFLICT');
+        });
+        const fill = () =>
+          ledger.send(program, (item) => client.push('s', item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))));
+        await program.repeat(() => Promise.all([fill(), fill()]), ...(await Promise.all(consumers)));
+      },
+      async verify(program) {
+        const client = await program.connect();
+        const left: string[] = [];
+        for await (const { name: stack } of client.stacks()) {
+          left.push(...(await client.stack<string>(stack).range()).map((value) => value.trimEnd()));
+          await client.drop(stack);
+        }
+        assert.equal(new Set(left).size, left.length, 'no value is stored twice');
+        for (const item of left) ledger.receive(program, item, true);
+        ledger.check();
+      },
+    };
+  },
+});
+
 /** Each program keeps an undo history of its own, and compares it with arrays. The values fill several slabs. */
 const history: Workload = {
   name: 'stacks: a bounded history',
@@ -122,9 +182,7 @@ const history: Workload = {
         };
         const trim = async (): Promise<void> =>
           assert.equal(await once((key) => done.stack.trim(6, key)), done.values.splice(6).length);
-        // A leader of an earlier release does not know the operations.
-        while ((await program.attempt(() => done.stack.clear(), 'BAD_COMMAND')).outcome !== 'applied')
-          await program.pause();
+        await untilUpgraded(program, client);
         for (const { stack } of [done, undone]) await once((key) => stack.create(key));
         await program.repeat(async () => {
           await pick(program.rng, [edit, edit, trim, () => move(done, undone), () => move(undone, done)])();
@@ -145,7 +203,7 @@ const history: Workload = {
 };
 
 export const workloads: readonly Workload[] = [
-  ...apiNames.flatMap((name) => [waiting(name), keyed(name)]),
+  ...apiNames.flatMap((name) => [waiting(name), keyed(name), moving(name)]),
   ...rawApiNames.map(hangingUp),
   history,
 ];

@@ -79,7 +79,7 @@ export const defaultStackLimits: StackLimits = { maxStacks: 1_000_000, maxBytes:
 const HEAP_BYTES_PER_STACK = 400;
 const INDEX_BYTES_PER_STACK = 64;
 const MAX_OP = Math.max(...Object.values(StackOp));
-const MAX_DROPS_REMEMBERED = 4096;
+const MAX_OTHER_TAKES = 4096;
 const TRUE = 0xc3;
 
 /**
@@ -104,10 +104,11 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   readonly #name = this.#reader.slot('name');
   readonly #value = this.#reader.slot('value');
   /**
-   * `Stock.taken` of stacks that a pop has dropped lately; not part of the state. If the count began at 0 again, the leader
-   * would think that the client whom it has woken is still to come, and let the next one wait.
+   * By name, the recent part of `Stock.taken` that no stack has counted; not part of the state. It has the counts of stacks
+   * that a pop has dropped, and the moves that left their value in place. Without it, the leader would think that the client
+   * whom it has woken is still to come, and let the next one wait.
    */
-  readonly #takenBeforeDrop = new Map<string, number>();
+  readonly #otherTakes = new Map<string, number>();
   /** Number of commands applied since the start, by op. */
   readonly #applied = new Float64Array(MAX_OP + 1);
   #topics: Topics | null = null;
@@ -266,11 +267,11 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** A client can wait for the next value of a stack, whether or not the stack exists. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
-    if (this.#reader.command(bytes, start, end) !== StackOp.pop) return null;
+    if (!mayWait(this.#reader.command(bytes, start, end))) return null;
     const stack = this.#find(this.#name);
-    const earlier =
-      this.#takenBeforeDrop.size === 0 ? 0 : this.#takenBeforeDrop.get(this.#name.text.toString());
-    return { ready: stack?.size ?? 0, taken: (stack?.taken ?? 0) + (earlier ?? 0) };
+    const name = this.#name.text.toString();
+    const taken = (stack?.taken ?? 0) + (this.#otherTakes.get(name) ?? 0);
+    return { ready: stack?.size ?? 0, taken, sourceName: name };
   }
 
   /** @internal */
@@ -280,7 +281,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** @internal It is touched when a stack may have got its first value, so other pushes pay nothing. */
   [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
-    return this.#topics !== null && opOf(bytes, start, end) === StackOp.pop
+    return this.#topics !== null && mayWait(opOf(bytes, start, end))
       ? topicOfName(bytes, start, end, StackOp.pop)
       : null;
   }
@@ -423,8 +424,12 @@ export class StackMachine extends LeveledMachine implements StateMachine {
         return this.#dropIfEmpty(stack, this.#pop(stack, out));
       case StackOp.popMany:
         return this.#dropIfEmpty(stack, this.#popMany(stack, out));
-      case StackOp.move:
-        return this.#dropIfEmpty(stack, this.#move(stack, out));
+      case StackOp.move: {
+        const { size } = stack;
+        const status = this.#move(stack, out);
+        if (size > 0 && stack.size === size) this.#countOtherTakes(1);
+        return this.#dropIfEmpty(stack, status);
+      }
       case StackOp.rename:
         return this.#rename(stack, out);
       case StackOp.drop:
@@ -527,11 +532,15 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** Passes on the status of a removal, after dropping the stack if it is empty and the command asks for that. */
   #dropIfEmpty(stack: SlabStack, status: number): number {
     if (stack.size > 0 || this.#reader.slot('dropsEmpty').number === 0) return status;
-    const name = this.#name.text.toString();
-    const counts = this.#takenBeforeDrop;
-    setNewest(counts, name, (counts.get(name) ?? 0) + stack.taken, MAX_DROPS_REMEMBERED);
+    this.#countOtherTakes(stack.taken);
     this.#table.drop(stack);
     return status;
+  }
+
+  /** Adds to `#otherTakes` for the command that was just read. */
+  #countOtherTakes(count: number): void {
+    const name = this.#name.text.toString();
+    setNewest(this.#otherTakes, name, (this.#otherTakes.get(name) ?? 0) + count, MAX_OTHER_TAKES);
   }
 
   #rename(stack: SlabStack, out: ByteWriter): number {
@@ -584,6 +593,10 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     });
     return Status.ok;
   }
+}
+
+function mayWait(op: number): boolean {
+  return op === StackOp.pop || op === StackOp.move;
 }
 
 function answerNil(out: ByteWriter, status: number): number {

@@ -1,0 +1,79 @@
+// @shares-process
+// The consumer that moves each value to its own stack loses none. `stacks.workload.ts` crosses it with the other events.
+import t from '../../support/tap.ts';
+import type { Client } from '../../../lib/built-in/client.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { consumeOne } from './support/safe-consumer.ts';
+
+const VALUES = Array.from({ length: 40 }, (_, n) => `v${n}`);
+const OWN_STACKS = ['own/1', 'own/2'];
+
+function ordersOf<T>(items: readonly T[]): T[][] {
+  if (items.length === 0) return [[]];
+  return items.flatMap((first, at) => ordersOf(items.toSpliced(at, 1)).map((rest) => [first, ...rest]));
+}
+
+t.test('three nodes and their consumers stop or die in every order', async (t) => {
+  let unknown = 0;
+  for (const [seed, order] of ordersOf([1, 2, 3, 'consumers'] as const).entries()) {
+    const simulation = new Simulation({ seed, nodes: 3, machine: builtInMachine });
+    const finish = async <T>(work: Promise<T>): Promise<T> => {
+      let isSettled = false;
+      work.finally(() => (isSettled = true)).catch(() => undefined);
+      await simulation.until('a call settles', () => isSettled, 60_000);
+      return work;
+    };
+    const auditor = simulation.client({ timeoutMs: 30_000 });
+    await finish(
+      Promise.all([auditor.pushMany('work', VALUES), ...OWN_STACKS.map((own) => auditor.create(own))]),
+    );
+    const done = new Set<string>();
+    /** Resolves to the function that ends the consumers. Their timeout is so short that many calls run after it. */
+    const startConsumers = (timeoutMs: number) => {
+      const client: Client = simulation.client({ timeoutMs: 1000 });
+      let isOver = false;
+      const loops = OWN_STACKS.map(async (own) => {
+        const move = () => client.stack<string>('work').move(own, { waitMs: 50, timeoutMs });
+        while (!isOver)
+          await consumeOne(client, own, move, (value) => done.add(value)).catch((error: unknown) => {
+            if (!CordwoodError.is(error)) throw error;
+            if (error.outcome === 'unknown') unknown++;
+          });
+      });
+      return (isKilled: boolean) => {
+        isOver = true;
+        client.warnsOfDropped = false;
+        if (isKilled) client.end(new CordwoodError('CLOSED', 'the consumers were killed'));
+        return Promise.all([client.close(), ...loops]);
+      };
+    };
+
+    const endConsumers = startConsumers(100);
+    await simulation.until('some work is done', () => done.size > 4, 5000);
+    const stops: Promise<unknown>[] = [];
+    for (const [place, id] of order.entries()) {
+      const isKilled = (seed + place) % 3 === 0;
+      const node = id === 'consumers' ? undefined : simulation.node(id)!;
+      if (node === undefined) stops.push(endConsumers(isKilled));
+      else if (isKilled) node.crash(true);
+      else
+        stops.push(
+          new Promise((resolve) => node.run(() => resolve(node.raft!.close()))).then(() => node.crash(false)),
+        );
+      await simulation.run([0, 2, 10, 300][(seed + place) % 4]!);
+    }
+    await finish(Promise.all(stops));
+
+    for (const node of simulation.nodes) node.start();
+    const endSuccessors = startConsumers(1000);
+    await simulation.run(1000);
+    await simulation.until('all work is done', () => done.size === VALUES.length, 30_000);
+    await simulation.run(1000);
+    await finish(endSuccessors(false));
+    const sizes = await finish(Promise.all(['work', ...OWN_STACKS].map((name) => auditor.size(name))));
+    t.strictSame(sizes, [0, 0, 0], `order ${order.join(', ')}`);
+  }
+  t.ok(unknown > 0, `${unknown} calls had an unknown outcome`);
+});
