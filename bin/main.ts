@@ -4,6 +4,7 @@ import { formatGroupedHelp } from './command-groups.ts';
 import { readEnvironment } from './node/environment.ts';
 import { acceptQuotes, joinLists, readPaths, refuseEmpty } from '../lib/command-line/arguments.ts';
 import { COMMAND_IMPORTS } from '../lib/built-in/command-imports.ts';
+import { writeAsOwner } from '../lib/log/disk/ownership.ts';
 import { debugStack } from '../lib/util/logger.ts';
 import { VERSION } from '../lib/version.ts';
 import type { Operation } from '../protocol/operations/operation.ts';
@@ -73,6 +74,7 @@ async function operationsUnder(word: string): Promise<readonly Operation[]> {
 
 /** Runs the command line and resolves to the exit status. */
 export async function main(args: readonly string[]): Promise<number> {
+  writeAsOwner();
   const [first] = args;
   // `cordwood --id 1 --cluster … --port …`, without `start`, is the original way to start a node.
   const given =

@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
+import { closeSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../../lib/command-line/addresses.ts';
@@ -15,6 +15,8 @@ import {
 } from '../node/supervisor.ts';
 import { SUPERVISED } from '../node/environment.ts';
 import { suspendProcess } from './suspend-process.ts';
+import { makeDirectory } from '../../lib/log/disk/node-disk.ts';
+import { inheritOwner } from '../../lib/log/disk/ownership.ts';
 
 export interface ChildEvents {
   /** Called when the node serves clients, or has learned of another leader. */
@@ -226,8 +228,10 @@ function endOf(child: ChildProcess): Promise<string> {
 }
 
 function openLog(file: string): number {
-  mkdirSync(path.dirname(file), { recursive: true });
+  makeDirectory(path.dirname(file), 0o777);
   const size = statSync(file, { throwIfNoEntry: false })?.size ?? 0;
   if (size > MAX_LOG_BYTES) renameSync(file, `${file}.old`);
-  return openSync(file, 'a', 0o600);
+  const fd = openSync(file, 'a', 0o600);
+  inheritOwner(file);
+  return fd;
 }

@@ -5,6 +5,7 @@ import type { Requests } from '../../lib/node/api/requests.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { SUPERVISED } from './environment.ts';
 import { type FirewallRules, PeerFirewall } from './peer-firewall.ts';
+import { inheritOwner } from '../../lib/log/disk/ownership.ts';
 
 /** The variable with a supervised node's first `FirewallRules`. A message could arrive after the node's first dial. */
 export const FIREWALL_VARIABLE: string = `${SUPERVISED}_FIREWALL`;
@@ -142,5 +143,6 @@ export function writeControlFile(dataDir: string, content: ControlFile): void {
   const file = path.join(dataDir, 'cluster.json');
   // The file is renamed into place, so that a reader finds the old or the new one, never a part of one.
   writeFileSync(`${file}.new`, `${JSON.stringify(content, null, 2)}\n`, { mode: 0o600 });
+  inheritOwner(`${file}.new`);
   whenUnshared(() => renameSync(`${file}.new`, file));
 }

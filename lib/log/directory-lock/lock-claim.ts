@@ -10,6 +10,7 @@ import { whenUnshared } from '../disk/sharing.ts';
 import { isListening, listenAlone, type LiveSocket, shortPathTo } from './live-socket.ts';
 import { hasRunSince, isAlive, markOf, type ProcessMark } from './process-mark.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { inheritOwner } from '../disk/ownership.ts';
 
 /**
  * How a claim shows that its process is alive. `socket`: the process listens on it; `flock`: the process holds a lock
@@ -156,6 +157,7 @@ function lockFile(directory: string, name: string): Proof | null {
 
 function writeClaim(file: string, locked: boolean): number {
   const fd = fs.openSync(file, 'wx+', 0o644);
+  inheritOwner(file);
   try {
     const text: ClaimText = { ...markOf(process.pid), locked };
     fs.writeFileSync(fd, JSON.stringify(text));
@@ -371,6 +373,7 @@ export function writeLockNote(directory: string): () => void {
   const file = `${directory}/LOCK`;
   try {
     fs.writeFileSync(file, `${process.pid}\n${os.hostname()}\n`, { mode: 0o600 });
+    inheritOwner(file);
   } catch (error) {
     if (!isDiskFull(error)) throw error;
     // The note is not essential: the claim is the lock, and a start may be what frees space on the disk. The present

@@ -3,6 +3,7 @@ import { lackedDescriptors } from '../../util/open-files.ts';
 import { attempt } from '../disk/disk-error.ts';
 import { type Disk, replaceSmallFile } from '../disk/disk.ts';
 import { syncDirectoryLater } from '../disk/file-system.ts';
+import { inheritOwner } from '../disk/ownership.ts';
 
 export const LEAVING_FILE = 'journal-leaving';
 
@@ -39,6 +40,7 @@ export function systemLeavingMark(disk: Disk, directory: string): LeavingMark {
     set: async () => {
       try {
         const file = await open(path, 'w', 0o600);
+        inheritOwner(path);
         await file.sync().finally(() => file.close());
         await syncDirectoryLater(directory);
       } catch (error) {

@@ -4,6 +4,7 @@ import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
+import { inheritOwner } from '../disk/ownership.ts';
 import type { Identity } from './identity.ts';
 
 const RECENT_FILE = 'recent';
@@ -138,6 +139,7 @@ export function lengthOf(pieces: Pieces): number {
 
 async function writeRecord(path: string, flags: string | number, record: Pieces): Promise<void> {
   const file = await open(path, flags, 0o600);
+  inheritOwner(path);
   try {
     const out = new ByteWriter();
     let crc = 0;

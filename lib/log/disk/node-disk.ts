@@ -8,6 +8,7 @@ import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
 import type { FaultWait } from './fault-wait.ts';
 import type { GradualRemoval } from './gradual-removal.ts';
+import { inheritOwner } from './ownership.ts';
 import { whenUnshared } from './sharing.ts';
 
 /** The host's file system. Files are readable and writable by their owner only. */
@@ -32,7 +33,14 @@ export class NodeDisk implements Disk {
   readonly #takesDirect = new Map<string, boolean>();
 
   open(path: string, mode: OpenMode): number {
-    return this.#open(path, mode === 'read' ? 'r' : mode === 'write' ? 'r+' : 'wx+', mode !== 'read', 0o600);
+    const fd = this.#open(
+      path,
+      mode === 'read' ? 'r' : mode === 'write' ? 'r+' : 'wx+',
+      mode !== 'read',
+      0o600,
+    );
+    if (mode === 'create') inheritOwner(path);
+    return fd;
   }
 
   openDirect(path: string, mode: OpenMode, syncs = false): number {
@@ -254,22 +262,23 @@ const FILES_TIMEOUT_MS = 30_000;
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
 
 /**
- * Makes a directory and its parents, accessible to this user only. Fails with the system's error. Node's own recursive
- * mkdir is no alternative: if the system reports ENOENT although the parent exists (below /proc, for one), it retries
+ * Makes a directory and its parents, by default accessible to this user only. Fails with the system's error. Node's own
+ * recursive mkdir is no alternative: if the system reports ENOENT although the parent exists (below /proc, for one), it retries
  * forever.
  */
-export function makeDirectory(directory: string): void {
+export function makeDirectory(directory: string, mode = 0o700): void {
   const target = resolve(directory);
   try {
-    fs.mkdirSync(target, { mode: 0o700 });
+    fs.mkdirSync(target, { mode });
+    inheritOwner(target);
     syncParent(dirname(target));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'EEXIST' && fs.statSync(target).isDirectory()) return;
     const parent = dirname(target);
     if (code !== 'ENOENT' || parent === target || fs.existsSync(parent)) throw error;
-    makeDirectory(parent);
-    makeDirectory(target);
+    makeDirectory(parent, mode);
+    makeDirectory(target, mode);
   }
 }
 

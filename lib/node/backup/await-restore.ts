@@ -5,7 +5,7 @@ import { listExtents } from '../../backup/choose-history.ts';
 import { Repository } from '../../backup/repository.ts';
 import { claimedSinceMs } from '../../log/directory-lock/lock-claim.ts';
 import { identityIn } from '../../log/directory/data-directory.ts';
-import { attempt } from '../../log/disk/disk-error.ts';
+import { attempt, diskErrorCode } from '../../log/disk/disk-error.ts';
 import type { Logger } from '../../util/logger.ts';
 import { pause, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
 import { systemHost } from '../auto-id/host.ts';
@@ -18,7 +18,7 @@ import { positionOf } from '../auto-id/next-step.ts';
 import { findReplicaAddresses } from '../auto-id/own-address.ts';
 import { clusterIdOfList } from '../peers/cluster-list.ts';
 import { describeRestore, memberOptions, type RestoreLayout } from './restore-advice.ts';
-import { findStoredData } from './stored-data.ts';
+import { findStoredData, type StoredData } from './stored-data.ts';
 
 const POLL_MS = 500;
 const LONGEST_PAUSE_MS = 60_000;
@@ -49,13 +49,26 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
   if (settings.restoreIfEmpty) return;
   const repository = new Repository({ ...settings, signal });
   let told = '';
+  const tell = (why: string): void => {
+    if (why !== told) logger.warn({ needsOperator: true }, `this node waits, because ${why}`);
+    told = why;
+  };
   let joinMs: number | undefined;
   for (let lookMs = 0, pauseMs = POLL_MS, round = 0; ; round++) {
     if (round > 0) await pause(systemRuntime, POLL_MS, signal);
     throwIfAborted(signal, 'startup was aborted');
     if (await isLocked(path.join(dataDir, RESTORING))) continue;
     if (told !== '' && (await isLocked(dataDir))) continue;
-    const { identified, unidentified } = findStoredData(settings.dataDir);
+    let stored: StoredData;
+    try {
+      stored = findStoredData(settings.dataDir);
+    } catch (error) {
+      // A restore by root creates each directory a moment before it sets the owner.
+      if (told === '' || !CordwoodError.is(error) || diskErrorCode(error.cause) !== 'EACCES') throw error;
+      tell(`${error.message}. Unless a restore is running, give the directory to the user of this process`);
+      continue;
+    }
+    const { identified, unidentified } = stored;
     if (told === '' && identified.length > 0) return;
     const layout = await layoutOf(start, settings);
     if (identified.some((directory) => !isRestoredForPeer(directory, layout))) return;
@@ -76,8 +89,7 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
         ? `${settings.dataDir} is empty and ${reason}`
         : `${unidentified[0]!} has data, which may be newer than the backup, but no identity file. Put that file back, ` +
           `save the data with cordwood recover, or move the directory aside. In addition, ${reason}`;
-    if (why !== told) logger.warn({ needsOperator: true }, `this node waits, because ${why}`);
-    told = why;
+    tell(why);
     pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS);
     lookMs = systemRuntime.now() + pauseMs;
   }

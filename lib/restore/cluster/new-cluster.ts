@@ -5,6 +5,7 @@ import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import { makeDirectory } from '../../log/disk/node-disk.ts';
+import { inheritOwner } from '../../log/disk/ownership.ts';
 import { checkEmpty, type NewIdentity } from '../../log/directory/new-directory.ts';
 import type { Config } from '../../core/types.ts';
 import { covers, engineLevelIn } from '../../machine/features.ts';
@@ -147,6 +148,8 @@ async function writeLocked(
 ): Promise<Identity> {
   const isNew = !existsSync(directory);
   makeDirectory(directory);
+  // An operator may have created the empty directory, as root.
+  inheritOwner(directory);
   const lock = await lockDirectory(directory, true);
   let identity: Identity | null = null;
   try {

@@ -1,8 +1,10 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import type { BackupStore } from '../../backup/stores/backup-store.ts';
 import { removeOnSignal } from '../../command-line/stop-signals.ts';
+import { makeDirectory } from '../../log/disk/node-disk.ts';
+import { inheritOwner } from '../../log/disk/ownership.ts';
 
 /** A restore may write this much between two downloads. */
 const SPARE_BYTES = 256 << 20;
@@ -23,8 +25,9 @@ export class DownloadCache {
   /** Returns `store` with the cache in front of it, in a new folder of `parent`. */
   around(store: BackupStore, parent: string): BackupStore {
     try {
-      mkdirSync(parent, { recursive: true });
+      makeDirectory(parent, 0o777);
       this.#directory = mkdtempSync(path.join(parent, 'download-'));
+      inheritOwner(this.#directory);
     } catch {
       // Only the directories of the nodes may be writable.
       return store;
