@@ -23,6 +23,7 @@ import {
   type KeyPair,
 } from '../../lib/transport/certificates/issue-certificate.ts';
 import {
+  type Certificates,
   certificatesIn,
   dateFault,
   type PemSource,
@@ -320,10 +321,20 @@ function faultIn(dir: string): string | null {
       key: source('tls.key'),
       ca: source('ca.crt'),
     });
-    return all.hasAuthority ? dateFault(all) : 'tls.crt was not issued by a CA in ca.crt';
+    if (!all.hasAuthority) return 'tls.crt was not issued by a CA in ca.crt';
+    if (all.rootFault !== null) return `tls.crt ${all.rootFault}`;
+    return dateFault(all) ?? usageFault(all);
   } catch (error) {
     return (error as Error).message;
   }
+}
+
+/** A node both accepts and makes connections. A client only makes them. */
+function usageFault({ usages, names }: Certificates): string | null {
+  const isNode = names.user === null && (names.nodeId !== null || names.hosts.length > 0);
+  const missing = !usages.client ? 'clientAuth' : isNode && !usages.server ? 'serverAuth' : null;
+  const needed = isNode ? 'a node needs serverAuth and clientAuth' : 'a client needs clientAuth';
+  return missing && `tls.crt lacks ${missing}: issue it again, because ${needed} as extended key usage`;
 }
 
 /** The name of the CA contains that of the cluster, so that later certificates get the same one. */

@@ -73,7 +73,8 @@ export async function openServer(
   else await loadAll(dataTypes, imports);
   const log = new ServerLog(options.logger);
   const { auth, privateAuth, audit, tls: given } = options;
-  const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log);
+  const hasPeers = (): boolean => options.node.status().peers.length > 0;
+  const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log, hasPeers);
   let access: Access | null = null;
   try {
     if (privateAuth !== undefined)

@@ -28,6 +28,8 @@ export interface TcpTransport extends Transport {
   readonly port: number;
   /** Whether this runtime reads all connections into one buffer, which is faster (read-buffer.ts). */
   readonly sharesReadBuffer: boolean;
+  /** Whether `setPeers` has named another node. */
+  readonly hasPeers: boolean;
 }
 
 /** How much time frames that were queued just before `close()` get to be sent. */
@@ -83,6 +85,10 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     this.#server = server;
     server.on('connection', (socket) => this.#accept(socket));
     server.on('error', (error) => this.rejected(0, 'LISTEN_FAILED', error.message));
+  }
+
+  get hasPeers(): boolean {
+    return this.#links.size > 0;
   }
 
   send(peer: NodeId, lane: Lane, parts: readonly Uint8Array[]): boolean {

@@ -27,10 +27,12 @@ export interface OpenPeerTls {
 export async function openPeerTls(
   options: NodeTlsOptions,
   { id, logger, peerAddress }: Pick<ResolvedOptions, 'id' | 'logger' | 'peerAddress'>,
+  hasPeers: () => boolean = () => true,
 ): Promise<OpenPeerTls> {
   const { peers: mode = 'allow', loopback = false, ...source } = options;
   const certificates = await CertificateStore.open(source, {
     port: 'peer',
+    hasPeers,
     onChange: ({ validTo }) => {
       logger.info(
         { validTo: new Date(validTo).toISOString() },

@@ -53,7 +53,8 @@ export async function openSystemEnvironment(
   checkWorkingDirectory();
   const { dataDir, joinSignal: signal, onProgress, takeoverMs = 0 } = options;
   const { logger, minFreeBytes: lowSpaceBytes } = resolved;
-  const secure = options.tls && (await openPeerTls(options.tls, resolved));
+  let hasPeers = (): boolean => resolved.members.length > 1 || resolved.join !== null;
+  const secure = options.tls && (await openPeerTls(options.tls, resolved, () => hasPeers()));
   const tls = secure?.tls;
   const introduce = introducer(resolved.slot?.names, tls);
   const closing = new AbortController();
@@ -150,6 +151,7 @@ export async function openSystemEnvironment(
         const isPlaceGiven = options.peerListen !== undefined;
         const opened = { directory, resolved, introduce, isPlaceGiven, tls, closed: closing.signal };
         const transport = await connectPeers(opened, transportEvents, policy);
+        hasPeers = () => transport.hasPeers;
         const open = tls === undefined ? aboutOpenPeerPort(transport) : [];
         for (const { code, message } of open) logger.warn({ code }, message);
         findings.push(...open);

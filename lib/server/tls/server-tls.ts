@@ -68,11 +68,13 @@ export class ServerTls {
     options: ServerTlsOptions,
     asksForCertificate: boolean,
     log: ServerLog,
+    hasPeers: () => boolean,
   ): Promise<ServerTls> {
     checkOptions(options, RULES, 'tls.');
     const { clients: _clients, cluster: _cluster, ...source } = options;
     const store = await CertificateStore.open(source, {
       port: 'client',
+      hasPeers,
       onChange: ({ validTo }) => {
         handshakes.renew(store.secureOptions);
         log.info(

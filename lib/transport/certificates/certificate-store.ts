@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import path from 'node:path';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -10,6 +11,7 @@ import {
   readCertificates,
   secureOptions,
 } from './read-certificates.ts';
+import { isRoot } from './trust-path.ts';
 import { badOption } from '../../util/check-options.ts';
 import { tell } from '../../util/listeners.ts';
 
@@ -33,6 +35,8 @@ export interface StoreOptions {
    * both ends of a connection.
    */
   readonly port: 'peer' | 'client';
+  /** Whether the cluster has other members. A single node may have files that only its clients can verify. */
+  readonly hasPeers?: () => boolean;
   readonly onChange?: (certificates: Certificates) => void;
   /**
    * Called when new files cannot be used, with the problem and its remedy. Called with null once the problem is solved.
@@ -74,7 +78,7 @@ export class CertificateStore {
    * @throws CordwoodError `BAD_OPTION`
    */
   static async open(options: CertificateOptions, given: StoreOptions): Promise<CertificateStore> {
-    const { port, onChange, onFault, ...polling } = given;
+    const { port, hasPeers, onChange, onFault, ...polling } = given;
     const { files, contents } = sourcesOf(options);
     const parse = (readings: Readings<FileName>, current: Certificates | null): Certificates => {
       // Otherwise clients of every cluster with the same CA would be admitted.
@@ -82,6 +86,7 @@ export class CertificateStore {
         throw badOption(files.own, "does not exist: restore this node's certificate to that path");
       const next = certificatesOf(port, contents, readings);
       if (current !== null) checkReplacement(current, next);
+      if (current !== null && hasPeers?.() === true) checkRoot(port, current, next);
       return next;
     };
     const optional: FileName[] = options.ca === undefined ? ['ca', 'own'] : ['own'];
@@ -222,6 +227,20 @@ function checkReplacement(current: Certificates, next: Certificates): void {
       next,
       'has no intermediate certificates: add them to the file, after the certificate itself',
     );
+}
+
+/**
+ * Open connections would hide a missing root until the next restart. The client port keeps its root in the same case,
+ * because it usually shares `ca.crt`, and its clients' certificates need that root.
+ *
+ * @throws CordwoodError
+ */
+function checkRoot(port: StoreOptions['port'], current: Certificates, next: Certificates): void {
+  if (next.rootFault !== null && (port === 'peer' || current.rootFault === null))
+    throw unusable(next, next.rootFault);
+  const hasRoot = ({ ca }: Certificates): boolean => ca.some((pem) => isRoot(new X509Certificate(pem)));
+  if (hasRoot(current) && !hasRoot(next))
+    throw unusable(next, 'no longer has a root CA in ca.crt: add the root certificate to ca.crt');
 }
 
 function unusable({ origin }: Certificates, fault: string, cause?: unknown): CordwoodError {

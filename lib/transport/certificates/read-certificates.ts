@@ -2,6 +2,7 @@ import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'no
 import type { SecureContextOptions } from 'node:tls';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { certificateNames, type CertificateNames } from './certificate-names.ts';
+import { trustPath } from './trust-path.ts';
 
 /** PEM text, and a description of its origin for messages. */
 export interface PemSource {
@@ -54,6 +55,8 @@ export interface Certificates {
    * Whether one of the CAs in `ca` issued the certificate, directly or through the intermediate certificates.
    */
   readonly hasAuthority: boolean;
+  /** Set if `ca` has an issuer of the certificate, but not its root: why no node can verify it, with the remedy. */
+  readonly rootFault: string | null;
   /** Whether the issuer's certificate is available. Otherwise other nodes may be unable to verify the certificate. */
   readonly hasIssuer: boolean;
   /** The origin of the certificate, for messages. */
@@ -84,7 +87,20 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
   const trusted = ca === undefined ? [] : certificatesIn(ca);
   const chain = chainOf(leaf!, others);
   const authority = issuerOf(chain.at(-1)!, trusted);
-  const all = authority === null ? chain : [...chain, authority];
+  const above =
+    authority === null
+      ? []
+      : (trustPath([authority], trusted) ??
+        chainOf(
+          authority,
+          trusted.filter((other) => other !== authority),
+        ));
+  const all = [...chain, ...above];
+  const rootFault =
+    authority === null || trustPath([leaf!, ...others], trusted) !== null
+      ? null
+      : 'cannot be verified, because ca.crt has an intermediate CA but not its root: add the root ' +
+        `certificate (${above.at(-1)!.issuer.replaceAll('\n', ', ')}) to ca.crt`;
   const names = certificateNames(leaf!.subjectAltName);
   return {
     cert: [leaf!, ...others].map(String).join(''),
@@ -100,10 +116,15 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
     overdueAt: Math.min(...all.map(overdueAt)),
     expiries: expiriesOf(all, trusted, cert.name),
     hasAuthority: authority !== null,
+    rootFault,
     hasIssuer: authority !== null || chain.length > 1 || leaf!.checkIssued(leaf!),
     origin: cert.name,
-    warnings:
-      key.isPublic === true ? [`every user of this host can read ${key.name}: chmod 600 ${key.name}`] : [],
+    warnings: [
+      ...(key.isPublic === true
+        ? [`every user of this host can read ${key.name}: chmod 600 ${key.name}`]
+        : []),
+      ...(rootFault === null ? [] : [`${cert.name} ${rootFault}`]),
+    ],
   };
 }
 
