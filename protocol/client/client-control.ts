@@ -54,6 +54,8 @@ export interface Welcome {
    * identities; it then does not know the `login` frame either.
    */
   readonly auth?: 'optional' | 'required' | undefined;
+  /** Why a login is required, if the node has rejected the client's certificate. */
+  readonly authReason?: string | undefined;
   /** Null until the node knows them, or the client has logged in. Nodes before version 0.3.0 do not send the field. */
   readonly levels?: Levels | null | undefined;
   /** Set if a rate applies to the connection. The client should then ask for an `allowance` before it sends requests. */
@@ -119,6 +121,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('keepsNothing') ? { keepsNothing: true } : {}),
     ...(fields.has('keeps') ? { keeps: fields.strings('keeps') } : {}),
     ...(fields.has('auth') ? { auth: fields.string('auth') === 'required' ? 'required' : 'optional' } : {}),
+    ...(fields.has('authReason') ? { authReason: fields.string('authReason') } : {}),
     ...levelsOf(fields),
     ...(fields.flag('limited') ? { limited: true } : {}),
     ...(fields.flag('positions') ? { positions: true } : {}),

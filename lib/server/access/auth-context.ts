@@ -38,6 +38,8 @@ export interface Origin {
   readonly isEncrypted: boolean;
   /** `NAME` in `cordwood://CLUSTER/user/NAME` of the client's certificate, if it was issued for this cluster. */
   readonly certificateUser: string | null;
+  /** Why that certificate is not valid, with the remedy. Null or absent if it is valid. */
+  certificateFault?: string | null | undefined;
 }
 
 /**
@@ -100,7 +102,7 @@ export class AuthContext {
   #proof: Proof | null = null;
   /** The browser's session that identified the caller; null if something else did. */
   #session: string | null = null;
-  /** Whether the certificate of a confined user could not be used, so that the connection can do nothing but log in. */
+  /** Whether a user's certificate could not be used, so that the connection can do nothing but log in. */
   #isLockedOut = false;
   #isClosed = false;
 
@@ -252,6 +254,7 @@ export class AuthContext {
     if (caller === null) this.#access.count(this.#caller, anonymous);
     const before = this.#caller;
     this.#caller = caller ?? anonymous;
+    if (caller === null && this.origin.certificateFault) this.#useCertificate();
     const hasShrunk = caller === null || !reachesAllOf(caller, before);
     for (const [right, { abort }] of this.#losses) if (hasShrunk || !this.may(right)) abort();
     if (caller === null) this.events?.onRevoked();
@@ -268,10 +271,15 @@ export class AuthContext {
   }
 
   #useCertificate(): void {
-    const { certificateUser } = this.origin;
+    const { certificateUser, certificateFault } = this.origin;
     const caller = certificateUser === null ? null : this.#access.identities.ofCertificate(certificateUser);
+    if (caller !== null && certificateFault) {
+      const lockout = `the certificate of ${caller.name} ${certificateFault}`;
+      this.#caller = { ...this.#caller, rights: 0, lockout };
+      this.#isLockedOut = true;
+    }
     // If that name already has its maximum number of connections, this one remains anonymous: it may still log in.
-    if (caller !== null && this.#countAs(caller)) this.#caller = caller;
+    else if (caller !== null && this.#countAs(caller)) this.#caller = caller;
     // But its requests must not end up in the data of others.
     else if (caller?.namespace !== undefined) {
       this.#caller = { ...this.#caller, rights: 0 };
@@ -340,7 +348,8 @@ export function recordFailedLogin(
 }
 
 /** Returns why `caller` may not do something that needs `right`. */
-export function refusalOf({ name, via }: Caller, right: Right | null): Denial {
+export function refusalOf({ name, via, lockout }: Caller, right: Right | null): Denial {
+  if (lockout !== undefined) return { code: 'UNAUTHENTICATED', message: lockout };
   if (via === 'none')
     return {
       code: 'UNAUTHENTICATED',

@@ -24,6 +24,8 @@ export interface Caller {
   readonly only?: readonly Grant[];
   /** Set if it may write in every namespace, but drop none. */
   readonly mayDropNamespaces?: false;
+  /** Set if it has no permissions because its certificate was rejected: the reason, with the remedy. */
+  readonly lockout?: string;
 }
 
 export const ANONYMOUS = 'anonymous';

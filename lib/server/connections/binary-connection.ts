@@ -127,6 +127,7 @@ export class BinaryConnection extends Connection {
         members: undefined,
         levels: welcome.levels && null,
         auth: 'required',
+        ...(auth.caller.lockout !== undefined && { authReason: auth.caller.lockout }),
       };
     return auth === null || auth.isOpen ? welcome : { ...welcome, auth: 'optional' };
   }

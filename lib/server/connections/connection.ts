@@ -112,7 +112,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     if (auth?.needsLogin === true) {
       this.#beganWithoutRights = true;
       this.#stopTimer = inputDeadline(this.server.limits.handshakeTimeoutMs, () => {
-        if (auth.needsLogin) this.end(NO_LOGIN);
+        if (auth.needsLogin) this.end({ ...NO_LOGIN, message: auth.caller.lockout ?? NO_LOGIN.message });
       });
     }
     this.flow.start(head);

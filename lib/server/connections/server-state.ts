@@ -131,8 +131,17 @@ export class ServerState {
   /** Returns the identity of a new connection, which must close it. */
   admit(socket: Socket): AuthContext | null {
     const { address } = remoteOf(socket);
-    const certificateUser = this.tls?.certificateUser(socket) ?? null;
-    return this.access?.admit({ address, isEncrypted: isEncrypted(socket), certificateUser }) ?? null;
+    if (this.access === null) return null;
+    const user = this.tls?.certifiedUser(socket);
+    const auth = this.access.admit({
+      address,
+      isEncrypted: isEncrypted(socket),
+      certificateUser: user?.name ?? null,
+      certificateFault: user?.fault,
+    });
+    const { lockout } = auth.caller;
+    if (lockout !== undefined) this.log.warn('client certificate', { remote: address }, lockout);
+    return auth;
   }
 
   /** Counts and lists a connection until it closes, and publishes both events. */

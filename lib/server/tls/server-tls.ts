@@ -1,8 +1,11 @@
+import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../../protocol/address.ts';
 import { warnOfOldTls } from '../../node/peers/security-findings.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
 import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
+import { dateFault } from '../../transport/certificates/read-certificates.ts';
+import { shownChain, trustPath } from '../../transport/certificates/trust-path.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import type { ServerLog } from '../server-log.ts';
@@ -38,6 +41,13 @@ const RULES: Rules<ServerTlsOptions> = {
   cluster: filledText,
   clients: { form: MODES.join(', '), fits: (value) => MODES.includes(value as ClientsWithTls) },
 };
+
+/** The user that a client's certificate names. */
+interface CertifiedUser {
+  readonly name: string;
+  /** Why the certificate does not prove that name; null if it does. */
+  readonly fault: string | null;
+}
 
 /** The encrypted side of a client port. */
 export class ServerTls {
@@ -107,21 +117,29 @@ export class ServerTls {
   }
 
   /**
-   * Returns the name in a client's certificate, if it was issued for this cluster. One CA may serve several
-   * clusters, so a node that does not know its own takes no name from a certificate.
+   * Returns the user that a client's certificate names, if a known CA issued it for this cluster. One CA may serve several
+   * clusters, so a node that does not know its own takes no name from a certificate. Call this once for a connection.
    */
-  certificateUser(socket: Socket): string | null {
-    if (!isEncrypted(socket) || !socket.authorized) return null;
-    const { cluster, user } = certificateNames(socket.getPeerCertificate().subjectaltname);
+  certifiedUser(socket: Socket): CertifiedUser | null {
+    if (!isEncrypted(socket)) return null;
+    const chain = shownChain(socket);
+    const { cluster, user } = certificateNames(chain[0]?.subjectAltName);
     const own = this.#cluster ?? this.store.current.cluster;
-    if (own === null && user !== null)
+    if (own === null && user !== null && socket.authorized)
       this.#log.warn(
         'cluster of a client',
         { cluster, user },
         'a client was not recognised by its certificate, because this node does not know the name of its cluster: ' +
           'use a certificate with the name cordwood://CLUSTER/node/N, or set tls.cluster',
       );
-    return own === cluster ? user : null;
+    if (user === null || own !== cluster) return null;
+    if (socket.authorized) return { name: user, fault: null };
+    // OpenSSL reports only its last objection, so an expired certificate may also be forged.
+    const path = trustPath(
+      chain,
+      this.store.current.ca.map((pem) => new X509Certificate(pem)),
+    );
+    return path && { name: user, fault: pathFault(path, String(socket.authorizationError)) };
   }
 
   /** Ends handshakes in progress, and stops following the files. */
@@ -129,4 +147,14 @@ export class ServerTls {
     this.handshakes.destroyUnfinished();
     this.store.close();
   }
+}
+
+/** Returns why OpenSSL has rejected a certificate whose signatures are valid, with the remedy. */
+function pathFault(path: readonly X509Certificate[], code: string): string {
+  for (const [i, { subject, validFrom, validTo }] of path.entries()) {
+    const dates = dateFault({ validFrom: Date.parse(validFrom), validTo: Date.parse(validTo) });
+    if (dates !== null)
+      return i === 0 ? dates : `comes from the CA ${subject.replaceAll('\n', ', ')}, which ${dates}`;
+  }
+  return `is not valid for a client (${code}): issue a new certificate with clientAuth`;
 }

@@ -1,4 +1,23 @@
 import type { X509Certificate } from 'node:crypto';
+import type { TLSSocket } from 'node:tls';
+
+/** The work of `trustPath` grows with the square of this, and the other side chooses what it sends. */
+const MAX_CHAIN = 10;
+
+/**
+ * Returns the certificates that the other side has sent, its own first. Call this only once for a socket, because Node
+ * takes them out of the connection.
+ */
+export function shownChain(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  for (
+    let next = socket.getPeerX509Certificate();
+    next && chain.length < MAX_CHAIN;
+    next = next.issuerCertificate
+  )
+    chain.push(next);
+  return chain;
+}
 
 /** Whether a certificate is self-signed. OpenSSL trusts a chain only if it ends at such a certificate. */
 export function isRoot(certificate: X509Certificate): boolean {
