@@ -63,6 +63,11 @@ export interface AuthEvents {
   onChange(hasShrunk: boolean): void;
   /** The holder's token or name is no longer in the file. */
   onRevoked(): void;
+  /**
+   * Called instead when the holder's certificate has lost its CA. The client may have a new
+   * certificate already, so its requests should be repeated on a new connection.
+   */
+  onRetired?(): void;
 }
 
 /** The part of `Access` that a context uses. It is declared here because `Access` imports this file. */
@@ -246,9 +251,19 @@ export class AuthContext {
 
   /** @internal Called when the file has changed. */
   renew(): void {
-    const { anonymous } = this.#access.identities;
     const isLockedOut = this.#caller.via === 'none' && this.#isLockedOut;
-    let caller = isLockedOut ? null : this.#access.identities.renew(this.#caller);
+    this.#replaceCaller(isLockedOut ? null : this.#access.identities.renew(this.#caller));
+  }
+
+  /** Called when the connection's certificate has lost its CA. A caller that has logged in with a token is not affected. */
+  rejectCertificate(fault: string): void {
+    this.origin.certificateFault = fault;
+    if (this.#caller.via === 'certificate') this.#replaceCaller(null, true);
+  }
+
+  /** @param caller null if the present one is no longer known */
+  #replaceCaller(caller: Caller | null, isRetired = false): void {
+    const { anonymous } = this.#access.identities;
     // The token may now belong to another name, which may already have its maximum number of connections.
     if (caller !== null && !this.#access.count(this.#caller, caller)) caller = null;
     if (caller === null) this.#access.count(this.#caller, anonymous);
@@ -257,8 +272,10 @@ export class AuthContext {
     if (caller === null && this.origin.certificateFault) this.#useCertificate();
     const hasShrunk = caller === null || !reachesAllOf(caller, before);
     for (const [right, { abort }] of this.#losses) if (hasShrunk || !this.may(right)) abort();
-    if (caller === null) this.events?.onRevoked();
-    else this.events?.onChange(hasShrunk);
+    const { events } = this;
+    if (caller !== null) events?.onChange(hasShrunk);
+    else if (isRetired && events?.onRetired !== undefined) events.onRetired();
+    else events?.onRevoked();
   }
 
   /** @internal Called when a browser's session has ended. */
@@ -318,6 +335,12 @@ export const UNKNOWN_TOKEN: Denial = {
 export const REVOKED: Denial = {
   code: 'UNAUTHENTICATED',
   message: 'the token or certificate of this connection is no longer valid',
+};
+
+/** Sent when the CA of a connection's certificate has been removed. Clients retry after this code. */
+export const RETIRED: Denial = {
+  code: 'BUSY',
+  message: "the CA of this connection's certificate has been removed: connect again with a new certificate",
 };
 
 /** The answer to a request that was under way when its caller was confined to less. */

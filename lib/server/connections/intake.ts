@@ -34,6 +34,7 @@ import {
   type AuthContext,
   recordFailedLogin,
   refusalOf,
+  RETIRED,
   REVOKED,
   SHRUNK,
   UNKNOWN_TOKEN,
@@ -140,7 +141,11 @@ export class Intake implements RequestHandler {
       if (hasShrunk) this.#waits?.refuse(ASK_AGAIN, Status.busy);
       connection.onPermissionsChange(hasShrunk);
     };
-    auth.events = { onChange, onRevoked: () => this.#revoke(auth) };
+    const onRetired = (): void => {
+      this.#dismiss(RETIRED, Status.busy);
+      connection.onPermissionsChange(true);
+    };
+    auth.events = { onChange, onRetired, onRevoked: () => this.#revoke(auth) };
   }
 
   /** Where the connection's frames go. */

@@ -132,16 +132,22 @@ export class ServerState {
   admit(socket: Socket): AuthContext | null {
     const { address } = remoteOf(socket);
     if (this.access === null) return null;
-    const user = this.tls?.certifiedUser(socket);
+    const user = this.tls?.certifiedUser(socket, (fault) => {
+      auth.rejectCertificate(fault);
+      this.#logLockout(auth);
+    });
     const auth = this.access.admit({
       address,
       isEncrypted: isEncrypted(socket),
       certificateUser: user?.name ?? null,
       certificateFault: user?.fault,
     });
-    const { lockout } = auth.caller;
-    if (lockout !== undefined) this.log.warn('client certificate', { remote: address }, lockout);
+    this.#logLockout(auth);
     return auth;
+  }
+
+  #logLockout({ caller: { lockout }, origin }: AuthContext): void {
+    if (lockout !== undefined) this.log.warn('client certificate', { remote: origin.address }, lockout);
   }
 
   /** Counts and lists a connection until it closes, and publishes both events. */

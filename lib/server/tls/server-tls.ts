@@ -1,11 +1,12 @@
-import { X509Certificate } from 'node:crypto';
+import type { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../../protocol/address.ts';
 import { warnOfOldTls } from '../../node/peers/security-findings.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
 import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import { dateFault } from '../../transport/certificates/read-certificates.ts';
-import { shownChain, trustPath } from '../../transport/certificates/trust-path.ts';
+import { shownChain } from '../../transport/certificates/trust-path.ts';
+import { TrustedAuthorities } from '../../transport/certificates/trusted-authorities.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import type { ServerLog } from '../server-log.ts';
@@ -42,6 +43,8 @@ const RULES: Rules<ServerTlsOptions> = {
   clients: { form: MODES.join(', '), fits: (value) => MODES.includes(value as ClientsWithTls) },
 };
 
+const RETIRED = 'comes from a CA that has been removed from ca.crt: use a certificate from the new CA';
+
 /** The user that a client's certificate names. */
 interface CertifiedUser {
   readonly name: string;
@@ -56,6 +59,7 @@ export class ServerTls {
   readonly #clients: ClientsWithTls;
   readonly #cluster: string | undefined;
   readonly #log: ServerLog;
+  readonly #authorities: TrustedAuthorities;
 
   private constructor(
     store: CertificateStore,
@@ -68,6 +72,7 @@ export class ServerTls {
     this.#cluster = cluster;
     this.handshakes = handshakes;
     this.#log = log;
+    this.#authorities = new TrustedAuthorities(store);
   }
 
   /**
@@ -119,8 +124,10 @@ export class ServerTls {
   /**
    * Returns the user that a client's certificate names, if a known CA issued it for this cluster. One CA may serve several
    * clusters, so a node that does not know its own takes no name from a certificate. Call this once for a connection.
+   *
+   * @param onRetired called if a valid certificate loses its CA while the connection is open
    */
-  certifiedUser(socket: Socket): CertifiedUser | null {
+  certifiedUser(socket: Socket, onRetired: (fault: string) => void): CertifiedUser | null {
     if (!isEncrypted(socket)) return null;
     const chain = shownChain(socket);
     const { cluster, user } = certificateNames(chain[0]?.subjectAltName);
@@ -133,13 +140,16 @@ export class ServerTls {
           'use a certificate with the name cordwood://CLUSTER/node/N, or set tls.cluster',
       );
     if (user === null || own !== cluster) return null;
-    if (socket.authorized) return { name: user, fault: null };
+    const authorities = this.#authorities;
+    if (socket.authorized && !authorities.isRetired(chain)) {
+      authorities.watch(socket, chain, () => onRetired(RETIRED));
+      return { name: user, fault: null };
+    }
     // OpenSSL reports only its last objection, so an expired certificate may also be forged.
-    const path = trustPath(
-      chain,
-      this.store.current.ca.map((pem) => new X509Certificate(pem)),
-    );
-    return path && { name: user, fault: pathFault(path, String(socket.authorizationError)) };
+    const path = authorities.pathOf(chain);
+    if (path === null) return null;
+    const fault = authorities.isRetired(chain) ? RETIRED : pathFault(path, String(socket.authorizationError));
+    return { name: user, fault };
   }
 
   /** Ends handshakes in progress, and stops following the files. */

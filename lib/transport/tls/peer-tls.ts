@@ -6,11 +6,13 @@ import type { PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import { certificateNames, type CertificateNames } from '../certificates/certificate-names.ts';
 import type { CertificateStore } from '../certificates/certificate-store.ts';
 import { timeText } from '../certificates/read-certificates.ts';
+import { shownChain } from '../certificates/trust-path.ts';
+import { TrustedAuthorities } from '../certificates/trusted-authorities.ts';
 import { skipChainConversion } from './tls-socket.ts';
 import { connectionsBelow, type HandshakeListener, TlsAcceptor } from './tls-acceptor.ts';
 
 export interface PeerTlsOptions {
-  readonly certificates: Pick<CertificateStore, 'current' | 'secureOptions'>;
+  readonly certificates: Pick<CertificateStore, 'current' | 'onReload' | 'secureOptions'>;
   /**
    * `allow`: encrypt connections if the other side supports it, and accept plain ones. `require`: never make or accept
    * a plain connection.
@@ -34,6 +36,7 @@ export class PeerTls {
   readonly #id: number;
   readonly #isLocal: boolean;
   readonly #acceptor: TlsAcceptor;
+  readonly #authorities: TrustedAuthorities;
   #context: SecureContext;
   /**
    * The certificates of the other sides. A socket whose other side has closed no longer returns the certificate,
@@ -41,6 +44,8 @@ export class PeerTls {
    * connection seemed to have no certificate.
    */
   readonly #shown = new WeakMap<TLSSocket, X509Certificate | undefined>();
+  /** The connections whose CA was removed during their handshake. */
+  readonly #retired = new WeakSet<TLSSocket>();
   #used: PeerTlsOptions['certificates']['current'];
 
   /** @param ownAddress the address at which peers reach this node */
@@ -51,6 +56,7 @@ export class PeerTls {
     this.#isLocal = options.loopback !== true && isLoopback(parseAddress(ownAddress).host);
     this.#used = options.certificates.current;
     const { secureOptions } = options.certificates;
+    this.#authorities = new TrustedAuthorities(options.certificates);
     this.#acceptor = new TlsAcceptor(secureOptions, true);
     this.#context = createSecureContext(secureOptions);
   }
@@ -83,7 +89,7 @@ export class PeerTls {
     connectionsBelow.set(socket, raw);
     skipChainConversion(socket);
     // Added before all other listeners, so that they can call `judge`.
-    socket.once('secureConnect', () => this.#shown.set(socket, socket.getPeerX509Certificate()));
+    socket.once('secureConnect', () => this.#secured(socket));
     return socket;
   }
 
@@ -93,7 +99,7 @@ export class PeerTls {
     this.#acceptor.accept(raw, {
       failed,
       secured: (socket) => {
-        this.#shown.set(socket, socket.getPeerX509Certificate());
+        this.#secured(socket);
         secured(socket);
       },
     });
@@ -104,7 +110,8 @@ export class PeerTls {
     const leaf = this.#shown.get(socket);
     const error = socket.authorizationError as unknown;
     // Node sets an error or its code, depending on the side.
-    const fault = error === null || error === undefined ? null : codeOf(error);
+    const rejection = error === null || error === undefined ? null : codeOf(error);
+    const fault = rejection ?? (this.#retired.has(socket) ? 'CERT_UNTRUSTED' : null);
     const { names } = this.#options.certificates.current;
     const message = certificateFault({ leaf, fault }, expected, { id: this.#id, names });
     return message === null ? null : { code: 'BAD_CERTIFICATE', message };
@@ -121,6 +128,15 @@ export class PeerTls {
       code: 'TLS_REQUIRED',
       message: `node ${this.#id} accepts encrypted connections only: start the other node with --certs, too`,
     };
+  }
+
+  /** A connection that ends with its CA is dialled again, and the new handshake reports the reason. */
+  #secured(socket: TLSSocket): void {
+    const chain = shownChain(socket);
+    this.#shown.set(socket, chain[0]);
+    if (!socket.authorized) return;
+    if (this.#authorities.isRetired(chain)) this.#retired.add(socket);
+    else this.#authorities.watch(socket, chain, () => socket.destroy());
   }
 
   /** Uses new certificates from the next connection on. */

@@ -1,4 +1,5 @@
 // A client certificate that has stopped being valid must not turn into another identity.
+import path from 'node:path';
 import type { Test } from 'tap';
 import t from '../../support/tap.ts';
 import { Client, type ClientOptions } from '../../../lib/client/index.ts';
@@ -9,6 +10,8 @@ import {
   nodeCertificate,
   writeCertificates,
 } from '../../transport/certificates/support/certificate-files.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
+import { AUTHORITY, issueWithOpenssl, lacksOpenssl } from '../../transport/certificates/support/openssl.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 import { encrypted, sayEncrypted } from '../support/tls-server.ts';
@@ -32,14 +35,14 @@ async function serve(t: Test, ca = authority.certificate) {
   file.users['shop']!.namespace = 'shop';
   file.anonymous = ['read', 'write'];
   file.write();
-  const certs = writeCertificates(testDir(t), nodeCertificate(), ca);
+  const certs = writeCertificates(`${path.dirname(file.path)}/certs`, nodeCertificate(), ca);
   const warnings: string[] = [];
   const warn = (_fields: unknown, text?: string): void => void warnings.push(text ?? '');
   const logger = { debug() {}, info() {}, warn, error: warn };
-  const { server, port } = await serveOneNode(t, { auth: file.path, tls: { certs }, logger });
+  const { node, server, port } = await serveOneNode(t, { auth: file.path, tls: { certs }, logger });
   const connect = ({ certificate: cert, key }: KeyPair, more: Partial<ClientOptions> = {}): Promise<Client> =>
     Client.connect({ addresses: [server.address], tls: { ca: authority.certificate, cert, key }, ...more });
-  return { certs, connect, file, port, server, token, warnings };
+  return { certs, connect, file, node, port, server, token, warnings };
 }
 
 const push = (headers = ''): string =>
@@ -87,3 +90,91 @@ t.test('a certificate that never named a user of this cluster remains anonymous'
     t.equal(await client.push('s', 1), i + 1);
   }
 });
+
+t.test('the connections of a retired CA end, and no others', async (t) => {
+  const old = createAuthority('the old one', 100);
+  const { certs, connect, port, server, token } = await serve(t, authority.certificate + old.certificate);
+  const outdated = userCertificate('shop', old);
+  await using retired = await connect(outdated);
+  await using current = await connect(userCertificate('shop'));
+  await using withToken = await connect(outdated, { token });
+  for (const client of [retired, current, withToken]) await client.push('s', 1);
+  const [http, resp, unused, kept] = [
+    await encrypted(port, outdated),
+    await encrypted(port, outdated),
+    await encrypted(port, outdated),
+    await encrypted(port, userCertificate('shop')),
+  ];
+  const answerOf = async (socket: typeof http, request: string): Promise<string> =>
+    String(await new Promise((resolve) => socket.once('data', resolve).write(request)));
+  t.match(await answerOf(http, push()), /^HTTP\/1.1 200/);
+  for (const socket of [resp, kept]) t.match(await answerOf(socket, 'LPUSH s 1\r\n'), /^:\d/);
+
+  writeCertificates(certs, nodeCertificate());
+  await server.reload();
+  const reason = /the certificate of shop comes from a CA that has been removed/;
+  t.match(await answerOf(unused, push(LAST)), reason, 'its handshake was before the reload');
+  await until('the connections have ended', () => http.destroyed && resp.destroyed);
+  await t.rejects(retired.push('s', 1, { timeoutMs: 1_000 }), { outcome: 'not_applied' });
+  await t.rejects(connect(outdated), { code: 'UNAUTHENTICATED', message: reason }, 'it is not anonymous');
+  t.equal(await current.push('s', 1), 7);
+  t.equal(await withToken.push('s', 1), 8);
+  t.equal(await answerOf(kept, 'LPUSH s 1\r\n'), ':9\r\n');
+  kept.destroy();
+});
+
+t.test('a client whose files were renewed in time loses no call with its old connection', async (t) => {
+  const old = createAuthority('the old one', 100);
+  const { certs, node, server } = await serve(t, authority.certificate + old.certificate);
+  const own = writeCertificates(testDir(t), userCertificate('shop', old));
+  const options = { addresses: [server.address], tls: { certs: own }, timeoutMs: PATIENCE_MS };
+  await using consumer = await Client.connect(options);
+  await using producer = await Client.connect(options);
+  await consumer.create('awaited');
+  const waiting = consumer.pop('awaited', { waitMs: PATIENCE_MS });
+  waiting.catch(() => undefined);
+  await until('the pop waits', () => node.metrics().takers === 1);
+  let [pushed, isDone] = [0, false];
+  const load = Array.from({ length: 8 }, async () => {
+    for (; !isDone; pushed++) await producer.push('s', 1);
+  });
+  writeCertificates(own, userCertificate('shop'));
+  writeCertificates(certs, nodeCertificate());
+  await server.reload();
+  const before = pushed;
+  await Promise.race([...load, until('the load continues', () => pushed > before + 100)]);
+  isDone = true;
+  await Promise.all(load);
+  t.equal(await producer.size('s'), pushed);
+  await producer.push('awaited', 'value');
+  t.equal(await waiting, 'value');
+});
+
+t.test(
+  'a certificate of an intermediate CA outlasts the removal of another CA',
+  { skip: lacksOpenssl },
+  async (t) => {
+    const dir = testDir(t);
+    const root = issueWithOpenssl(dir, 'root', null, AUTHORITY);
+    const upper = issueWithOpenssl(dir, 'upper', root, AUTHORITY);
+    const lower = issueWithOpenssl(dir, 'lower', upper, AUTHORITY);
+    const own = issueWithOpenssl(dir, 'shop', lower, ['subjectAltName=URI:cordwood://test/user/shop']);
+    const chain = { ...own, certificate: own.certificate + lower.certificate + upper.certificate };
+    const needed = authority.certificate + root.certificate;
+    const { certs, connect, port, server } = await serve(t, needed + createAuthority('old', 100).certificate);
+    const open = await encrypted(port, chain);
+    const pushed = async (): Promise<string> =>
+      String(await new Promise((resolve) => open.once('data', resolve).write('LPUSH s 1\r\n')));
+    t.equal(await pushed(), ':1\r\n');
+    writeCertificates(certs, nodeCertificate(), needed);
+    await server.reload();
+    t.equal(await pushed(), ':2\r\n');
+    await using client = await connect(chain);
+    t.equal(await client.push('s', 1), 3);
+
+    writeCertificates(certs, nodeCertificate());
+    await server.reload();
+    open.resume();
+    await until('the connection has ended with its root', () => open.destroyed);
+  },
+);

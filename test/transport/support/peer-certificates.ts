@@ -1,4 +1,5 @@
 import { nodeUri, userUri } from '../../../lib/transport/certificates/certificate-names.ts';
+import type { ReloadListener } from '../../../lib/transport/certificates/certificate-store.ts';
 import {
   createAuthority,
   issueCertificate,
@@ -14,6 +15,7 @@ import type { PeerTlsOptions } from '../../../lib/transport/tls/peer-tls.ts';
 /** The certificates of one node, which a test can replace as new files would. */
 export class PeerCertificates {
   current: Certificates;
+  readonly #listeners = new Set<ReloadListener>();
 
   constructor(authority: KeyPair, own: KeyPair) {
     this.current = read(authority, own);
@@ -21,6 +23,12 @@ export class PeerCertificates {
 
   replace(authority: KeyPair, own: KeyPair): void {
     this.current = read(authority, own);
+    for (const listener of this.#listeners) listener('ok');
+  }
+
+  onReload(listener: ReloadListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
   }
 
   get secureOptions(): ReturnType<typeof secureOptions> {

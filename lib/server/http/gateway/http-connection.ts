@@ -4,7 +4,7 @@ import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { isEncrypted } from '../../../transport/tls/tls-acceptor.ts';
-import type { AuthContext } from '../../access/auth-context.ts';
+import { type AuthContext, LAST_ANSWERS_MS } from '../../access/auth-context.ts';
 import type { UnsentOutput } from '../../connections/budget.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import type { ArrivingRequest } from '../http-body.ts';
@@ -76,6 +76,9 @@ export class HttpConnection implements ListedConnection {
     this.address = this.#peer = remoteOf(socket).address;
     this.isEncrypted = isEncrypted(socket);
     this.auth = server.admit(socket);
+    // Each request is identified again, so only a certificate, which belongs to the connection, can end it.
+    if (this.auth !== null)
+      this.auth.events = { onChange() {}, onRevoked() {}, onRetired: () => this.#retire() };
     this.unsent = server.output.watch(socket, (why) => {
       server.log.warn('http CONNECTION_LOST', { code: 'CONNECTION_LOST' }, why);
       socket.destroy();
@@ -120,6 +123,14 @@ export class HttpConnection implements ListedConnection {
     if (this.#finalReply !== null) return;
     if (this.#isIdle) successor();
     else this.#successor = successor;
+  }
+
+  /** Closes the connection, so that its client's next request comes with the certificate that the client has now. */
+  #retire(): void {
+    const last = this.#unanswered.at(-1);
+    if (last === undefined) this.#socket.end();
+    else last.outgoing.shouldKeepAlive = false;
+    setTimeout(() => this.#socket.destroy(), LAST_ANSWERS_MS).unref();
   }
 
   get #isIdle(): boolean {
