@@ -19,6 +19,7 @@ import {
   startOperation,
   tellOutcome,
 } from '../../lib/operations/run-operation.ts';
+import { IS_TIMEOUT_GIVEN } from '../../lib/operations/run-options.ts';
 import {
   bytesOf,
   charsOf,
@@ -40,7 +41,7 @@ import { WaitingTakes } from './waiting-takes.ts';
 
 export interface LineOptions {
   readonly timeout: number;
-  /** See `RunOptions.isTimeoutGiven`. */
+  /** See `IS_TIMEOUT_GIVEN`. */
   readonly isTimeoutGiven?: boolean;
   /** Maximum number of lines in progress at a time. */
   readonly window: number;
@@ -148,7 +149,7 @@ export class LineRunner {
     this.#output = output;
     this.#options = options;
     this.#order = new LineOrder(options.window);
-    this.#call = { timeoutMs: options.timeout, isTimeoutGiven: options.isTimeoutGiven };
+    this.#call = { timeoutMs: options.timeout, [IS_TIMEOUT_GIVEN]: options.isTimeoutGiven };
     // An output that has ended takes everything, and tells the writer that it is lost.
     for (const event of ['drain', 'error', 'close'])
       output.on(event, () => {

@@ -3,6 +3,7 @@ import { convertList, ESCAPED_LINES, JSON_LINES, listLength, RAW_LINES } from '.
 import { valueBytes } from '../operations/encoded-value.ts';
 import { type OperationRequest, parseField, requestOf, viewOf } from '../operations/operation-request.ts';
 import { eachPage, emptyText, itemsOf, runWhole } from '../operations/run-operation.ts';
+import { IS_TIMEOUT_GIVEN } from '../operations/run-options.ts';
 import { bareList, bareValue, jsonText, shownOf, textLines } from '../operations/show-result.ts';
 import { addValues, flagOf, type Syntax, type Vocabulary, wordOf } from '../operations/words.ts';
 import { oneLine } from '../util/text.ts';
@@ -161,7 +162,7 @@ export async function runCommand(
     }
     const call = {
       timeoutMs,
-      isTimeoutGiven: options.isTimeoutGiven,
+      [IS_TIMEOUT_GIVEN]: options.isTimeoutGiven,
       idempotencyKey: options.idempotencyKey ?? options.key,
     };
     const isJson = options.json === true || options.jsonLines === true;

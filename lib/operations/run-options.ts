@@ -11,11 +11,17 @@ export interface NamedCommand {
   readonly steps?: readonly NamedCommand[];
 }
 
+/**
+ * @internal The caller has set `timeoutMs` itself, so it is a hard limit even for a pop. This is a symbol because data types pass
+ * their `RunOptions` on to methods that refuse unknown names.
+ */
+export const IS_TIMEOUT_GIVEN: unique symbol = Symbol.for('cordwood.isTimeoutGiven');
+
 /** How an API wants a request to be carried out. */
 export interface RunOptions {
   readonly timeoutMs: number;
-  /** @internal The caller has set `timeoutMs` itself, so it is a hard limit even for a pop. */
-  readonly isTimeoutGiven?: boolean | undefined;
+  /** @internal */
+  readonly [IS_TIMEOUT_GIVEN]?: boolean | undefined;
   readonly idempotencyKey?: string | undefined;
   /** Ends a wait. A command that takes something is not given up once it has been sent. */
   readonly signal?: AbortSignal | undefined;

@@ -10,7 +10,7 @@ import { Locks, MAX_LOCK_OWNER_BYTES } from './operations.ts';
 
 /** Claims a lock for the caller, who then renews it. */
 export async function acquire(client: Client, fields: Fields, call: RunOptions): Promise<Result> {
-  const { onCommand, level: _, isTimeoutGiven: __, ...options } = call;
+  const { onCommand, level: _, ...options } = call;
   const { waitMs = 0, value, ...terms } = fields as Partial<OwnerRequest> & { waitMs?: number };
   const known = terms.owner ?? ownerOf(call.idempotencyKey);
   const wanted = {

@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
-import type { RunOptions } from '../../operations/run-operation.ts';
+import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../operations/run-options.ts';
 import type { Conversions } from '../conversions.ts';
 import type { ServerLimits } from '../limits.ts';
 import { type Form, formOf } from './content-types.ts';
@@ -116,7 +116,7 @@ function callOptions(incoming: IncomingMessage, limits: ServerLimits): RequestCa
   const timeoutMs = timeoutOf(incoming, limits);
   const key = incoming.headers['idempotency-key'];
   const isTimeoutGiven = hasTimeout(incoming);
-  if (key === undefined) return { timeoutMs, isTimeoutGiven };
+  if (key === undefined) return { timeoutMs, [IS_TIMEOUT_GIVEN]: isTimeoutGiven };
   // Node decodes headers as Latin-1; this restores the bytes that were sent.
   const bytes = Buffer.from(String(key), 'latin1');
   if (bytes.length === 0 || bytes.length > Limits.maxIdempotencyKeyBytes || !isUtf8(bytes)) {
@@ -125,7 +125,7 @@ function callOptions(incoming: IncomingMessage, limits: ServerLimits): RequestCa
       `Idempotency-Key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes of UTF-8`,
     );
   }
-  return { timeoutMs, isTimeoutGiven, idempotencyKey: bytes.toString('utf8') };
+  return { timeoutMs, [IS_TIMEOUT_GIVEN]: isTimeoutGiven, idempotencyKey: bytes.toString('utf8') };
 }
 
 /** Whether the request itself says how long it may take. */

@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import type { CordwoodError } from '../../../lib/client/index.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { runOperation } from '../../../lib/operations/run-operation.ts';
+import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../../lib/operations/run-options.ts';
 import { Status } from '../../../protocol/constants.ts';
 import type { Ending } from '../../support/ending.ts';
 import { ClockedClient } from '../support/fake-requests.ts';
@@ -40,7 +41,7 @@ async function delayedCall(t: Ending, call: MakeCall, answerMs: number, refusal 
 }
 
 const ofServer =
-  (options: { timeoutMs: number; isTimeoutGiven?: boolean }): MakeCall =>
+  (options: RunOptions): MakeCall =>
   (client) =>
     runOperation(client, { operation: Stacks.pop, fields: { name: 's' } }, options).then(
       (result) => (result!['value'] as Uint8Array).length,
@@ -74,7 +75,7 @@ t.test('a pop that is refused after its own deadline is not sent again', async (
 t.test('an explicit timeout, and that of every other call, is a hard limit', async (t) => {
   const calls: Record<string, MakeCall> = {
     timeoutMs: (client) => client.pop('s', { timeoutMs: TIMEOUT_MS }),
-    'X-Timeout-Ms': ofServer({ timeoutMs: TIMEOUT_MS, isTimeoutGiven: true }),
+    'X-Timeout-Ms': ofServer({ timeoutMs: TIMEOUT_MS, [IS_TIMEOUT_GIVEN]: true }),
     'a pop with a key': (client) => client.pop('s', { idempotencyKey: 'k' }),
     'a move': (client) => client.stack('s').move('t'),
     'a push': (client) => client.push('s', 1),

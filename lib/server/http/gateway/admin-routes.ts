@@ -83,18 +83,8 @@ export function reloadRoute(reload: () => Promise<readonly ReloadOutcome[]>): Ro
   return post('reload', {}, async () => ({ files: await reload() }));
 }
 
-/** Leaves out what only operations understand, because `ClusterAdmin` refuses an unknown option. */
-function optionsOf({ call: { isTimeoutGiven: _, ...options } }: Request): CallOptions {
-  return options;
-}
-
 function get(path: string, ask: (call: CallOptions) => Promise<object>): Route {
-  return {
-    method: 'GET',
-    path,
-    right: 'read',
-    handle: async (request) => jsonReply(200, await ask(optionsOf(request))),
-  };
+  return { method: 'GET', path, right: 'read', handle: async ({ call }) => jsonReply(200, await ask(call)) };
 }
 
 function post<Fields>(
@@ -110,10 +100,7 @@ function post<Fields>(
       json.checked(field, check),
     ]);
     const timeoutMs = hasTimeout(incoming) ? call.timeoutMs : CHANGE_TIMEOUT_MS;
-    return jsonReply(
-      200,
-      await run(Object.fromEntries(fields) as Fields, { ...optionsOf(request), timeoutMs }),
-    );
+    return jsonReply(200, await run(Object.fromEntries(fields) as Fields, { ...call, timeoutMs }));
   };
   return { method: 'POST', path: `/v1/admin/${name}`, right: 'admin', handle };
 }
