@@ -121,6 +121,21 @@ export interface StorageAbilities {
   [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;
 }
 
+export const DECODED_SIZE: unique symbol = Symbol.for('cordwood.decodedSize');
+export const RUNS_STAGED: unique symbol = Symbol.for('cordwood.runsStaged');
+
+/** For parts that decode a request whole: see `DecodingLimit`. The bytes may be anything. */
+export interface DecodingAbilities {
+  /** @internal Returns about how many bytes of the heap the decoded command or query takes. It must not change anything. */
+  [DECODED_SIZE]?(bytes: Uint8Array, start: number, end: number): number;
+
+  /**
+   * @internal Whether a command decodes a call that earlier commands have stored in pieces. `DECODED_SIZE` is then asked
+   * however small the command is, and only after all earlier commands have been applied.
+   */
+  [RUNS_STAGED]?(bytes: Uint8Array, start: number, end: number): boolean;
+}
+
 export const OPEN_VIEW: unique symbol = Symbol.for('cordwood.openView');
 export const FOOTPRINT: unique symbol = Symbol.for('cordwood.footprint');
 
@@ -201,6 +216,7 @@ export interface Abilities
     UpgradeAbilities,
     WaitingAbilities,
     StorageAbilities,
+    DecodingAbilities,
     TransactionAbilities,
     MonitoringAbilities {}
 

@@ -1,10 +1,11 @@
 import { types } from 'node:util';
 import { BYTE_ORDER_MARK_LEVEL } from '../engine-levels.ts';
-import { ATTACH, VERSIONS } from '../abilities.ts';
+import { ATTACH, DECODED_SIZE, VERSIONS } from '../abilities.ts';
 import { commandsIn, lacksTimersIn, versionIn } from '../features.ts';
 import type { MachineContext, MachineVersion, StateMachine, TickMeta } from '../state-machine.ts';
 import type { CommandMeta } from './machine-types.ts';
 import { type CommandFacts, factsWith } from './command-facts.ts';
+import { decodedSize } from './decoded-size.ts';
 import { readInput } from './read-input.ts';
 import { offerFormerNames } from '../published/offered-members.ts';
 
@@ -64,6 +65,11 @@ export abstract class DefinedMachine {
   [ATTACH](context: MachineContext, prefix: string): void {
     this.#context = context;
     this.#prefix = prefix;
+  }
+
+  /** @internal */
+  [DECODED_SIZE](bytes: Uint8Array, start: number, end: number): number {
+    return decodedSize(bytes, start, end);
   }
 
   /** The version whose behaviour applies at this place in the log. Outside a node, it is that of the code. */

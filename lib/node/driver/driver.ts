@@ -75,6 +75,7 @@ import { reasonOfDamage } from '../repair/heal/read-faults.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
+import { DecodingLimit } from '../requests/decoding-limit.ts';
 import { CatchUp } from '../requests/catch-up.ts';
 import { CommitInterest } from '../requests/commit-interest.ts';
 import { EarlyCalls } from '../requests/early-calls.ts';
@@ -239,6 +240,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly earlyCalls: EarlyCalls = new EarlyCalls(this);
   readonly activation: Activation = new Activation(this);
   readonly shortage: NodeShortage = new NodeShortage(this);
+  readonly decodingLimit: DecodingLimit = new DecodingLimit(this, this.environment.ram?.heapLimitBytes);
   readonly admission: Admission = new Admission(this);
   readonly machineTimer: MachineTimer = new MachineTimer(this);
   readonly wallClocks: WallClocks = new WallClocks(this);
@@ -451,6 +453,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       this.pipeline.abandon(STOPPING);
       this.pipeline.reroute(refuse);
       this.admission.passOnHeld(refuse);
+      this.admission.measured.passOn(refuse);
       this.reads.refuseAll(Status.shuttingDown, STOPPING);
       this.waiting.refuseAll(Status.shuttingDown, STOPPING);
       this.waiters.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));

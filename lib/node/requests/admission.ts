@@ -1,4 +1,3 @@
-import { copyOf } from '../../../protocol/byte-writer.ts';
 import {
   declaresOrder,
   encodeResponse,
@@ -13,7 +12,7 @@ import {
   nonEmptyCommandStart,
 } from '../../../protocol/client/write-frame.ts';
 import { GIVE_BACK_KEY_PREFIX, Status } from '../../../protocol/constants.ts';
-import { invariant, InvariantError } from '../../core/invariant.ts';
+import { InvariantError } from '../../core/invariant.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { ORDER_LEVEL } from '../../machine/engine-levels.ts';
@@ -24,7 +23,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import type { Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import { type MissingCopiesDeps, missingCopies } from '../shortage/missing-copies.ts';
@@ -33,6 +32,8 @@ import type { NodeShortage } from '../shortage/shortages.ts';
 import { DeferredWrites } from './deferred-writes.ts';
 import type { Forwarder } from './forwarder.ts';
 import { HeldRivals } from './held-rivals.ts';
+import { HeldWrites } from './held-writes.ts';
+import { MeasuredWrites, type MeasuringDeps } from './measured-writes.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -65,6 +66,8 @@ export interface AdmissionDeps
       | 'registry'
     > {
   readonly pipeline: Pipeline;
+  readonly applier: MeasuringDeps['applier'];
+  readonly decodingLimit: MeasuringDeps['decodingLimit'];
   readonly forwarder: Forwarder;
   readonly reads: PendingReads;
   readonly shortage: Pick<NodeShortage, 'current' | 'cacheLimit'>;
@@ -80,8 +83,14 @@ export interface AdmissionDeps
  */
 export class Admission {
   readonly deferred: DeferredWrites;
+  readonly measured: MeasuredWrites;
   readonly #deps: AdmissionDeps;
   readonly #roomWaiters = new Set<() => void>();
+  /**
+   * Holds writes that arrive while there is no leader. An election usually takes no longer than a client would wait
+   * before its next attempt. If the writes were refused, a thousand clients would send them again a hundred times a second,
+   * just when the nodes have the least time.
+   */
   readonly #held = new HeldWrites();
   readonly #rivals: HeldRivals;
   /** The turn after which this node was last found to lead, with nothing that would keep any write out of the log. */
@@ -90,6 +99,13 @@ export class Admission {
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
     this.#rivals = new HeldRivals(deps, (...run) => this.#route(...run));
+    this.measured = new MeasuredWrites(deps, {
+      lead: (...run) => this.#lead(...run),
+      route: (...run) => this.#route(...run),
+      refuse: (bytes, at, next, sink, refusal) => {
+        if (!this.#answerRepeat(bytes, at, next, sink)) this.#refuse(bytes, at, next, sink, refusal);
+      },
+    });
     this.deferred = new DeferredWrites(deps, (bytes, start, end, sink) =>
       this.#admit(bytes, start, end, sink),
     );
@@ -107,7 +123,7 @@ export class Admission {
   /** Bytes of accepted commands that are not committed, or not on this node's disk. */
   get uncommittedBytes(): number {
     const { pipeline, forwarder, reads } = this.#deps;
-    return pipeline.bytes + forwarder.bytes + reads.bytes + this.#held.bytes;
+    return pipeline.bytes + forwarder.bytes + reads.bytes + this.#held.bytes + this.measured.heldBytes;
   }
 
   /** Whether too much is in flight: read no more requests until `onRoom` calls. */
@@ -169,7 +185,12 @@ export class Admission {
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
     // filled up in the meantime, they are treated as if they had arrived a moment earlier.
     if (this.#rivals.isActive) this.#rivals.sort(bytes, start, end, sink);
-    else if (this.#openAfterTurn === loop.turns && core.role === 'leader' && sink.ifTerm === undefined)
+    else if (
+      this.#openAfterTurn === loop.turns &&
+      core.role === 'leader' &&
+      sink.ifTerm === undefined &&
+      this.measured.ignores(bytes, start, end)
+    )
       pipeline.batcher.add(bytes, start, end, sink);
     else this.#route(bytes, start, end, sink);
   }
@@ -205,7 +226,7 @@ export class Admission {
       // No turn follows that would flush the refusal.
       replies.flush();
     } else if (refusal !== null) this.#refuse(bytes, start, end, sink, refusal);
-    else if (core.role === 'leader') this.#lead(bytes, start, end, sink);
+    else if (core.role === 'leader') this.measured.submit(bytes, start, end, sink);
     // That leader might stop before it answers, and the outcome would be unknown. Its successor is announced to the client.
     else if (reports.of(core.leader)?.stopping === true && this.#toleratesRefusal(bytes, start))
       replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader is stopping');
@@ -233,6 +254,7 @@ export class Admission {
   /** Called at the end of a turn: calls the callbacks that wait for room, if there is some. */
   turn(): void {
     this.#rivals.review();
+    this.measured.review();
     if (this.#roomWaiters.size > 0 && !this.saturated) this.releaseWaiters();
   }
 
@@ -358,54 +380,4 @@ function needsOrderLevel(bytes: Uint8Array, start: number, end: number): boolean
 function isGiveBack(bytes: Uint8Array, at: number): boolean {
   const prefix = keyOf(bytes, at)?.subarray(0, GIVE_BACK.length);
   return prefix !== undefined && GIVE_BACK.equals(prefix);
-}
-
-interface HeldRun {
-  readonly bytes: Uint8Array;
-  readonly recipient: Recipient;
-  readonly sinceMs: number;
-}
-
-/**
- * Holds writes that arrive while there is no leader. An election usually takes no longer than a client would wait
- * before its next attempt. If the writes were refused, a thousand clients would send them again a hundred times a second,
- * just when the nodes have the least time.
- */
-class HeldWrites {
-  /** The held runs, oldest first. */
-  #runs: HeldRun[] = [];
-  #bytes = 0;
-
-  get bytes(): number {
-    return this.#bytes;
-  }
-
-  /** With too low a count, new writes would overtake the held ones. With too high a count, the node would stop reading. */
-  assertCounted(): void {
-    const actual = this.#runs.reduce((sum, { bytes }) => sum + bytes.length, 0);
-    invariant(
-      actual === this.#bytes,
-      'INTERNAL',
-      '% bytes of writes are held, but % are counted',
-      actual,
-      this.#bytes,
-    );
-  }
-
-  add(bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {
-    this.#runs.push({ bytes: copyOf(bytes, start, end), recipient: recipientOf(sink), sinceMs: nowMs });
-    this.#bytes += end - start;
-  }
-
-  /**
-   * Passes on, in order, the writes that have been held since before `beforeMs`, unless their client no longer waits
-   * for the answers.
-   */
-  drain(beforeMs: number, submit: Submit): void {
-    const firstLeft = this.#runs.findIndex(({ sinceMs }) => sinceMs >= beforeMs);
-    const taken = this.#runs.splice(0, firstLeft === -1 ? this.#runs.length : firstLeft);
-    for (const { bytes } of taken) this.#bytes -= bytes.length;
-    for (const { bytes, recipient } of taken)
-      if (recipient.sink !== null) submit(bytes, 0, bytes.length, recipient.sink);
-  }
 }

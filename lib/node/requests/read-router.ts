@@ -10,6 +10,7 @@ import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
 import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import type { Admission } from './admission.ts';
+import type { DecodingLimit } from './decoding-limit.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { ReadLevels } from './read-levels.ts';
 import type { WaitingQueries } from './waiting-queries.ts';
@@ -20,6 +21,7 @@ const FIRST_NODE_STATUS = Status.sessionExpired;
 
 interface ReadRouterDeps extends Pick<CommonDeps, 'core' | 'holds' | 'state' | 'loop' | 'replies'> {
   readonly admission: Pick<Admission, 'awaited'>;
+  readonly decodingLimit: Pick<DecodingLimit, 'refusalOfQuery'>;
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
   readonly waiting: WaitingQueries;
@@ -50,7 +52,7 @@ export class ReadRouter {
     const { applyBatching, core, giveWay, holds, levels, loop, reads, replies, waiting } = this.#deps;
     giveWay.end();
     applyBatching.interrupt();
-    const refusal = this.isClosing ? CLOSING : holds.readRefusal;
+    const refusal = this.isClosing ? CLOSING : (holds.readRefusal ?? this.#tooLarge(bytes, start, end));
     if (refusal !== null) {
       replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message, refusal.code);
     } else if (!core.installing && waiting.park(bytes, start, end, sink, loop)) {
@@ -71,7 +73,7 @@ export class ReadRouter {
     const { core, levels, loop, reads, state } = this.#deps;
     // Inside a turn, an entry may be only partly applied.
     if (this.isClosing || loop.stopped || loop.isInTurn || core.installing) return false;
-    if (this.#deps.holds.readRefusal !== null) return false;
+    if ((this.#deps.holds.readRefusal ?? this.#tooLarge(bytes, start, end)) !== null) return false;
     const diskReads = state.pager.reads;
     if (!levels.tryServeNow(bytes, start, end, sink)) return false;
     this.#deps.applyBatching.interrupt();
@@ -79,6 +81,10 @@ export class ReadRouter {
     if (reads.needsTurn || state.appliedIndex < core.commitIndex || state.pager.reads !== diskReads)
       loop.wake();
     return true;
+  }
+
+  #tooLarge(bytes: Uint8Array, start: number, end: number): RequestRefusal | null {
+    return this.#deps.decodingLimit.refusalOfQuery(bytes, start + FRAME_HEADER_BYTES, end);
   }
 
   /** Called when `sink` is gone. Drops its queries, and every response that it has not received yet. */

@@ -9,12 +9,13 @@ import {
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
 import { GIVE_BACK_KEY_PREFIX, Status } from '../../../protocol/constants.ts';
-import { IS_DISPOSABLE } from '../../../lib/machine/abilities.ts';
+import { DECODED_SIZE, IS_DISPOSABLE } from '../../../lib/machine/abilities.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { RequestRefusal } from '../../../lib/node/holds/node-hold.ts';
 import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
 import { PeerReports } from '../../../lib/node/peers/peer-reports.ts';
 import { Admission, type AdmissionDeps } from '../../../lib/node/requests/admission.ts';
+import { DecodingLimit } from '../../../lib/node/requests/decoding-limit.ts';
 
 const BUSY: RequestRefusal = { status: Status.busy, message: 'on hold' };
 const REFUSED: RequestRefusal = { status: Status.refused, message: 'not this command' };
@@ -41,6 +42,7 @@ class Rig {
   readonly holds = new Holds();
   readonly replies = new Replies(1);
   readonly machine = {};
+  decodingLimit = new DecodingLimit(this as never);
   readonly reads = { bytes: 0 };
   readonly quiescence = { end: () => undefined };
   readonly giveWay = { end: () => undefined };
@@ -143,6 +145,18 @@ t.test('a command check spares other commands, session frames and retries', asyn
   const rig = new Rig();
   rig.holds.register({ name: 'test', commandCheck: () => refuseBad });
   t.strictSame(rig.submit(BAD, GOOD, null, BAD), ['batch: 2,3', 'refused: 1', 'refused: 4']);
+  rig.state.isRepeat = () => true;
+  t.strictSame(rig.submit(BAD), ['batch: 5']);
+});
+
+t.test('a command that is too large to decode is refused, unless it has already run', async (t) => {
+  const rig = new Rig();
+  Object.assign(rig.machine, { [DECODED_SIZE]: (bytes: Uint8Array, start: number) => bytes[start]! * 100 });
+  rig.decodingLimit = new DecodingLimit(rig as never, 100);
+  t.strictSame(rig.submit(GOOD), ['batch: 1']);
+  t.strictSame(rig.submit(BAD, GOOD), ['batch: 3', 'refused: 2'], 'even within the same turn');
+  rig.state.answerOfKey = () => ({ status: Status.ok, body: Uint8Array.of(0xc0) });
+  t.strictSame(rig.submit('key'), ['ok: 4']);
   rig.state.isRepeat = () => true;
   t.strictSame(rig.submit(BAD), ['batch: 5']);
 });

@@ -4,6 +4,7 @@ import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import type { ProcessMemory } from '../../../lib/node/shortage/process-memory.ts';
 import { pause } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { DiskGate, memoryEnvironment } from './memory-environment.ts';
@@ -29,6 +30,9 @@ export class NodeCluster {
   readonly logs: LogLine[] = [];
   readonly ports: number[];
   readonly size: number;
+  /** What the nodes are told about their memory when they start. */
+  ram: ProcessMemory | undefined;
+  newMachine: () => NodeOptions['machine'] = () => new StackMachine();
   readonly #gates = new Map<number, DiskGate>();
   readonly #running = new Map<number, RaftNode>();
   readonly #options: Partial<NodeOptions>;
@@ -45,8 +49,10 @@ export class NodeCluster {
     size: number,
     options: Partial<NodeOptions> = {},
     spares = 0,
+    setup: Partial<Pick<NodeCluster, 'ram' | 'newMachine'>> = {},
   ): Promise<NodeCluster> {
     const cluster = new NodeCluster(await freePorts(size + spares), size, options);
+    Object.assign(cluster, setup);
     t.teardown(() => cluster.close());
     await Promise.all(Array.from({ length: size }, (_, i) => cluster.startNode(i + 1)));
     return cluster;
@@ -79,12 +85,13 @@ export class NodeCluster {
       const { code = '' } = fields as { code?: string };
       this.logs.push({ id, level, code, message });
     };
+    const open = memoryEnvironment(disk, {}, this.gate(id));
     const node = await RaftNode.start(
       {
         id,
         cluster: options.join === true ? [...cluster, this.address(id)] : cluster,
         dataDir: 'in memory',
-        machine: new StackMachine(),
+        machine: this.newMachine(),
         runtime: steadyClock,
         heartbeatMs: HEARTBEAT_MS,
         electionTimeoutMs: ELECTION_TIMEOUT_MS,
@@ -93,7 +100,7 @@ export class NodeCluster {
         ...this.#options,
         ...options,
       },
-      memoryEnvironment(disk, {}, this.gate(id)),
+      async (...given) => ({ ...(await open(...given)), ram: this.ram }),
     );
     this.#running.set(id, node);
     return node;

@@ -16,7 +16,7 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
     survivors: {},
   },
   admission: {
-    sources: ['lib/node/requests/admission.ts'],
+    sources: ['lib/node/requests/admission.ts', 'lib/node/requests/held-writes.ts'],
     tests: ['test/node/requests/admission.test.ts'],
     survivors: admissionSurvivors,
   },

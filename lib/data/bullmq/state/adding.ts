@@ -130,3 +130,9 @@ export function addOne(
   if (parent !== undefined) flows.adopt(store, parent, job, placement!.parent!);
   return id;
 }
+
+/** Returns the pieces that are stored for a large call (`large-calls.ts`), joined. */
+export function stagedBytes({ successors }: Store['tables'], callId: string): Buffer {
+  const pieces = [...successors.entries({ prefix: piecePrefix(callId) })].map(([, piece]) => piece);
+  return Buffer.concat(pieces.filter((piece) => piece instanceof Uint8Array));
+}

@@ -1,13 +1,15 @@
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
+import { arrayLength, headerBytes, msgpackEnd, strLength } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
   CLASSIFY,
   type CountedIds,
+  DECODED_SIZE,
   FOOTPRINT,
   IDS,
   PAUSE_COMMANDS,
   PREFETCH,
+  RUNS_STAGED,
   type SpaceUse,
   SUPPLIES,
   TOPIC_OF,
@@ -23,6 +25,8 @@ import { collection } from '../../../machine/defined/define-machine.ts';
 import { readInput } from '../../../machine/defined/read-input.ts';
 import { Level } from '../../../machine/level.ts';
 import type { ApplyMeta, MachineContext, Stock, TickMeta } from '../../../machine/state-machine.ts';
+import { decodedSize } from '../../../machine/defined/decoded-size.ts';
+import { stagedBytes } from './adding.ts';
 import * as bulkCommands from './bulk-commands.ts';
 import { BULL_OP, type EventId, type Outlook } from './calls.ts';
 import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
@@ -257,6 +261,20 @@ export class RulesPart extends CollectionPart {
   }
 
   /** @internal */
+  [RUNS_STAGED](bytes: Uint8Array, start: number, end: number): boolean {
+    return commandName(bytes, start, end) === 'runStaged';
+  }
+
+  /** @internal */
+  override [DECODED_SIZE](bytes: Uint8Array, start: number, end: number): number {
+    const callId = this[RUNS_STAGED](bytes, start, end) ? keyIn(bytes, start, end, 1) : null;
+    const own = decodedSize(bytes, start, end);
+    if (callId === null) return own;
+    const staged = this.read((tables) => stagedBytes(tables as unknown as Tables, callId));
+    return own + decodedSize(staged, 0, staged.length);
+  }
+
+  /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
     return commandName(bytes, start, end) === 'extendLocks' ? RENEWAL_FOOTPRINT : NO_FOOTPRINT;
   }
@@ -402,21 +420,27 @@ function callsOf(
 
 /** Returns the client that a report names; null if it makes no sense. */
 function clientIn(bytes: Uint8Array, start: number, end: number): [queue: string, id: string] | null {
-  try {
-    const [, , [queue, id]] = readInput(bytes, start, end) as [number, string, unknown[]];
-    return [keyPart(queue), keyPart(id)];
-  } catch {
-    return null;
-  }
+  const [queue, id] = [queueIn(bytes, start, end), keyIn(bytes, start, end, 1)];
+  return queue === null || id === null ? null : [queue, id];
 }
 
-/** Returns the queue that a command or query names; null if it makes no sense. What follows may be large, and is not read. */
+/** Returns the queue that a command or query names; null if it makes no sense. */
 function queueIn(bytes: Uint8Array, start: number, end: number): string | null {
+  return keyIn(bytes, start, end, 0);
+}
+
+/**
+ * Returns the input at `place` of a command or query; null unless it is a valid part of a key. The other inputs may be too
+ * large for the heap, and are not decoded.
+ */
+function keyIn(bytes: Uint8Array, start: number, end: number, place: 0 | 1): string | null {
   if (arrayLength(bytes, start, end) !== 3) return null;
   const nameAt = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
   const inputAt = nameAt < 0 ? -1 : msgpackEnd(bytes, nameAt, end, 0);
-  if (inputAt < 0 || arrayLength(bytes, inputAt, end) < 1) return null;
-  const at = inputAt + headerBytes(bytes[inputAt]!);
+  if (inputAt < 0 || arrayLength(bytes, inputAt, end) <= place) return null;
+  const first = inputAt + headerBytes(bytes[inputAt]!);
+  const at = place === 0 ? first : msgpackEnd(bytes, first, end, 0);
+  if (at < 0 || strLength(bytes, at, end) < 0) return null;
   try {
     return keyPart(readInput(bytes, at, msgpackEnd(bytes, at, end, 0)));
   } catch {

@@ -13,10 +13,12 @@ import {
   writeText,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
+import { isAboutNamespaces } from '../../../bytes/namespace-reader.ts';
 import {
   ATTACH,
   CHANGES_OF,
   CLASSIFY,
+  DECODED_SIZE,
   FOOTPRINT,
   PREFETCH,
   type SpaceUse,
@@ -145,6 +147,30 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     return boundsOf(bytes, this.#changes) ?? [];
   }
 
+  /** Returns the bounds of the steps of a command, or of the queries of a read. */
+  #requestsIn(bytes: Uint8Array, start: number, end: number): readonly number[] {
+    const isRead =
+      opOf(bytes, start, end) === TransactionOp.read && this.#reader.query(bytes, start, end) >= 0;
+    return isRead ? (boundsOf(bytes, this.#queries) ?? []) : this.stepsOf(bytes, start, end);
+  }
+
+  /** @internal The steps are decoded one after the other. */
+  [DECODED_SIZE](bytes: Uint8Array, start: number, end: number): number {
+    const bounds = this.#requestsIn(bytes, start, end);
+    let largest = 0;
+    for (let i = 0; i < bounds.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+      // Transactions do not nest, so a step for this part or for a namespace is refused unread.
+      if (
+        owner !== null &&
+        !(owner instanceof TransactionPart) &&
+        !isAboutNamespaces(bytes, bounds[i]!, bounds[i + 1]!)
+      )
+        largest = Math.max(largest, ask(owner, DECODED_SIZE, bytes, bounds[i]!, bounds[i + 1]!) ?? 0);
+    }
+    return largest;
+  }
+
   isAttempt(): boolean {
     return true;
   }
@@ -163,9 +189,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
-    const isRead =
-      opOf(bytes, start, end) === TransactionOp.read && this.#reader.query(bytes, start, end) >= 0;
-    const bounds = isRead ? (boundsOf(bytes, this.#queries) ?? []) : this.stepsOf(bytes, start, end);
+    const bounds = this.#requestsIn(bytes, start, end);
     for (let i = 0; i < bounds.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
       if (owner?.dryRun !== undefined) ask(owner, PREFETCH, bytes, bounds[i]!, bounds[i + 1]!);

@@ -1,6 +1,6 @@
 import type { Place } from '../../../../bytes/paging/pool-content.ts';
 import { readInput } from '../../../../machine/defined/read-input.ts';
-import { piecePrefix } from '../adding.ts';
+import { stagedBytes } from '../adding.ts';
 import { BullLevel, List, type NewJob, PAGE_JOBS, Standing } from '../calls.ts';
 import { claimKey } from '../deduplication.ts';
 import { lastEventKey, listKey, numberedKey } from '../encoding.ts';
@@ -176,8 +176,7 @@ function* rowsAt({ jobs }: Tables, { key, before, span }: Place): Generator<[str
 function unstaged({ tables }: Store, call: Call): Call {
   const [name, [id]] = call;
   if (name !== 'runStaged' || !isId(id)) return call;
-  const pieces = [...tables.successors.entries({ prefix: piecePrefix(id) })].map(([, piece]) => piece);
-  const bytes = Buffer.concat(pieces.filter((piece) => piece instanceof Uint8Array));
+  const bytes = stagedBytes(tables, id);
   return callOf(decoded(bytes, 0, bytes.length));
 }
 

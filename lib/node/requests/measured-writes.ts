@@ -1,0 +1,93 @@
+import { frameEnd, nonEmptyCommandStart } from '../../../protocol/client/write-frame.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { RequestRefusal } from '../holds/node-hold.ts';
+import type { Applier } from '../loop/applier.ts';
+import type { Pipeline, Submit } from '../loop/pipeline.ts';
+import type { Sink } from '../loop/replies.ts';
+import type { DecodingLimit } from './decoding-limit.ts';
+import { HeldWrites } from './held-writes.ts';
+
+export interface MeasuringDeps extends Pick<CommonDeps, 'core' | 'loop' | 'state'> {
+  readonly applier: Pick<Applier, 'applied'>;
+  readonly decodingLimit: DecodingLimit;
+  readonly pipeline: Pick<Pipeline, 'batcher'>;
+}
+
+/** Where writes go after they were measured. */
+export interface MeasuredRoutes {
+  readonly lead: Submit;
+  /** For writes that have waited, because this node may no longer lead. */
+  readonly route: Submit;
+  readonly refuse: (bytes: Uint8Array, at: number, next: number, sink: Sink, refusal: RequestRefusal) => void;
+}
+
+/**
+ * Applies `DecodingLimit` to the writes of a leader. A client sends the pieces of a staged call together with the command that
+ * runs it, so that command waits here until the pieces are applied and can be measured. All later writes wait behind it: they
+ * must keep their order, and could otherwise replace a piece after it was measured.
+ */
+export class MeasuredWrites {
+  readonly #deps: MeasuringDeps;
+  readonly #routes: MeasuredRoutes;
+  readonly #held = new HeldWrites();
+  /** The entry that the held writes wait for; null while earlier commands have no entry yet. */
+  #awaitedIndex: number | null = null;
+
+  constructor(deps: MeasuringDeps, routes: MeasuredRoutes) {
+    this.#deps = deps;
+    this.#routes = routes;
+  }
+
+  get heldBytes(): number {
+    return this.#held.bytes;
+  }
+
+  /** Whether `submit` would pass this run on unchanged. */
+  ignores(bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#held.bytes === 0 && this.#deps.decodingLimit.nextToMeasure(bytes, start, end) === end;
+  }
+
+  submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    const { decodingLimit, loop, state } = this.#deps;
+    const { lead, refuse } = this.#routes;
+    let from = start;
+    while (from < end && this.#held.bytes === 0) {
+      const at = decodingLimit.nextToMeasure(bytes, from, end);
+      if (at > from) lead(bytes, from, at, sink);
+      if (at === end) return;
+      if (from === start) sink.answerTogether?.(bytes, start, end);
+      from = at;
+      const next = frameEnd(bytes, at);
+      const command = nonEmptyCommandStart(bytes, at, next);
+      if (decodingLimit.runsStaged(bytes, command, next) && !this.#arePiecesApplied()) break;
+      // A command that has run under a leader with a larger heap is not decoded again, and must get its response.
+      const refusal = state.isRepeat(bytes, at) ? null : decodingLimit.refusalOf(bytes, command, next);
+      if (refusal === null) lead(bytes, at, next, sink);
+      else refuse(bytes, at, next, sink, refusal);
+      from = next;
+    }
+    if (from < end) this.#held.add(bytes, from, end, sink, loop.now);
+  }
+
+  /** Called at the end of each turn. */
+  review(): void {
+    if (this.#held.bytes === 0) return;
+    const { core, loop, pipeline } = this.#deps;
+    if (pipeline.batcher.queuedCommands === 0) this.#awaitedIndex ??= core.lastIndex;
+    if (core.role === 'leader' && !this.#arePiecesApplied()) return;
+    this.passOn(this.#routes.route);
+    loop.wake();
+  }
+
+  /** Passes all held writes to `submit`. */
+  passOn(submit: Submit): void {
+    this.#held.drain(Infinity, submit);
+    this.#awaitedIndex = null;
+  }
+
+  /** Whether all commands that this leader has accepted or inherited are applied. Timers may have added entries since. */
+  #arePiecesApplied(): boolean {
+    const { applier, core, pipeline } = this.#deps;
+    return pipeline.batcher.queuedCommands === 0 && applier.applied >= (this.#awaitedIndex ?? core.lastIndex);
+  }
+}
