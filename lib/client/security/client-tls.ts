@@ -173,12 +173,19 @@ function clientContext(pems: ClientPems): ClientContext {
   return setNewest(contexts, key, contexts.get(key) ?? makeContext(pems), MAX_CONTEXTS);
 }
 
+/**
+ * With TLS 1.2, a server can use its certificate only if the client offers that certificate's curve. Nodes accept only the
+ * first two, which are the cheapest.
+ */
+const OFFERED_CURVES = 'X25519:prime256v1:secp384r1:secp521r1:X448';
+
 function makeContext({ ca, cert, key }: ClientPems): ClientContext {
   const own = cert === undefined || key === undefined ? null : readCertificates({ cert, key, ca });
   const authorities = ca === undefined ? undefined : certificatesIn(ca).map(String);
   try {
     const context = createSecureContext({
       ...secureOptions('client', { cert: '', key: '', ca: [] }),
+      ecdhCurve: OFFERED_CURVES,
       cert: own?.cert,
       key: own?.key,
       // Undefined selects the public CAs.

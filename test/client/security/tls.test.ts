@@ -1,4 +1,5 @@
 // @shares-process
+import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -8,6 +9,9 @@ import t, { type Test } from '../../support/tap.ts';
 import { Client, type ClientOptions } from '../../../lib/client/index.ts';
 import { createAuthority, issueCertificate } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { nodeUri, userUri } from '../../../lib/transport/certificates/certificate-names.ts';
+import { ClientTls } from '../../../lib/client/security/client-tls.ts';
+import { parseAddress } from '../../../protocol/address.ts';
+import { issueWithOpenssl, lacksOpenssl } from '../../transport/certificates/support/openssl.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { savedText } from '../../support/saved-text.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
@@ -66,6 +70,34 @@ t.test('the file of the authorities is read in whichever encoding it was saved',
       t.ok((await client.push('s', 1)) > 0, way);
     }
   }
+});
+
+t.test(
+  'a client reaches a TLS 1.2 server whose certificate has a larger curve',
+  { skip: lacksOpenssl },
+  async (t) => {
+    const dir = testDir(t);
+    for (const curve of ['P-384', 'P-521']) {
+      const { certificate: cert, key } = issueWithOpenssl(
+        dir,
+        'proxy',
+        authority,
+        ['subjectAltName=IP:127.0.0.1'],
+        curve,
+      );
+      const cluster = await clusterWith(t, { cert, key, maxVersion: 'TLSv1.2' });
+      await using client = await Client.connect({ addresses: cluster.addresses, tls: { ca } });
+      t.equal(await client.push('s', 1), 1, curve);
+    }
+  },
+);
+
+t.test('the cheapest curve is still preferred', async (t) => {
+  const cluster = await clusterWith(t, { ...server(), maxVersion: 'TLSv1.2' });
+  const socket = await new ClientTls({ ca }).dial(parseAddress(cluster.addresses[0]!));
+  await once(socket, 'secureConnect');
+  t.match(socket.getEphemeralKeyInfo(), { name: 'X25519' });
+  socket.destroy();
 });
 
 t.test('addresses that nodes announce are also dialled with TLS', async (t) => {
