@@ -1,6 +1,8 @@
 import { isIP, type Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
 import { isLoopback, parseAddress } from '../../../protocol/address.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { dial, type Destination } from '../../transport/sockets.ts';
 import { type ClientTls, tlsError } from '../security/client-tls.ts';
 import type { Channel, ChannelEvents } from './channel.ts';
@@ -8,6 +10,13 @@ import type { Channel, ChannelEvents } from './channel.ts';
 interface TlsInternals {
   readonly _handle?: { readonly _parent?: { readonly bytesRead?: number } | null } | null;
 }
+
+/**
+ * A node answers a silent connection with a line of text, by default after 5 s. If this process has taken this long to send
+ * its first bytes, an unreadable answer may be that line, and says nothing about the node's protocol.
+ */
+const LATE_MS = 1_000;
+const TEXT_OF_NODE = 'cordwood: ';
 
 /** A TCP connection to the client port of a node, encrypted or not. */
 export class TcpChannel implements Channel {
@@ -22,6 +31,9 @@ export class TcpChannel implements Channel {
   #corked = false;
   #closed = false;
   #lookingUp: boolean;
+  #dialledMs = 0;
+  /** Whether the first bytes were sent late, and no answer has been read yet. */
+  #isLate = false;
   /** The result of the look-up, in the order in which the addresses are tried. */
   readonly #ips: string[] = [];
 
@@ -35,8 +47,12 @@ export class TcpChannel implements Channel {
   open(events: ChannelEvents): void {
     // Answers are decoded before the next read, so all reads can share one buffer.
     const onBytes = (bytes: Buffer): void => {
-      if (!this.#closed) events.onData(bytes);
+      const hasGivenUp = this.#isLate && bytes.toString('latin1', 0, TEXT_OF_NODE.length) === TEXT_OF_NODE;
+      this.#isLate = false;
+      if (hasGivenUp) this.#socket!.destroy(lateError());
+      else if (!this.#closed) events.onData(bytes);
     };
+    this.#dialledMs = performance.now();
     if (this.#tls === null) {
       this.#use(dial('client', this.#address, onBytes), 'connect', events);
       return;
@@ -122,11 +138,16 @@ export class TcpChannel implements Channel {
     let failure: Error | undefined;
     this.#socket = socket;
     socket.on('lookup', (error: Error | null, ip: string) => {
+      this.#dialledMs = performance.now();
       if (!error) this.#ips.push(ip);
     });
+    const noteDelay = (): void => void (this.#isLate = performance.now() - this.#dialledMs >= LATE_MS);
+    // The first bytes of TLS leave with this event.
+    if (this.#tls !== null) socket.on('connect', noteDelay);
     socket.on(whenOpen, () => {
       // The certificate may have been refused.
       if (this.#closed || socket.destroyed) return;
+      noteDelay();
       socket.write(encodePreamble());
       events.onOpen();
     });
@@ -136,7 +157,9 @@ export class TcpChannel implements Channel {
     // Every error is followed by 'close', where the channel ends. But without an 'error' listener, the process would
     // end.
     socket.on('error', (error) => {
-      failure ??= this.#tls === null ? error : tlsError(this.#address, error);
+      const explained = this.#tls === null ? error : tlsError(this.#address, error);
+      const mayPass = this.#isLate && CordwoodError.is(explained) && explained.code === 'PROTOCOL_ERROR';
+      failure ??= mayPass ? lateError(explained) : explained;
     });
     // The other side will not answer any more: half-open connections are of no use here.
     socket.on('end', () => socket.destroy());
@@ -150,4 +173,10 @@ export class TcpChannel implements Channel {
     this.#closed = true;
     events.onClose(failure);
   }
+}
+
+/** Not a `CordwoodError`, so that the connection counts as lost and the client dials again. */
+function lateError(other?: Error): Error {
+  const late = 'the client sent its first bytes too late';
+  return new Error(other === undefined ? late : `${late}, or ${other.message}`);
 }

@@ -178,7 +178,9 @@ export class Arrivals {
     // Browsers open connections ahead of time, and never use some of them.
     if (hasSent) log.warn('refuse', { remote: remoteOf(socket).address, protocol }, why);
     socket.on('end', () => socket.destroy());
-    socket.end(refusal(protocol, { needsTls, isEncrypted: isEncrypted(socket) }));
+    // A silent client may be about to begin TLS, and would conclude from any text that this port has none.
+    if (!hasSent && this.#server.tls !== null && !isEncrypted(socket)) socket.end();
+    else socket.end(refusal(protocol, { needsTls, isEncrypted: isEncrypted(socket) }));
     const timer = setTimeout(() => socket.destroy(), limits.closeGraceMs);
     socket.once('close', () => clearTimeout(timer));
     discardInput(socket, discarding);
