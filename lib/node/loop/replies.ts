@@ -38,8 +38,9 @@ export interface Sink {
   /** @internal Told when a query begins to wait for a change (1), and when that ends (−1), unless the sink is detached. */
   countWaiting?(more: number): void;
   /**
-   * @internal Asked for an answer above `LARGE_ANSWER_BYTES` to a query. If it returns false, the node drops the answer. The
-   * sink calls `answerAgain` once it has the memory, or is gone. The node then answers without asking, even if the sink is full.
+   * @internal Asked when an answer above `LARGE_ANSWER_BYTES` to a query has been written to `out`. If the sink has no memory
+   * for it, it removes the answer, returns false, and calls `answerAgain` once it has the memory or is gone. The node then
+   * answers without asking, even if the sink is full.
    */
   admitsAnswer?(bytes: number, answerAgain: () => void): boolean;
   /** Told of a run whose requests may be answered in different turns: some are refused at once, or it spans several entries. */

@@ -50,7 +50,7 @@ export class ColdQueries {
     return answerBytes;
   }
 
-  /** Takes the answer at `position` of `sink.out` back if the sink has no memory for it, and answers the query later. */
+  /** Offers the answer at `position` of `sink.out` to the sink. If it has no memory for it, the query is answered later. */
   offer(bytes: Uint8Array, start: number, end: number, sink: Sink, position: number): void {
     const answerBytes = sink.out.position - position;
     if (answerBytes <= LARGE_ANSWER_BYTES || sink.admitsAnswer === undefined) return;
@@ -58,9 +58,7 @@ export class ColdQueries {
     const answerAgain = (): void => {
       if (this.#unadmitted.delete(query)) this.#add(query);
     };
-    if (sink.admitsAnswer(answerBytes, answerAgain)) return;
-    this.#unadmitted.add(query);
-    sink.out.position = position;
+    if (!sink.admitsAnswer(answerBytes, answerAgain)) this.#unadmitted.add(query);
   }
 
   #add(query: ColdQuery): void {

@@ -170,7 +170,6 @@ export class WaitingQueries {
     const bytes = sink.out.position - position;
     const mustAsk = bytes > LARGE_ANSWER_BYTES && query.memory === 'none';
     if (mustAsk && sink.admitsAnswer?.(bytes, () => (query.memory = 'reserved')) === false) {
-      sink.out.position = position;
       query.memory = 'awaited';
       query.isHeld = true;
       return nowMs + FULL_MS;

@@ -15,11 +15,12 @@ import { encodePositions } from '../../../protocol/client/position.ts';
 import { UploadReporter } from '../../../protocol/client/upload-reporter.ts';
 import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
-import { Connection } from './connection.ts';
+import { Connection, FIRST_OUT_BYTES } from './connection.ts';
 import { Hold } from './flow.ts';
 
 /** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
@@ -95,6 +96,7 @@ export class BinaryConnection extends Connection {
       keep();
       return true;
     }
+    this.#dropAnswer(bytes);
     this.#awaited.add(reservation);
     this.#awaitedBytes += bytes;
     void reservation.settled().then(() => {
@@ -104,6 +106,15 @@ export class BinaryConnection extends Connection {
       answerAgain();
     });
     return false;
+  }
+
+  /** The buffer has grown for the answer, and would keep that size while the connection waits. */
+  #dropAnswer(bytes: number): void {
+    const { out } = this;
+    const { buffer, position } = out;
+    out.leave(FIRST_OUT_BYTES);
+    out.bytes(buffer, 0, position - bytes);
+    releaseBuffer(buffer);
   }
 
   override beginsRequestForData(chunk: Buffer): boolean {

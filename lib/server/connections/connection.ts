@@ -17,7 +17,7 @@ import { Intake, type IntakeConnection } from './intake.ts';
 import { FULL } from './reserved-places.ts';
 
 /** Initial size of the buffer for answers: most connections never have many at once. */
-const FIRST_OUT_BYTES = 1 << 10;
+export const FIRST_OUT_BYTES: number = 1 << 10;
 /** How much of an incomplete request a connection may hold before a required login. */
 const MAX_BYTES_BEFORE_LOGIN = 64 << 10;
 
