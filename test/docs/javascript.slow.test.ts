@@ -222,7 +222,7 @@ const FRAGMENTS = new Map([
 ]);
 
 const blocks = documents()
-  // Its program needs three nodes with TLS.
+  // Its programs need three nodes with TLS: see `secured-setup.slow.test.ts`.
   .filter((file) => file !== 'docs/security.md')
   // Their programs need other tools: see `npm run test:apps`.
   .filter((file) => file !== 'docs/tools.md' && file !== 'docs/moving-from-redis.md')

@@ -1,6 +1,6 @@
 // Every command that a document shows is run, and answers what the document says it answers. The documents of the data
-// types, the longest document and the tutorials have files of their own beside this one. The steps of docs/security.md need
-// three hosts, so they are not run here.
+// types, the longest document and the tutorials have files of their own beside this one. So do the procedures
+// that need several hosts: secured-setup.slow.test.ts.
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
@@ -11,7 +11,6 @@ const ELSEWHERE = new Set([
   ...DATA_DOCUMENTS,
   'docs/operations.md',
   'docs/raft-experiments.md',
-  'docs/security.md',
   'docs/tutorial.md',
 ]);
 const blocks = shellBlocks();

@@ -68,6 +68,25 @@ export function fences(file: string, text: string = readDocument(file)): Fence[]
   return found;
 }
 
+export interface Section {
+  readonly text: string;
+  readonly blocks: readonly Fence[];
+}
+
+/** The text and the blocks below a heading, up to the next heading of the same or a higher level. */
+export function section(file: string, title: string): Section {
+  const lines = readDocument(file).split('\n');
+  const levelOf = (line: string): number => /^(#+) /.exec(line)?.[1]!.length ?? Infinity;
+  const from = lines.findIndex((line) => line.startsWith('#') && line.replace(/^#+ /, '') === title);
+  if (from < 0) throw new Error(`${file} has no section "${title}"`);
+  const next = lines.findIndex((line, at) => at > from && levelOf(line) <= levelOf(lines[from]!));
+  const to = next < 0 ? lines.length : next;
+  return {
+    text: lines.slice(from, to).join('\n'),
+    blocks: fences(file).filter(({ line }) => line > from && line <= to),
+  };
+}
+
 /** The file as which a reader saves a program that is started from a terminal: its first line names it. */
 export function savedAs({ code }: Fence): string | undefined {
   return /^\/\/ (\w+\.mjs)\n/.exec(code)?.[1];

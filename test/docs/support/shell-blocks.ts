@@ -4,6 +4,7 @@ import { http } from '../../support/cluster/http-stacks.ts';
 import { until } from '../../support/until.ts';
 import { DocumentedPorts } from './documented-ports.ts';
 import { documents, type Fence, fences } from './fences.ts';
+import { isOfProcedure } from './procedures.ts';
 import { ANY_NUMBER, type ShellCommand, shellCommands } from './shell-commands.ts';
 import { Workplace } from './workplace.ts';
 
@@ -67,7 +68,7 @@ export function shellBlocks(): Fence[] {
 /** Runs the blocks of one document, each on the cluster that the ones before have left. */
 export async function runDocument(t: Test, file: string): Promise<void> {
   const runnable = shellBlocks()
-    .filter((block) => block.file === file && !NOT_RUN.has(block.name))
+    .filter((block) => block.file === file && !NOT_RUN.has(block.name) && !isOfProcedure(block))
     .map(({ line, code }) => ({ line, commands: shellCommands(code).filter((one) => !ofCheckout(one)) }))
     .filter(({ commands }) => commands.length > 0);
   if (runnable.length === 0) return;

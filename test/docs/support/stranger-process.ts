@@ -1,5 +1,5 @@
 /**
- * A program that knows nothing of a cluster but `host:port` of its ports: `stranger-process.js CLIENT… -- PEER…`. It
+ * A program that knows nothing of a cluster but its name and its ports: `stranger-process.js NAME CLIENT… -- PEER…`. It
  * tries what a curious or misconfigured program does, and prints everything that it is told, as a list in JSON.
  */
 import { connect, type Socket } from 'node:net';
@@ -39,7 +39,7 @@ const SILENCE_MS = 2_000;
 
 /** From an authority of the stranger's own, with the names that nodes have. */
 const own = issueCertificate(createAuthority('stranger', 30), {
-  ...{ commonName: 'node 2', hosts: ['127.0.0.1'], uris: ['cordwood://bench/node/2'] },
+  ...{ commonName: 'node 2', hosts: ['127.0.0.1'], uris: [`cordwood://${process.argv[2]!}/node/2`] },
   ...{ usages: ['server', 'client'], days: 1 },
 });
 const hello = encodeHello({
@@ -88,7 +88,7 @@ async function ask(address: string, isEncrypted: boolean, bytes: Uint8Array): Pr
 const split = process.argv.indexOf('--');
 const told: Told[] = [];
 for (const [port, addresses] of [
-  ['client', process.argv.slice(2, split)],
+  ['client', process.argv.slice(3, split)],
   ['peer', process.argv.slice(split + 1)],
 ] as const)
   for (const address of addresses)

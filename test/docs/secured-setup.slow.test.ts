@@ -1,0 +1,331 @@
+// The life of one cluster in the setup that the manual recommends: hosts with names, a service user, required TLS and
+// tokens. Every command, setting and program comes from the pages. Clients keep a ledger throughout, and no call may fail.
+import fs from 'node:fs';
+import { chromium } from 'playwright-core';
+import t, { type Test } from '../support/tap.ts';
+import type { MembersView } from '../../lib/node/status/status.ts';
+import { findBrowser } from '../server/ui/support/browser.ts';
+import { run } from '../support/run-program.ts';
+import { PATIENCE_MS, until } from '../support/until.ts';
+import type { Fence } from './support/fences.ts';
+import { Ledger } from './support/ledger.ts';
+import { type Host, NamedHosts, type Server } from './support/named-hosts.ts';
+import { procedure, type Title } from './support/procedures.ts';
+import { Services } from './support/services.ts';
+import { askAsStranger, checkNothingTold } from './support/stranger.ts';
+
+const FIRST: readonly Server[] = ['db1', 'db2', 'db3'];
+const BACKUP = '/mnt/cordwood-backup';
+const PLAIN_CLIENT = `const client = await Client.connect({ addresses: ${JSON.stringify(FIRST.map((server) => `${server}.example:12380`))} });`;
+
+function skip(why: string): never {
+  t.plan(0, why);
+  process.exit();
+}
+
+for (const program of ['rsync', 'curl'])
+  if ((await run(program, ['--version'])).code !== 0) skip(`this test needs ${program}`);
+const hosts = await NamedHosts.open(t).catch((error: unknown) => {
+  // .ci/run sets it where namespaces can be made.
+  if (process.env['NEEDS_NAMESPACES'] === '1') throw error;
+  const why = (error as { stderr?: Buffer }).stderr?.toString().trim() ?? (error as Error).message;
+  return skip(`namespaces cannot be made here (this takes root on Linux, and the program ip): ${why}`);
+});
+const services = await Services.open(t, hosts);
+const ledgers = new Set<Ledger>();
+services.aroundStop = async (stop) => {
+  // A stop happens while the clients push without a pause.
+  let event = stop;
+  for (const { load } of ledgers) event = load.rush.bind(load, event);
+  await event();
+};
+
+/** Runs a script that must succeed, and returns its output. */
+async function shell(script: string, host: Host = 'desk'): Promise<string> {
+  const running = hosts.start(host, script);
+  const describe = (): string => `${script}\n${running.stdout()}${running.stderr()}`;
+  running.child.stdin!.end();
+  await until(describe, () => {
+    services.check();
+    return running.child.exitCode !== null;
+  });
+  const { code, stdout } = await running.finished;
+  if (code !== 0) throw new Error(`exit status ${code}: ${describe()}`);
+  return stdout;
+}
+
+/** The terminal of somebody who follows one page. It keeps that page's variables, and has no others. */
+class Terminal {
+  static #count = 0;
+  readonly #state = `.terminal-${++Terminal.#count}`;
+
+  type(code: string): Promise<string> {
+    return shell(`if [ -e ${this.#state} ]; then . ./${this.#state}; fi
+${code}
+{ export -p; umask -p; } > ${this.#state}`);
+  }
+
+  /** Follows blocks in their order. Settings go to each of the first three hosts, and a program becomes a client. */
+  async follow(blocks: readonly Fence[]): Promise<void> {
+    for (const { language, code, name } of blocks)
+      if (language === 'sh') await this.type(code);
+      else if (language === 'ini') for (const server of FIRST) services.set(server, code);
+      else if (language === 'js') await startClient(code);
+      else throw new Error(`this test does not know what a reader does with ${name}`);
+  }
+}
+
+const blocksOf = (title: Title): readonly Fence[] => procedure(title).blocks;
+const codeOf = (title: Title): string[] => blocksOf(title).map(({ code }) => code);
+
+/** Returns a command that a procedure gives in its text. */
+function quoted(title: Title, beginning: string): string {
+  const spans = Array.from(procedure(title).text.matchAll(/`([^`\n]+)`/g), ([, code]) => code!);
+  const found = spans.find((code) => code.startsWith(beginning));
+  if (found === undefined) throw new Error(`"${title}" does not mention ${beginning}`);
+  return found;
+}
+
+/** The number of acknowledged pushes of each client that has ended. */
+const acknowledged = new Map<string, number>();
+const codeOfClient = new Map<Ledger, string>();
+
+async function startClient(code: string): Promise<void> {
+  const ledger = new Ledger(hosts, `private-${codeOfClient.size}`, code);
+  codeOfClient.set(ledger, code);
+  ledgers.add(ledger);
+  await ledger.load.more(1);
+}
+
+async function closeClients(which: readonly Ledger[] = [...ledgers]): Promise<void> {
+  for (const ledger of which) {
+    await ledger.close();
+    ledgers.delete(ledger);
+    acknowledged.set(ledger.name, ledger.load.done);
+  }
+}
+
+const anyClient = (): Ledger => [...ledgers][0]!;
+const stackOf = async (name: string): Promise<number[]> =>
+  ((await anyClient().ask(`client.stack('${name}').range(0, -1)`)) as number[]).reverse();
+const numbersBelow = (count: number): number[] => Array.from({ length: count }, (_, n) => n);
+
+const termsSeen = (): number => new Set(services.log.match(/ term=\d+/g)).size;
+
+const curl = (ca: string, token: string, route: string): string =>
+  `curl -sS --cacert ${ca}/ca.crt -H "Authorization: Bearer $(cat ${token}.token)" https://db1.example:12380/${route}`;
+
+async function allReady(): Promise<void> {
+  const names = services.running.map((server) => `${server}.example`).join(' ');
+  await shell(`for host in ${names}; do until curl -fs http://$host:12380/readyz; do sleep 0.2; done; done`);
+}
+
+/** Asks node 1 with curl, which starts much sooner than the command. */
+async function get<T>(route: string): Promise<T> {
+  return JSON.parse(await shell(`${curl('certs/ca', 'ops', route)} -f -H 'Accept: application/json'`)) as T;
+}
+
+/** Node 1 may be a follower, so a read first brings it up to date. */
+async function voters(): Promise<string[]> {
+  await get('v1/stacks');
+  const { members } = await get<MembersView>('v1/members');
+  return members.map(({ id, kind, peerAddress }) => `${id} ${kind} ${peerAddress.split('.')[0]!}`);
+}
+
+/** Each step needs the cluster that the previous one has left, so the first failure ends the test. */
+async function step(name: string, body: (t: Test) => Promise<void>): Promise<void> {
+  if (!t.passing()) return;
+  await t.test(name, async (t) => {
+    await body(t);
+    for (const { load } of ledgers) await load.more(1);
+    services.check();
+    t.pass('no call has failed, and no node has exited');
+  });
+  if (!t.passing()) t.comment(services.log);
+}
+
+const [installation, settings, enable] = codeOf('systemd') as [string, string, string];
+
+await step('install three hosts', async (t) => {
+  for (const server of FIRST) {
+    await shell(installation, server);
+    services.set(server, settings.replace(/s3:.*/, BACKUP));
+    await shell(enable, server);
+  }
+  await allReady();
+  await startClient(PLAIN_CLIENT);
+  t.equal(await shell('stat -c %U /var/lib/cordwood/auto', 'db1'), 'cordwood\n');
+});
+
+const security = new Terminal();
+const [createUser, allowHost, restartForName] = codeOf('Log in') as [string, string, string];
+
+await step('secure the cluster', async (t) => {
+  // The dashboard's setting is added now, which saves a round of restarts.
+  for (const server of FIRST) services.set(server, allowHost);
+  const [termsBefore, plain] = [termsSeen(), anyClient()];
+  for (const block of blocksOf('In ten minutes')) {
+    // A node that has just restarted tells the others of its files a moment later.
+    if (block.code.endsWith('cordwood explain'))
+      await until('no node to report what the page says', async () => {
+        const report = await security.type(`${block.code} || true`);
+        return report.includes('3 of 3 voters answer') && !/without TLS|different --auth/.test(report);
+      });
+    else await security.follow([block]);
+    if (block.language === 'js') await closeClients([plain]);
+  }
+  t.ok(termsSeen() - termsBefore <= services.stoppedLeaders, 'a term begins only when the leader restarts');
+  t.match(await shell('curl -sS http://db1.example:12380/v1/stacks'), /requires TLS/);
+  t.match(await hosts.run('desk', 'cordwood size woodpile --addr db1.example:12380 --ca certs/ca/ca.crt'), {
+    code: 3,
+    stderr: /UNAUTHENTICATED/,
+  });
+});
+
+await step('log in to the dashboard by name', async (t) => {
+  await new Terminal().type(createUser);
+  t.equal(restartForName, codeOf('In ten minutes').at(-1), 'the last restart was the one of this page, too');
+  const program = findBrowser();
+  if (program === null) return void t.pass('the login', { skip: 'there is no browser' });
+  const executablePath = hosts.install('browser', `exec ${hosts.enter('desk')} '${program}' "$@"`);
+  const browser = await chromium.launch({ executablePath, args: ['--disable-gpu'] });
+  try {
+    // The commands of the page have verified this certificate for this name.
+    const page = await browser.newPage({ ignoreHTTPSErrors: true });
+    page.setDefaultTimeout(PATIENCE_MS);
+    await page.goto(quoted('Log in', 'https://'));
+    await page.getByLabel('Token').fill((await shell('cat alice.token')).trim());
+    await page.keyboard.press('Enter');
+    await page.getByRole('heading', { name: 'Nodes', exact: true }).waitFor();
+    const status = await page.evaluate(
+      `fetch('../v1/stacks/by-browser', { method: 'PUT' }).then((r) => r.status)`,
+    );
+    t.equal(status, 201, 'the page may change data');
+  } finally {
+    await browser.close();
+  }
+});
+
+await step('change a token, the certificates and the CA, while a stranger tries the ports', async (t) => {
+  const termsBefore = termsSeen();
+  const [, cluster] = /of cluster (\S+)/.exec(await shell('cordwood cert show certs/node1'))!;
+  const told = askAsStranger(hosts, cluster!, FIRST);
+  told.catch(() => undefined);
+  await shell('cp -r certs/ca old-ca; cp app.token old.token');
+
+  await security.follow(blocksOf('Change a token'));
+  t.equal(await shell(`${curl('certs/ca', 'old', 'v1/stacks')} -o /dev/null -w '%{http_code}'`), '401');
+  await security.follow(blocksOf('Client certificates'));
+  const renewed = (): number => services.log.split('the client port now uses the new certificate').length - 1;
+  const renewedBefore = renewed();
+  await security.follow(blocksOf('Renew certificates'));
+  await until('every node to use its new certificate', () => renewed() >= renewedBefore + FIRST.length);
+  await security.follow(blocksOf('Change the CA'));
+  t.match(await hosts.run('desk', curl('old-ca', 'ops', 'metrics')), { code: 60 }, 'the old CA is retired');
+
+  const answers = await told;
+  checkNothingTold(t, answers, new RegExp(`private|woodpile|ops|alice|${cluster!}`));
+  t.equal(answers.length, new Set(answers.map(({ port, said }) => port + said)).size * 2 * FIRST.length);
+  t.equal(termsSeen(), termsBefore, 'no election');
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '3 voter db3']);
+  t.match(
+    await shell(curl('certs/ca', 'ops', 'metrics')),
+    /^cordwood_plain_total\{protocol="http"\} [1-9]/m,
+    'requests without TLS are counted',
+  );
+});
+
+const ADD = 'Add or replace a host';
+const [list, certify, join, replace] = codeOf(ADD) as [string, string, string, string];
+
+await step('replace a dead host', async (t) => {
+  await services.aroundStop(() => services.stop('db3', 'SIGKILL'));
+  await shell(installation, 'db4');
+  services.set('db4', `${services.settingsOf('db1')}\n${list}`);
+  const terminal = new Terminal();
+  for (const code of [certify, join, replace]) await terminal.type(code);
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '4 voter db4']);
+});
+
+await step('add a host that has lost its data, and whose certificate has another ID', async (t) => {
+  const forNode5 = (code: string): string => code.replaceAll('db4', 'db3').replaceAll(/(?<=node| )4\b/g, '5');
+  await shell('rm -r /var/lib/cordwood/auto', 'db3');
+  const terminal = new Terminal();
+  await terminal.type(/^export .*/.exec(certify)![0]);
+  t.match(await terminal.type(forNode5(join)), /^5\twaiting/m);
+  for (const code of [certify, quoted(ADD, 'cordwood reload'), quoted(ADD, 'cordwood member add')])
+    await terminal.type(forNode5(code));
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '4 voter db4', '5 voter db3']);
+});
+
+await step('remove a host', async (t) => {
+  await new Terminal().follow(blocksOf('Remove a host'));
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '5 voter db3']);
+  t.strictSame(services.running, FIRST);
+});
+
+await step('restore the backup as root', async (t) => {
+  const clients = [...ledgers];
+  const shipped = clients.map(({ load }) => load.done);
+  // Node 1 may be a follower. After a read, it knows that these pushes are committed.
+  await get('v1/stacks');
+  const objects = (): string[] => fs.readdirSync(hosts.pathOf(BACKUP), { recursive: true, encoding: 'utf8' });
+  const { commitIndex } = await get<{ commitIndex: number }>('v1/status');
+  await until('the backup', () =>
+    objects().some((name) => Number(/(?:log|bases)\b.*\b(\d{16})-/.exec(name)?.[1]) >= commitIndex),
+  );
+  for (const server of FIRST) await services.stop(server, 'SIGKILL');
+  for (const client of clients) await client.kill();
+  ledgers.clear();
+  // One host still has its old data, one is down, and on one the service waits for the restore.
+  for (const server of ['db1', 'db3'] as const) await shell('rm -r /var/lib/cordwood/auto', server);
+  services.start('db1');
+  await until('the node to wait', () => services.logOf('db1').includes('cordwood restore'));
+
+  await new Terminal().follow(blocksOf('Restore on separate hosts'));
+  await allReady();
+  for (const client of clients) await startClient(codeOfClient.get(client)!);
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '3 voter db3']);
+  for (const server of FIRST)
+    t.equal(
+      await shell(`find /var/lib/cordwood ${BACKUP}/* -ignore_readdir_race ! -user cordwood`, server),
+      '',
+    );
+  for (const [i, { name, load }] of clients.entries()) {
+    const { length } = await stackOf(name);
+    t.ok(length >= shipped[i]! && length <= load.done + 1, `${name} has all that was shipped`);
+    acknowledged.set(name, length);
+  }
+});
+
+await step('run node 1 in a program', async (t) => {
+  const [code] = codeOf('Embedded nodes');
+  const program = `${code!.replace("'app-data'", "'/var/lib/cordwood/auto'")}
+    process.on('SIGTERM', () => node.resign().then(() => server.close()).then(() => node.close()));`;
+  fs.writeFileSync(hosts.pathOf('/mnt/app.mjs'), program);
+  fs.chmodSync(hosts.pathOf('/mnt/app.mjs'), 0o644);
+  await services.aroundStop(() => services.stop('db1'));
+  services.start('db1', 'node /mnt/app.mjs');
+  await allReady();
+  const url = 'db1.example:12380/v1/stacks';
+  const secure = `curl -sS --cacert certs/ca/ca.crt https://${url}`;
+  t.match(await shell(`${secure} -H "Authorization: Bearer $(cat app.token)"`), /woodpile/);
+  t.match(await shell(secure), /UNAUTHENTICATED|token/);
+  t.match(await shell(`curl -sS http://${url}`), /requires TLS/);
+});
+
+await step('undo steps 5 and 4', async (t) => {
+  const secured = [...ledgers];
+  await security.follow(blocksOf('Disable TLS and tokens'));
+  await startClient(PLAIN_CLIENT);
+  await closeClients(secured);
+  t.notMatch(services.settingsOf('db1'), /TLS/);
+  t.equal(await security.type('cordwood top woodpile'), 'split logs\n');
+});
+
+await step('every acknowledged push is there once, in order', async (t) => {
+  const last = anyClient();
+  acknowledged.set(last.name, await last.load.stop());
+  for (const [name, count] of acknowledged) t.strictSame(await stackOf(name), numbersBelow(count), name);
+  await closeClients();
+});
