@@ -6,7 +6,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import { runningTimer } from '../calls/running-clock.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
-import type { Channel, OpenChannel } from './channel.ts';
+import type { OpenChannel } from './channel.ts';
 import type { Lookout } from './lookout.ts';
 import { NodeConnection, type ConnectionEvents } from './node-connection.ts';
 
@@ -65,8 +65,10 @@ export class Dialler {
   readonly #dials = new Map<NodeConnection, Dial>();
   /** IP addresses whose nodes have been silent, the most recent one last. */
   readonly #silentIps = new Set<string>();
-  /** Channels whose look-ups may be pending, including those that were given up. */
-  #lookUps: Channel[] = [];
+  /** Connections whose look-ups may be pending, including those that were given up. */
+  #lookUps: NodeConnection[] = [];
+  /** Host names whose latest dial found no IP address, since the last welcome. */
+  readonly #unresolved = new Set<string>();
   readonly #staggerMs: number;
   #lastDialAt = -Infinity;
   /** A call needs a leader and the active node knows none, so the client asks one other node. */
@@ -132,7 +134,12 @@ export class Dialler {
   end(connection: NodeConnection): boolean {
     if (!this.#forget(connection)) return false;
     this.#book.tried(connection.address);
-    if (connection.welcome !== null) this.#silentIps.delete(connection.channel.ip ?? '');
+    const { address, channel, welcome } = connection;
+    if (welcome !== null) {
+      this.#silentIps.delete(channel.ip ?? '');
+      this.#unresolved.clear();
+    } else if (channel.ipCount === 0 && isName(address)) this.#unresolved.add(address);
+    else this.#unresolved.delete(address);
     return true;
   }
 
@@ -179,11 +186,15 @@ export class Dialler {
   /**
    * Node.js runs only two look-ups at a time, and cannot cancel one. Behind a port forward, the members' internal names may take
    * seconds to fail, and the look-up of the primary name would wait behind them.
+   *
+   * Until a spare has its turn, names that do not resolve wait too. Otherwise the look-ups of dead primary names could overlap
+   * indefinitely.
    */
   #dialWithSpares(spares: readonly string[], now: number): number {
-    const isLookingUp = this.#lookUps.some(({ lookingUp }) => lookingUp);
-    const names = isLookingUp ? spares.filter((address) => isIP(parseAddress(address).host) === 0) : [];
-    const wakeAt = this.#dialExcept(names, now);
+    const pending = this.#pendingLookUps();
+    const names = pending.length > 0 ? spares.filter(isName) : [];
+    const awaitsTurn = names.length > 0 && !pending.some(({ address }) => names.includes(address));
+    const wakeAt = this.#dialExcept(awaitsTurn ? [...names, ...this.#unresolved] : names, now);
     // No event reports the end of a look-up.
     return names.length > 0 && this.#wantsAnother() ? Math.min(wakeAt, now + this.#staggerMs) : wakeAt;
   }
@@ -241,6 +252,10 @@ export class Dialler {
     return Math.max(now + this.#staggerMs, book.nextRetryAt(busy));
   }
 
+  #pendingLookUps(): NodeConnection[] {
+    return this.#lookUps.filter(({ channel }) => channel.lookingUp);
+  }
+
   #pauseMs(): number {
     for (const { connection } of this.#dials.values())
       if (connection.channel.inHandshake === true) return IN_HANDSHAKE_STAGGER_MS;
@@ -273,7 +288,7 @@ export class Dialler {
     const cancelTimer = this.#startTimer(connection, timeoutMs);
     const dial: Dial = { connection, startedAt: this.#runtime.now(), cancelTimer };
     this.#dials.set(connection, dial);
-    this.#lookUps = [...this.#lookUps, connection.channel].filter(({ lookingUp }) => lookingUp);
+    this.#lookUps = [...this.#pendingLookUps(), connection];
     if (connection.channel.lookingUp === true) this.#dialNextIpLater(dial);
     connection.open();
   }
@@ -329,4 +344,8 @@ interface Dial {
   cancelTimer: () => void;
   /** Cancels the dial to the next IP address of a host name. */
   cancelNextIp?: () => void;
+}
+
+function isName(address: string): boolean {
+  return isIP(parseAddress(address).host) === 0;
 }

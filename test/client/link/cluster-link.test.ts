@@ -265,6 +265,28 @@ t.test(
   },
 );
 
+t.test('primary names that do not resolve leave a spare name its turn', async (t) => {
+  const primaries = ['service-a:1', 'service-b:1', 'service-c:1'];
+  const setup = setUp(t, ...primaries);
+  const { dials, runtime } = setup;
+  dials[0]!.reach('10.0.0.1', 1);
+  dials[0]!.welcome(1, LEADER, 'one', membersAt(dials[0]!.address, 'service-new:1'));
+  runtime.advance(1000);
+  dials[0]!.fail();
+  // Each look-up fails after 700 ms, which is longer than the pause between two dials.
+  const sinceMs = new Map<FakeChannel, number>();
+  for (let ms = 0; ms < 3000; ms += 10) {
+    for (const dial of dials.filter(({ lookingUp }) => lookingUp)) {
+      if (!sinceMs.has(dial)) sinceMs.set(dial, ms);
+      if (ms < sinceMs.get(dial)! + 700) continue;
+      dial.lookingUp = false;
+      if (!dial.isClosed) dial.fail();
+    }
+    await pass(setup, 10);
+  }
+  t.ok(dialled(setup).includes('service-new:1'));
+});
+
 t.test('with preferLeader: false, other members are never dialled', async (t) => {
   const setup = withSpares(t, { preferLeader: false });
   setup.dials[0]!.fail();
