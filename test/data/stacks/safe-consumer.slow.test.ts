@@ -8,7 +8,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { consumeOne } from './support/safe-consumer.ts';
 
 const VALUES = Array.from({ length: 40 }, (_, n) => `v${n}`);
-const OWN_STACKS = ['own/1', 'own/2'];
+const PREFIXES = ['own/1/', 'own/2/'];
 
 function ordersOf<T>(items: readonly T[]): T[][] {
   if (items.length === 0) return [[]];
@@ -26,16 +26,15 @@ t.test('three nodes and their consumers stop or die in every order', async (t) =
       return work;
     };
     const auditor = simulation.client({ timeoutMs: 30_000 });
-    await finish(
-      Promise.all([auditor.pushMany('work', VALUES), ...OWN_STACKS.map((own) => auditor.create(own))]),
-    );
+    await finish(auditor.pushMany('work', VALUES));
+    let moves = 0;
     const done = new Set<string>();
     /** Resolves to the function that ends the consumers. Their timeout is so short that many calls run after it. */
     const startConsumers = (timeoutMs: number) => {
       const client: Client = simulation.client({ timeoutMs: 1000 });
       let isOver = false;
-      const loops = OWN_STACKS.map(async (own) => {
-        const move = () => client.stack<string>('work').move(own, { waitMs: 50, timeoutMs });
+      const loops = PREFIXES.map(async (own) => {
+        const move = () => client.stack<string>('work').move(own + ++moves, { waitMs: 50, timeoutMs });
         while (!isOver)
           await consumeOne(client, own, move, (value) => done.add(value)).catch((error: unknown) => {
             if (!CordwoodError.is(error)) throw error;
@@ -72,8 +71,13 @@ t.test('three nodes and their consumers stop or die in every order', async (t) =
     await simulation.until('all work is done', () => done.size === VALUES.length, 30_000);
     await simulation.run(1000);
     await finish(endSuccessors(false));
-    const sizes = await finish(Promise.all(['work', ...OWN_STACKS].map((name) => auditor.size(name))));
-    t.strictSame(sizes, [0, 0, 0], `order ${order.join(', ')}`);
+    const left: unknown[] = [];
+    await finish(
+      (async () => {
+        for await (const stack of auditor.stacks()) left.push(stack);
+      })(),
+    );
+    t.strictSame(left, [{ name: 'work', size: 0 }], `order ${order.join(', ')}`);
   }
   t.ok(unknown > 0, `${unknown} calls had an unknown outcome`);
 });

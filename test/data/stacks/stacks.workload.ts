@@ -115,27 +115,26 @@ const moving = (name: ApiName): Workload => ({
   canEmbed: name === 'client',
   create() {
     const ledger = new Ledger();
-    /** A consumer takes over the stack of one whose process has ended. */
+    /** A consumer takes over the stacks of one whose process has ended. */
     const owners: Program[] = [];
-    const claimStack = (program: Program): string => {
+    const claimPrefix = (program: Program): string => {
       const free = owners.findIndex(({ endpoint }) => endpoint.runtime.dead);
       const at = free === -1 ? owners.length : free;
       owners[at] = program;
-      return `own/${at}`;
+      return `own/${at}/`;
     };
     return {
       async main(program) {
         const [client, api] = [await program.connect(), await openApi(name, program)];
         await untilUpgraded(program, client);
-        const consumers = [claimStack(program), claimStack(program)].map(async (own) => {
-          await program.insist(() => client.create(own));
-          const move = () => api.send(moveTo(own, pick(program.rng, [50, 3000])));
+        const consumers = [claimPrefix(program), claimPrefix(program)].map((own) => {
+          const move = () => api.send(moveTo(own + program.unique(), pick(program.rng, [50, 3000])));
           const work = (value: string): void => ledger.receive(program, value.trimEnd(), true);
-          return () => program.attempt(() => consumeOne(client, own, move, work), 'CONFLICT');
+          return () => program.attempt(() => consumeOne(client, own, move, work), 'NOT_FOUND');
         });
         const fill = () =>
           ledger.send(program, (item) => client.push('s', item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))));
-        await program.repeat(() => Promise.all([fill(), fill()]), ...(await Promise.all(consumers)));
+        await program.repeat(() => Promise.all([fill(), fill()]), ...consumers);
       },
       async verify(program) {
         const client = await program.connect();

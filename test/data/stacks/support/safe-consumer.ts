@@ -1,21 +1,20 @@
-import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../../../lib/built-in/client.ts';
 
 /**
- * One round of the consumer in docs/stacks.md. `own` must exist. A round that fails is simply repeated.
+ * One round of the consumer in docs/stacks.md. A round that fails is simply repeated.
  *
- * @param move moves a value to `own`, and may wait for one
+ * @param prefix the beginning of the names of the consumer's stacks
+ * @param move moves a value to a new stack with that prefix, and may wait for one
  */
 export async function consumeOne(
   client: Client,
-  own: string,
-  move: () => Promise<string | undefined>,
+  prefix: string,
+  move: () => Promise<unknown>,
   work: (value: string) => void,
 ): Promise<void> {
-  const value = (await client.stack<string>(own).top()) ?? (await move());
-  if (value === undefined) return;
-  work(value);
-  await client.transaction(async (tx) => {
-    if (isDeepStrictEqual(await tx.stack(own).top(), value)) await tx.stack(own).pop();
-  });
+  for await (const { name } of client.stacks(prefix)) {
+    work((await client.stack<string>(name).top())!);
+    await client.stack(name).drop();
+  }
+  await move();
 }
