@@ -216,7 +216,10 @@ export async function waitForCall(
       }
       // The leader need not call a client that does not listen.
       calls.ask({ op: 'stopWaiting', ticket }, {}).catch(() => undefined);
-      throw error;
+      if (!CordwoodError.is(error) || error.code !== 'UNSUPPORTED') throw error;
+      // An earlier version says only that the command cannot wait.
+      const advice = 'During an upgrade, retry when the leader runs the new version';
+      throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
     }
   }
 }

@@ -5,6 +5,7 @@ import t from '../../support/tap.ts';
 import { converse } from '../../../bin/nc/converse.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
@@ -107,4 +108,17 @@ t.test('a move waits in a pipe, and the next line may supply its value', async (
   t.equal(await done, 0);
   t.equal(await text(output.end()), '7\n1\n');
   t.equal(await client.size('mine'), 1);
+});
+
+t.test('a leader that cannot let a move wait refuses it, and the error mentions the upgrade', async (t) => {
+  const machineOf = () => Object.assign(new StackMachine(), { stock: () => null });
+  const older = await MemoryCluster.start(t, 1, { machineOf });
+  await using own = Client.local(await older.leader());
+  await own.push('s', 1);
+  await t.rejects(own.stack('s').move('t', LONG), {
+    code: 'UNSUPPORTED',
+    outcome: 'not_applied',
+    message: /cannot wait.*During an upgrade/,
+  });
+  t.equal(await own.size('s'), 1);
 });
