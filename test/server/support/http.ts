@@ -1,4 +1,4 @@
-import { request } from 'node:http';
+import { type Agent, request } from 'node:http';
 import { connect } from 'node:net';
 
 export interface HttpAnswer {
@@ -12,13 +12,14 @@ export interface HttpAsk {
   readonly method?: string;
   readonly body?: string | Uint8Array;
   readonly headers?: Readonly<Record<string, string>>;
+  readonly agent?: Agent;
 }
 
-/** One HTTP request on a connection of its own; the path goes out as it is. */
+/** One HTTP request, by default on a connection of its own; the path goes out as it is. */
 export function ask(
   port: number,
   path: string,
-  { method, body, headers }: HttpAsk = {},
+  { method, body, headers, agent }: HttpAsk = {},
 ): Promise<HttpAnswer> {
   const size =
     body === undefined || headers?.['transfer-encoding'] !== undefined
@@ -32,7 +33,7 @@ export function ask(
         path,
         method: method ?? (body === undefined ? 'GET' : 'POST'),
         headers: { ...size, ...headers },
-        agent: false,
+        agent: agent ?? false,
       },
       (incoming) => {
         const chunks: Buffer[] = [];

@@ -180,27 +180,44 @@ function loadHalfOfPromClient(): void {
 /** `GET /metrics`: this node, its server and its process, in Prometheus text format. */
 export function metricsRoute(node: Requests, server: ServerCounts, warn: (message: string) => void): Route {
   const warned = new Set<string>();
+  const render = async (): Promise<Reply> => {
+    const { PrometheusText: Text } = await loadPrometheus();
+    await workMonitorOf(node)?.refresh();
+    const text = new Text();
+    const metrics = node.metrics!();
+    describeNode(text, metrics, server);
+    describeWork(text, workMonitorOf(node)?.survey());
+    const news = describeMachine(text, metrics).filter((each) => !warned.has(each));
+    for (const each of news) if (warned.size < MAX_WARNED) warned.add(each);
+    if (news.length > 0 && warned.size < MAX_WARNED)
+      warn(`/metrics omits some metrics of the state machine: ${news.join('; ')}`);
+    describeServer(text, server);
+    // Each socket would make its own copy of a string.
+    return { status: 200, type: text.contentType, body: Buffer.from(await text.render()) };
+  };
+  // A scrape joins the rendering that has not begun yet, so it never gets figures from before its own arrival.
+  let next: Promise<Reply> | null = null;
+  let current: Promise<unknown> = Promise.resolve();
+  const renderNext = async (): Promise<Reply> => {
+    await current;
+    await setImmediate();
+    next = null;
+    const reply = render();
+    current = reply.then(ignore, ignore);
+    return reply;
+  };
   return {
     method: 'GET',
     path: '/metrics',
     right: 'metrics',
-    handle: async () => {
-      if (node.metrics === undefined) return errorReply(400, 'UNSUPPORTED', 'this node has no metrics');
-      const { PrometheusText: Text } = await loadPrometheus();
-      await workMonitorOf(node)?.refresh();
-      const text = new Text();
-      const metrics = node.metrics();
-      describeNode(text, metrics, server);
-      describeWork(text, workMonitorOf(node)?.survey());
-      const news = describeMachine(text, metrics).filter((each) => !warned.has(each));
-      for (const each of news) if (warned.size < MAX_WARNED) warned.add(each);
-      if (news.length > 0 && warned.size < MAX_WARNED)
-        warn(`/metrics omits some metrics of the state machine: ${news.join('; ')}`);
-      describeServer(text, server);
-      return { status: 200, type: text.contentType, body: await text.render() };
-    },
+    handle: () =>
+      node.metrics === undefined
+        ? errorReply(400, 'UNSUPPORTED', 'this node has no metrics')
+        : (next ??= renderNext()),
   };
 }
+
+const ignore = (): void => undefined;
 
 /** Limits the warnings: a machine that keeps inventing names would otherwise fill the log, and memory. */
 const MAX_WARNED = 100;
