@@ -40,7 +40,8 @@ export async function runWhileConnected(
   { socket, endings, ownClient }: Waiter,
 ): Promise<Result | null> {
   const over = new AbortController();
-  const end = (): void => over.abort();
+  // Without a reason, each abort would create a DOMException, and thousands of callers can leave at once.
+  const end = (): void => over.abort(CALLER_LEFT);
   const listener = { onAbort: end };
   const hasLeft = (): boolean => socket.readableEnded || socket.destroyed;
   for (const ending of endings) listenForAbort(ending, listener);
