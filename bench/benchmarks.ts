@@ -84,7 +84,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   },
   crowd: {
     program: 'apps/crowd',
-    measures: 'a job beside idle queues, workers and connections',
+    measures: 'a job beside idle queues, workers and connections; fan-out to subscribers, beside Redis',
     short: '--kinds=workers --counts=10 --jobs=5 --rounds=1',
   },
   'idle-waits': {

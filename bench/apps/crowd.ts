@@ -2,16 +2,20 @@
  * `npm run bench -- crowd`: whether idle things make work more expensive. A producer and a worker pass one job at a time through a
  * node that also has N idle things of one kind. With each job, a key is put and a lock is acquired and released. The node's CPU
  * for all that should be the same for all N.
+ *
+ * With `--subscribers`, it measures the delivery of messages to a crowd instead, beside Redis's publish and subscribe.
  */
 import path from 'node:path';
 import { setMaxListeners } from 'node:events';
 import { Client } from '../../lib/client/index.ts';
 import { Arguments } from '../support/arguments.ts';
 import { Cluster } from '../support/cluster.ts';
+import { METHOD_OPTIONS, SteadyState } from '../support/method/steady-state.ts';
 import { median } from '../support/report/medians.ts';
 import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
 import { grouped, hardware, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
+import { compareFanOut, FAN_OUT_SYSTEMS } from './fan-out.ts';
 
 interface Crowd {
   readonly client: Client;
@@ -57,30 +61,52 @@ npm run bench -- crowd [options]
   --kinds=${Object.keys(KINDS).join(',')}
   --counts=0,300,3000  idle things, ascending
   --jobs=1000          jobs in a round
-  --rounds=3           the table shows medians
+  --rounds=5           the table shows medians
   --data=DIR           where the node's data goes
+
+  --subscribers=N      measure the fan-out to N connections instead, with these options:
+  --systems=${FAN_OUT_SYSTEMS.join(',')}
+                       Redis, a topic with durable: false, a durable topic, and server-sent events of a map
+  --sizes=100,50000    bytes of a message
+  --secs=${METHOD_OPTIONS.secs}             seconds of a measured window
+  --heat=${METHOD_OPTIONS.heat}            minimum seconds of warm-up; 0: none
+  --profile=DIR        write CPU profiles of the nodes
 `;
 
 const args = new Arguments(USAGE, {
   kinds: Object.keys(KINDS).join(','),
   counts: '0,300,3000',
   jobs: '1000',
-  rounds: '3',
+  ...METHOD_OPTIONS,
   data: '',
+  subscribers: '0',
+  systems: FAN_OUT_SYSTEMS.join(','),
+  sizes: '100,50000',
+  profile: '',
 });
 const ADDED_AT_ONCE = 100;
 const WARM_ROUNDS = 3;
 const directory = scratchDirectory(args.text('data'));
 const counts = args.numbers('counts');
 const jobs = args.number('jobs', 1);
-const rows: string[][] = [];
-for (const kind of args.list('kinds')) {
-  if (!(kind in KINDS)) throw new RangeError(`--kinds names ${kind}, which is unknown`);
-  rows.push([kind, ...(await measure(kind)).map(grouped)]);
+const subscribers = args.number('subscribers');
+process.stdout.write(`${subscribers > 0 ? await fanOutTables() : await idleTable()}\n`);
+
+async function fanOutTables(): Promise<string> {
+  const method = new SteadyState(args);
+  const [systems, sizes, profile] = [args.list('systems'), args.numbers('sizes'), args.text('profile')];
+  const tables = await compareFanOut({ systems, subscribers, sizes, directory, method, profile });
+  return `${tables}\n\n${method.summary()}`;
 }
-process.stdout.write(
-  `${table(['µs of CPU for a job beside', ...counts.map(grouped)], rows)}\n\n${hardware()}\n`,
-);
+
+async function idleTable(): Promise<string> {
+  const rows: string[][] = [];
+  for (const kind of args.list('kinds')) {
+    if (!(kind in KINDS)) throw new RangeError(`--kinds names ${kind}, which is unknown`);
+    rows.push([kind, ...(await measure(kind)).map(grouped)]);
+  }
+  return `${table(['µs of CPU for a job beside', ...counts.map(grouped)], rows)}\n\n${hardware()}`;
+}
 
 /** Returns the node's CPU time for a job, in microseconds, at each of `counts`. */
 async function measure(kind: string): Promise<number[]> {
