@@ -52,6 +52,8 @@ export class Topics {
   scope = 0;
   /** How often a machine has asked that all waiting queries be checked, whatever their topics are. */
   recalls = 0;
+  /** How many bytes machines have added to their histories of changes, in which they displace older ones. */
+  historyBytes = 0;
   /** The revision of the latest snapshot that this process has begun. Replay cannot rebuild the changes up to it. */
   snapshotRevision = 0;
   /**

@@ -210,6 +210,11 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.state;
   }
 
+  /** @internal See `Requests.countFanOut`. */
+  countFanOut(more: 1 | -1): void {
+    this.#driver.waiting.countFanOut(more);
+  }
+
   /** @internal For the server: what this node can say about the cluster without asking. */
   get telemetry(): Telemetry {
     return this.#driver.telemetry;

@@ -76,6 +76,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   serviceStatus: null,
   service: null,
   adminOps: null,
+  countFanOut: null,
   onCertificates: null,
   tellIdentities: null,
   warnThrough: null,

@@ -4,7 +4,10 @@ import type { Result } from '../../../protocol/operations/operation.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import type { Client } from '../../client/client.ts';
-import { type Change, MapChanges, typeOf } from './map-changes.ts';
+import { ChangeFeed, type ChangeSyntax, WATCH_ENDED, type Watched } from './change-feed.ts';
+import { MapChanges, typeOf } from './map-changes.ts';
+import type { Requests } from '../../node/api/requests.ts';
+import { FanOut } from '../../server/fan-out.ts';
 import type { Reply } from '../../server/http/http-reply.ts';
 import type { Request } from '../../server/http/http-request.ts';
 import { decoded, operationRoutes } from '../../server/http/operation-routes.ts';
@@ -52,45 +55,53 @@ const PARAMETERS = ['watch', 'prefix', 'after'];
  * Answers `GET /v1/maps/NAME?watch`. The `id` of each event is its revision, so a browser that reconnects continues where
  * it was, even at another node.
  */
-async function watchReply({ client, incoming, segments, query, call }: Request): Promise<Reply> {
+async function watchReply({ client, node, incoming, segments, query, call }: Request): Promise<Reply> {
   for (const name of query.keys()) if (!PARAMETERS.includes(name)) refuseStray(name, PARAMETERS);
   const last = incoming.headers['last-event-id'];
-  const changes = new MapChanges(client, decoded(segments[2]!), query.get('prefix') ?? '');
+  const watched = { client, map: decoded(segments[2]!), prefix: query.get('prefix') ?? '' };
+  const changes = new MapChanges(client, watched.map, watched.prefix);
   // This also shows now whether the request is wrong or comes too late.
   await changes.begin(revisionOf(typeof last === 'string' && last !== '' ? last : query.get('after')), call);
   const ending = new AbortController();
   const stream = {
     endless: true,
-    close: () => ending.abort(),
-    [Symbol.asyncIterator]: () => events(changes, ending.signal),
+    close: () => ending.abort(WATCH_ENDED),
+    [Symbol.asyncIterator]: () => events(watched, FanOut.of(node), changes.position, ending.signal),
   };
   return { status: 200, type: 'text/event-stream', stream };
 }
 
+const EVENTS: ChangeSyntax = {
+  name: 'events',
+  // A connection counts its unsent bytes as its own, and TLS copies them.
+  pieceBytes: 64 << 10,
+  progress: (position) => Buffer.from(`id: ${position}\nevent: progress\ndata: {}\n\n`),
+  async convert(changes) {
+    const chunks: Uint8Array[] = [];
+    for (const change of changes) {
+      // A client that has seen only some changes of a revision must get all of them again.
+      const id = change === changes.at(-1) ? `id: ${change.revision}\n` : '';
+      chunks.push(bytesOf(await jsonBytes(change, `${id}event: ${typeOf(change)}\ndata: `, '\n\n')));
+    }
+    return chunks;
+  },
+};
+
 async function* events(
-  changes: MapChanges,
+  watched: Watched,
+  fanOut: FanOut,
+  position: number,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void, undefined> {
-  const progress = (): string => `id: ${changes.position}\nevent: progress\ndata: {}\n\n`;
-  yield Buffer.from(`retry: ${RETRY_MS}\n${progress()}`);
-  while (!signal.aborted) {
-    try {
-      const next = await changes.next(signal);
-      const chunks: Uint8Array[] = [];
-      for (const [i, change] of next.entries()) {
-        // A client that has seen only some changes of a revision must get all of them again.
-        const id = next[i + 1]?.revision === change.revision ? '' : `id: ${change.revision}\n`;
-        chunks.push(bytesOf(await jsonBytes(change, `${id}event: ${typeOf(change)}\ndata: `, '\n\n')));
-      }
-      yield next.length === 0 ? Buffer.from(progress()) : Buffer.concat(chunks);
-    } catch (error) {
-      if (!CordwoodError.is(error) || error.code === 'ABORTED') return;
-      const { code, message, outcome } = forRemoteCaller(error);
-      yield Buffer.from(`event: error\ndata: ${JSON.stringify({ error: { code, message, outcome } })}\n\n`);
-      // When a stream ends, a browser reconnects at once.
-      if (code === 'COMPACTED') await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
-      return;
-    }
+  yield Buffer.concat([Buffer.from(`retry: ${RETRY_MS}\n`), EVENTS.progress(position)]);
+  try {
+    yield* ChangeFeed.follow(watched, EVENTS, fanOut, position, signal);
+  } catch (error) {
+    if (!CordwoodError.is(error) || error.code === 'ABORTED') return;
+    const { code, message, outcome } = forRemoteCaller(error);
+    yield Buffer.from(`event: error\ndata: ${JSON.stringify({ error: { code, message, outcome } })}\n\n`);
+    // When a stream ends, a browser reconnects at once.
+    if (code === 'COMPACTED') await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
   }
 }
 
@@ -105,31 +116,31 @@ async function* events(
  *
  * @returns null if the query names no map
  */
-export function live(client: Client, query: URLSearchParams): LiveMessages | null {
+export function live(client: Client, query: URLSearchParams, node: Requests): LiveMessages | null {
   const map = query.get('map');
   if (map === null) return null;
   const after = revisionOf(query.get('after'));
-  return (signal) => messages(new MapChanges(client, map, query.get('prefix') ?? ''), after, signal);
+  const watched = { client, map, prefix: query.get('prefix') ?? '' };
+  return async function* (signal) {
+    const changes = new MapChanges(client, map, watched.prefix);
+    await changes.begin(after, { signal, timeoutMs: BEGIN_MS });
+    yield MESSAGES.progress(changes.position);
+    yield* ChangeFeed.follow(watched, MESSAGES, FanOut.of(node), changes.position, signal);
+  };
 }
 
-async function* messages(
-  changes: MapChanges,
-  after: number | undefined,
-  signal: AbortSignal,
-): AsyncGenerator<Uint8Array, void, undefined> {
-  await changes.begin(after, { signal, timeoutMs: BEGIN_MS });
-  for (let next: readonly Change[] = []; !signal.aborted; next = await changes.next(signal)) {
-    if (next.length === 0) yield Buffer.from(`{"type":"progress","revision":${changes.position}}`);
-    let same = [];
-    for (const [i, change] of next.entries()) {
-      const { revision, ...entry } = change;
-      same.push({ type: typeOf(change), ...entry });
-      if (next[i + 1]?.revision === revision) continue;
-      yield bytesOf(await jsonBytes({ type: 'changes', revision, changes: same }, '', ''));
-      same = [];
-    }
-  }
-}
+const MESSAGES: ChangeSyntax = {
+  name: 'messages',
+  pieceBytes: null,
+  progress: (position) => Buffer.from(`{"type":"progress","revision":${position}}`),
+  async convert(all) {
+    const changes = all.map((change) => {
+      const { revision: _, ...entry } = change;
+      return { type: typeOf(change), ...entry };
+    });
+    return [bytesOf(await jsonBytes({ type: 'changes', revision: all[0]!.revision, changes }, '', ''))];
+  },
+};
 
 function revisionOf(text: string | null): number | undefined {
   if (text !== null && !/^\d{1,15}$/.test(text)) throw malformed('after must be a revision');

@@ -16,8 +16,15 @@ const OVERHEAD_BYTES = 256;
 /** Pause between two checks of clients that do not read their answers. */
 const FULL_MS = 20;
 const SWEEP_MS = 1000;
+/** The limits of one turn. The answers are sent after it, so time alone would not count all of their cost. */
+const [TURN_MS, ANSWERS_PER_TURN, ANSWER_BYTES_PER_TURN] = [5, 256, 2 << 20];
+/** While watchers wait for their turn, so many bytes of further changes are applied. */
+const MAX_LEAD_BYTES = 64 << 10;
 
-export type WaitingDeps = Pick<CommonDeps, 'core' | 'state' | 'replies'>;
+export type WaitingDeps = Pick<
+  CommonDeps,
+  'core' | 'electionTimeoutMs' | 'replies' | 'runtime' | 'state' | 'wake'
+>;
 
 interface WaitingQuery {
   readonly namespace: string;
@@ -34,7 +41,7 @@ interface WaitingQuery {
 
 /**
  * Queries whose answers wait for a change, because the machine requests that (`StateMachine.waitMs`). They are answered
- * after the change, or when their time is over.
+ * after the change, or when their time is over. Many are answered in several turns.
  */
 export class WaitingQueries {
   readonly #deps: WaitingDeps;
@@ -43,8 +50,16 @@ export class WaitingQueries {
   readonly #bytes = new FairShares(MAX_BYTES, MAX_BYTES / 32);
   #sweptMs = -Infinity;
   #recalls = 0;
-  /** The revision at the last review. Up to it, there was nothing new for the queries that were not checked either. */
+  /** The revision at the last complete review. Up to it, there was nothing new for the queries that were not checked either. */
   #reviewed = 0;
+  /** What is left of this turn. */
+  readonly #left = { untilMs: 0, answers: 0, bytes: 0 };
+  /** See `countFanOut`. */
+  #fanOuts = 0;
+  /** `Topics.historyBytes` when watchers began to wait for their turn; null while none does. */
+  #historyBytes: number | null = null;
+  /** The committed entries up to `index` are delayed until `untilMs` at most. */
+  readonly #delay = { index: 0, untilMs: 0, isActive: false };
 
   constructor(deps: WaitingDeps) {
     this.#deps = deps;
@@ -60,7 +75,38 @@ export class WaitingQueries {
    * would cause turn after turn, and each would look like a stall. A turn follows the installation anyway.
    */
   nextTurnMs(): number {
-    return this.#deps.core.installing ? Infinity : this.#queries.nextMs;
+    if (this.#deps.core.installing) return Infinity;
+    return Math.min(this.#queries.nextMs, this.#delay.isActive ? this.#delay.untilMs : Infinity);
+  }
+
+  /** Counts the work that a server has yet to do for watchers whose queries have been answered. */
+  countFanOut(more: number): void {
+    this.#fanOuts += more;
+    if (this.#fanOuts === 0 && this.#delay.isActive) this.#deps.wake();
+  }
+
+  /**
+   * Whether the node should apply nothing in this turn. If writers could outrun the slices in which watchers are served, a
+   * watcher that reads promptly would lose its changes (`COMPACTED`). Only this node's own work counts, and never a slow
+   * client. The delay is too short to make the node look unwell.
+   */
+  delaysApply(applied: number, nowMs: number): boolean {
+    const { core, electionTimeoutMs, state } = this.#deps;
+    const delay = this.#delay;
+    delay.isActive = false;
+    if (!this.#queries.isBehind && this.#fanOuts === 0) {
+      this.#historyBytes = null;
+      return false;
+    }
+    const { historyBytes } = state.topics;
+    this.#historyBytes ??= historyBytes;
+    if (historyBytes - this.#historyBytes <= MAX_LEAD_BYTES || applied >= core.commitIndex) return false;
+    if (applied >= delay.index) {
+      delay.index = core.commitIndex;
+      delay.untilMs = nowMs + electionTimeoutMs / 2;
+    }
+    delay.isActive = nowMs < delay.untilMs;
+    return delay.isActive;
   }
 
   /** Accepts a query if its answer should wait. Returns whether it was accepted. */
@@ -100,7 +146,11 @@ export class WaitingQueries {
 
   /** Answers the queries that are due. Called in each turn, after entries were applied. */
   turn(nowMs: number): void {
-    if (this.#queries.size === 0) return;
+    if (this.#queries.size === 0 && !this.#queries.isBehind) return;
+    const left = this.#left;
+    left.untilMs = this.#deps.runtime.now() + TURN_MS;
+    left.answers = ANSWERS_PER_TURN;
+    left.bytes = ANSWER_BYTES_PER_TURN;
     this.#review(nowMs);
     const { recalls } = this.#deps.state.topics;
     // A query whose topic does not change would stay until its time is over, even if its client is gone.
@@ -113,14 +163,24 @@ export class WaitingQueries {
   }
 
   #review(nowMs: number): void {
-    this.#queries.review(nowMs, Infinity, (query) => {
+    const { runtime, state, wake } = this.#deps;
+    const left = this.#left;
+    const wasBehind = this.#queries.isBehind;
+    let checks = 0;
+    const hasTime = (): boolean =>
+      left.answers > 0 && left.bytes > 0 && (checks++ === 0 || runtime.now() < left.untilMs);
+    const check = (query: WaitingQuery): number | null => {
       const wakeMs = this.#serve(query, nowMs);
       if (wakeMs > 0) return wakeMs;
+      left.answers--;
       this.#bytes.add(query.namespace, -query.frame.length - OVERHEAD_BYTES);
       query.recipient.sink?.countWaiting?.(-1);
       return null;
-    });
-    this.#reviewed = this.#deps.state.revision;
+    };
+    this.#queries.review(nowMs, Infinity, check, hasTime);
+    if (!this.#queries.isBehind) this.#reviewed = state.revision;
+    // The turn after the last slice applies the entries that were delayed.
+    if (this.#queries.isBehind || wasBehind) wake();
   }
 
   /** Refuses all queries, because the node stops. */
@@ -168,6 +228,7 @@ export class WaitingQueries {
     const { position } = sink.out;
     state.query(frame, 0, frame.length, sink.out, checked);
     const bytes = sink.out.position - position;
+    this.#left.bytes -= bytes;
     const mustAsk = bytes > LARGE_ANSWER_BYTES && query.memory === 'none';
     if (mustAsk && sink.admitsAnswer?.(bytes, () => (query.memory = 'reserved')) === false) {
       query.memory = 'awaited';

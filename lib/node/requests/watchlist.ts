@@ -1,5 +1,6 @@
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Subscriber } from '../../machine/topics.ts';
+import { Fifo } from '../../util/fifo.ts';
 
 /** The place of an item in a `Watchlist`. */
 export class Watch<Item> implements Subscriber {
@@ -10,9 +11,9 @@ export class Watch<Item> implements Subscriber {
   /** Its index in the heap; −1 once it is removed. */
   place = -1;
   isMarked = false;
-  readonly #marked: Watch<Item>[];
+  readonly #marked: Fifo<Watch<Item>>;
 
-  constructor(item: Item, topic: number | null, marked: Watch<Item>[]) {
+  constructor(item: Item, topic: number | null, marked: Fifo<Watch<Item>>) {
     this.item = item;
     this.topic = topic;
     this.#marked = marked;
@@ -33,7 +34,7 @@ export class Watchlist<Item> {
   /** Those that are checked after each entry. */
   readonly #followers = new Set<Watch<Item>>();
   /** Those that are to be checked, oldest first. */
-  readonly #marked: Watch<Item>[] = [];
+  readonly #marked = new Fifo<Watch<Item>>();
   #seenIndex = -1;
 
   constructor(state: Pick<ReplicatedState, 'appliedIndex' | 'topics'>) {
@@ -78,12 +79,12 @@ export class Watchlist<Item> {
   clear(): Item[] {
     const all = [...this.#heap];
     for (const watch of all) this.#remove(watch);
-    this.#marked.length = 0;
+    while (this.#marked.length > 0) this.#marked.shift();
     return all.map(({ item }) => item);
   }
 
-  /** Calls `check` for up to `limit` items. It returns when the item is due next; null removes it. */
-  review(nowMs: number, limit: number, check: (item: Item) => number | null): void {
+  /** Calls `check` for up to `limit` items, and while `hasTime`. It returns when the item is due next; null removes it. */
+  review(nowMs: number, limit: number, check: (item: Item) => number | null, hasTime?: () => boolean): void {
     const { appliedIndex, topics } = this.#state;
     if (appliedIndex !== this.#seenIndex) for (const watch of this.#followers) watch.onChange();
     this.#seenIndex = appliedIndex;
@@ -92,8 +93,9 @@ export class Watchlist<Item> {
       this.#heap[0]!.onChange();
       this.#setDue(this.#heap[0]!, Infinity);
     }
-    if (this.#marked.length === 0) return;
-    for (const watch of this.#marked.splice(0, limit)) {
+    for (let left = Math.min(limit, this.#marked.length); left > 0 && hasTime?.() !== false; left--) {
+      const watch = this.#marked.shift();
+      if (watch === undefined) return;
       watch.isMarked = false;
       if (watch.place < 0) continue;
       const dueMs = check(watch.item);

@@ -1,5 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { type Holdings, holds } from '../../machine/holdings.ts';
+import type { Requests } from '../../node/api/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { errorReply } from './http-reply.ts';
 import type { Route } from './http-routes.ts';
@@ -13,7 +14,7 @@ export interface HttpExtension {
   /** Returns all its routes. Default: `operationRoutes` of its table. */
   readonly routes?: () => Route[];
   /** Returns the messages for `/v1/live`; null if the query asks for nothing of this data type. */
-  readonly live?: (client: Client, query: URLSearchParams) => LiveMessages | null;
+  readonly live?: (client: Client, query: URLSearchParams, node: Requests) => LiveMessages | null;
 }
 
 /** @internal Whether a node serves a data type. One with a `send` of its own needs no machine. */

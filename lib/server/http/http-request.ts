@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
+import type { Requests } from '../../node/api/requests.ts';
 import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../operations/run-options.ts';
 import type { ServerLimits } from '../limits.ts';
 import type { RequestMemory } from '../memory/request-memory.ts';
@@ -23,6 +24,8 @@ export class Request {
   memory!: RequestMemory;
   /** Closes when the reply has been sent, or never will be. */
   outgoing!: ServerResponse;
+  /** The node that serves it, without the limits of the caller's scope. */
+  node!: Requests;
   /** See `Waiter.ownClient`. */
   ownClient: (() => Client) | undefined;
   /** The namespace that the request names. */

@@ -284,6 +284,7 @@ export class WatchHistory implements History {
     this.#newest = block;
     this.#bytes += memory.length;
     this.#moved(memory.length);
+    if (this.topics !== null) this.topics.historyBytes += memory.length;
     if (this.topics !== null && this.#shared === null)
       (this.#shared = SharedHistory.of(this.topics)).join(this);
     this.#shared?.trim(TOGETHER * this.#maxBytes());

@@ -73,6 +73,7 @@ type Begin = (watcher: WebSocket) => () => void;
  * with a query such as `?map=NAME` the changes of a map. Messages from watchers are ignored.
  */
 export class LiveStream {
+  readonly #node: Requests;
   readonly #totals: ServerState['httpTotals'];
   readonly #overview: OverviewFeed | null;
   readonly #scopes: ServerState['scopes'];
@@ -94,6 +95,7 @@ export class LiveStream {
     clients: Pick<SharedClients, 'of'>,
     sources: readonly LiveSource[],
   ) {
+    this.#node = server.node;
     this.#totals = server.httpTotals;
     this.#overview = overview;
     this.#sources = sources;
@@ -162,7 +164,7 @@ export class LiveStream {
     }
     try {
       const client = this.#clients.of(this.#scopes.of(auth?.caller, namespaceOf(incoming, query)));
-      const [messages] = this.#sources.flatMap((source) => source(client, query) ?? []);
+      const [messages] = this.#sources.flatMap((source) => source(client, query, this.#node) ?? []);
       if (messages !== undefined)
         return (watcher) => {
           const ending = new AbortController();

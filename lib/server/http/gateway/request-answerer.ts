@@ -160,6 +160,7 @@ export class RequestAnswerer {
     const { scopes } = this.#server;
     const scope = scopes.of(auth?.caller, request.namespace);
     request.client = this.#clients.of(scope);
+    request.node = this.#server.node;
     if (scope !== null) request.ownClient = () => this.#clients.of(scopes.ofServer(scope));
     if (auth !== null) auth.chosenNamespace = request.namespace;
   }
