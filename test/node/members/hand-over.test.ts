@@ -61,6 +61,7 @@ class LoneNode {
         isLive: (id: NodeId) => this.live.has(id),
         canVote: (id: NodeId) => id === 1 || this.live.has(id),
       },
+      laggards: { isLate: () => false },
       quiescence: { knowsIfLive: () => true },
       space: this.space,
       backlog: { ms: 0, usualMsFor: () => 0 },
