@@ -18,7 +18,7 @@ groups:
           summary: 'Prometheus gets no metrics from any node{{ with $labels.job }} of {{ . }}{{ end }}'
           description: Check that the nodes run, and that Prometheus can reach them and has a valid token.
       - alert: CordwoodNoLeader
-        expr: cordwood_leader_id == 0
+        expr: cordwood_leader_id == 0 unless cordwood_removed == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -33,18 +33,25 @@ groups:
           summary: 'Prometheus gets no metrics from the leader of {{ $labels.job }}'
           description: Alerts about the leader's disk, commit latency and the backup cannot fire. Check that every node is a scrape target and is up.
       - alert: CordwoodPeerDown
-        expr: cordwood_peer_connected == 0
+        expr: cordwood_peer_connected == 0 unless ignoring (peer) cordwood_removed == 1
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} has no connection to node {{ $labels.peer }}'
           description: Start that node, or repair the network.
       - alert: CordwoodQuarantined
-        expr: cordwood_quarantined == 1
+        expr: cordwood_quarantined == 1 unless cordwood_removed == 1
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has lost data'
           description: The node is in quarantine, and neither leads nor serves requests until it has repaired its data from its peers. Check its disk.
+      - alert: CordwoodNodeRemoved
+        expr: cordwood_removed == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} was removed from the cluster, but is still running'
+          description: Stop the node, and remove its address from clients, load balancers and the scrape targets.
       - alert: CordwoodClockDiffers
         expr: abs(cordwood_clock_offset_seconds) >= 2
         for: 5m

@@ -23,8 +23,7 @@ export function nodeTable(reports: readonly NodeReport[]): string {
     style: { head: [], border: [], compact: true },
   });
   for (const { id, state, pid, clientAddress, peerAddress, status, note } of reports) {
-    const role =
-      status === null ? STATES[state] : status.quarantine === null ? ROLES[status.role] : 'quarantined';
+    const role = status === null ? STATES[state] : roleOf(status);
     table.push([
       id === 0 ? '-' : id,
       (state === 'down' || state === 'closed') && note !== '' && note !== 'stopped'
@@ -38,6 +37,11 @@ export function nodeTable(reports: readonly NodeReport[]): string {
     ]);
   }
   return table.toString();
+}
+
+function roleOf({ quarantine, quarantineCode, role }: NodeStatus): string {
+  if (quarantine === null) return ROLES[role];
+  return quarantineCode === 'NODE_REMOVED' ? 'removed: stop it' : 'quarantined';
 }
 
 const STATES: Readonly<Record<NodeReport['state'], string>> = {

@@ -42,11 +42,26 @@ export function markRetryable(error: CordwoodError): void {
   passing.add(error);
 }
 
+/** Errors of a client whose only node was removed from the cluster. */
+const ofRemovedNode = new WeakSet<CordwoodError>();
+
+/** Ends a caller's wait with this error. Workers and watches still retry it, until their program stops the node. */
+export function markHopeless(error: CordwoodError): CordwoodError {
+  ofRemovedNode.add(error);
+  return error;
+}
+
+/** Whether a wait for a value should continue after this error. */
+export function isWorthWaiting(error: unknown): boolean {
+  return isRetryable(error) && !ofRemovedNode.has(error as CordwoodError);
+}
+
 /** Returns the same error for another caller. It may be repeated if the original may. */
 export function copyOfError(error: CordwoodError): CordwoodError {
   const { code, message, outcome, cause } = error;
   const copy = new CordwoodError(code, message, cause === undefined ? { outcome } : { outcome, cause });
   if (passing.has(error)) passing.add(copy);
+  if (ofRemovedNode.has(error)) ofRemovedNode.add(copy);
   return copy;
 }
 

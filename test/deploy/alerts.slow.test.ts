@@ -98,6 +98,15 @@ const CASES: Readonly<Record<string, Cases>> = {
   },
   CordwoodPeerDown: gauge('peer_connected{peer="3"}', from(20, 0, 1), from(NOW, 0, 1)),
   CordwoodQuarantined: gauge('quarantined', from(NOW, 1), 0),
+  CordwoodNodeRemoved: {
+    fires: {
+      'and no other': cluster(
+        { removed: 0 },
+        { removed: 1, quarantined: 1, leader_id: 0, 'peer_connected{peer="1"}': 0 },
+      ),
+    },
+    quiet: { 'a moment ago': cluster({ removed: from(NOW, 1) }) },
+  },
   CordwoodClockDiffers: gauge('clock_offset_seconds', -3, 1),
   CordwoodDiskLow: gauge('disk_low', from(NOW, 1), 0),
   CordwoodDiskTooSmall: {

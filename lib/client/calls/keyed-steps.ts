@@ -4,7 +4,7 @@ import { Limits, MAX_ADMIN_WAIT_MS, Status } from '../../../protocol/constants.t
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { pause, type Runtime } from '../../util/runtime.ts';
 import type { CallOptions, CommandOptions, TakeOptions } from '../options.ts';
-import { isRetryable } from '../retry.ts';
+import { isWorthWaiting } from '../retry.ts';
 import type { CallDecode, Decode } from './call.ts';
 import { ABORTED_TAKE_MS, OVERTIME_STEP_MS } from './decode-traits.ts';
 
@@ -210,7 +210,7 @@ export async function waitForCall(
       // Some node took the client for gone. If it may no longer wait, it is told so now.
       await pause(runtime, PAUSE_MS);
     } catch (error) {
-      if (isRetryable(error) && runtime.now() < untilMs + timeoutMs) {
+      if (isWorthWaiting(error) && runtime.now() < untilMs + timeoutMs) {
         await pause(runtime, PAUSE_MS);
         continue;
       }

@@ -29,7 +29,9 @@ import type { NodeVacuum } from '../vacuum/node-vacuum.ts';
 
 /** The components that execute admin requests. */
 export interface AdminDeps
-  extends WaitOpsDeps, Pick<CommonDeps, 'core' | 'runtime' | 'transport' | 'replies' | 'quiescence'> {
+  extends
+    WaitOpsDeps,
+    Pick<CommonDeps, 'core' | 'registry' | 'runtime' | 'transport' | 'replies' | 'quiescence'> {
   readonly dataRepair: Pick<DataRepair, 'discardLost'>;
   readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly membership: Membership;

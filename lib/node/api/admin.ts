@@ -90,7 +90,10 @@ export class Admin {
     if (core.role !== 'leader' || known?.isRoutine !== true) quiescence.end();
     // A node that has stopped would miss the leader's answer.
     const hasOtherLeader = core.role !== 'leader' && core.leader !== 0 && !loop.stopped;
-    if (!hasOtherLeader || known?.isLocal === true)
+    const { removal } = this.#deps.registry;
+    if (removal !== null && known !== undefined && known.isLocal !== true)
+      respond(removedResponse(frameRequestId(frame, 0), removal));
+    else if (!hasOtherLeader || known?.isLocal === true)
       void this.#answer(frame, () => recipient.sink === null).then(respond);
     else if (known?.catchesUp === true)
       this.relay.pass(frame, sink, (answer) => void this.#catchUp(answer).then(respond));
@@ -220,6 +223,13 @@ function errorForClient(error: unknown): CordwoodError {
 function errorResponse(requestId: number, error: CordwoodError): Uint8Array {
   const out = new ByteWriter(128);
   encodeErrorResponse(out, requestId, statusOfError(error), error.code, error.message);
+  return out.take();
+}
+
+/** The status makes clients try another node. */
+function removedResponse(requestId: number, message: string): Uint8Array {
+  const out = new ByteWriter(256);
+  encodeErrorResponse(out, requestId, Status.noLeader, 'NODE_REMOVED', message);
   return out.take();
 }
 

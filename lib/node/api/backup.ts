@@ -62,7 +62,7 @@ const RETRY_MS = 50;
 
 export interface BackupsDeps extends Pick<
   CommonDeps,
-  'id' | 'core' | 'state' | 'clusterId' | 'loop' | 'options'
+  'id' | 'core' | 'state' | 'clusterId' | 'loop' | 'options' | 'registry'
 > {
   readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly services: Pick<Services, 'backup'>;
@@ -104,6 +104,8 @@ export class Backups {
     for (;;) {
       throwIfAborted(stop);
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
+      const { removal } = this.#deps.registry;
+      if (removal !== null) throw new CordwoodError('NO_LEADER', removal);
       try {
         await this.#deps.readRouter.barrier({ deadlineMs, signal: stop });
         // In a cluster that is restored from this state, the refusals would hit other commands.

@@ -169,11 +169,12 @@ export class QuarantineGuard {
 
   #registerHolds(): void {
     const { core, holds, log } = this.#deps;
-    holds.register({
-      name: 'quarantine',
-      readRefusal: () => (core.quarantined ? IN_QUARANTINE : null),
-      writeRefusal: () => (core.quarantined ? IN_QUARANTINE : null),
-    });
+    const refusal = (): RequestRefusal | null => {
+      if (!core.quarantined) return null;
+      const { removal } = this.#deps.registry;
+      return removal === null ? IN_QUARANTINE : { ...IN_QUARANTINE, code: 'NODE_REMOVED', message: removal };
+    };
+    holds.register({ name: 'quarantine', readRefusal: refusal, writeRefusal: refusal });
     holds.register({
       name: 'outdated log',
       why: () =>

@@ -142,6 +142,11 @@ export class PeerRegistry {
     return this.#eviction;
   }
 
+  /** If the cluster has removed this node, the message that says so; otherwise null. */
+  get removal(): string | null {
+    return this.#eviction?.code === 'NODE_REMOVED' ? this.#eviction.message : null;
+  }
+
   /** Returns the data directory that this node has met under `id`; undefined if it has met none. */
   incarnationOf(id: NodeId): string | undefined {
     return this.#options.memory.incarnationOf(id);

@@ -31,9 +31,9 @@ export function explain(
   added: () => readonly Finding[],
   onlyCheap = false,
 ): Explanation {
-  // Once a node has stopped, everything else is out of date.
-  const findings =
-    node.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node, onlyCheap), ...added()];
+  // Once a node has stopped or been removed, everything else is out of date.
+  const isOver = node.failure !== null || node.loop.stopped || node.registry.removal !== null;
+  const findings = isOver ? aboutNode(node) : [...aboutAll(node, onlyCheap), ...added()];
   const problems = findings.filter(({ severity }) => severity === 'problem');
   // Lost data fails alone, and must not hide what stops all calls.
   const worst = problems.find(({ code }) => code !== 'DATA_LOST') ?? problems[0];

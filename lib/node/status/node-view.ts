@@ -61,7 +61,7 @@ export class NodeView {
           id: m.id,
           peerAddress: this.#shown(m.peerAddress),
           clientAddress: transport.clientAddress(m.id) ?? null,
-          connected: this.#node.connected.has(m.id),
+          connected: this.#node.registry.removal === null && this.#node.connected.has(m.id),
           match: core.progressOf(m.id)?.match ?? null,
           backlogMs: this.#node.peerBacklogs.of(m.id),
           voter: isVoter(core.config, m.id),

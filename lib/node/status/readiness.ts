@@ -119,6 +119,7 @@ export const UNCONFIRMED: Unready = {
 /** Returns the first failing condition that a status shows. A server also applies this to a program's own `Requests`. */
 export function unreadyByStatus(status: NodeStatus, leader: NodeId | null): Unready | null {
   const { diskFull, peers, quarantine, quarantineCode, role, whyNoLeader } = status;
+  if (quarantineCode === 'NODE_REMOVED') return { code: quarantineCode, message: `${quarantine}` };
   if (quarantineCode !== null) return { code: quarantineCode, message: `in quarantine: ${quarantine}` };
   if (leader === null) return { code: 'NO_LEADER', message: whyNoLeader ?? 'no leader is known' };
   if (peers.some(({ id, connected }) => id === leader && !connected))

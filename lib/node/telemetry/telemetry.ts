@@ -169,12 +169,15 @@ export class Telemetry {
   }
 
   #followQuarantine(): void {
-    const { id, core } = this.#parts;
+    const { id, core, registry } = this.#parts;
     this.#quarantined = core.quarantined;
     const text = core.quarantined
       ? 'is in quarantine: it cannot be the leader or serve requests'
       : 'has left its quarantine';
-    this.events.add('node', `node ${id} ${text}`);
+    this.events.add(
+      'node',
+      `node ${id} ${registry.removal === null ? text : 'was removed from the cluster'}`,
+    );
   }
 }
 

@@ -80,6 +80,11 @@ export function describeNode(
     '1 if the node is in quarantine, and can neither lead nor serve requests.',
     Number(status.quarantine !== null),
   );
+  to.gauge(
+    'cordwood_removed',
+    '1 if the node was removed from the cluster, and should be stopped. It then also counts as quarantined.',
+    Number(status.quarantineCode === 'NODE_REMOVED'),
+  );
   const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
   to.gauge(
     'cordwood_clock_offset_seconds',

@@ -130,7 +130,9 @@ function rowOf(node, overview, hasTls, change) {
  * @param {OverviewNode} node
  * @param {Overview} overview
  */
-function roleOf({ id, role, voter, reachable, quarantine }, { cluster }) {
+function roleOf({ id, role, voter, reachable, quarantine }, { cluster, findings }) {
+  if (findings.some(({ code, node }) => code === 'NODE_REMOVED' && node === id))
+    return [symbolOf('problem'), 'Removed'];
   if (quarantine !== null) return [symbolOf('problem'), 'Quarantined'];
   if (!reachable) return [symbolOf('problem'), 'Unreachable'];
   if (id === cluster.leader) return h('strong', null, 'Leader');
