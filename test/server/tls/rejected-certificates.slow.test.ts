@@ -115,7 +115,10 @@ t.test('the connections of a retired CA end, and no others', async (t) => {
   const reason = /the certificate of shop comes from a CA that has been removed/;
   t.match(await answerOf(unused, push(LAST)), reason, 'its handshake was before the reload');
   await until('the connections have ended', () => http.destroyed && resp.destroyed);
-  await t.rejects(retired.push('s', 1, { timeoutMs: 1_000 }), { outcome: 'not_applied' });
+  await t.rejects(retired.push('s', 1, { timeoutMs: 1_000 }), {
+    code: 'UNAUTHENTICATED',
+    outcome: 'not_applied',
+  });
   await t.rejects(connect(outdated), { code: 'UNAUTHENTICATED', message: reason }, 'it is not anonymous');
   t.equal(await current.push('s', 1), 7);
   t.equal(await withToken.push('s', 1), 8);
