@@ -262,10 +262,15 @@ function formOf(request: Request, { view }: OperationRequest, usual: Form): Form
   throw malformed('format must be json or text');
 }
 
-function linkAfter(next: Datum, { segments, query, namespace }: Request): string {
+/** A path of plain segments. Anything else could end the link, or lead to another host. */
+const PROXY_PREFIX = /^((?:\/[\w.~%-]+)+)\/?$/;
+
+/** The link is not relative, because programs append it to the node's address. */
+function linkAfter(next: Datum, { incoming, segments, query, namespace }: Request): string {
   const more = new URLSearchParams(query);
   if (namespace !== undefined) more.set('namespace', namespace);
   more.set('after', typeof next === 'string' ? next : JSON.stringify(next));
+  const prefix = PROXY_PREFIX.exec(String(incoming.headers['x-forwarded-prefix']))?.[1] ?? '';
   // A client may send characters unencoded that would end the link.
-  return `/${segments.map((segment) => encodeURIComponent(decoded(segment))).join('/')}?${more.toString()}`;
+  return `${prefix}/${segments.map((segment) => encodeURIComponent(decoded(segment))).join('/')}?${more.toString()}`;
 }

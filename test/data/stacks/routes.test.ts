@@ -152,6 +152,18 @@ t.test('an incomplete list shows that in either form', async (t) => {
   }
 });
 
+t.test('the link to the next page keeps the path that a proxy has removed', async (t) => {
+  for (const name of ['m1', 'm2']) await json('PUT', `/v1/stacks/${name}`);
+  const linkBehind = async (prefix: string): Promise<unknown> =>
+    (await ask(port, '/v1/stacks?prefix=m&limit=1', { headers: { 'x-forwarded-prefix': prefix } })).headers[
+      'link'
+    ];
+  const next = 'v1/stacks?prefix=m&limit=1&after=m1>; rel="next"';
+  for (const prefix of ['/apps/db', '/apps/db/']) t.equal(await linkBehind(prefix), `</apps/db/${next}`);
+  for (const prefix of ['/', '//other.example', 'http://other.example', '/a>; rel="up", <', '/\\other'])
+    t.equal(await linkBehind(prefix), `</${next}`, prefix);
+});
+
 t.test('invalid bodies are refused', async (t) => {
   for (const body of ['', '{', '[]', 'null', '{}', '{"values":1}', '\xff']) {
     const answer = await ask(port, '/v1/stacks/x/push', {
