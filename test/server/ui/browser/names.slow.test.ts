@@ -205,6 +205,25 @@ t.test(
   },
 );
 
+t.test("no button of a stack's dialog is clipped on a narrow screen", { skip }, async (t) => {
+  await client.pushMany(
+    'a-long-one',
+    Array.from({ length: 300 }, (_, i) => i),
+  );
+  t.teardown(() => client.drop('a-long-one').then(() => undefined));
+  const page = await open('writer');
+  const dialog = await look(page, 'Stacks', 'a-long-one');
+  const clipped = `[...document.querySelectorAll('dialog button')].filter((button) => {
+    const [inner, outer] = [button, button.closest('.buttons') ?? button].map((one) => one.getBoundingClientRect());
+    return inner.left < outer.left - 1 || inner.right > outer.right + 1;
+  }).map((button) => button.textContent)`;
+  await dialog.getByRole('button', { name: 'Show the top value' }).waitFor();
+  t.strictSame(await page.evaluate(clipped), []);
+  await dialog.getByRole('button', { name: 'Show all values' }).click();
+  await dialog.getByRole('button', { name: 'Next page' }).waitFor();
+  t.strictSame(await page.evaluate(clipped), []);
+});
+
 t.test('a counter can be reset', { skip }, async (t) => {
   await client.counter('orders').add(12_345);
   const page = await open('writer');
