@@ -74,7 +74,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     required: true,
   },
   '--host <host>': {
-    help: 'address to listen on for clients; 0.0.0.0 means all addresses of this host',
+    help: 'address to listen on for clients; 0.0.0.0 means all IPv4 addresses of this host, and :: all IPv6 and IPv4 addresses',
     default: '127.0.0.1',
   },
   '--data <dir>': { help: 'data directory (default: cordwood-data/<id>)' },
