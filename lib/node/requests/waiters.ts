@@ -77,8 +77,8 @@ export class Waiters {
         return;
       }
       const message =
-        'this command cannot wait, so it was not run: omit waitMs, or wait with pop or move on a stack or take({ waitMs }) ' +
-        'on a queue. A custom state machine must contain that data type';
+        'this command cannot wait, so it was not run: omit waitMs, or wait with pop({ waitMs }) or move on a stack, ' +
+        'or with take({ waitMs }) on a queue. A custom state machine must contain that data type';
       throw new CordwoodError('UNSUPPORTED', message);
     }
     // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be

@@ -5,7 +5,7 @@ import { warnOfOldTls } from '../../node/peers/security-findings.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
 import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import { dateFault } from '../../transport/certificates/read-certificates.ts';
-import { shownChain } from '../../transport/certificates/trust-path.ts';
+import { acceptedChain } from '../../transport/certificates/trust-path.ts';
 import { TrustedAuthorities } from '../../transport/certificates/trusted-authorities.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
@@ -129,7 +129,7 @@ export class ServerTls {
    */
   certifiedUser(socket: Socket, onRetired: (fault: string) => void): CertifiedUser | null {
     if (!isEncrypted(socket)) return null;
-    const chain = shownChain(socket);
+    const chain = acceptedChain(socket);
     const { cluster, user } = certificateNames(chain[0]?.subjectAltName);
     const own = this.#cluster ?? this.store.current.cluster;
     if (own === null && user !== null && socket.authorized)

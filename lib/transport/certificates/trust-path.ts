@@ -1,14 +1,29 @@
-import type { X509Certificate } from 'node:crypto';
-import type { TLSSocket } from 'node:tls';
+import { X509Certificate } from 'node:crypto';
+import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
 
 /** The work of `trustPath` grows with the square of this, and the other side chooses what it sends. */
 const MAX_CHAIN = 10;
 
 /**
- * Returns the certificates that the other side has sent, its own first. Call this only once for a socket, because Node
- * takes them out of the connection.
+ * Returns the certificate of the other side of an accepted connection, followed by its issuers. `getPeerX509Certificate` would
+ * be cheaper, but Node never frees the further certificates that it returns, and anyone can send those.
  */
-export function shownChain(socket: TLSSocket): X509Certificate[] {
+export function acceptedChain(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  // Without a certificate, Node returns an empty object. A root is its own issuer.
+  let next = socket.getPeerCertificate(true) as Partial<DetailedPeerCertificate> | null | undefined;
+  while (next?.raw !== undefined && chain.length < MAX_CHAIN) {
+    chain.push(new X509Certificate(next.raw));
+    next = next.issuerCertificate === next ? null : next.issuerCertificate;
+  }
+  return chain;
+}
+
+/**
+ * The same for a dialled connection (see `skipChainConversion`). Call this only once for a socket, because Node takes the
+ * certificates out of the connection.
+ */
+export function dialledChain(socket: TLSSocket): X509Certificate[] {
   const chain: X509Certificate[] = [];
   for (
     let next = socket.getPeerX509Certificate();

@@ -6,7 +6,7 @@ import type { PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import { certificateNames, type CertificateNames } from '../certificates/certificate-names.ts';
 import type { CertificateStore } from '../certificates/certificate-store.ts';
 import { timeText } from '../certificates/read-certificates.ts';
-import { shownChain } from '../certificates/trust-path.ts';
+import { acceptedChain, dialledChain } from '../certificates/trust-path.ts';
 import { TrustedAuthorities } from '../certificates/trusted-authorities.ts';
 import { skipChainConversion } from './tls-socket.ts';
 import { connectionsBelow, type HandshakeListener, TlsAcceptor } from './tls-acceptor.ts';
@@ -89,7 +89,7 @@ export class PeerTls {
     connectionsBelow.set(socket, raw);
     skipChainConversion(socket);
     // Added before all other listeners, so that they can call `judge`.
-    socket.once('secureConnect', () => this.#secured(socket));
+    socket.once('secureConnect', () => this.#secured(socket, dialledChain(socket)));
     return socket;
   }
 
@@ -99,7 +99,7 @@ export class PeerTls {
     this.#acceptor.accept(raw, {
       failed,
       secured: (socket) => {
-        this.#secured(socket);
+        this.#secured(socket, acceptedChain(socket));
         secured(socket);
       },
     });
@@ -131,8 +131,7 @@ export class PeerTls {
   }
 
   /** A connection that ends with its CA is dialled again, and the new handshake reports the reason. */
-  #secured(socket: TLSSocket): void {
-    const chain = shownChain(socket);
+  #secured(socket: TLSSocket, chain: readonly X509Certificate[]): void {
     this.#shown.set(socket, chain[0]);
     if (!socket.authorized) return;
     if (this.#authorities.isRetired(chain)) this.#retired.add(socket);
