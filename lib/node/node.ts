@@ -200,11 +200,6 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.core;
   }
 
-  /** @internal See `Requests.memoryLimitBytes`. */
-  get memoryLimitBytes(): number {
-    return this.#driver.memory.limitBytes;
-  }
-
   /** @internal See `Requests.replica`. */
   get replica(): NonNullable<Requests['replica']> {
     return this.#driver.state;

@@ -86,8 +86,6 @@ export const FindingCodes = [
   'AUTH_DIFFERS',
   'AUDIT_FAILED',
   'AUDIT_LOST',
-  'REQUESTS_WAIT',
-  'CONNECTIONS_FULL',
   'QUOTA_LOW',
   'QUOTA_FULL',
   'MANY_NAMESPACES',

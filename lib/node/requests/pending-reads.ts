@@ -299,7 +299,9 @@ export class PendingReads {
         this.#setAside(frames.buffer, start, ends[i]!, sink, group);
         continue;
       }
-      answered += this.cold.answer(state, frames.buffer, start, ends[i]!, sink);
+      const before = sink.out.position;
+      this.cold.answer(state, frames.buffer, start, ends[i]!, sink);
+      answered += sink.out.position - before;
       replies.touch(sink);
     }
     if (!isOpen(group)) this.#drop(group);

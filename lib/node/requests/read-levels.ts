@@ -59,10 +59,9 @@ export class ReadLevels {
         }
         if (provisional.isTaken as boolean) return true;
         // Check the lease after the state was read: if the process stalled in between, the lease may have ended.
-        const holdsLease = this.holdsLease();
-        if (holdsLease) reads.cold.offer(bytes, start, end, sink, before);
-        else sink.out.position = before;
-        return holdsLease;
+        if (this.holdsLease()) return true;
+        sink.out.position = before;
+        return false;
       }
       default:
         return false;

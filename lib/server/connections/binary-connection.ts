@@ -15,12 +15,10 @@ import { encodePositions } from '../../../protocol/client/position.ts';
 import { UploadReporter } from '../../../protocol/client/upload-reporter.ts';
 import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
-import type { Reservation } from '../memory/memory-pool.ts';
-import { Connection, FIRST_OUT_BYTES } from './connection.ts';
+import { Connection } from './connection.ts';
 import { Hold } from './flow.ts';
 
 /** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
@@ -41,13 +39,7 @@ const POSITION_MS = 10;
 export class BinaryConnection extends Connection {
   readonly protocol = 'binary';
   readonly #uploads = new UploadReporter(() => performance.now());
-  readonly memoryPerByte = 2;
   #nextPositionMs = 0;
-  /** The memory of the large answers in `out`, and of those that the node is about to write. */
-  readonly #reserved: Reservation[] = [];
-  /** The reservations of answers that the node has dropped, and their total size. */
-  #awaited: Set<Reservation> | null = null;
-  #awaitedBytes = 0;
 
   /** @param head has the whole preamble, unless the client did not send it in time */
   override start(head: Buffer): void {
@@ -65,56 +57,11 @@ export class BinaryConnection extends Connection {
 
   read(chunk: Buffer, maxMs: number): number {
     const { intake } = this;
-    const before = intake.pendingBytes;
     const taken = intake.feed(chunk, maxMs);
-    if (intake.pendingBytes < before + taken) this.flow.takeUpload()?.release();
     const notice = this.#uploads.count(taken, intake.pendingBytes > 0);
     // Every version of the protocol that has `position` frames also has `notice` frames. Other clients may not expect them.
     if (notice !== null && intake.wantsPositions) this.#notify(notice);
     return taken;
-  }
-
-  /** Further queries wait, too, once enough answers wait for memory. */
-  override get full(): boolean {
-    return super.full || this.#awaitedBytes > this.server.memory.pauseOutputBytes;
-  }
-
-  /** See `Sink.admitsAnswer`. */
-  admitsAnswer(bytes: number, answerAgain: () => void): boolean {
-    const reservation = this.server.memory.reserveForRead({ bytes, isCopy: true });
-    const keep = (): void => {
-      reservation.keep(bytes);
-      this.#reserved.push(reservation);
-    };
-    if (this.#awaited === null) {
-      this.#awaited = new Set();
-      this.socket.once('close', () => {
-        for (const { release } of [...this.#awaited!, ...this.#reserved]) release();
-      });
-    }
-    if (reservation.isGranted) {
-      keep();
-      return true;
-    }
-    this.#dropAnswer(bytes);
-    this.#awaited.add(reservation);
-    this.#awaitedBytes += bytes;
-    void reservation.settled().then(() => {
-      this.#awaited!.delete(reservation);
-      this.#awaitedBytes -= bytes;
-      keep();
-      answerAgain();
-    });
-    return false;
-  }
-
-  /** The buffer has grown for the answer, and would keep that size while the connection waits. */
-  #dropAnswer(bytes: number): void {
-    const { out } = this;
-    const { buffer, position } = out;
-    out.leave(FIRST_OUT_BYTES);
-    out.bytes(buffer, 0, position - bytes);
-    releaseBuffer(buffer);
   }
 
   override beginsRequestForData(chunk: Buffer): boolean {
@@ -144,7 +91,7 @@ export class BinaryConnection extends Connection {
       this.#nextPositionMs = state.timeMs + POSITION_MS;
       encodePositions(frames, [state.termStart, { index: state.appliedIndex, timeMs: state.timeMs }]);
     }
-    this.flow.send(frames, this.#reserved.length === 0 ? undefined : this.#reserved.splice(0));
+    this.flow.send(frames);
   }
 
   protected sendError({ code, message }: ErrorBody): void {

@@ -170,11 +170,6 @@ export class Intake implements RequestHandler {
     return this.#reader.pendingBytes;
   }
 
-  /** The whole size of that frame. */
-  get expectedBytes(): number {
-    return this.#reader.expectedBytes;
-  }
-
   /** Takes request frames, as `RequestReader.feed` does. The connection may be flushed before this returns. */
   feed(frames: Uint8Array, maxMs: number = Infinity): number {
     try {

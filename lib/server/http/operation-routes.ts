@@ -9,16 +9,13 @@ import {
 } from '../../operations/operation-request.ts';
 import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-operation.ts';
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
-import type { Steps } from '../conversions.ts';
-import { FREE_BYTES } from '../memory/input-memory.ts';
-import type { Reservation } from '../memory/memory-pool.ts';
+import type { Release } from '../conversions.ts';
 import type { Form } from './content-types.ts';
 import { emptyReply, errorReply, type Reply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
-import { copiedValue, replyNow, replySteps, replyWeightOf } from './result-reply.ts';
-import { waitForMemory } from './wait-for-memory.ts';
+import { replyNow, replySteps, replyWeightOf } from './result-reply.ts';
 
 /* The HTTP routes of a table of operations. */
 
@@ -182,7 +179,7 @@ export function answer(
 }
 
 /** @param reserved the memory for the result, if an earlier attempt has waited for it */
-async function execute(answering: Answering, reserved: Reservation | null): Promise<Reply> {
+async function execute(answering: Answering, reserved: Release | null): Promise<Reply> {
   const { request, asked, form } = answering;
   const { operation, fields } = asked;
   const stored = (fields['value'] ?? fields['values']) as Uint8Array | undefined;
@@ -199,39 +196,42 @@ async function execute(answering: Answering, reserved: Reservation | null): Prom
     return errorReply(operation.conflictStatus, error.code, error.message);
   }
   if (result === null) return emptyReply;
-  const { memory, outgoing } = request;
+  const { conversions } = request;
   const bytes = replyWeightOf(asked, result, form);
-  if (memory.conversions.admitsNow(bytes)) {
+  if (conversions.admitsNow(bytes)) {
     const reply = replyNow(asked, result, form);
     return completed(answering, result, reply instanceof Promise ? await reply : reply);
   }
-  const size = { bytes, isCopy: copiedValue(asked, result, form) !== null };
-  if (reserved === null && bytes > FREE_BYTES && operation.right === 'read' && !('waitMs' in fields)) {
-    if (outgoing.destroyed) throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
-    reserved = memory.reserveForRead(size);
-    outgoing.once('close', reserved.release);
-    // Nothing is awaited from here on, so that this function does not keep a dropped result.
-    if (reserved.isWaiting) return readAgain(answering, reserved);
-  }
-  const steps = (): Steps<Reply> => replySteps(asked, result, form);
-  return completed(
-    answering,
-    result,
-    await memory.convert(size, reserved, steps, ({ body }) => body?.length ?? 0),
-  );
+  const release = reserved ?? conversions.tryReserve(bytes);
+  // Nothing is awaited from here on, so that this function does not keep a dropped result.
+  if (release === null && operation.right === 'read' && !('waitMs' in fields))
+    return readAgain(answering, bytes);
+  const reply = convert(answering, result, release ?? conversions.reserve(bytes));
+  return operation.right === 'write' ? conversions.ofWrite(reply) : reply;
 }
 
-async function readAgain(answering: Answering, reserved: Reservation): Promise<Reply> {
-  const { outgoing, maxMemoryWaitMs } = answering.request;
+async function readAgain(answering: Answering, bytes: number): Promise<Reply> {
+  const { conversions, incoming } = answering.request;
+  const release = await conversions.reserve(bytes);
   try {
-    await waitForMemory(reserved.settled(), outgoing, maxMemoryWaitMs);
-    const reply = await execute(answering, reserved);
-    // The new result may have been too small to use the reservation.
-    reserved.keep(reply.body?.length ?? 0);
-    return reply;
-  } catch (error) {
-    reserved.release();
-    throw error;
+    if (incoming.socket.destroyed) throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
+    return await execute(answering, release);
+  } finally {
+    release();
+  }
+}
+
+async function convert(
+  answering: Answering,
+  result: Result,
+  reserved: Release | Promise<Release>,
+): Promise<Reply> {
+  const { request, asked, form } = answering;
+  const release = await reserved;
+  try {
+    return completed(answering, result, await request.conversions.run(replySteps(asked, result, form)));
+  } finally {
+    release();
   }
 }
 

@@ -22,8 +22,7 @@ import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operatio
 import { shownOf } from '../../operations/show-result.ts';
 import { KEY_FLAGS, parseWords, usageOf, usageWithOptions, Vocabulary } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
-import type { Reservation } from '../memory/memory-pool.ts';
-import type { RequestMemory } from '../memory/request-memory.ts';
+import type { Conversions, Release } from '../conversions.ts';
 import { hasLargeWords, parseLarge } from './large-json.ts';
 import { Converted, itemSteps, Line, OK, type RespReply, ValueList } from './reply.ts';
 import type { RespParser } from './resp-parser.ts';
@@ -46,7 +45,7 @@ export interface Command {
 export type CommandCall = RunOptions & {
   readonly waiter?: Waiter | undefined;
   /** For a command that converts its reply itself. */
-  readonly memory: RequestMemory;
+  readonly conversions: Conversions;
   readonly version: 2 | 3;
 };
 
@@ -326,24 +325,24 @@ export function listTooLarge(operation: Operation): CordwoodError {
 /** Converts each page as it arrives. A list of one page is left to the connection, like any other result. */
 async function wholeList(client: Client, request: OperationRequest, call: CommandCall): Promise<RespReply> {
   const { operation, fields } = request;
-  const { memory, version } = call;
+  const { conversions, version } = call;
   const overheadBytes = hasCursor(operation) ? VALUE_OVERHEAD_BYTES : 0;
   let reply: Converted | undefined;
-  let reserved: Reservation | undefined;
+  let release: Release | undefined;
   try {
     for await (const page of eachPage(client, request, call)) {
       const items = itemsOf(operation, page!);
       if (reply === undefined && (page!['next'] === null || items.length === fields['limit'])) return items;
       // The reply ends at its limit, and is copied when its buffer grows.
-      await (reserved ??= memory.joinedPages.reserve(2 * MAX_LIST_BYTES)).settled();
+      release ??= await conversions.reserveForPages(2 * MAX_LIST_BYTES);
       reply ??= new Converted(FIRST_LIST_BYTES);
-      await memory.conversions.run(itemSteps(reply.out, items, version));
+      await conversions.run(itemSteps(reply.out, items, version));
       reply.count = (reply.count ?? 0) + items.length;
       if (reply.out.position + overheadBytes * reply.count > MAX_LIST_BYTES) throw listTooLarge(operation);
     }
     return reply!;
   } finally {
-    reserved?.release();
+    release?.();
   }
 }
 

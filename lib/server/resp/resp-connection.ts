@@ -28,9 +28,7 @@ import { isLargeReply, mayJoin } from '../../operations/pipeline-way.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
-import type { Steps } from '../conversions.ts';
-import { FREE_BYTES, type Upload } from '../memory/input-memory.ts';
-import type { Reservation } from '../memory/memory-pool.ts';
+import type { Release } from '../conversions.ts';
 import { CommandPace } from './command-pace.ts';
 import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
@@ -44,12 +42,11 @@ import {
   OperationCommand,
 } from './data-commands.ts';
 import {
-  conversionSteps,
   Converted,
   errorLine,
   failureLine,
-  isCopy,
   Line,
+  replySteps,
   replyWeightOf,
   type RespReply,
   writeReply,
@@ -63,7 +60,7 @@ const MAX_COMMANDS = 1_024;
 const MAX_LARGE_COMMANDS = 32;
 /** No further command starts while so many bytes are under way. On a slow link between the nodes, they would time out. */
 const MAX_BYTES_UNDER_WAY = 1 << 20;
-/** Commands with larger results run one at a time, so that a pipeline proceeds only as fast as its client reads. */
+/** Reads with larger results run one at a time: the replies to all of a pipeline could exceed `maxOutputBytes`. */
 const MAX_PIPELINED_RESULT_BYTES = 256 << 10;
 /** A larger reply is sent from the buffer in which it was converted. */
 const MAX_COPIED_REPLY_BYTES = 64 << 10;
@@ -84,8 +81,6 @@ interface Due {
   version: 2 | 3;
   /** The size of the commands, while it counts as under way. */
   inputBytes?: number;
-  /** The memory of a large reply, until it has been sent. A postponed read waits for it. */
-  reserved?: Reservation | null;
 }
 
 /** A command in progress. */
@@ -99,8 +94,9 @@ interface Started extends Due {
   readonly call: CommandCall;
   /** A read is `postponed` until it is the oldest command, and `dropped` if a postponed one has taken its place. */
   state: 'running' | 'postponed' | 'dropped';
-  /** The memory of a large command, until it has its result. */
-  readonly upload: Upload | null;
+  /** For a read that was postponed: the size of its earlier result, and then the memory that it has waited for. */
+  readonly expectedBytes: number;
+  release: Release | null;
 }
 
 /**
@@ -112,8 +108,6 @@ interface Started extends Due {
  */
 export class RespConnection extends Connection implements Commanded, RenewalHost {
   readonly protocol = 'resp';
-  /** Large JSON is copied for the thread that converts it, and for the second parsing. */
-  readonly memoryPerByte = 6;
   readonly commands: DataCommands;
   readonly #clients: SharedClients;
   /** The scope of the commands that are under way. Those of another go through another client, and might overtake them. */
@@ -128,8 +122,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   readonly #due: Due[] = [];
   /** The command that waits for those under way. */
   #next: Command | null = null;
-  /** The memory of the latest command that was found, if it is large and has not started. */
-  #upload: Upload | null = null;
   readonly #pace = new CommandPace(
     () => this.server.rates.count(this.auth?.caller ?? null),
     () => this.#schedule(nextTick),
@@ -151,9 +143,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #ended = 0;
   /** The way of the commands that may join those under way. */
   #way: Command['way'] = 'alone';
-  /** Whether the latest read and pop had a result above `MAX_PIPELINED_RESULT_BYTES`. Until the first result, that is assumed. */
+  /** Whether the latest read had a result above `MAX_PIPELINED_RESULT_BYTES`. Until the first result, that is assumed. */
   #readsLarge = true;
-  #writesLarge = true;
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
@@ -175,11 +166,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.#fastPath =
       this.auth?.audit?.writes === true ? null : (commands.fastPath?.create(this.#parser) ?? null);
     socket.on('drain', () => this.#schedule(setImmediate));
-    socket.on('close', () => {
-      this.#rest();
-      this.#releaseUpload();
-      for (const { reserved } of this.#due) reserved?.release();
-    });
+    socket.on('close', () => this.#rest());
   }
 
   read(chunk: Buffer): number {
@@ -192,10 +179,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   override get pendingBytes(): number {
     return this.#parser.pendingBytes;
-  }
-
-  override get expectedBytes(): number {
-    return this.#hasInput || this.#next !== null ? 0 : this.#parser.expectedBytes;
   }
 
   override get pacesItself(): boolean {
@@ -381,14 +364,10 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const { flow } = this;
     this.#startCommands();
     this.#sendFastWrites();
-    this.#parser.trim(this.server.memory.maxIdleBytes);
-    // A command must not keep the memory of others while it waits for an event, a rate or its own client.
-    if (this.#next === null || this.#wait !== null || this.#renewals !== null || flow.has(Hold.output))
-      this.#releaseUpload();
+    this.#parser.trim();
     this.#sendReplies();
     this.#resumeRead();
     const isStopped = this.#next !== null || this.#hasInput;
-    if (this.#due.length === 0 && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
     if (!isStopped) this.#rest();
     else if (this.#renewals !== null) this.#weighAhead();
     // A paused socket would not tell that the client has left, so it is read for as long as a command waits.
@@ -403,19 +382,14 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (flow.has(Hold.ending)) super.end();
   }
 
-  #releaseUpload(): void {
-    this.#upload?.release();
-    this.#upload = null;
-  }
-
   #mayReadAhead(): boolean {
     if (this.#renewals === null || this.pendingBytes >= MAX_PACED_BYTES) return false;
-    return this.server.memory.readAhead.hasRoomFor(this.#ahead.owner);
+    return this.server.readAhead.hasRoomFor(this.#ahead.owner);
   }
 
   /** Tells the server how much is read ahead for this caller. */
   #weighAhead(): void {
-    const { readAhead } = this.server.memory;
+    const { readAhead } = this.server;
     const ahead = this.#ahead;
     readAhead.add(ahead.owner, -ahead.bytes);
     ahead.owner =
@@ -471,8 +445,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       }
       if (!this.#findCommand()) return;
       this.#isOwing = false;
-      this.#releaseUpload();
-      this.#upload = this.flow.takeUpload();
       if (
         this.#mayGoFast() &&
         (bucket === null || this.#pace.isOpen(bucket)) &&
@@ -516,8 +488,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   #maxUnderWay({ mayBeLarge, way }: Command): number {
     if (mayBeLarge !== true) return MAX_COMMANDS;
-    const isLarge = way === 'read' ? this.#readsLarge : way === 'write' && this.#writesLarge;
-    return isLarge || (this.socket.writableLength > 0 && this.server.memory.isShort) ? 1 : MAX_LARGE_COMMANDS;
+    return way === 'read' && this.#readsLarge ? 1 : MAX_LARGE_COMMANDS;
   }
 
   #mayStart(way: Command['way'], max: number): boolean {
@@ -582,16 +553,14 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     this.#wait = waits === true ? new AbortController() : null;
     const ending = this.#wait?.signal;
-    const { limits, commandNames, memory } = this.server;
-    if (waits === true || isBlockingRead(command)) this.#releaseUpload();
-    if (right === 'write' && command.mayBeLarge === true) this.flow.unsent.holdsOnlyCopies = true;
+    const { limits, commandNames, conversions } = this.server;
     const record = right === null ? null : recordRequest(commandNames, this.auth);
     const call = {
       timeoutMs: limits.commandTimeoutMs,
       signal: isBlockingRead(command) ? (this.#readWait = new AbortController()).signal : undefined,
       waiter: ending && this.#waiterUntil(ending),
       onCommand: record?.onCommand,
-      memory,
+      conversions,
       version: this.#own.version,
     };
     const started: Started = {
@@ -604,10 +573,9 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       shrinkings: this.#shrinkings,
       call,
       state: 'running',
-      upload: this.#upload,
-      reserved: null,
+      expectedBytes: 0,
+      release: null,
     };
-    this.#upload = null;
     this.#expect(started, way, 1);
     this.#run(started);
   }
@@ -626,7 +594,6 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   }
 
   #onEnd(started: Started, outcome: unknown, isError: boolean): void {
-    started.upload?.release();
     if (started.state === 'dropped') return;
     const { command, record, ending } = started;
     let reply = outcome as RespReply;
@@ -648,43 +615,39 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     if (command.way === 'write' && command.mayBeLarge === true && isLargeReply(reply)) this.#way = 'alone';
     const bytes = replyWeightOf(reply);
-    if (command.mayBeLarge === true) {
-      if (command.right === 'read') this.#readsLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
-      else this.#writesLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
-    }
-    if (this.server.memory.conversions.admitsNow(bytes)) this.#settle(started, reply);
-    else if (this.socket.writable) this.#convert(started, reply, bytes);
+    if (command.right === 'read' && command.mayBeLarge === true)
+      this.#readsLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
+    if (this.server.conversions.admitsNow(bytes)) this.#settle(started, reply);
+    else this.#convert(started, reply, bytes);
   }
 
   /** The command stays under way until its reply has been converted, so no later reply can overtake it. */
   #convert(started: Started, reply: RespReply, bytes: number): void {
-    const { memory } = this.server;
+    const { conversions } = this.server;
     const { command, version } = started;
-    const size = { bytes, isCopy: isCopy(reply) };
     // Writes may have joined a read of a service.
     const isRepeatable = command.right === 'read' && command.way !== 'service' && !isBlockingRead(command);
-    if (isRepeatable && bytes > FREE_BYTES && started.reserved === null) {
-      const isNext = this.#isNext(started);
-      if (bytes > MAX_PIPELINED_RESULT_BYTES) this.#way = 'alone';
-      if (isNext || bytes <= MAX_PIPELINED_RESULT_BYTES) started.reserved = memory.reserveForRead(size);
-      if (started.reserved?.isGranted !== true) {
-        this.#postpone(started, isNext);
-        return;
-      }
+    if (isRepeatable && bytes > MAX_PIPELINED_RESULT_BYTES) this.#way = 'alone';
+    const mustWait = isRepeatable && bytes > MAX_PIPELINED_RESULT_BYTES && !this.#isNext(started);
+    const reserved = started.release ?? (mustWait ? null : conversions.tryReserve(bytes));
+    if (reserved === null && isRepeatable) {
+      this.#postpone(started, bytes);
+      return;
     }
-    const steps = (): Steps<Converted> => conversionSteps(reply, bytes, version);
-    memory
-      .convert(size, started.reserved ?? null, steps, ({ out }) => out.position)
-      .then(
-        (converted) => this.#settle(started, converted),
-        (error: unknown) => this.#settle(started, failureLine(error)),
-      );
+    const convert = async (): Promise<void> => {
+      started.release = reserved ?? (await conversions.reserve(bytes));
+      const converted = new Converted(bytes + (bytes >> 1));
+      await conversions.run(replySteps(converted.out, reply, version));
+      this.#settle(started, converted);
+    };
+    const done = convert().catch((error: unknown) => this.#settle(started, failureLine(error)));
+    if (command.right === 'write') void conversions.ofWrite(done);
   }
 
   #settle(started: Started, reply: RespReply): void {
+    started.release?.();
     if (started.state === 'dropped') return;
     const hasShrunk = started.command.right === 'read' && started.shrinkings !== this.#shrinkings;
-    if (hasShrunk || !(reply instanceof Converted)) started.reserved?.release();
     this.#fill(started, [hasShrunk ? errorLine(SHRUNK) : reply]);
   }
 
@@ -696,10 +659,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   /**
    * Drops the result of a read, to read it again when there is memory for it. The commands behind it are reads, too. They are
    * repeated as well, or they would show an older state than it does.
-   *
-   * @param keepsPlace whether it stays in the line for memory. A read that first waits for its own client must not.
    */
-  #postpone(first: Started, keepsPlace: boolean): void {
+  #postpone(first: Started, bytes: number): void {
     const due = this.#due;
     for (let i = due.indexOf(first); i < due.length; i++) {
       const read = due[i]!;
@@ -708,11 +669,16 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
         this.#underWay++;
         if (this.socket.writable) this.flow.count(1);
       }
-      const reserved = read === first && keepsPlace ? first.reserved! : null;
-      if (reserved === null) read.reserved?.release();
-      const again: Started = { ...read, replies: null, record: null, state: 'postponed', reserved };
+      const expectedBytes = read === first ? bytes : read.expectedBytes;
+      const again: Started = {
+        ...read,
+        replies: null,
+        record: null,
+        state: 'postponed',
+        expectedBytes,
+        release: null,
+      };
       due[i] = again;
-      read.reserved = null;
       read.state = 'dropped';
     }
     this.#way = 'alone';
@@ -721,12 +687,14 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   #resumeRead(): void {
     const read = this.#due[0];
-    if (read === undefined || !isStarted(read) || read.state !== 'postponed') return;
-    if (read.reserved === null && this.flow.has(Hold.output)) return;
+    if (read === undefined || !isStarted(read) || read.state !== 'postponed' || this.flow.has(Hold.output))
+      return;
     read.state = 'running';
-    void Promise.resolve(read.reserved?.settled()).then(() => {
+    void this.server.conversions.reserve(read.expectedBytes).then((release) => {
+      // A read that was postponed before it had a result reserves nothing.
+      if (read.expectedBytes > 0) read.release = release;
       if (this.socket.writable) this.#run(read);
-      else read.reserved?.release();
+      else release();
     });
   }
 
@@ -755,13 +723,13 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #sendReplies(): void {
     const out = this.#replies;
     let done = 0;
-    for (const { replies, version, reserved } of this.#due) {
+    for (const { replies, version } of this.#due) {
       if (replies === null) break;
       for (const reply of replies) {
-        if (reply instanceof Converted && (reserved || reply.out.position > MAX_COPIED_REPLY_BYTES)) {
+        if (reply instanceof Converted && reply.out.position > MAX_COPIED_REPLY_BYTES) {
           reply.writeHead(out);
           if (out.position > 0) this.flow.send(out);
-          this.flow.send(reply.out, reserved ? [reserved] : undefined);
+          this.flow.send(reply.out);
         } else writeReply(out, reply, version);
       }
       done++;

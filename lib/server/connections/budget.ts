@@ -59,7 +59,7 @@ export class Budget<Kind extends Share = Share> {
     if (!this.exceeded) return;
     const nowMs = performance.now();
     closeLargest(
-      [...this.shares].filter((share) => !share.holdsOnlyCopies),
+      this.shares,
       (share) => share.bytes * (1 + share.age(nowMs)),
       (share) => share.cutOff(this.#why),
       () => this.#bytes,
@@ -70,8 +70,6 @@ export class Budget<Kind extends Share = Share> {
 
 /** What one connection holds of a budget. */
 abstract class Share {
-  /** Set while the bytes may include popped values. Such a connection is closed only if they stop moving. */
-  holdsOnlyCopies = false;
   readonly #budget: Budget;
   readonly #cutOff: CutOff;
   #bytes = 0;

@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/client/index.ts';
-import { OutputBudget } from '../../../lib/server/memory/budget.ts';
+import { OutputBudget } from '../../../lib/server/connections/budget.ts';
 import { ServerState } from '../../../lib/server/connections/server-state.ts';
 import { ServerLog } from '../../../lib/server/server-log.ts';
 import { HttpGateway } from '../../../lib/server/http/gateway/http-gateway.ts';
@@ -121,7 +121,7 @@ async function open(
   await client.push('large', 'x'.repeat(MIB));
   await client.close();
   await until('the end of that client', () => server.connections.total === 0);
-  const { output } = (server as unknown as ServerState).memory;
+  const { output } = server as unknown as { readonly output: OutputBudget };
   return { server, output, port: server.port };
 }
 
@@ -187,7 +187,7 @@ class StuckConnection extends Duplex {
   }
 }
 
-t.test('reads that were all requested at once wait until earlier replies have been sent', async (t) => {
+t.test('replies that were all requested at once are counted before they are kept', async (t) => {
   const node = new FakeNode();
   const setUp = Client.local(node, {});
   await setUp.push('large', 'x'.repeat(MIB));
@@ -202,7 +202,7 @@ t.test('reads that were all requested at once wait until earlier replies have be
     null,
     null,
   );
-  const { memory } = state;
+  const { output } = state;
   const gateway = new HttpGateway(state, (await loadHttp(BUILT_IN, PROTOCOL_IMPORTS)).extensions, new Map());
   node.holding = true;
   const connections = Array.from({ length: 30 }, () => new StuckConnection(GET));
@@ -210,14 +210,11 @@ t.test('reads that were all requested at once wait until earlier replies have be
   await until('all requests', () => node.waiting === connections.length);
   node.holding = false;
   node.work();
-  const answered = (): StuckConnection[] => connections.filter(({ head }) => head !== '');
-  for (let gone = 0; gone < connections.length; gone += 2) {
-    await until('two more replies', () => answered().length >= gone + 2);
-    t.equal(memory.waiting, connections.length - gone - 2, 'the others wait');
-    t.ok(!memory.output.exceeded);
-    for (const connection of answered()) connection.destroy();
-  }
-  t.strictSame(new Set(connections.map(({ head }) => head)), new Set(['HTTP/1.1 200']));
+  await until('all replies', () => connections.every(({ head }) => head !== ''));
+  const statuses = connections.map(({ head }) => head.slice(-3));
+  t.strictSame(statuses, [...Array<string>(4).fill('200'), ...Array<string>(26).fill('429')]);
+  t.ok(output.bytes > 4 * MIB && !output.exceeded);
+  for (const connection of connections) connection.destroy();
   gateway.close();
   await gateway.clients.close(0);
 });
