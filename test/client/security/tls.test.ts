@@ -93,7 +93,9 @@ t.test(
 );
 
 t.test('the cheapest curve is still preferred', async (t) => {
-  const cluster = await clusterWith(t, { ...server(), maxVersion: 'TLSv1.2' });
+  // By default a server chooses by its own order, which depends on the version of OpenSSL.
+  const followsClient = { honorCipherOrder: false, ecdhCurve: 'secp384r1:X25519' };
+  const cluster = await clusterWith(t, { ...server(), ...followsClient, maxVersion: 'TLSv1.2' });
   const socket = await new ClientTls({ ca }).dial(parseAddress(cluster.addresses[0]!));
   await once(socket, 'secureConnect');
   t.match(socket.getEphemeralKeyInfo(), { name: 'X25519' });
