@@ -50,6 +50,8 @@ const DELETED = [
     'bench/support/load/costly-data.ts',
     'bench/support/load/costly-requests.ts',
   ],
+  // It sends large commands to every part that decodes them whole.
+  'test/node/requests/decoding-limit.slow.test.ts',
   // They start Redis with a helper of BullMQ's tests.
   ...['test/data/stacks/against-redis.slow.test.ts', 'test/bin/export/other-formats.slow.test.ts'],
 ];
