@@ -15,7 +15,7 @@ function ordersOf<T>(items: readonly T[]): T[][] {
   return items.flatMap((first, at) => ordersOf(items.toSpliced(at, 1)).map((rest) => [first, ...rest]));
 }
 
-t.test('three nodes and their consumers stop or die in every order', async (t) => {
+t.test('three nodes and their consumers stop or die in every order, also during a partition', async (t) => {
   let unknown = 0;
   for (const [seed, order] of ordersOf([1, 2, 3, 'consumers'] as const).entries()) {
     const simulation = new Simulation({ seed, nodes: 3, machine: builtInMachine });
@@ -50,7 +50,18 @@ t.test('three nodes and their consumers stop or die in every order', async (t) =
     };
 
     const endConsumers = startConsumers(100);
-    await simulation.until('some work is done', () => done.size > 4, 5000);
+    // The faults begin at different moments of a move.
+    await simulation.until('some work is done', () => moves > 6, 5000);
+    await simulation.run(seed % 12);
+    if (seed % 2 === 0) {
+      // The consumers still reach the old leader, which accepts moves that it cannot commit.
+      const { id } = simulation.leader!;
+      for (const other of simulation.nodes.filter((node) => node.id !== id)) {
+        simulation.network.cut(other.id, id);
+        if (seed % 4 === 0) simulation.network.cut(id, other.id);
+      }
+      await simulation.run(250);
+    }
     const stops: Promise<unknown>[] = [];
     for (const [place, id] of order.entries()) {
       const isKilled = (seed + place) % 3 === 0;
@@ -65,6 +76,7 @@ t.test('three nodes and their consumers stop or die in every order', async (t) =
     }
     await finish(Promise.all(stops));
 
+    simulation.network.heal();
     for (const node of simulation.nodes) node.start();
     const endSuccessors = startConsumers(1000);
     await simulation.run(1000);
