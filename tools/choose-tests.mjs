@@ -10,7 +10,7 @@ export const SAFETY_TESTS = [
   'core/explore/small-scopes',
   'sim/logs/log-damage',
   'log/thread/thread-log-store',
-  'node/loop/durable-first',
+  'node/driver/turn',
   'sim/seeds',
   'sim/known-bugs/core-bugs',
   'sim/once-failed',

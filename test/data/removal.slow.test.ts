@@ -15,20 +15,23 @@ const DELETED = [
   // It checks every call that takes a long-lived signal.
   'test/client/long-lived-signal.test.ts',
   // It follows native and BullMQ jobs through the same restores.
-  'test/bin/files/job-outcomes.slow.test.ts',
+  'test/restore/plan/job-outcomes.slow.test.ts',
   // They check that a backup has every data type.
-  ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
+  ...['test/restore/source/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
   ...['test/node/start/data-0.4.0.slow.test.ts', 'test/node/support/story-0.4.0.ts'],
   // They check what damage, drops, the vacuum and a token's rate do to these two.
   ...['test/sim/repair/known-damage.slow.test.ts', 'test/sim/repair/forecasts.slow.test.ts'],
   ...['test/sim/repair/retries.slow.test.ts', 'test/sim/support/lost-leaf.ts'],
   ...[
-    'test/bin/files/destructive-commands.test.ts',
+    'test/restore/replay/destructive-commands.test.ts',
     'test/data/namespaces/state/namespace-part.slow.test.ts',
   ],
   ...['test/sim/vacuum.slow.test.ts', 'test/server/access/paced-clients.slow.test.ts'],
   // They check what lost files, a recovery and a shutdown do to them.
-  ...['test/bin/files/dropped-commands.slow.test.ts', 'test/bin/files/missing-small-files.slow.test.ts'],
+  ...[
+    'test/restore/recover/dropped-commands.slow.test.ts',
+    'test/restore/recover/missing-small-files.slow.test.ts',
+  ],
   ...[
     'test/node/health/file-watch.slow.test.ts',
     'test/sim/mishaps',
@@ -38,7 +41,7 @@ const DELETED = [
   ...['test/sim/round-trips', 'test/surface/metrics.ts', 'test/surface/surface.slow.test.ts'],
   ...['test/server/ui/browser/mounted.slow.test.ts', 'test/cluster/usage/moving-from-redis.ts'],
   // They check the writes of every data type, and the plans of both kinds of queue.
-  ...['test/client/ignored-arguments.test.ts', 'test/bin/files/plan-coverage.slow.test.ts'],
+  ...['test/client/calls/ignored-arguments.test.ts', 'test/restore/plan/plan-coverage.slow.test.ts'],
   // It checks the handles of every data type.
   'test/client/handle-options.test.ts',
   // It checks that every kind of renewal overtakes a delayed write.
@@ -53,7 +56,7 @@ const DELETED = [
   // It sends large commands to every part that decodes them whole.
   'test/node/requests/decoding-limit.slow.test.ts',
   // They start Redis with a helper of BullMQ's tests.
-  ...['test/data/stacks/against-redis.slow.test.ts', 'test/bin/export/other-formats.slow.test.ts'],
+  ...['test/data/stacks/against-redis.slow.test.ts', 'test/restore/export/other-formats.slow.test.ts'],
 ];
 const LISTS = [
   ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map(

@@ -2,7 +2,7 @@
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
-import { mistakes } from '../../bin/files/mistakes.ts';
+import { mistakes } from '../../restore/support/mistakes.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);
 const { address, deletions, kept, node, restore, undo } = await mistakes(t);

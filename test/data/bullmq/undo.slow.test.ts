@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { mistakes } from '../../bin/files/mistakes.ts';
+import { mistakes } from '../../restore/support/mistakes.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);
 const { address, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);

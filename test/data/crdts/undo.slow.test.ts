@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { mistakes } from '../../bin/files/mistakes.ts';
+import { mistakes } from '../../restore/support/mistakes.ts';
 import { until } from '../../support/until.ts';
 
 const { clientOf, cordwood, deletions, node, url } = await mistakes(t);

@@ -38,7 +38,7 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
   ],
   [
     `docs/export.md: redis-cli -p 6379 --json LRANGE recent 0 -1 | jq -c 'reverse[] | {type: "stack", name: "recent", value: .}' > recent.jsonl`,
-    'needs Redis: test/bin/export/other-formats',
+    'needs Redis: test/restore/export/other-formats',
   ],
   ...[
     'map clear orders',

@@ -1,0 +1,124 @@
+// Commands that root runs on the data of a service user.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, chownSync, copyFileSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
+import t from '../../support/tap.ts';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { PATIENCE_MS, until } from '../../support/until.ts';
+import { PROGRAM, run } from '../../bin/support/run-command.ts';
+
+const skip = process.geteuid?.() !== 0 && 'this needs root';
+const SERVICE = 65_534;
+const base = testDir(t);
+const [port, peerPort] = await freePorts(2);
+const cluster = `127.0.0.1:${peerPort}`;
+
+/** Only root can read it. */
+const backup = `${base}/stacks.backup`;
+copyFileSync('test/fixtures/data-v1/stacks.backup', backup);
+chmodSync(backup, 0o600);
+
+function directoryOf(user: number, name: string): string {
+  mkdirSync(`${base}/${name}`, { mode: 0o700 });
+  chownSync(`${base}/${name}`, user, user);
+  return `${base}/${name}`;
+}
+
+/** Returns each `user:group` that owns something below a directory, with an example unless there is only one. */
+function ownersBelow(directory: string): string[] {
+  const owners = new Map<string, string>();
+  for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' })) {
+    const status = lstatSync(`${directory}/${name}`);
+    // Every user may connect to the socket of a lock, and the directory's owner may remove it.
+    if (!status.isSocket()) owners.set(`${status.uid}:${status.gid}`, name);
+  }
+  return owners.size === 1 ? [...owners.keys()] : [...owners].map((entry) => entry.join(' '));
+}
+
+async function succeeds(...args: string[]): Promise<void> {
+  const { code, stderr } = await run(args);
+  if (code !== 0) throw new Error(stderr);
+}
+
+t.test('restore, start and recover write as the owner of the directory above', { skip }, async (t) => {
+  const state = directoryOf(SERVICE, 'state');
+  const check = (what: string): unknown => t.strictSame(ownersBelow(state), [`${SERVICE}:${SERVICE}`], what);
+  const place = ['--cluster', cluster, '--id', '1'];
+  await succeeds('restore', backup, ...place, '--data', `${state}/new/node`);
+  check('restore');
+  mkdirSync(`${state}/prepared`);
+  await succeeds('restore', backup, ...place, '--data', `${state}/prepared`);
+  check('restore into an empty directory of root');
+
+  const args = ['start', ...place, '--port', `${port}`, '--data', `${state}/new/node`];
+  const node = spawn(process.execPath, [PROGRAM, ...args, '--backup-to', `${base}/continuous`], {
+    stdio: 'ignore',
+  });
+  const ended = once(node, 'close');
+  t.teardown(() => node.kill('SIGKILL') && ended);
+  await until('the node is ready', () =>
+    fetch(`http://127.0.0.1:${port}/readyz`).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  );
+  await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: PATIENCE_MS });
+  await client.push('woodpile', 'birch');
+  await until('the backup', async () => (await run(['inspect', `${base}/continuous`])).code === 0);
+  await client.close();
+  node.kill('SIGTERM');
+  await ended;
+  check('start');
+
+  await succeeds(
+    'recover',
+    `${state}/new/node`,
+    ...place,
+    '--data',
+    `${state}/recovered`,
+    '--force',
+    '--yes',
+  );
+  check('recover');
+  await succeeds('restore', `${base}/continuous`, '--voters', '2', '--data', `${state}/new-replicas`);
+  await succeeds('restore', `${base}/continuous`, '--voters', '2', '--data', `${state}/new-replicas`);
+  check('restore of replicas, which moves the old slots aside');
+});
+
+t.test("below root's own directory, the files stay root's", { skip }, async (t) => {
+  mkdirSync(`${directoryOf(SERVICE, 'home')}/of-root`);
+  await succeeds('restore', backup, '--cluster', cluster, '--data', `${base}/home/of-root/data`);
+  t.strictSame(ownersBelow(`${base}/home`), ['0:0']);
+});
+
+t.test(
+  'a node that waits for a restore outlasts a directory that it cannot open yet',
+  { skip },
+  async (t) => {
+    const state = directoryOf(SERVICE, 'waiting');
+    const warnings: string[] = [];
+    const stop = new AbortController();
+    const warn = (_fields: unknown, text?: string): void => void warnings.push(text ?? '');
+    const starting = RaftNode.start({
+      id: 1,
+      cluster: [cluster],
+      dataDir: `${state}/node`,
+      backupTo: { url: `${base}/continuous`, waitForRestore: true },
+      joinSignal: stop.signal,
+      logger: { debug() {}, info() {}, warn, error: warn },
+    });
+    const outcome = t.rejects(starting, { code: 'ABORTED' });
+    await until('the node waits', () => warnings.some((text) => text.includes('this node waits')));
+    mkdirSync(`${state}/node`, { mode: 0o700 });
+    process.seteuid!(SERVICE);
+    try {
+      await until('the warning', () => warnings.some((text) => /this node waits.*EACCES/.test(text)));
+    } finally {
+      process.seteuid!(0);
+      stop.abort();
+    }
+    await outcome;
+  },
+);
