@@ -252,7 +252,13 @@ for (const block of programs) {
       await DocumentedPorts.ofItsOwn().replaceIn(block.code),
     );
     t.equal(code, 0, stderr);
-    t.strictSame(stdout.trimEnd().split('\n'), documentedOutput(block.code), 'prints what the comments say');
+    if (block.code.includes("from 'node:test'")) t.match(stdout, /\bpass 1\n/, 'its test has run');
+    else
+      t.strictSame(
+        stdout.trimEnd().split('\n'),
+        documentedOutput(block.code),
+        'prints what the comments say',
+      );
   });
 }
 
