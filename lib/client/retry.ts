@@ -51,7 +51,7 @@ export function markHopeless(error: CordwoodError): CordwoodError {
   return error;
 }
 
-/** Whether a wait for a value should continue after this error. */
+/** Whether a caller's wait for a value, a lock or a result should continue after this error. */
 export function isWorthWaiting(error: unknown): boolean {
   return isRetryable(error) && !ofRemovedNode.has(error as CordwoodError);
 }
@@ -78,12 +78,13 @@ export async function retry<T>(
   runtime: Runtime,
   signal: AbortSignal | undefined,
   call: () => Promise<T>,
+  mayRepeat: (error: unknown) => boolean = isRetryable,
 ): Promise<T> {
   for (;;) {
     try {
       return await call();
     } catch (error) {
-      if (!isRetryable(error)) throw error;
+      if (!mayRepeat(error)) throw error;
       if (signal?.aborted !== true) await pause(runtime, PAUSE_MS);
     }
   }

@@ -23,7 +23,7 @@ const MAX_LEAD_BYTES = 64 << 10;
 
 export type WaitingDeps = Pick<
   CommonDeps,
-  'core' | 'electionTimeoutMs' | 'replies' | 'runtime' | 'state' | 'wake'
+  'core' | 'electionTimeoutMs' | 'registry' | 'replies' | 'runtime' | 'state' | 'wake'
 >;
 
 interface WaitingQuery {
@@ -144,6 +144,9 @@ export class WaitingQueries {
   /** Answers the queries that are due. Called in each turn, after entries were applied. */
   turn(nowMs: number): void {
     if (this.#queries.size === 0 && !this.#queries.isBehind) return;
+    // A removed node receives no further changes.
+    const { removal } = this.#deps.registry;
+    if (removal !== null) this.refuseAll(Status.noLeader, removal, 'NODE_REMOVED');
     const left = this.#left;
     left.untilMs = this.#deps.runtime.now() + TURN_MS;
     left.answers = ANSWERS_PER_TURN;
@@ -180,7 +183,7 @@ export class WaitingQueries {
     if (this.#queries.isBehind || wasBehind) wake();
   }
 
-  /** Refuses all queries, because the node stops. */
+  /** Refuses all queries, because the node cannot answer them any more. */
   refuseAll(status: Status, message: string, code?: ErrorCode): void {
     for (const { frame, recipient } of this.#queries.clear()) {
       recipient.sink?.countWaiting?.(-1);

@@ -1,7 +1,7 @@
 // What a removed node says while its process keeps running.
 import t from '../../support/tap.ts';
 import { nodeTable } from '../../../bin/cluster/node-table.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { builtInMachine, Client } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { ask, errorOf, raw } from '../../server/support/http.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -12,9 +12,10 @@ const REMOVED = /was removed from the cluster.*Stop it/;
 /** A call that waited for its timeout would outlast the test. */
 const HOUR_MS = 3_600_000;
 
-const cluster = await NodeCluster.start(t, 3);
+const cluster = await NodeCluster.start(t, 3, {}, 0, { newMachine: () => builtInMachine() });
 const node = await cluster.leader();
-const server = await startServer({ node, listen: { port: 0 }, limits: { commandTimeoutMs: HOUR_MS } });
+const limits = { commandTimeoutMs: HOUR_MS, maxCommandTimeoutMs: HOUR_MS };
+const server = await startServer({ node, listen: { port: 0 }, limits });
 t.teardown(() => server.close());
 const used = Client.local(node, { timeoutMs: HOUR_MS });
 t.teardown(() => used.close());
@@ -22,6 +23,23 @@ await used.create('s');
 const waiting = used.pop('s', { waitMs: HOUR_MS }).catch((error: unknown) => error);
 await until('the pop waits', () => node.metrics().takers === 1);
 const others = cluster.nodes.filter((other) => other !== node);
+
+const holder = Client.local(others[0]!, { timeoutMs: HOUR_MS });
+t.teardown(() => holder.close());
+await holder.lock('door').acquire({ ttlMs: HOUR_MS });
+const trip = used.workflow('trip');
+await trip.start(null, { id: '1' });
+const caught = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
+const longWaits = {
+  lock: caught(used.lock('door').acquire()),
+  httpLock: ask(server.port, '/v1/locks/door', { method: 'POST', body: `{"waitMs":${HOUR_MS}}` }),
+  run: caught(trip.result('1')),
+  event: caught(trip.send('1', 'end', null, { untilReceived: true })),
+  job: caught(used.queue('mail').run('hello')),
+};
+await until('two calls wait for the lock', async () => (await used.lock('door').state()).waiting === 2);
+await until('the event is stored', async () => (await trip.inspect('1'))?.events.length === 1);
+await until('the job is stored', async () => (await used.queue('mail').stats()) !== undefined);
 await node.reconfigure({ voters: others.map(({ id }) => id) });
 await until('the node knows', () => node.status().quarantineCode === 'NODE_REMOVED');
 
@@ -63,6 +81,15 @@ t.test('its callers are refused at once', async (t) => {
   t.match(await raw(server.port, 'LPUSH s 1\r\nQUIT\r\n'), REMOVED);
 });
 
+t.test('waits for a lock, a run or a job end too', async (t) => {
+  const refusal = { code: 'NO_LEADER', outcome: 'not_applied', message: REMOVED };
+  t.match(await longWaits.lock, refusal);
+  t.match(errorOf(await longWaits.httpLock), refusal);
+  t.match(await longWaits.run, refusal);
+  t.match(await longWaits.event, { ...refusal, outcome: 'unknown' }, 'the event is stored');
+  t.match(await longWaits.job, { ...refusal, outcome: 'unknown' }, 'the job is stored');
+});
+
 t.test('a client with another address continues there', async (t) => {
   const [port] = await freePorts(1);
   const member = await startServer({ node: others[0]!, listen: { port: port! } });
@@ -74,7 +101,12 @@ t.test('a client with another address continues there', async (t) => {
     timeoutMs: HOUR_MS,
   });
   const pushed = client.push('s', 1);
+  const locked = client.lock('window').acquire();
+  const ended = caught(client.workflow('trip').result('1'));
   const again = await startServer({ node: others[0]!, listen: { port: port! } });
   t.teardown(() => again.close());
   t.equal(await pushed, 1);
+  t.equal(await (await locked).release(), true);
+  await holder.workflow('trip').cancel('1');
+  t.match(await ended, { code: 'RUN_CANCELLED' });
 });

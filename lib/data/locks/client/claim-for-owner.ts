@@ -9,7 +9,7 @@ import { ENDED, endOf, keyOfStep, type SendStep, takeStep } from '../../../clien
 import { encodeBody } from '../../../client/calls/request-body.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
-import { isRetryable } from '../../../client/retry.ts';
+import { isWorthWaiting } from '../../../client/retry.ts';
 import { follow, releaseLock } from './claim-lock.ts';
 
 const PAUSE_MS = 250;
@@ -65,7 +65,7 @@ export async function claimForOwner(
         claim = answer;
         ownEndMs = answer?.endMs;
       } catch (error) {
-        if (!isRetryable(error) || runtime.now() >= untilMs) throw error;
+        if (!isWorthWaiting(error) || runtime.now() >= untilMs) throw error;
         await pause(runtime, PAUSE_MS);
         continue;
       }

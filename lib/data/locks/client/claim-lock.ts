@@ -6,7 +6,7 @@ import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { call, decoderOf, type PartCalls } from '../../../client/part-calls.ts';
-import { isRetryable } from '../../../client/retry.ts';
+import { isWorthWaiting } from '../../../client/retry.ts';
 import { type ClaimState, decodeClaim, type LockRequest, writeAcquire, writeRelease } from './lock-codec.ts';
 
 /** The share of its lease that a holder relies on. The rest is for clocks that drift, and for a timer that is late. */
@@ -147,7 +147,7 @@ async function persevere(
         }
       }
       askedMs = runtime.now();
-      claim = await ask(calls, request, waitMs > 0, options).catch(unlessRetryable);
+      claim = await ask(calls, request, waitMs > 0, options).catch(unlessWorthWaiting);
       if (claim === null && waitMs === 0) return null;
       const granted = grantedOf(claim, askedMs, safePartOf(request.ttlMs, calls), runtime.now());
       if (granted !== null) return granted;
@@ -184,7 +184,7 @@ export async function follow(
     const waiting = { level: 'local', signal, timeoutMs: waitMs + ANSWER_MS } as const;
     const found = await call<ClaimState | undefined>(calls, Locks.claim, fields, waiting).then(
       (still) => still ?? null,
-      unlessRetryable,
+      unlessWorthWaiting,
     );
     if (found === undefined) await pause(runtime, PAUSE_MS);
     else latest = found;
@@ -192,9 +192,9 @@ export async function follow(
   return latest;
 }
 
-/** For `catch`: lets a call resolve to undefined if it may be repeated after its error. */
-function unlessRetryable(error: unknown): undefined {
-  if (!isRetryable(error)) throw error;
+/** For `catch`: lets a call resolve to undefined if the wait for the lock should continue after its error. */
+function unlessWorthWaiting(error: unknown): undefined {
+  if (!isWorthWaiting(error)) throw error;
 }
 
 /** Ends a claim. Resolves to false if it had ended before. */

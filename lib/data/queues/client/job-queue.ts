@@ -32,7 +32,7 @@ import {
   withoutFields,
 } from '../../../client/part-calls.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
-import { retry } from '../../../client/retry.ts';
+import { isWorthWaiting, retry } from '../../../client/retry.ts';
 import { consume } from './consume.ts';
 import { jobTimeout, ofPushMany } from './failure.ts';
 import { hasCode } from './insist.ts';
@@ -222,7 +222,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
       // A node that has not applied the push may not know its namespace either. A real error comes again with the read.
       let done = isNew && onProgress === undefined ? await awaitDone().catch(() => undefined) : undefined;
       for (let progress: unknown = null; ;) {
-        const job = done ?? (await retry(this.#calls.runtime, signal, read));
+        const job = done ?? (await retry(this.#calls.runtime, signal, read, isWorthWaiting));
         if (job.state === 'done' && job.reason !== undefined) throw resultLost(job);
         if (job.state === 'done') return job.result as Result;
         if (!isDeepStrictEqual(job.progress, progress)) onProgress?.(job.progress);

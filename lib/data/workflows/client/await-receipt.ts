@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
-import { isRetryable } from '../../../client/retry.ts';
+import { isWorthWaiting } from '../../../client/retry.ts';
 import { pause } from '../../../util/runtime.ts';
 import { describeRun, noResult, noRun } from '../errors.ts';
 import { type Head, type Message, RunKeys } from '../layout.ts';
@@ -58,7 +58,7 @@ export async function awaitReceipt(
         );
       if (await follow(event.key, revision)) return;
     } catch (error) {
-      if (!isRetryable(error)) throw error;
+      if (!isWorthWaiting(error)) throw error;
       await pause(store.calls.runtime, PAUSE_MS);
     }
   }

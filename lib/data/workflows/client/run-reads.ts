@@ -1,5 +1,5 @@
 import type { QueryOptions } from '../../../client/options.ts';
-import { isRetryable } from '../../../client/retry.ts';
+import { isWorthWaiting } from '../../../client/retry.ts';
 import { givenOf } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
 import { hasCode } from '../../queues/client/insist.ts';
@@ -229,7 +229,8 @@ export async function awaitEnd(
       // A node that is cut off has no news either, and the run may have been restored from a backup.
       if (news?.changes.length === 0 && waitMs === Infinity) position = null;
     } catch (error) {
-      if (!isRetryable(error) || (options.timeoutMs !== undefined && runtime.now() >= untilMs)) throw error;
+      if (!isWorthWaiting(error) || (options.timeoutMs !== undefined && runtime.now() >= untilMs))
+        throw error;
       position = null;
       await pause(runtime, PAUSE_MS);
     }

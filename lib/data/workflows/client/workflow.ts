@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { badArgument, CordwoodError, messageOf } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { LinkedSignal, TIME_UP } from '../../../client/calls/linked-signal.ts';
 import { checkArguments, checkExtraArguments } from '../../../client/calls/ignored-arguments.ts';
@@ -198,6 +198,11 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
       () => jobTimeout(kept, 'unknown'),
     ).catch((error: unknown) => {
       // The event is stored, so its sender must not take it for lost.
+      if (hasCode(error, 'NO_LEADER'))
+        throw new CordwoodError('NO_LEADER', `${kept}: ${messageOf(error)}`, {
+          outcome: 'unknown',
+          cause: error,
+        });
       throw hasCode(error, 'ABORTED', 'CLOSED')
         ? new CordwoodError((error as CordwoodError).code, kept, { outcome: 'unknown', cause: error })
         : error;
