@@ -3,15 +3,15 @@ import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
 import { builtInMachine, Client } from '../../lib/index.ts';
 import { divertWarnings } from '../../lib/util/warn-once.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import t from '../support/tap.ts';
 import { until } from '../support/until.ts';
 
 const warnings = new Set<string>();
 divertWarnings((code) => warnings.add(code));
-const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
+const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
 const observer = Client.local(await cluster.leader());
-const clientAt = (id: number): Client => Client.local(cluster.nodes.get(id)!);
+const clientAt = (id: number): Client => Client.local(cluster.node(id));
 const reaches = (name: string, value: number): Promise<unknown> =>
   until(`${name} to be ${value}`, async () => (await observer.counter(name).get()) === value);
 

@@ -5,12 +5,13 @@ import { SessionStore } from '../../lib/adapters/express-session.ts';
 import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
 import { builtInMachine, Client, type QueryOptions } from '../../lib/index.ts';
-import { MemoryCluster, replacing } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
+import { replacing } from '../support/replacing.ts';
 import t from '../support/tap.ts';
 
-const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
+const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
 const leader = await cluster.leader();
-const client = Client.local([...cluster.nodes.values()].find((node) => node !== leader)!);
+const client = Client.local(cluster.nodes.find((node) => node !== leader)!);
 
 const sessionOf = (user: string, maxAge = 86_400_000): SessionData =>
   ({ cookie: Object.assign(new session.Cookie(), { maxAge }), user }) as SessionData;

@@ -8,7 +8,7 @@ import t from '../support/tap.ts';
 import { createAdapter, type SocketAdapterOptions } from '../../lib/adapters/socket-io.ts';
 import { builtInMachine, Client, CordwoodError } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { pause, until } from '../support/until.ts';
 
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
@@ -192,9 +192,9 @@ t.test('a close without a drain publishes a burst of last events', async (t) => 
 });
 
 t.test('closing a node unlists the servers of its clients', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
+  const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
   const leader = await cluster.leader();
-  const follower = [...cluster.nodes.values()].find((one) => one !== leader)!;
+  const follower = cluster.nodes.find((one) => one !== leader)!;
   const listed = Client.local(leader).map('socket.io:#/');
   t.ok(new Server({ adapter: createAdapter(Client.local(follower)) }));
   await until('the server to be listed', async () => (await listed.count()) === 1);

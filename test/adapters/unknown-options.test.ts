@@ -4,10 +4,10 @@ import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
 import { createAdapter } from '../../lib/adapters/socket-io.ts';
 import { builtInMachine, Client } from '../../lib/index.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import t from '../support/tap.ts';
 
-const cluster = await MemoryCluster.start(t, 1, { machineOf: () => builtInMachine() });
+const cluster = await NodeCluster.start(t, 1, { machineOf: () => builtInMachine() });
 const client = Client.local(await cluster.leader());
 
 t.test('RateLimiterCordwood warns once of each unknown option, and still limits', async (t) => {

@@ -8,7 +8,7 @@ import { startServer } from '../../lib/server/index.ts';
 import { freePortRange } from '../support/free-ports.ts';
 import { start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
-import { startOneNode } from '../node/support/one-node.ts';
+import { startOneNode } from '../support/cluster/one-node.ts';
 import { PROGRAM } from './support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
 

@@ -1,7 +1,7 @@
 import t from '../support/tap.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { CommandHost, run } from './support/run-command.ts';
 
 const COMMANDS = [
@@ -79,7 +79,7 @@ t.test('no command reaches a machine that has only commands of its own', async (
     apply: (_state, command) => seen.push(command),
     query: (_state, query) => seen.push(query),
   });
-  const cluster = await MemoryCluster.start(t, 1, { machineOf: () => machine });
+  const cluster = await NodeCluster.start(t, 1, { machineOf: () => machine });
   const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
   const host = new CommandHost();
   t.teardown(async () => {

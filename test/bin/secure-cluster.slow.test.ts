@@ -7,7 +7,7 @@ import { createServer } from 'node:tls';
 import t from '../support/tap.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { createAuthority, issueCertificate } from '../../lib/transport/certificates/issue-certificate.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { CommandHost, run } from './support/run-command.ts';
 
@@ -18,7 +18,7 @@ const fileWith = (name: string, text: string): string => {
   return path.join(directory, name);
 };
 
-const cluster = await MemoryCluster.start(t, 1);
+const cluster = await NodeCluster.start(t, 1);
 const auth = new AuthFile(t);
 const token = auth.add('ops', ['read', 'write', 'backup', 'admin']);
 const reader = auth.add('reader', ['read']);

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
-import { startOneNode } from '../node/support/one-node.ts';
+import { startOneNode } from '../support/cluster/one-node.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { until } from '../support/until.ts';
 

@@ -2,13 +2,13 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { builtInMachine, Client, type QueryOptions } from '../../lib/index.ts';
 import { ReadBudget } from '../../lib/node/requests/read-budget.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import t from '../support/tap.ts';
 import { pause, until } from '../support/until.ts';
 
-const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
+const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
 const leader = await cluster.leader();
-const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+const follower = cluster.nodes.find((node) => node !== leader)!;
 const LEVELS: QueryOptions[] = [{ level: 'local' }, { level: 'bounded', maxStalenessMs: 60_000 }];
 
 for (const options of LEVELS) {

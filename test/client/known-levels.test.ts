@@ -8,7 +8,7 @@ import { Scope } from '../../lib/operations/scope.ts';
 import { nodeWithin } from '../../lib/operations/namespace-view.ts';
 import { Deployment } from '../sim/pairs/deployment.ts';
 import { BEFORE_LEVELS, RELEASE_0_2 } from '../sim/pairs/releases.ts';
-import { replacing } from '../node/support/memory-cluster.ts';
+import { replacing } from '../support/replacing.ts';
 
 const newest = levelsIn(supportedFeatures(builtInMachine()));
 

@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { BullConnection } from '../../lib/data/bullmq/client/bull-connection.ts';
 import { Client } from '../../lib/index.ts';
-import { startOneNode } from '../node/support/one-node.ts';
+import { startOneNode } from '../support/cluster/one-node.ts';
 import t from '../support/tap.ts';
 
 /** What a signal retains: its listeners, and the record that `AbortSignal.any` keeps of derived signals. */

@@ -1,7 +1,7 @@
 import t from '../support/tap.ts';
 import { until } from '../support/until.ts';
 import { Client } from '../../lib/client/index.ts';
-import { startOneNode } from '../node/support/one-node.ts';
+import { startOneNode } from '../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);
 const client = Client.local(node);

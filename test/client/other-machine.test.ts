@@ -11,7 +11,7 @@ import { Queues } from '../../lib/data/queues/operations.ts';
 import { Stacks } from '../../lib/data/stacks/operations.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { NodeCluster } from '../node/support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../support/cluster/node-cluster.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 
@@ -70,8 +70,8 @@ t.test('a machine without stacks never sees a request for one', async (t) => {
     apply: (_state, command) => seen.push(command),
     query: (_state, query) => seen.push(query),
   });
-  const cluster = await NodeCluster.start(t, 1, { machine });
-  const node = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+  const node = await cluster.settled();
   const local = Client.local(node);
   // At once, before the client has heard anything of the node.
   for (const request of stackRequests(local)) await t.rejects(request, refusal);
@@ -102,8 +102,8 @@ t.test(
       { ...passingTo(new CounterPart()), name: 'own', keeps: [] },
     ];
     for (const machine of machines) {
-      const cluster = await NodeCluster.start(t, 1, { machine });
-      const node = await cluster.leader();
+      const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+      const node = await cluster.settled();
       const local = Client.local(node);
       const server = await startServer({ node, listen: { port: 0 } });
       const far = await Client.connect({ addresses: [`127.0.0.1:${server.port}`] });
@@ -134,8 +134,8 @@ t.test(
 );
 
 t.test('a machine that does not say what it keeps may pass requests on to a part', async (t) => {
-  const cluster = await NodeCluster.start(t, 1, { machine: passingTo(new CounterPart()) });
-  const client = Client.local(await cluster.leader());
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine: passingTo(new CounterPart()) });
+  const client = Client.local(await cluster.settled());
   t.equal(await client.counter('a').add(2), 2);
   t.equal(await client.counter('a').get(), 2);
   await client.close();
@@ -143,8 +143,8 @@ t.test('a machine that does not say what it keeps may pass requests on to a part
 
 t.test('a machine without the part for a request says which to add', async (t) => {
   const machine = combine({ name: 'shop', parts: [new QueuePart()] });
-  const cluster = await NodeCluster.start(t, 1, { machine });
-  const client = Client.local(await cluster.leader());
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+  const client = Client.local(await cluster.settled());
   t.equal(await client.queue('a').push(1), 1);
   const refusal = { code: 'BAD_COMMAND', outcome: 'not_applied', message: /give its part to combine\(\)/ };
   await t.rejects(client.map('a').put('k', 1), refusal);

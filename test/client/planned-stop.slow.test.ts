@@ -6,8 +6,9 @@ import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
 import { Client, type CordwoodError } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { FULL_DISK_BYTES, MemoryCluster, setFree } from '../node/support/memory-cluster.ts';
-import { steadyClock } from '../node/support/steady-clock.ts';
+import { FULL_DISK_BYTES, setFree } from '../node/support/disk-faults.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
+import { steadyClock } from '../support/steady-clock.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
@@ -90,7 +91,7 @@ interface Program {
   stop(stopping: AbortController, ended: Promise<unknown>): Promise<RaftNode>;
 }
 
-const cluster = await MemoryCluster.start(t, 3, { machineOf: builtInMachine, runtime: steadyClock });
+const cluster = await NodeCluster.start(t, 3, { machineOf: builtInMachine, runtime: steadyClock });
 
 const remote =
   (stop: (client: Client, ...rest: Parameters<Program['stop']>) => Promise<unknown>) =>
@@ -107,14 +108,14 @@ const embedded =
   (role: 'leader' | 'follower', stopsAll = false) =>
   async (): Promise<Program> => {
     const leader = await cluster.leader();
-    const nodes = [...cluster.nodes.values()];
+    const nodes = cluster.nodes;
     const own = role === 'leader' ? leader : nodes.find((node) => node !== leader)!;
     return {
       client: Client.local(own),
       async stop() {
         const stopped = stopsAll ? nodes : [own];
         await Promise.all(stopped.map((node) => node.close()));
-        await Promise.all(stopped.map(({ id }) => cluster.boot(id)));
+        await Promise.all(stopped.map(({ id }) => cluster.startNode(id)));
         return cluster.leader();
       },
     };
@@ -123,10 +124,7 @@ const embedded =
 /** Stops the followers one by one while the leader's client keeps working, and then the leader. */
 const leaderLast = (fillsDisk: boolean) => async (): Promise<Program> => {
   const leader = await cluster.leader();
-  const [first, second] = [...cluster.nodes.values()].filter((node) => node !== leader) as [
-    RaftNode,
-    RaftNode,
-  ];
+  const [first, second] = cluster.nodes.filter((node) => node !== leader) as [RaftNode, RaftNode];
   const client = Client.local(leader);
   return {
     client,
@@ -143,7 +141,7 @@ const leaderLast = (fillsDisk: boolean) => async (): Promise<Program> => {
       await leader.close();
       await first.close();
       setFree(cluster, first.id, 1 << 30);
-      await Promise.all([first, second, leader].map(({ id }) => cluster.boot(id)));
+      await Promise.all([first, second, leader].map(({ id }) => cluster.startNode(id)));
       return cluster.leader();
     },
   };

@@ -5,8 +5,8 @@ import type { ClientOptions } from '../../lib/client/options.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { pause } from '../../lib/util/runtime.ts';
-import { NodeCluster } from '../node/support/node-cluster.ts';
-import { steadyClock } from '../node/support/steady-clock.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../support/cluster/node-cluster.ts';
+import { steadyClock } from '../support/steady-clock.ts';
 import { Links, PeerGate } from '../support/cluster/link-proxy.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { PATIENCE_MS } from '../support/until.ts';
@@ -39,7 +39,7 @@ export class PartitionedCluster extends Links {
       electionTimeoutMs: ELECTION_TIMEOUT_MS,
       heartbeatMs: 100,
     };
-    const nodes = await NodeCluster.start(t, 0, options);
+    const nodes = await NodeCluster.start(t, 0, { ...FAST_ELECTIONS, ...options });
     const cluster = new PartitionedCluster(nodes, clientPorts.map(addressOf));
     const gates: PeerGate[] = [];
     t.teardown(async () => {
@@ -81,7 +81,7 @@ export class PartitionedCluster extends Links {
 
   /** Resolves to the leader once all nodes follow it. */
   settled(): Promise<RaftNode> {
-    return this.#cluster.leader();
+    return this.#cluster.settled();
   }
 
   /** Resolves to the status of each node once all have a leader, and have applied as much as the furthest has stored. */
@@ -95,7 +95,7 @@ export class PartitionedCluster extends Links {
     return all;
   }
 
-  until(what: string, done: () => boolean): Promise<void> {
+  until(what: string, done: () => boolean): Promise<unknown> {
     return this.#cluster.until(what, done);
   }
 

@@ -3,7 +3,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import t from '../support/tap.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import { reset as resetSocket } from '../../lib/transport/sockets.ts';
-import { EmbeddedCluster } from '../support/cluster/embedded-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
 import type { Ending } from '../support/ending.ts';
@@ -83,7 +83,7 @@ t.test('no plain byte follows a handshake, when acks, resets and a snapshot coin
     tls: tlsOf(id, 'require'),
     snapshotLogBytes: 256 << 10,
   });
-  const cluster = await EmbeddedCluster.start(t, optionsOf);
+  const cluster = await NodeCluster.start(t, 3, { disk: 'files', clientPorts: 'open', optionsOf });
   await using client = await cluster.connect();
   const value = 'x'.repeat(10_000);
   let pushed = 0;
@@ -102,7 +102,7 @@ t.test('no plain byte follows a handshake, when acks, resets and a snapshot coin
   // Node 3 needs a snapshot once the others no longer have the next entry in their logs.
   do await pushMany();
   while (cluster.nodes.some((node) => node.status().firstIndex <= lastIndex + 1));
-  await cluster.boot(3, optionsOf(3));
+  await cluster.startNode(3);
   for (let round = 0; round < 5; round++) {
     for (const { reset } of proxies) reset();
     await pushMany();

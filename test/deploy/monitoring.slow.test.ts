@@ -8,7 +8,7 @@ import { describeServer, describeMachine, describeNode } from '../../lib/server/
 import type { MetricSink, Values } from '../../lib/operations/metric-sink.ts';
 import { FrameTotals, HttpTotals } from '../../lib/server/metrics/server-counts.ts';
 import { readDocument } from '../docs/support/fences.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { root } from '../support/root.ts';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
 import { describeWorkflows } from '../../lib/data/workflows/health.ts';
@@ -53,7 +53,7 @@ const sink: MetricSink = {
 };
 
 t.before(async () => {
-  const cluster = await MemoryCluster.start(t, 2);
+  const cluster = await NodeCluster.start(t, 2);
   const memory = { limitBytes: 1, heldBytes: 1, fill: 1, full: true };
   const metrics = {
     ...(await cluster.leader()).metrics(),

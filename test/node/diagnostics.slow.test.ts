@@ -9,7 +9,7 @@ import type { DiagnosticEvents } from '../../lib/node/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { until } from '../support/until.ts';
 import type { Ending } from '../support/ending.ts';
-import { NodeCluster } from './support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../support/cluster/node-cluster.ts';
 import { moduleUrl } from '../support/module-path.ts';
 
 /** All messages of one channel until the test ends. */
@@ -30,8 +30,8 @@ t.test('a cluster publishes elections, roles, connections, snapshots and slow wr
   const disconnected = heardOf(t, 'cordwood:peer:disconnect');
   const snapshots = heardOf(t, 'cordwood:snapshot:taken');
   const slow = heardOf(t, 'cordwood:log:slow-sync');
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const { term } = leader.status();
   t.ok(elections.some((event) => event.node === leader.id && event.term === term && !event.preVote));
   await until('followers to name the leader', () =>
@@ -62,7 +62,7 @@ t.test('a cluster publishes elections, roles, connections, snapshots and slow wr
   const write = await until('a slow write', () => slow.find(({ node }) => node === follower.id));
   t.ok(write.durationMs > 20);
 
-  await cluster.stop(follower.id);
+  await cluster.stop(follower.id, { transfer: false });
   await until('the loss of a peer', () =>
     disconnected.some(({ node, peer }) => node === leader.id && peer === follower.id),
   );
@@ -74,8 +74,8 @@ t.test('refused requests and client connections are published', async (t) => {
   const left = heardOf(t, 'cordwood:server:disconnect');
   const found = heardOf(t, 'cordwood:client:connect');
   const lost = heardOf(t, 'cordwood:client:disconnect');
-  const cluster = await NodeCluster.start(t, 2);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 2, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const server = await startServer({ node: leader, listen: { port: 0 } });
   t.teardown(() => server.close());
   const client = await Client.connect({ addresses: [server.address], preferLeader: false });
@@ -86,7 +86,7 @@ t.test('refused requests and client connections are published', async (t) => {
   await (await fetch(`http://${server.address}/status`)).text();
   t.ok(accepted.some(({ protocol }) => protocol === 'http'));
 
-  await cluster.stop(leader.id === 1 ? 2 : 1);
+  await cluster.stop(leader.id === 1 ? 2 : 1, { transfer: false });
   await until('the majority to be missed', () => leader.leader === null);
   await t.rejects(client.push('s', 1, { timeoutMs: 1000 }));
   t.match(refused[0], { node: leader.id, code: 'NO_LEADER', count: 1 });

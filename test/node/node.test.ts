@@ -12,8 +12,9 @@ import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { until } from '../support/until.ts';
 import { Caller } from './support/caller.ts';
-import { MemoryCluster, replacing } from './support/memory-cluster.ts';
-import { memoryEnvironment } from './support/memory-environment.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
+import { replacing } from '../support/replacing.ts';
+import { memoryEnvironment } from '../support/cluster/memory-environment.ts';
 import { freePorts } from '../support/free-ports.ts';
 
 async function startCluster(size: number, disks: MemoryDisk[]): Promise<RaftNode[]> {
@@ -115,7 +116,7 @@ await t.test('any of three nodes accepts any request', async (t) => {
 await t.test('a node that has stopped is not the leader while it is still being closed', async (t) => {
   let release = (): void => undefined;
   const released = new Promise<void>((resolve) => (release = resolve));
-  const cluster = await MemoryCluster.start(t, 1, {
+  const cluster = await NodeCluster.start(t, 1, {
     through: (_id, transport) =>
       replacing(transport, { close: () => released.then(() => transport.close()) }),
   });
@@ -132,10 +133,10 @@ await t.test('a node that has stopped is not the leader while it is still being 
 });
 
 await t.test('a node without a leader tells its listeners when it has stopped', async (t) => {
-  const cluster = await MemoryCluster.start(t, 2);
+  const cluster = await NodeCluster.start(t, 2);
   await cluster.stop(2);
   await cluster.stop(1);
-  const node = await cluster.boot(1);
+  const node = await cluster.startNode(1);
   const told: unknown[] = [];
   node.onLeader((leader) => told.push(leader));
   await node.close();

@@ -4,7 +4,7 @@ import { Client, defineMachine, RaftNode, StackMachine } from '../../lib/index.t
 import { startServer } from '../../lib/server/index.ts';
 import { simulate } from '../../lib/testing/index.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 
 async function errorOf(call: () => unknown): Promise<unknown> {
   try {
@@ -18,7 +18,7 @@ async function errorOf(call: () => unknown): Promise<unknown> {
 t.test(
   'each wrong option or argument has the code BAD_OPTION and is a TypeError or RangeError',
   async (t) => {
-    const cluster = await MemoryCluster.start(t, 1);
+    const cluster = await NodeCluster.start(t, 1);
     const node = await cluster.leader();
     const client = Client.local(node);
     t.teardown(() => client.close());

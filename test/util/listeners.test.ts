@@ -3,7 +3,7 @@ import { type EventEmitter, once } from 'node:events';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { EventSource } from '../../lib/util/listeners.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { until } from '../support/until.ts';
 
 class News extends EventSource<{ news: number }> {
@@ -43,7 +43,7 @@ t.test('a listener that is removed during an event is not called any more', asyn
 });
 
 t.test('events.once waits for events of clients and nodes', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   await until('the listeners to know the leader', () => node.leader);
   const client = Client.local(node);

@@ -5,7 +5,7 @@ import { DeliveryLedger } from '../../../bin/bench/delivery-ledger.ts';
 import { concurrently, type VerificationCounts } from '../../../bin/bench/workload.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 
 const unmeasured = { timeoutMs: 60_000 };
 const client = Client.local(await startOneNode(t), unmeasured);

@@ -5,7 +5,7 @@ import t from '../../support/tap.ts';
 import { converse } from '../../../bin/nc/converse.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { CommandHost } from '../support/run-command.ts';
 
 const node = await startOneNode(t);

@@ -8,7 +8,7 @@ import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { type CommandResult, PROGRAM, run } from '../support/run-command.ts';
 
 const node = await startOneNode(t);

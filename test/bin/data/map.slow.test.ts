@@ -8,7 +8,7 @@ import { converse } from '../../../bin/nc/converse.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { CommandHost, PROGRAM } from '../support/run-command.ts';
 
 const node = await startOneNode(t);

@@ -4,7 +4,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { converse } from '../../../bin/nc/converse.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';

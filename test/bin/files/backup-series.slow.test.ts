@@ -4,7 +4,7 @@ import path from 'node:path';
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost, type CommandResult } from '../support/run-command.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 const host = new CommandHost();
@@ -12,7 +12,7 @@ t.teardown(() => host.close());
 const cordwood = (args: readonly string[]): Promise<CommandResult> => host.run(args);
 
 t.test('--keep names backups by time and removes the oldest', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
   t.teardown(() => server.close());
   const dir = testDir(t);

@@ -6,13 +6,13 @@ import { Client } from '../../../lib/client/index.ts';
 import { Waiters } from '../../../lib/node/requests/waiters.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
-import { steadyClock } from '../../node/support/steady-clock.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { steadyClock } from '../../support/steady-clock.ts';
 import { until } from '../../support/until.ts';
 
-const cluster = await MemoryCluster.start(t, 3, { runtime: steadyClock });
+const cluster = await NodeCluster.start(t, 3, { runtime: steadyClock });
 const leader = await cluster.leader();
-const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+const follower = cluster.nodes.find((node) => node !== leader)!;
 const WAIT = { waitMs: 80_000 };
 const range = (length: number): number[] => Array.from({ length }, (_, n) => n);
 const waiting = (count: number) => until(`${count} to wait`, () => leader.metrics().takers === count);

@@ -5,14 +5,15 @@ import type { OpenChannel } from '../../../lib/client/link/channel.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import type { Welcome } from '../../../protocol/client/client-codec.ts';
-import { steadyClock } from '../../node/support/steady-clock.ts';
+import { steadyClock } from '../../support/steady-clock.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { BinaryClient } from '../../server/support/binary.ts';
-import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 
-const cluster = await EmbeddedCluster.start(t, () => ({ runtime: steadyClock }));
-const addressOf = (id: number): string => `127.0.0.1:${cluster.clientPorts[id - 1]!}`;
+const cluster = await NodeCluster.start(t, 3, { disk: 'files', clientPorts: 'open', runtime: steadyClock });
+const IDS = [1, 2, 3];
+const addressOf = (id: number): string => `127.0.0.1:${cluster.clientPort(id)}`;
 const leader = await until('a leader that has met all members', () =>
   cluster.nodes.find(
     (node) => node.leader?.id === node.id && node.memberAddresses.every(({ address }) => address !== ''),
@@ -43,19 +44,19 @@ t.test('a client that logs in at one address continues elsewhere when that port 
 });
 
 t.test('a node tells its clients when a member moves or is removed', async (t) => {
-  const client = new BinaryClient(cluster.clientPorts[leader.id - 1]!);
+  const client = new BinaryClient(cluster.clientPort(leader.id));
   t.teardown(() => client.destroy());
   const members = (): Welcome['members'] => (client.frames.at(-1)!.value as Welcome).members;
   await client.frame(1);
   t.strictSame(
     members(),
-    cluster.ids.map((id) => ({ id, address: addressOf(id) })),
+    IDS.map((id) => ({ id, address: addressOf(id) })),
   );
 
-  const moved = cluster.ids.find((id) => id !== leader.id)!;
-  const clientAddress = `localhost:${cluster.clientPorts[moved - 1]!}`;
+  const moved = IDS.find((id) => id !== leader.id)!;
+  const clientAddress = `localhost:${cluster.clientPort(moved)}`;
   await cluster.stop(moved);
-  await cluster.boot(moved, { runtime: steadyClock, clientAddress });
+  await cluster.startNode(moved, { clientAddress });
   await until('the new address', () => members()![moved - 1]!.address === clientAddress);
 
   await using admin = Client.local(leader, { timeoutMs: 60_000 });
@@ -64,6 +65,6 @@ t.test('a node tells its clients when a member moves or is removed', async (t) =
   await until('the removal', () => members()!.length === 2);
   t.strictSame(
     members()!.map(({ id }) => id),
-    cluster.ids.filter((id) => id !== moved),
+    IDS.filter((id) => id !== moved),
   );
 });

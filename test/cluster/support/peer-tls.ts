@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import type { NodeTlsOptions } from '../../../lib/node/options/node-options.ts';
-import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 import { TestAuthority } from '../../transport/support/peer-certificates.ts';
 
@@ -21,7 +21,7 @@ function plainPeersOf(node: RaftNode): number {
 const electionTimeoutMs = 10_000;
 
 /** Waits until all nodes that run follow one leader. Returns its term. */
-function agreedTerm({ nodes }: EmbeddedCluster): Promise<number> {
+function agreedTerm({ nodes }: NodeCluster): Promise<number> {
   return until('all nodes to follow one leader', () => {
     const [term, ...others] = nodes.map((node) => (node.leader === null ? 0 : node.status().term));
     return term !== 0 && others.every((other) => other === term) && term;
@@ -30,7 +30,11 @@ function agreedTerm({ nodes }: EmbeddedCluster): Promise<number> {
 
 /** Changes `count` nodes to required TLS and back, one after another, while they serve. */
 export async function changeTlsAndBack(t: Test, count: number): Promise<void> {
-  const cluster = await EmbeddedCluster.start(t, () => ({ electionTimeoutMs }), count);
+  const cluster = await NodeCluster.start(t, count, {
+    disk: 'files',
+    clientPorts: 'open',
+    electionTimeoutMs,
+  });
   await using client = await cluster.connect();
   let [pushed, isOver] = [0, false];
   const push = async (): Promise<void> => {
@@ -42,12 +46,11 @@ export async function changeTlsAndBack(t: Test, count: number): Promise<void> {
   const load = Promise.all([push(), push(), push(), push()]);
   for (const peers of ['allow', 'require', 'allow', undefined] as const) {
     let term = 0;
-    for (const id of cluster.ids) {
+    for (let id = 1; id <= count; id++) {
       // A leader that stops hands over, which takes a term with or without TLS.
       await cluster.stop(id);
       term = await agreedTerm(cluster);
-      const tls = peers === undefined ? {} : { tls: tlsOf(id, peers) };
-      await cluster.boot(id, { electionTimeoutMs, ...tls });
+      await cluster.startNode(id, peers === undefined ? {} : { tls: tlsOf(id, peers) });
       t.equal(await agreedTerm(cluster), term, `no election because node ${id} is back`);
     }
     // Nodes that have a certificate notice on their own that all others have one, too.

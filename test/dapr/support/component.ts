@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Client } from '../../../lib/client/index.ts';
 import { loadGrpc } from '../../../lib/dapr/grpc.ts';
 import { type DaprServer, serveDapr } from '../../../lib/dapr/serve-dapr.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import type { Ending } from '../../support/ending.ts';
 import { Sidecar } from './sidecar.ts';
 

@@ -16,7 +16,7 @@ import { startTestNode } from '../../../lib/testing/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { Random } from '../../support/random.ts';
 import { root } from '../../support/root.ts';
 import { until } from '../../support/until.ts';
@@ -187,14 +187,18 @@ t.test(
 
 t.test('replicas of two versions agree, and new rules can begin when the last one is upgraded', async (t) => {
   const parts = new Map<number, MachinePart>();
-  const machineOf = (id: number, part: MachinePart): { machine: StateMachine } => {
+  const machineOf = (id: number, part: MachinePart): StateMachine => {
     parts.set(id, part);
-    return { machine: combine({ name: 'jobs', parts: [part] }) };
+    return combine({ name: 'jobs', parts: [part] });
   };
-  const cluster = await EmbeddedCluster.start(t, (id) => machineOf(id, new BullPart()));
+  const cluster = await NodeCluster.start(t, 3, {
+    disk: 'files',
+    clientPorts: 'open',
+    machineOf: (id) => machineOf(id, new BullPart()),
+  });
   const upgrade = async (id: number): Promise<void> => {
     await cluster.stop(id);
-    await cluster.boot(id, machineOf(id, nextPart()));
+    await cluster.startNode(id, { machine: machineOf(id, nextPart()) });
     await cluster.node(id).ready();
   };
   /** A program that starts on a node, adds a job and ends. Resolves to the name that the job has got. */

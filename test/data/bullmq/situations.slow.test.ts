@@ -4,7 +4,7 @@ import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { crc32 } from '../../../protocol/crc.ts';
-import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 import { hasRedis, type Restartable, startRedis } from './support/redis.ts';
 
@@ -192,12 +192,12 @@ const ODD_INPUT: Record<string, (program: Program) => Promise<unknown>> = {
 };
 
 await t.test('the same on both stores', { skip: !hasRedis && 'needs redis-server' }, async (t) => {
-  const optionsOf = (): { machine: ReturnType<typeof builtInMachine> } => ({ machine: builtInMachine() });
-  const [redis, cluster] = await Promise.all([startRedis(t), EmbeddedCluster.start(t, optionsOf)]);
-  const addresses = cluster.clientPorts.map((port) => `127.0.0.1:${port}`);
+  const onFiles = { disk: 'files', clientPorts: 'open', machineOf: () => builtInMachine() } as const;
+  const [redis, cluster] = await Promise.all([startRedis(t), NodeCluster.start(t, 3, onFiles)]);
+  const { addresses } = cluster;
   const some = (ids: number[]): Restartable => ({
     stop: () => Promise.all(ids.map((id) => cluster.stop(id))),
-    start: () => Promise.all(ids.map((id) => cluster.boot(id, optionsOf()))),
+    start: () => Promise.all(ids.map((id) => cluster.startNode(id))),
   });
   const compare = async (
     name: string,

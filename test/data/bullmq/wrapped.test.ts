@@ -6,7 +6,7 @@ import { BullPart } from '../../../lib/data/bullmq/public.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
 import { combine, type StateMachine, wrapMachine } from '../../../lib/machine/index.ts';
 import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { newJob, QUEUE } from './support/driven-part.ts';
 
@@ -27,7 +27,7 @@ for (const [kind, wrap] of Object.entries(WRAPPERS))
   t.test(`BullMQ's logs are limited to the reserve behind ${kind}`, async (t) => {
     const ram = new SimMemory();
     const machineOf = (): StateMachine => wrap(combine({ name: 'jobs', parts: [new BullPart()] }));
-    const cluster = await MemoryCluster.start(t, 1, {
+    const cluster = await NodeCluster.start(t, 1, {
       ramOf: () => ram,
       machineOf,
       electionTimeoutMs: 600_000,

@@ -1,10 +1,10 @@
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 
 t.test('merged data can be used from the shell', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
   const host = new CommandHost();
   t.teardown(async () => {

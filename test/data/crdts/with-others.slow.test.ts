@@ -5,7 +5,8 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { MemoryCluster, replacing } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 import { Pretended, Unpaged } from '../../node/support/pretended-memory.ts';
 import { ask } from '../../server/support/http.ts';
 import { open, untilOverview } from '../../server/support/overview.ts';
@@ -16,23 +17,23 @@ import { MergedCaller } from './service/support/merged-caller.ts';
 const MIB = 1 << 20;
 
 t.test('a node that has heard of merged data says so before the data has arrived', async (t) => {
-  const cluster = await MemoryCluster.start(t, 2, {
+  const cluster = await NodeCluster.start(t, 2, {
     through: (_id, transport) =>
       replacing(transport, {
         send: (peer, lane, parts) =>
           peerFrameKind(parts[0]!, 0) === PeerKind.mergedChanges || transport.send(peer, lane, parts),
       }),
   });
-  const server = await open(t, cluster.nodes.get(2)!);
+  const server = await open(t, cluster.node(2));
   t.equal((await untilOverview(server, 'an overview', () => true)).merged, undefined);
-  await new MergedCaller(cluster.nodes.get(1)!).add('likes', 1);
+  await new MergedCaller(cluster.node(1)).add('likes', 1);
   const { merged } = await untilOverview(server, 'merged data', (overview) => overview.merged !== undefined);
   t.strictSame(merged, { names: 0, bytes: 0, canWrite: true, apart: [1] });
 });
 
 t.test('a voter whose memory is full stops their growth', async (t) => {
   const rams = [1, 2, 3].map(() => new Pretended());
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     ramOf: (id) => rams[id - 1],
     electionTimeoutMs: 400,
     machineOf: () => new Unpaged(),

@@ -8,8 +8,8 @@ import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, type RaftNode, type StateMachine, wrapMachine } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
-import { steadyClock } from '../../node/support/steady-clock.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { steadyClock } from '../../support/steady-clock.ts';
 import { until } from '../../support/until.ts';
 
 const HISTORY_BYTES = 1 << 20;
@@ -40,7 +40,7 @@ async function setUp(t: Test): Promise<Setup> {
   };
   // Writes wait for watchers for half an election timeout at most, which a busy machine must not exceed.
   const options = { machineOf, runtime: steadyClock, electionTimeoutMs: 60_000 };
-  const node = await (await MemoryCluster.start(t, 1, options)).leader();
+  const node = await (await NodeCluster.start(t, 1, options)).leader();
   await node.ready();
   const server = await startServer({ node, listen: { port: 0 } });
   const client = Client.local(node, { timeoutMs: 90_000 });

@@ -6,7 +6,7 @@ import { Client } from '../../../lib/client/index.ts';
 import { combine, MapPart } from '../../../lib/primitives/index.ts';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { ask, errorOf } from '../../server/support/http.ts';
 
 interface Message {
@@ -18,8 +18,8 @@ interface Message {
 /** A machine of one's own: it has maps, and is not that of `cordwood start`. */
 const shop = () => combine({ name: 'shop', parts: [new MapPart({ recentBytes: 4096 })] });
 
-const cluster = await MemoryCluster.start(t, 2, { machineOf: shop });
-const nodes = [cluster.nodes.get(1)!, cluster.nodes.get(2)!];
+const cluster = await NodeCluster.start(t, 2, { machineOf: shop });
+const nodes = [cluster.node(1), cluster.node(2)];
 const servers = await Promise.all(nodes.map((node) => startServer({ node, listen: { port: 0 } })));
 const client = Client.local(nodes[0]!);
 t.teardown(() => Promise.all([client.close(), ...servers.map((server) => server.close())]));

@@ -1,4 +1,4 @@
-import { replacing } from '../../node/support/memory-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { type Program, unless } from '../../sim/pairs/program.ts';
 import { BEFORE_LEVELS } from '../../sim/pairs/releases.ts';

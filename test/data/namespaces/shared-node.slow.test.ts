@@ -19,7 +19,7 @@ import {
 import { Limits, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { encode } from '../../server/resp/support/resp-client.ts';
 import { BinaryClient, type TestFrame } from '../../server/support/binary.ts';
@@ -267,9 +267,9 @@ t.test('audit lines name the namespace, and what was refused', async (t) => {
 });
 
 t.test('a follower passes on the largest command, and serves a new session at once', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: builtInMachine });
+  const cluster = await NodeCluster.start(t, 3, { machineOf: builtInMachine });
   const leader = await cluster.leader();
-  const follower = cluster.nodes.get((leader.id % 3) + 1)!;
+  const follower = cluster.node((leader.id % 3) + 1);
   await follower.ready();
   const own = new AuthFile(t);
   const token = own.add('app', ['read', 'write']);

@@ -12,7 +12,7 @@ import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';
 import type { Ending } from '../../support/ending.ts';
 
@@ -30,19 +30,19 @@ const PIPELINE = ['LPUSH s a b c', 'LTRIM s 0 1', 'LMOVE s t LEFT LEFT', 'LPUSH 
 const REPLIES = ':3 +OK $1 c :2 *2 $1 d $1 b';
 
 /** Three upgraded nodes whose stacks are still at level 3. */
-async function upgradedCluster(t: Ending): Promise<MemoryCluster> {
+async function upgradedCluster(t: Ending): Promise<NodeCluster> {
   const machineOf = () => Object.assign(new StackMachine(), { features: ['release-2', 'level:3'] });
-  const cluster = await MemoryCluster.start(t, 3, { machineOf });
+  const cluster = await NodeCluster.start(t, 3, { machineOf });
   await (await cluster.leader()).ready();
   cluster.machineOf = () => new StackMachine();
   for (const id of [1, 2, 3]) await cluster.stop(id);
-  const nodes = await Promise.all([1, 2, 3].map((id) => cluster.boot(id)));
+  const nodes = await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
   await Promise.all(nodes.map((node) => node.ready()));
   return cluster;
 }
 
-const finalizations = ({ warnings }: MemoryCluster) =>
-  warnings.filter(({ code }) => code === 'UPGRADE_FINALIZED');
+const finalizations = ({ logs }: NodeCluster) =>
+  logs.filter(({ level, code }) => level === 'warn' && code === 'UPGRADE_FINALIZED');
 
 t.test('the command that finalizes an upgrade is named once, without its values', async (t) => {
   const cluster = await upgradedCluster(t);
@@ -51,13 +51,16 @@ t.test('the command that finalizes an upgrade is named once, without its values'
   t.strictSame(finalizations(cluster), []);
   t.strictSame([await client.stack('secret').trim(1), await client.stack('s').clear()], [0, 1]);
   t.match(finalizations(cluster), [
-    { needsOperator: true, message: /^the command "trim" needs level:4, .*rollback .* no longer possible/ },
+    {
+      fields: { needsOperator: true },
+      message: /^the command "trim" needs level:4, .*rollback .* no longer possible/,
+    },
   ]);
 });
 
 t.test('no Redis command finalizes an upgrade', async (t) => {
   const cluster = await upgradedCluster(t);
-  const nodes = [...cluster.nodes.values()];
+  const nodes = cluster.nodes;
   const leader = await cluster.leader();
   const redis = await redisClientOf(
     t,
@@ -80,8 +83,8 @@ t.test('no Redis command finalizes an upgrade', async (t) => {
 t.test('the Redis commands wait for the first leader of a new cluster', async (t) => {
   const asPart = () => combine({ name: 'own', parts: [new StackMachine()] });
   for (const machineOf of [builtInMachine, asPart]) {
-    const cluster = await MemoryCluster.start(t, 3, { machineOf });
-    const redis = await redisClientOf(t, cluster.nodes.get(2)!);
+    const cluster = await NodeCluster.start(t, 3, { machineOf });
+    const redis = await redisClientOf(t, cluster.node(2));
     t.equal(await redis.say('LTRIM s 0 0', ...PIPELINE), `+OK ${REPLIES}`);
   }
 });

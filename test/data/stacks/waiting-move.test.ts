@@ -8,14 +8,14 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';
 import { ask } from '../../server/support/http.ts';
 import { until } from '../../support/until.ts';
 
-const cluster = await MemoryCluster.start(t, 3, { machineOf: builtInMachine });
+const cluster = await NodeCluster.start(t, 3, { machineOf: builtInMachine });
 const leader = await cluster.leader();
-const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+const follower = cluster.nodes.find((node) => node !== leader)!;
 const server = await startServer({ node: follower, listen: { port: 0 } });
 const client = Client.local(follower);
 const redis = new RespClient(server.port);
@@ -112,7 +112,7 @@ t.test('a move waits in a pipe, and the next line may supply its value', async (
 
 t.test('a leader that cannot let a move wait refuses it, and the error mentions the upgrade', async (t) => {
   const machineOf = () => Object.assign(new StackMachine(), { stock: () => null });
-  const older = await MemoryCluster.start(t, 1, { machineOf });
+  const older = await NodeCluster.start(t, 1, { machineOf });
   await using own = Client.local(await older.leader());
   await own.push('s', 1);
   await t.rejects(own.stack('s').move('t', LONG), {

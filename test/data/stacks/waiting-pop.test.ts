@@ -9,12 +9,12 @@ import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { ask } from '../../server/support/http.ts';
 
-const cluster = await MemoryCluster.start(t, 3);
+const cluster = await NodeCluster.start(t, 3);
 const leader = await cluster.leader();
-const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+const follower = cluster.nodes.find((node) => node !== leader)!;
 const server = await startServer({ node: follower, listen: { port: 0 } });
 const client = await Client.connect({ addresses: [server.address] });
 const host = new CommandHost();

@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client, type Transaction } from '../../../lib/client/index.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { shareOneNode } from '../namespaces/support/tenants.ts';
 
@@ -50,7 +50,7 @@ t.test('at a node without views, nothing inconsistent reaches the caller', async
     };
     return machine;
   };
-  const client = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader(), {
+  const client = Client.local(await (await NodeCluster.start(t, 1, { machineOf })).leader(), {
     timeoutMs: 30_000,
   });
   t.strictSame(await readPair(client, client), {

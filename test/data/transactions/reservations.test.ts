@@ -9,7 +9,7 @@ import { RESERVED_MS } from '../../../lib/data/transactions/state/reservations.t
 import type { MachinePart } from '../../../lib/machine/combined/combine.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { PartRun } from '../../machine/support/part-run.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_WRITE_IN_TRANSACTION');

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import t from '../../support/tap.ts';
 import { Client, type Transaction } from '../../../lib/client/index.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);
 const [client, other] = [Client.local(node), Client.local(node)];

@@ -5,7 +5,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { Client } from '../../../lib/index.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { until } from '../../support/until.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 

@@ -5,7 +5,8 @@ import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
 import type { Channel } from '../../../lib/client/link/channel.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { Lane } from '../../../protocol/constants.ts';
-import { MemoryCluster, replacing } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import t from '../../support/tap.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -35,7 +36,7 @@ async function listen(client: Client, name: string, options = DIRECT): Promise<L
 
 let isDropping = false;
 let brokenLink: number[] = [];
-const cluster = await MemoryCluster.start(t, 3, {
+const cluster = await NodeCluster.start(t, 3, {
   electionTimeoutMs: 3000,
   machineOf: () => builtInMachine(),
   through: (id, transport) =>
@@ -47,7 +48,7 @@ const cluster = await MemoryCluster.start(t, 3, {
     }),
 });
 const leader = await cluster.leader();
-const nodes = [leader, ...[...cluster.nodes.values()].filter((node) => node !== leader)];
+const nodes = [leader, ...cluster.nodes.filter((node) => node !== leader)];
 await Promise.all(nodes.map((node) => node.ready()));
 const [atLeader, here, there] = nodes.map((node) => Client.local(node)) as [Client, Client, Client];
 
@@ -214,15 +215,15 @@ t.test('an orderly shutdown is no gap, neither on that node nor on the others', 
   for (const listener of listeners) t.strictSame(await listener.upTo(1), [1]);
   await node.close();
   // The first frame of a new run shows whether the previous one had announced its end.
-  const restarted = await cluster.boot(node.id);
+  const restarted = await cluster.startNode(node.id);
   await Client.local(restarted).topic('farewell', DIRECT).publish(2);
   for (const [i, listener] of listeners.entries())
     t.strictSame(await listener.upTo(nodes[i] === node ? undefined : 2), nodes[i] === node ? [] : [2]);
 });
 
 t.test('publishing and subscribing work without a majority', async (t) => {
-  for (const id of [2, 3]) await cluster.nodes.get(id)!.close({ transfer: false });
-  const client = Client.local(cluster.nodes.get(1)!);
+  for (const id of [2, 3]) await cluster.node(id).close({ transfer: false });
+  const client = Client.local(cluster.node(1));
   await using listener = await listen(client, 'alone');
   await client.topic('alone', DIRECT).publish(1);
   t.strictSame(await listener.upTo(1), [1]);

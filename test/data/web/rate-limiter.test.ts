@@ -3,8 +3,8 @@ import t from '../../support/tap.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, defineMachine, type StateMachine } from '../../../lib/index.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { until } from '../../support/until.ts';
 
 const node = await startOneNode(t);
@@ -64,7 +64,7 @@ t.test("beside a program's own machine, the window is recorded only if there are
         parts: [new CounterPart(), ...(hasMaps ? [new MapPart()] : [])],
       });
     };
-    const own = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader());
+    const own = Client.local(await (await NodeCluster.start(t, 1, { machineOf })).leader());
     for (const perMs of [600_000, 900_000])
       t.match(await own.rateLimiter('logins', { limit: 5, perMs }).take('ann'), { remaining: 4 });
     t.strictSame(await own.ask(null), [], 'the machine has got no command');

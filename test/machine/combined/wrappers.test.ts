@@ -22,7 +22,7 @@ import { lacksMakesRoom, versionsOf } from '../../../lib/machine/questions.ts';
 import { ask, holdersOf, route } from '../../../lib/machine/router.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { workMonitorOf } from '../../../lib/work-health/work-monitor.ts';
 
@@ -64,7 +64,7 @@ const shop = (): StateMachine =>
 
 for (const [kind, wrap] of Object.entries(WRAPPERS)) {
   t.test(`${kind}: namespaces, transactions with a key, and monitoring`, async (t) => {
-    const cluster = await MemoryCluster.start(t, 1, { machineOf: () => wrap(builtInMachine()) });
+    const cluster = await NodeCluster.start(t, 1, { machineOf: () => wrap(builtInMachine()) });
     const node = await cluster.leader();
     await node.ready();
     const [plain, blog] = [Client.local(node), Client.local(node, { namespace: 'blog' })];
@@ -129,7 +129,7 @@ t.test('an ability is found through wrappers and namespaces, which know nothing 
 
 t.test('one namespace of a wrapped machine can be backed up alone', async (t) => {
   const machine = wrapMachine(builtInMachine(), {});
-  const node = await (await MemoryCluster.start(t, 1, { machineOf: () => machine })).leader();
+  const node = await (await NodeCluster.start(t, 1, { machineOf: () => machine })).leader();
   for (const namespace of ['blog', 'shop'])
     await Client.local(node, { namespace }).push(`of ${namespace}`, 1);
   const view = snapshotOfNamespace(machine, node.status().config.features!, 'blog');

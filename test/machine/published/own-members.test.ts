@@ -7,7 +7,7 @@ import { adapt } from '../../../lib/machine/published/adapt.ts';
 import { MEMBER_FORMS } from '../../../lib/machine/published/member-forms.ts';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { workMonitorOf } from '../../../lib/work-health/work-monitor.ts';
 import { until } from '../../support/until.ts';
 
@@ -74,7 +74,7 @@ const MACHINES: Record<string, () => StateMachine> = {
 
 for (const [kind, machineOf] of Object.entries(MACHINES))
   t.test(kind, async (t) => {
-    const cluster = await MemoryCluster.start(t, 1, { machineOf });
+    const cluster = await NodeCluster.start(t, 1, { machineOf });
     const node = await cluster.leader();
     const client = Client.local(node);
     t.equal(await client.send('a', { idempotencyKey: 'first' }), 1);
@@ -90,7 +90,7 @@ for (const [kind, machineOf] of Object.entries(MACHINES))
 
 t.test('a subclass of a machine of this package is free to use the former names', async (t) => {
   const machineOf = (): StateMachine => withMembers(new StackMachine(), FORMER_METHODS, method);
-  const client = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader());
+  const client = Client.local(await (await NodeCluster.start(t, 1, { machineOf })).leader());
   const popped = client.stack('a').pop({ waitMs: 60_000 });
   await client.stack('a').push(1);
   t.strictSame([await popped, called], [1, []]);

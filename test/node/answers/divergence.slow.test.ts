@@ -8,7 +8,9 @@ import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { hearReports } from '../support/hear-reports.ts';
+import { pushValues } from '../support/stack-values.ts';
 import type { Ending } from '../../support/ending.ts';
 
 /** Answers one command in another way than it should. */
@@ -28,7 +30,7 @@ class FaultyMachine extends StackMachine {
 }
 
 interface Faulty {
-  readonly cluster: MemoryCluster;
+  readonly cluster: NodeCluster;
   readonly leader: RaftNode;
   /** The replica that answers entry `at` in another way. */
   readonly node: RaftNode;
@@ -36,18 +38,18 @@ interface Faulty {
 }
 
 async function startFaulty(t: Ending, at: number): Promise<Faulty> {
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3);
   const leader = await cluster.leader();
   const faulty = leader.id === 1 ? 2 : 1;
   await cluster.stop(faulty);
   cluster.machineOf = (id) => (id === faulty ? new FaultyMachine(at) : new StackMachine());
-  const node = await cluster.boot(faulty);
+  const node = await cluster.startNode(faulty);
   return { cluster, leader, node, faulty };
 }
 
 t.test('a replica with different answers stops and reports it, and the others continue', async (t) => {
   const { cluster, leader, faulty, node } = await startFaulty(t, 100);
-  await cluster.push(0, 300);
+  await pushValues(cluster, 0, 300);
   await until('the replica to stop', () => node.failure !== null);
   t.match(node.failure, { code: 'STATE_DIVERGED' });
   await node.closed;
@@ -57,8 +59,8 @@ t.test('a replica with different answers stops and reports it, and the others co
       (line) => line.startsWith(`${faulty}:`) && line.includes('answers of this node and of another differ'),
     ),
   );
-  cluster.nodes.delete(faulty);
-  await cluster.push(300, 310);
+  await cluster.stop(faulty);
+  await pushValues(cluster, 300, 310);
   t.strictSame(await new Caller(leader).query(StackOp.size, 's'), { status: Status.ok, value: 310 });
 });
 
@@ -67,7 +69,7 @@ t.test('a quiet cluster also finds different answers, in each second with writes
   let pushes = 0;
   await until('the replica to stop', async () => {
     // Some 240 pushes, 5 ms and more apart: a second begins among them, and the 256th entry is not.
-    if (leader.status().commitIndex < 245) await cluster.push(pushes, ++pushes);
+    if (leader.status().commitIndex < 245) await pushValues(cluster, pushes, ++pushes);
     return node.failure !== null;
   });
   t.match(node.failure, { code: 'STATE_DIVERGED' });
@@ -75,23 +77,23 @@ t.test('a quiet cluster also finds different answers, in each second with writes
 });
 
 t.test('replicas that started from snapshots are compared, too', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { snapshotLogBytes: 3000 });
+  const cluster = await NodeCluster.start(t, 3, { snapshotLogBytes: 3000 });
   const leader = await cluster.leader();
   const behind = leader.id === 1 ? 2 : 1;
   await cluster.stop(behind);
-  await cluster.push(0, 200);
+  await pushValues(cluster, 0, 200);
   await until('a compacted log', () => leader.status().firstIndex > 50);
   // The leader has a sum of its own of every entry that is summed up, so it compares whatever the other reports.
   let compared = 0;
-  cluster.hearReports(leader.id, (from, { checkIndex }) => {
+  hearReports(cluster, leader.id, (from, { checkIndex }) => {
     if (from === behind) compared = checkIndex;
   });
-  const node = await cluster.boot(behind);
-  await cluster.push(200, 600);
+  const node = await cluster.startNode(behind);
+  await pushValues(cluster, 200, 600);
   // Its last snapshot may cover all of those that are summed up.
   let pushes = 600;
   await until('a sum of the node that was behind', async () => {
-    await cluster.push(pushes, ++pushes);
+    await pushValues(cluster, pushes, ++pushes);
     return compared > 200;
   });
   t.equal(node.failure, null);

@@ -5,7 +5,7 @@ import t from '../../support/tap.ts';
 import { Client, collection, defineMachine, RaftNode, type StateMachine } from '../../../lib/index.ts';
 import { AnswerFiles } from '../../../lib/log/directory/answer-files.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
-import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM, run } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -27,16 +27,16 @@ const dir = testDir(t);
 
 t.test('recover makes a cluster of its history alone', async (t) => {
   const optionsOf = (id: number) => ({ dataDir: `${dir}/${id}`, machine: bank() });
-  const cluster = await EmbeddedCluster.start(t, optionsOf);
+  const cluster = await NodeCluster.start(t, 3, { disk: 'files', clientPorts: 'open', optionsOf });
   const client = Client.local(cluster.node(1), { timeoutMs: 60_000 });
   await client.send(['add', -50]);
   t.equal(await client.ask(['balance']), -50);
   await client.close();
   const index = cluster.node(1).status().appliedIndex;
-  for (const id of cluster.ids) await cluster.stop(id);
+  for (const id of [1, 2, 3]) await cluster.stop(id);
   const verdict = { index, term: 0, digest: null, peer: 2, isUndecidable: true, lateNode: 1 };
   new AnswerFiles(new NodeDisk(), `${dir}/1/answers`, 0).noteDivergence(verdict);
-  await t.rejects(cluster.boot(1, optionsOf(1)), {
+  await t.rejects(cluster.startNode(1), {
     code: 'STATE_DIVERGED',
     message: /run cordwood recover with its data directory alone/,
   });

@@ -8,7 +8,7 @@ import type { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { Caller, type Answer } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
@@ -28,8 +28,8 @@ t.test('a node whose machine has failed reports that, and does not look like a l
     apply: (_state, command) => Object.keys(command).length,
     query: () => null,
   });
-  const cluster = await NodeCluster.start(t, 1, { machine });
-  const node = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+  const node = await cluster.settled();
   t.ok(node.explain().healthy);
   const failed = new Promise((resolve) => {
     node.onFailure(resolve);
@@ -59,8 +59,8 @@ t.test('a local client of a node that has stopped is told why', async (t) => {
     },
     query: () => null,
   });
-  const cluster = await NodeCluster.start(t, 1, { machine });
-  const node = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+  const node = await cluster.settled();
   await using early = Client.local(node);
   const outcome = await early.send(1).catch((error: unknown) => (error as CordwoodError).outcome);
   t.equal(outcome, 'unknown');
@@ -83,8 +83,8 @@ t.test(
       },
       query: () => null,
     });
-    const cluster = await NodeCluster.start(t, 1, { machine });
-    const node = await cluster.leader();
+    const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+    const node = await cluster.settled();
     const [one, two] = [new Caller(node), new Caller(node)];
     const send = (caller: Caller, text: string): Promise<Answer> =>
       caller.send((out, id) => {

@@ -9,7 +9,7 @@ import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.jobs = 3;
 
@@ -25,20 +25,20 @@ function clientOf(t: Test, node: RaftNode): Client {
 t.test(
   'a repeat gets the first answer after a later change, a new leader and a restart of all',
   async (t) => {
-    const cluster = await NodeCluster.start(t, 3, PATIENT, 1);
-    const { admin } = clientOf(t, await cluster.leader());
+    const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...PATIENT, spares: 1 });
+    const { admin } = clientOf(t, await cluster.settled());
     const once = { idempotencyKey: 'set' };
     t.equal((await admin.set({ voters: [1, 2] }, { ...once, dryRun: true })).done, false, 'uses up no key');
     const first = await admin.set({ voters: [1, 2, 3] }, once);
     await cluster.startNode(4, { join: true });
-    await admin.add({ id: 4, address: cluster.address(4) });
+    await admin.add({ id: 4, address: cluster.peerAddress(4) });
     await admin.transferLeadershipTo(4);
     t.strictSame(await admin.set({ voters: [1, 2, 3] }, { ...once, timeoutMs: 30_000, force: false }), first);
-    for (const id of [1, 2, 3, 4]) await cluster.stop(id);
+    for (const id of [1, 2, 3, 4]) await cluster.stop(id, { transfer: false });
     for (const id of [1, 2, 3, 4]) await cluster.startNode(id, { join: id === 4 });
     const client = clientOf(t, cluster.node(2));
     t.strictSame(await client.admin.set({ voters: [1, 2, 3] }, once), first);
-    t.strictSame((await cluster.leader()).status().config.voters, [1, 2, 3, 4]);
+    t.strictSame((await cluster.settled()).status().config.voters, [1, 2, 3, 4]);
 
     await t.rejects(client.admin.remove(4, once), { code: 'KEY_REUSED', outcome: 'not_applied' });
     await t.rejects(client.push('jobs', 1, once), { code: 'KEY_REUSED' });
@@ -48,23 +48,23 @@ t.test(
 );
 
 t.test('a transfer moves leadership once, and the new leader has its answer', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, PATIENT);
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...PATIENT });
   await cluster.meet();
-  const old = await cluster.leader();
+  const old = await cluster.settled();
   const once = { idempotencyKey: 'transfer' };
   const next = await clientOf(t, old).admin.transferLeadershipTo(undefined, once);
   t.not(next, old.id);
   const { admin } = clientOf(t, cluster.node(next));
   const third = await admin.transferLeadershipTo(6 - old.id - next);
   t.equal(await admin.transferLeadershipTo(undefined, once), next);
-  t.equal((await cluster.leader()).id, third);
+  t.equal((await cluster.settled()).id, third);
 });
 
 t.test('an attempt that left no answer is continued, unless that would undo a later change', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, PATIENT, 2);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...PATIENT, spares: 2 });
+  const leader = await cluster.settled();
   const { admin } = clientOf(t, leader);
-  const [four, five] = [4, 5].map((id) => ({ id, peerAddress: cluster.address(id) }));
+  const [four, five] = [4, 5].map((id) => ({ id, peerAddress: cluster.peerAddress(id) }));
   const setFive = (): Promise<unknown> =>
     admin.set({ voters: [1, 2, 3, 5], members: [five!] }, { idempotencyKey: 'five' });
   const addFour = (): Promise<{ changed: boolean }> =>
@@ -75,15 +75,15 @@ t.test('an attempt that left no answer is continued, unless that would undo a la
   for (const id of [4, 5]) await cluster.startNode(id, { join: true });
   t.equal((await addFour()).changed, true);
   await t.rejects(setFive(), { code: 'CONFIG_MISMATCH', outcome: 'unknown', message: /role of node 4/ });
-  t.strictSame((await cluster.leader()).status().config.voters, [1, 2, 3, 4]);
+  t.strictSame((await cluster.settled()).status().config.voters, [1, 2, 3, 4]);
 });
 
 t.test('a key does not block the change that lets writes continue', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const { admin } = clientOf(t, leader);
   await admin.set({ copies: 3 });
-  await cluster.stop((leader.id % 3) + 1);
+  await cluster.stop((leader.id % 3) + 1, { transfer: false });
   const first = await admin.set({ copies: 2 }, { idempotencyKey: 'way out' });
   t.match(first, { changed: true, config: { copies: 2 } });
   t.strictSame(await admin.set({ copies: 2 }, { idempotencyKey: 'way out' }), first);

@@ -9,8 +9,10 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { until } from '../../support/until.ts';
 import { type Answer, Caller } from '../support/caller.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
-import { startOneNode } from '../support/one-node.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
+import { replacing } from '../../support/replacing.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 
 function ask(caller: Caller, request: object): Promise<Answer> {
   return caller.send((out, id) => encodeAdminRequest(out, id, request));
@@ -44,9 +46,9 @@ t.test('a wait that is repeated on another connection takes the place of the fir
 });
 
 t.test('a follower that stops answers the requests that it has passed on', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 600_000 });
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 600_000 });
   const leader = await cluster.leader();
-  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  const follower = cluster.nodes.find((node) => node !== leader)!;
   await follower.ready();
   const wait = waitToPop(new Caller(follower), 'a');
   await until('it to wait', () => leader.metrics().takers === 1);
@@ -63,7 +65,7 @@ t.test('new learners without the voters are refused, and not ignored', async (t)
 
 t.test('a change that waits for another one starts from the result of that', async (t) => {
   let held: (() => boolean)[] | null = null;
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: 600_000,
     through: (_id, transport) =>
       replacing(transport, {
@@ -74,7 +76,7 @@ t.test('a change that waits for another one starts from the result of that', asy
         },
       }),
   });
-  await cluster.push(0, 1);
+  await pushValues(cluster, 0, 1);
   const leader = await cluster.leader();
   await until('all voters to be up', () => leader.members().members.every(({ live }) => live));
   const learners = [(leader.id % 3) + 1];
@@ -97,8 +99,8 @@ t.test('a change that waits for another one starts from the result of that', asy
 });
 
 t.test('a call whose signal has aborted already changes nothing', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 600_000 });
-  await cluster.push(0, 1);
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 600_000 });
+  await pushValues(cluster, 0, 1);
   const leader = await cluster.leader();
   const { configIndex, term } = leader.core;
   const signal = AbortSignal.abort();
@@ -106,14 +108,14 @@ t.test('a call whose signal has aborted already changes nothing', async (t) => {
   await t.rejects(leader.reconfigure({ voters: [leader.id] }, { force: true, signal }), nothing);
   await t.rejects(leader.activateFeatures({ signal }), nothing);
   await t.rejects(leader.transferLeadershipTo(0, { signal }), nothing);
-  await cluster.push(1, 2);
+  await pushValues(cluster, 1, 2);
   t.match(leader.core, { configIndex, term, role: 'leader' });
 });
 
 t.test('a follower that has stopped passes no request on, because it would miss the answer', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 600_000 });
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 600_000 });
   const leader = await cluster.leader();
-  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  const follower = cluster.nodes.find((node) => node !== leader)!;
   await follower.ready();
   const closed = follower.close({ transfer: false });
   const wait = waitToPop(new Caller(follower), 'a');
@@ -123,7 +125,7 @@ t.test('a follower that has stopped passes no request on, because it would miss 
 
 t.test('a wait whose call was lost with a connection of the leader is repeated', async (t) => {
   let losesCalls = true;
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: 600_000,
     through: (_id, transport) =>
       replacing(transport, {
@@ -136,13 +138,13 @@ t.test('a wait whose call was lost with a connection of the leader is repeated',
       }),
   });
   const leader = await cluster.leader();
-  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  const follower = cluster.nodes.find((node) => node !== leader)!;
   await follower.ready();
   await using client = Client.local(follower);
   const popped = client.stack('jobs').pop({ waitMs: 600_000 });
   await until('it to wait', () => leader.metrics().takers === 1);
   await new Caller(leader).command(StackOp.push, 'jobs', 1);
   await until('the call to be lost', () => !losesCalls);
-  cluster.inboxes.get(follower.id)!.onRedialled!(leader.id, Lane.data);
+  cluster.inbox(follower.id).onRedialled!(leader.id, Lane.data);
   t.equal(await popped, 1);
 });

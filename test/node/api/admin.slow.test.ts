@@ -3,16 +3,16 @@ import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.test('members can be added, promoted, removed and listed through any node', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   const follower = cluster.nodes.find((n) => n.id !== leader.id)!;
   const client = Client.local(follower);
   t.teardown(() => client.close());
   await cluster.startNode(4, { join: true });
-  const four = { id: 4, address: cluster.address(4) };
+  const four = { id: 4, address: cluster.peerAddress(4) };
 
   const dry = await client.admin.add(four, { dryRun: true });
   t.match(dry, { done: false, changed: true });
@@ -46,8 +46,8 @@ t.test('members can be added, promoted, removed and listed through any node', as
 });
 
 t.test('a change that was made in part is not reported as not applied', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 2000 }, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, electionTimeoutMs: 2000, spares: 1 });
+  const leader = await cluster.settled();
   const next = cluster.nodes.find((n) => n.id !== leader.id)!;
   await cluster.meet();
   await cluster.startNode(4, { join: true });
@@ -58,7 +58,7 @@ t.test('a change that was made in part is not reported as not applied', async (t
   // The newcomer’s disk takes nothing, so it does not catch up.
   cluster.gate(4).stall();
   const added = client.admin.add(
-    { id: 4, address: cluster.address(4) },
+    { id: 4, address: cluster.peerAddress(4) },
     { expectedConfigIndex: configIndex },
   );
   const outcome = t.rejects(added, { outcome: 'unknown', message: /4 joined as learners/ });
@@ -73,13 +73,13 @@ t.test('a change that was made in part is not reported as not applied', async (t
   t.match(next.status().config, { voters: [1, 2, 3], learners: [4] });
 
   cluster.gate(4).goOn();
-  const again = await client.admin.add({ id: 4, address: cluster.address(4) });
+  const again = await client.admin.add({ id: 4, address: cluster.peerAddress(4) });
   t.match(again, { done: true, config: { voters: [1, 2, 3, 4] } }, 'asked again, it is carried out');
 });
 
 t.test('invalid fields are malformed, and an address without a node is refused', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
-  const node = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
+  const node = await cluster.settled();
   const client = Client.local(node);
   t.teardown(() => client.close());
   await t.rejects(client.admin.add({ id: 4.5, address: '127.0.0.1:1' }), {
@@ -113,17 +113,17 @@ t.test('invalid fields are malformed, and an address without a node is refused',
 });
 
 t.test('leadership is transferred to the requested node and no other', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const [a, b] = cluster.nodes.filter((n) => n.id !== leader.id) as [typeof leader, typeof leader];
   const client = Client.local(a);
   t.teardown(() => client.close());
   await cluster.meet();
   t.equal(await client.admin.transferLeadershipTo(b.id), b.id);
-  t.equal((await cluster.leader()).id, b.id);
+  t.equal((await cluster.settled()).id, b.id);
   t.equal(await client.admin.transferLeadershipTo(b.id), b.id, 'it leads already');
   await t.rejects(client.admin.transferLeadershipTo(9), { code: 'BAD_OPTION', outcome: 'not_applied' });
-  await cluster.stop(leader.id);
+  await cluster.stop(leader.id, { transfer: false });
   await cluster.until('the loss is seen', () => b.status().peers.some((p) => !p.connected));
   await t.rejects(client.admin.transferLeadershipTo(leader.id), {
     code: 'UNREACHABLE',
@@ -133,8 +133,8 @@ t.test('leadership is transferred to the requested node and no other', async (t)
 });
 
 t.test('a failed transfer has an unknown outcome, because the target may still take over', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   await cluster.meet();
   const target = cluster.nodes.find((n) => n.id !== leader.id)!;
   await cluster.until('the target has everything', () => target.core.durableIndex === leader.core.lastIndex);
@@ -143,12 +143,12 @@ t.test('a failed transfer has an unknown outcome, because the target may still t
 });
 
 t.test('the node with the highest priority becomes the leader', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const other = cluster.nodes.find((n) => n.id !== leader.id)!;
-  await cluster.stop(other.id);
+  await cluster.stop(other.id, { transfer: false });
   const again = await cluster.startNode(other.id, { priority: 5 });
-  t.not((await cluster.leader()).id, other.id);
+  t.not((await cluster.settled()).id, other.id);
   await cluster.until('it leads', () => again.status().role === 'leader');
   t.equal(again.status().leader, other.id);
 });

@@ -12,12 +12,13 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { ask } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { FULL_DISK_BYTES, MemoryCluster, setFree } from '../support/memory-cluster.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { FULL_DISK_BYTES, setFree } from '../support/disk-faults.ts';
+import { pushValues } from '../support/stack-values.ts';
 
-const cluster = await MemoryCluster.start(t, 3);
+const cluster = await NodeCluster.start(t, 3);
 // In place on a node that runs to the end; it outlasts whatever change of leaders a busy machine brings.
-const client = Client.local(cluster.nodes.get(1)!, { timeoutMs: 60_000 });
+const client = Client.local(cluster.node(1), { timeoutMs: 60_000 });
 t.teardown(() => client.close());
 const PATIENT = { timeoutMs: 60_000 };
 const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
@@ -39,7 +40,7 @@ async function* chunksOf(file: BackupFile): AsyncGenerator<Uint8Array> {
 }
 
 t.test('any node can make a backup that contains everything acknowledged before', async (t) => {
-  for (const node of cluster.nodes.values()) {
+  for (const node of cluster.nodes) {
     // Whoever did not push it hears of it later: the backup must wait for that.
     await client.push('mark', node.id);
     const backup = await node.backup(PATIENT);
@@ -100,14 +101,14 @@ t.test('there is one backup at a time, and an abandoned one makes room for the n
 });
 
 t.test('without a leader, no backup can be made', async (t) => {
-  const left = cluster.nodes.get(1)!;
+  const left = cluster.node(1);
   for (const id of [2, 3]) await cluster.stop(id);
   await until('it to lose its leader', () => left.status().leader === null);
   await t.rejects(left.backup({ timeoutMs: 100 }), { code: 'NO_LEADER' });
   const gone = AbortSignal.abort();
   await t.rejects(left.backup({ signal: gone }), { code: 'ABORTED' });
   const waiting = left.backup(PATIENT);
-  for (const id of [2, 3]) await cluster.boot(id);
+  for (const id of [2, 3]) await cluster.startNode(id);
   (await waiting).close();
 });
 
@@ -127,8 +128,8 @@ t.test('a state that cannot be saved and invalid options are reported', async (t
     },
     query: () => null,
   });
-  const cluster = await NodeCluster.start(t, 1, { machine });
-  const node = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+  const node = await cluster.settled();
   await t.rejects(node.backup({ timeoutMs: 'x' as never }), { code: 'BAD_OPTION', message: /timeoutMs/ });
   await t.rejects(node.backup({ timeOutMs: 1 } as never), {
     code: 'BAD_OPTION',
@@ -159,13 +160,13 @@ t.test('a state that cannot be saved and invalid options are reported', async (t
 });
 
 t.test('a backup ends at its timeout or when it is aborted if the node cannot catch up', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 10);
   const leader = await cluster.leader();
-  const full = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  const full = cluster.nodes.find((node) => node !== leader)!;
   setFree(cluster, full.id, FULL_DISK_BYTES);
   await until('it to see its full disk', () => full.status().diskFull);
-  await cluster.push(10, 12);
+  await pushValues(cluster, 10, 12);
   await t.rejects(full.backup({ timeoutMs: 100 }), { code: 'TIMEOUT', outcome: 'not_applied' });
   const stop = new AbortController();
   const waiting = full.backup({ ...PATIENT, signal: stop.signal });

@@ -1,15 +1,15 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.test('ready waits for a leader, and the error says why there is none', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await Promise.all(cluster.nodes.map((node) => node.ready()));
   const client = Client.local(cluster.node(1));
   t.teardown(() => client.close());
   await client.stack('a').push(1);
-  await Promise.all([cluster.stop(2), cluster.stop(3)]);
+  await Promise.all([cluster.stop(2, { transfer: false }), cluster.stop(3, { transfer: false })]);
   const alone = cluster.node(1);
   await cluster.until('it knows of no leader', () => alone.leader === null);
   await cluster.until(
@@ -17,7 +17,9 @@ t.test('ready waits for a leader, and the error says why there is none', async (
     () => alone.explain().findings.filter(({ data }) => data?.['fault']).length === 2,
   );
 
-  const reason = new RegExp(`2 are needed, and this node reaches 1; .*${cluster.address(2)}: ECONNREFUSED`);
+  const reason = new RegExp(
+    `2 are needed, and this node reaches 1; .*${cluster.peerAddress(2)}: ECONNREFUSED`,
+  );
   const late = { code: 'NO_LEADER', message: reason };
   await t.rejects(alone.ready({ timeoutMs: 50 }), late);
   await t.rejects(client.stack('a').push(2, { timeoutMs: 100 }), late);
@@ -40,7 +42,7 @@ t.test('ready waits for a leader, and the error says why there is none', async (
 
   const closing = cluster.node(1).ready();
   await closing;
-  await cluster.stop(2);
+  await cluster.stop(2, { transfer: false });
   const never = alone.ready();
-  await Promise.all([t.rejects(never, { code: 'SHUTTING_DOWN' }), cluster.stop(1)]);
+  await Promise.all([t.rejects(never, { code: 'SHUTTING_DOWN' }), cluster.stop(1, { transfer: false })]);
 });

@@ -6,12 +6,12 @@ import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { randomFrom } from '../../support/random.ts';
 import { Caller } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 /** On how many disks a value would be found after a power cut now that loses everything that was not synced. */
 function disksWith(cluster: NodeCluster, value: string): number {
   let found = 0;
-  for (const disk of cluster.disks.values()) {
+  for (const disk of cluster.disks) {
     const image = disk.fork();
     image.crash(() => 0);
     const logs = image.files().filter((path) => path.endsWith('.log'));
@@ -30,7 +30,7 @@ async function push(cluster: NodeCluster, node: RaftNode, value: string): Promis
 async function serving(cluster: NodeCluster): Promise<RaftNode> {
   await cluster.meet();
   for (;;) {
-    const leader = await cluster.leader();
+    const leader = await cluster.settled();
     if ((await push(cluster, leader, 'the first')) !== null) return leader;
   }
 }
@@ -47,7 +47,7 @@ function syncsOf(disk: MemoryDisk, fail: (call: DiskCall) => boolean): void {
 }
 
 t.test('no answer leaves before a quorum has synced its command', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 30_000 });
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, electionTimeoutMs: 30_000 });
   const leader = await serving(cluster);
   const others = cluster.nodes.filter((node) => node !== leader).map(({ id }) => id);
   const gates = [leader.id, ...others].map((id) => cluster.gate(id));
@@ -91,7 +91,7 @@ t.test('no answer leaves before a quorum has synced its command', async (t) => {
 });
 
 t.test('no answer leaves early with many commands and disks in random order', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 30_000 });
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, electionTimeoutMs: 30_000 });
   const leader = await serving(cluster);
   const gates = [1, 2, 3].map((id) => cluster.gate(id));
   for (const gate of gates) gate.stall();
@@ -120,11 +120,11 @@ t.test('no answer leaves early with many commands and disks in random order', as
 });
 
 t.test('after a failed fsync, a leader acknowledges nothing, reports it and stops at once', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   const leader = await serving(cluster);
   t.ok((await push(cluster, leader, valueOf(0)))! >= 2);
   let failed = false;
-  syncsOf(cluster.disks.get(leader.id)!, () => (failed = true));
+  syncsOf(cluster.disk(leader.id), () => (failed = true));
   const answers = Array.from({ length: 20 }, (_, i) => push(cluster, leader, valueOf(i + 1)));
   await leader.closed;
   t.ok(failed);
@@ -139,17 +139,17 @@ t.test('after a failed fsync, a leader acknowledges nothing, reports it and stop
   }
   // What the others agreed on before it stopped may have been answered; nothing that was sent afterwards is.
   t.strictSame(await settled([push(cluster, leader, valueOf(99))]), [null]);
-  await cluster.stop(leader.id);
-  const next = await cluster.leader();
+  await cluster.stop(leader.id, { transfer: false });
+  const next = await cluster.settled();
   t.equal(await push(cluster, next, valueOf(100)), 2);
 });
 
 t.test('a failed fsync of a follower is not counted', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 30_000 });
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, electionTimeoutMs: 30_000 });
   const leader = await serving(cluster);
   const [sick, slow] = cluster.nodes.filter((node) => node !== leader);
   cluster.gate(slow!.id).stall();
-  syncsOf(cluster.disks.get(sick!.id)!, () => true);
+  syncsOf(cluster.disk(sick!.id), () => true);
   let answered = false;
   const answer = push(cluster, leader, valueOf(0)).finally(() => (answered = true));
   await sick!.closed;
@@ -161,10 +161,10 @@ t.test('a failed fsync of a follower is not counted', async (t) => {
 });
 
 t.test('a single node that cannot sync acknowledges nothing', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const node = await serving(cluster);
   t.equal(await push(cluster, node, valueOf(0)), 1);
-  syncsOf(cluster.disks.get(1)!, () => true);
+  syncsOf(cluster.disk(1), () => true);
   const answers = Array.from({ length: 5 }, (_, i) => push(cluster, node, valueOf(i + 1)));
   await node.closed;
   t.strictSame(

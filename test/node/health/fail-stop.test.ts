@@ -14,8 +14,8 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { replacing } from '../support/memory-cluster.ts';
-import { DiskGate, memoryEnvironment } from '../support/memory-environment.ts';
+import { replacing } from '../../support/replacing.ts';
+import { DiskGate, memoryEnvironment } from '../../support/cluster/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 

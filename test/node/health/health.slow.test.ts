@@ -3,11 +3,11 @@ import t from '../../support/tap.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.test('a leader with a blocked disk transfers leadership, and does not campaign again', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   await cluster.meet();
   cluster.gate(leader.id).stall();
   // Its followers' disks still commit this, so nothing else would depose it.
@@ -25,7 +25,8 @@ t.test('a leader with a blocked disk transfers leadership, and does not campaign
   t.strictSame(await new Caller(next).command(StackOp.push, 's', 2), { status: Status.ok, value: 2 });
 
   const { term } = next.status();
-  for (const node of cluster.nodes) if (node.id !== leader.id) await cluster.stop(node.id);
+  for (const node of cluster.nodes)
+    if (node.id !== leader.id) await cluster.stop(node.id, { transfer: false });
   await cluster.elapse(4);
   t.equal(leader.status().term, term, 'alone it does not campaign either');
   cluster.gate(leader.id).goOn();
@@ -33,10 +34,11 @@ t.test('a leader with a blocked disk transfers leadership, and does not campaign
 });
 
 t.test('the last node of a cluster closes without a transfer and without waiting', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   await cluster.meet();
-  for (const node of cluster.nodes) if (node.id !== leader.id) await cluster.stop(node.id);
+  for (const node of cluster.nodes)
+    if (node.id !== leader.id) await cluster.stop(node.id, { transfer: false });
   await cluster.until('the loss is seen', () => leader.status().peers.every((p) => !p.connected));
   // It leads on for a moment: whoever is gone may come back.
   if (leader.status().role === 'leader')
@@ -46,8 +48,12 @@ t.test('the last node of a cluster closes without a transfer and without waiting
 t.test('a leader with a slow disk keeps to its memory limit, even if others commit', async (t) => {
   const maxUncommittedBytes = 4 << 20;
   // Nobody is asked to take over meanwhile.
-  const cluster = await NodeCluster.start(t, 3, { maxUncommittedBytes, electionTimeoutMs: 60_000 });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, {
+    ...FAST_ELECTIONS,
+    maxUncommittedBytes,
+    electionTimeoutMs: 60_000,
+  });
+  const leader = await cluster.settled();
   await cluster.meet();
   cluster.gate(leader.id).stall();
   const caller = new Caller(leader);

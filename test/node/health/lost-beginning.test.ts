@@ -8,7 +8,7 @@ import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 const EARLY = 40;
 const LATE = 10;
@@ -24,16 +24,16 @@ async function push(node: RaftNode, word: string, count: number): Promise<void> 
 /** Node 1 was alone for a while; now it has stopped, and one of two that joined leads. A byte of its log has changed. */
 async function startDamaged(t: Test, where: string): Promise<{ cluster: NodeCluster; disk: MemoryDisk }> {
   // What is fetched again comes in small pieces, so that the members do not come with the first.
-  const cluster = await NodeCluster.start(t, 1, { maxBatchBytes: 4096 }, 2);
-  const first = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, maxBatchBytes: 4096, spares: 2 });
+  const first = await cluster.settled();
   await push(first, 'early', EARLY);
   for (const id of [2, 3]) await cluster.startNode(id, { join: true });
-  const members = [2, 3].map((id) => ({ id, peerAddress: cluster.address(id) }));
+  const members = [2, 3].map((id) => ({ id, peerAddress: cluster.peerAddress(id) }));
   await first.reconfigure({ voters: [1, 2, 3], members });
   await push(first, 'late', LATE);
   await first.transferLeadershipTo(2);
-  await cluster.stop(1);
-  const disk = cluster.disks.get(1)!;
+  await cluster.stop(1, { transfer: false });
+  const disk = cluster.disk(1);
   for (const path of disk.files()) {
     const offset = Buffer.from(disk.content(path)).indexOf(where);
     if (offset >= 0) disk.corrupt(path, offset, 0xff);

@@ -4,7 +4,9 @@ import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { randomFrom } from '../../support/random.ts';
 import { until } from '../../support/until.ts';
-import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { ask, pushValues } from '../support/stack-values.ts';
+import { putBack, tryStart } from '../support/disk-faults.ts';
 import type { Ending } from '../../support/ending.ts';
 
 const COUNT = 80;
@@ -25,7 +27,7 @@ function put(disk: MemoryDisk, path: string, content: Uint8Array | null): void {
 type Fault = (path: string, own: Uint8Array) => Uint8Array | null | undefined;
 
 interface Setting {
-  readonly cluster: MemoryCluster;
+  readonly cluster: NodeCluster;
   readonly victim: number;
   /** The victim's files as they were when it stopped, and some time before. */
   readonly good: MemoryDisk;
@@ -37,21 +39,21 @@ interface Setting {
 /** A cluster with something on its stack, some of it in snapshots, of which one node has stopped or died. */
 async function setUp(t: Ending, stop: 'stopped' | 'died'): Promise<Setting> {
   // Many nodes start here, one after the other, and some wait for an election timeout.
-  const cluster = await MemoryCluster.start(t, 3, { snapshotLogBytes: 3000, electionTimeoutMs: 150 });
-  await cluster.push(0, COUNT / 2);
+  const cluster = await NodeCluster.start(t, 3, { snapshotLogBytes: 3000, electionTimeoutMs: 150 });
+  await pushValues(cluster, 0, COUNT / 2);
   const leader = await cluster.leader();
   const victim = leader.id === 1 ? 2 : 1;
-  const disk = cluster.disks[victim - 1]!;
+  const disk = cluster.disk(victim);
   const old = disk.clone();
-  await cluster.push(COUNT / 2, COUNT);
-  const node = cluster.nodes.get(victim)!;
+  await pushValues(cluster, COUNT / 2, COUNT);
+  const node = cluster.node(victim);
   await until('all entries on its disk', () => node.status().durableIndex === leader.status().lastIndex);
   // Nothing is under way any more: what is on the disk is what was acknowledged, and noted.
   await until('all entries applied', () => node.status().appliedIndex === node.status().durableIndex);
   let good = disk.clone();
   await cluster.stop(victim);
   if (stop === 'stopped') good = disk.clone();
-  const other = cluster.disks[[1, 2, 3].find((id) => id !== victim && id !== leader.id)! - 1]!.clone();
+  const other = cluster.disk([1, 2, 3].find((id) => id !== victim && id !== leader.id)!).clone();
   return { cluster, victim, good, old, other };
 }
 
@@ -84,13 +86,13 @@ for (const stop of ['stopped', 'died'] as const) {
   t.test(`a node that ${stop} starts correctly or not at all with any file damaged`, async (t) => {
     const setting = await setUp(t, stop);
     const { cluster, victim, good } = setting;
-    const disk = cluster.disks[victim - 1]!;
+    const disk = cluster.disk(victim);
     const outcomes = new Set<string>();
     const errors = cluster.errors;
     // There may have been an election between the copy and the stop.
     putBack(disk, good);
-    await cluster.boot(victim);
-    const whole = cluster.logs.get(victim)!.recovery;
+    await cluster.startNode(victim);
+    const whole = cluster.store(victim).recovery;
     await cluster.stop(victim);
     for (const path of good.files()) {
       for (const [what, fault] of Object.entries(faults(setting))) {
@@ -102,12 +104,12 @@ for (const stop of ['stopped', 'died'] as const) {
         if (disk.exists(`${path}.parity`)) put(disk, `${path}.parity`, null);
         const name = `${kindOf(path)} ${what}`;
         errors.length = 0;
-        const node = await cluster.tryBoot(victim);
+        const node = await tryStart(cluster, victim);
         if (node === null) {
           outcomes.add(`${name}: refused`);
           continue;
         }
-        const { recovery } = cluster.logs.get(victim)!;
+        const { recovery } = cluster.store(victim);
         if (node.status().quarantine === null) {
           // It may vote from now on: then it knows all that it knew.
           t.equal(recovery.lastIndex, whole.lastIndex, `${name}: the log is as long as it was`);
@@ -167,8 +169,8 @@ t.test('damage to a file on each of two or three nodes is repaired', async (t) =
       }
     });
     cluster.errors.length = 0;
-    await Promise.all([1, 2, 3].map((id) => cluster.tryBoot(id)));
-    const nodes = [...cluster.nodes.values()];
+    await Promise.all([1, 2, 3].map((id) => tryStart(cluster, id)));
+    const nodes = cluster.nodes;
     await until('a leader', () => nodes.some((node) => node.leader !== null));
     for (const node of nodes) {
       t.equal(await ask(node, StackOp.size), COUNT, what.join('; '));

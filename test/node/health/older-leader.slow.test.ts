@@ -7,7 +7,9 @@ import { EntryCache } from '../../../lib/node/loop/entry-cache.ts';
 import { ArenaSlab, SlabArena } from '../../../lib/node/loop/slab-arena.ts';
 import { readRecordHeader, recordsIn, writeRecordHeader } from '../../../protocol/record.ts';
 import { until } from '../../support/until.ts';
-import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { ask, pushValues } from '../support/stack-values.ts';
+import { putBack } from '../support/disk-faults.ts';
 
 t.jobs = 2;
 
@@ -33,11 +35,11 @@ t.test('older copies that have reached the same term again are known by their co
 });
 
 t.test('once they have committed more, they are known by their records', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
-  await cluster.push(0, 3);
+  const cluster = await NodeCluster.start(t, 1);
+  await pushValues(cluster, 0, 3);
   const { lastIndex: last, term } = (await cluster.leader()).status();
   const refusals = async (): Promise<unknown[]> => {
-    const log = cluster.logs.get(1)!;
+    const log = cluster.store(1);
     const { bytes } = await log.read(last - 1, last, 1 << 20);
     const [first, second] = [...recordsIn(bytes)] as [number, number];
     const entry = { term, kind: EntryKind.batch, sizeBytes: second - first };
@@ -55,7 +57,7 @@ t.test('once they have committed more, they are known by their records', async (
   t.strictSame(await refusals(), [undefined, undefined], 'a record that is not in memory proves nothing');
 
   const arena = new SlabArena(4096);
-  const { bytes } = await cluster.logs.get(1)!.read(last, last, 1 << 20);
+  const { bytes } = await cluster.store(1).read(last, last, 1 << 20);
   const slab = new ArenaSlab(bytes.length);
   slab.bytes.set(bytes);
   cache.add(last, { slab, arena, offset: 0, length: bytes.length });
@@ -63,7 +65,7 @@ t.test('once they have committed more, they are known by their records', async (
 
   cache.reset(last + 1);
   await cluster.stop(1);
-  await cluster.boot(1);
+  await cluster.startNode(1);
   t.strictSame(await refusals(), found, 'after a start');
 });
 
@@ -71,17 +73,17 @@ for (const proof of ['vote file', 'snapshot'])
   t.test(
     `a node keeps what its ${proof} shows to be committed, although two older copies elect a leader`,
     async (t) => {
-      const cluster = await MemoryCluster.start(t, 3);
+      const cluster = await NodeCluster.start(t, 3);
       const stopAll = (): Promise<unknown> => Promise.all([1, 2, 3].map((id) => cluster.stop(id)));
       const copyTwo = (): typeof cluster.disks => cluster.disks.slice(0, 2).map((disk) => disk.clone());
-      await cluster.push(0, 5);
+      await pushValues(cluster, 0, 5);
       const older = copyTwo();
-      await cluster.push(5, 20);
-      const third = cluster.nodes.get(3)!;
+      await pushValues(cluster, 5, 20);
+      const third = cluster.node(3);
       t.equal(await ask(third, StackOp.size), 20);
       const { appliedIndex } = third.status();
       await until('the entries to be durable', () => third.status().durableIndex >= appliedIndex);
-      if (proof === 'vote file') await cluster.logs.get(3)!.checkFiles(appliedIndex, false);
+      if (proof === 'vote file') await cluster.store(3).checkFiles(appliedIndex, false);
       else {
         third.snapshot();
         await until('the snapshot', () => third.status().snapshotIndex >= appliedIndex);
@@ -90,20 +92,20 @@ for (const proof of ['vote file', 'snapshot'])
       const newest = copyTwo();
 
       for (const [i, copy] of older.entries()) putBack(cluster.disks[i]!, copy);
-      for (const id of [1, 2]) await cluster.boot(id);
+      for (const id of [1, 2]) await cluster.startNode(id);
       // On a busy host, the first run may have gone through several terms.
       while ((await cluster.leader()).status().term <= third.status().term) {
         const { id } = await cluster.leader();
         await cluster.stop(id);
-        await cluster.boot(id);
+        await cluster.startNode(id);
       }
-      const refusing = await cluster.boot(3);
+      const refusing = await cluster.startNode(3);
       await refusing.closed.catch(() => undefined);
       t.match(refusing.failure, { code: 'LOG_DAMAGED', message: /older copies.*cordwood recover/ });
       await stopAll();
 
       for (const [i, copy] of newest.entries()) putBack(cluster.disks[i]!, copy);
-      for (const id of [1, 2, 3]) await cluster.boot(id);
-      t.equal(await ask(cluster.nodes.get(3)!, StackOp.size), 20);
+      for (const id of [1, 2, 3]) await cluster.startNode(id);
+      t.equal(await ask(cluster.node(3), StackOp.size), 20);
     },
   );

@@ -5,7 +5,9 @@ import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
 import { until } from '../../support/until.ts';
-import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { ask, pushValues } from '../support/stack-values.ts';
+import { putBack, tryStart } from '../support/disk-faults.ts';
 import type { Ending } from '../../support/ending.ts';
 
 const COUNT = 80;
@@ -37,9 +39,9 @@ function places(disk: MemoryDisk, perFile: number, choose: (below: number) => nu
 }
 
 /** A cluster with something on its stack, some of it in snapshots. */
-async function filled(t: Ending): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start(t, 3, { snapshotLogBytes: 3000 });
-  await cluster.push(0, COUNT);
+async function filled(t: Ending): Promise<NodeCluster> {
+  const cluster = await NodeCluster.start(t, 3, { snapshotLogBytes: 3000 });
+  await pushValues(cluster, 0, COUNT);
   return cluster;
 }
 
@@ -66,10 +68,10 @@ for (const stop of ['clean', 'killed'] as const) {
     const victim = leader.id === 1 ? 2 : 1;
     await until(
       'all entries on its disk',
-      () => cluster.nodes.get(victim)!.status().durableIndex === leader.status().lastIndex,
+      () => cluster.node(victim).status().durableIndex === leader.status().lastIndex,
     );
     if (stop === 'clean') await cluster.stop(victim);
-    const disk = cluster.disks[victim - 1]!;
+    const disk = cluster.disk(victim);
     const good = disk.clone();
     if (stop === 'killed') await cluster.stop(victim);
     const choose = chooser(stop === 'clean' ? 1 : 2);
@@ -78,7 +80,7 @@ for (const stop of ['clean', 'killed'] as const) {
       putBack(disk, good);
       disk.corrupt(place.path, place.offset, 1 << choose(8));
       const errors = cluster.errors.length;
-      const node = await cluster.tryBoot(victim);
+      const node = await tryStart(cluster, victim);
       if (node === null) {
         seen.refused++;
         continue;
@@ -96,28 +98,28 @@ for (const stop of ['clean', 'killed'] as const) {
 
 // Cluster seed 369280805: it led on, and committed nothing, for as long as nobody stopped it.
 t.test('a leader stops if it cannot read entries that its followers need', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 10);
   const { id } = await cluster.leader();
   const [other, last] = [1, 2, 3].filter((each) => each !== id) as [number, number];
   await Promise.all([cluster.stop(other), cluster.stop(last)]);
   // Nobody has these but the leader: without them it is not the one to lead, with them nobody else is.
-  const caller = new Caller(cluster.nodes.get(id)!);
+  const caller = new Caller(cluster.node(id));
   for (let i = 0; i < 5; i++) void caller.command(StackOp.push, 's', `in doubt ${i}`);
-  const disk = cluster.disks[id - 1]!;
+  const disk = cluster.disk(id);
   await until('the entry on its disk', () => placeOf(disk, 'in doubt 4'));
   await cluster.stop(id);
-  const node = await cluster.boot(id);
+  const node = await cluster.startNode(id);
   const { path, offset } = placeOf(disk, 'in doubt 4')!;
   disk.corrupt(path, offset, 0xff);
-  await cluster.boot(other);
+  await cluster.startNode(other);
   await node.closed;
   t.match(node.failure, { code: 'LOG_DAMAGED', message: /no longer matches its checksum/ });
 
-  await cluster.boot(last);
-  cluster.nodes.delete(id);
-  await cluster.push(10, COUNT);
-  const again = await cluster.boot(id);
+  await cluster.startNode(last);
+  await cluster.stop(id);
+  await pushValues(cluster, 10, COUNT);
+  const again = await cluster.startNode(id);
   t.not(again.status().quarantine, null, 'its next start knows what it lacks');
   await readsAll(again, COUNT);
 });
@@ -141,8 +143,8 @@ t.test('changed bits on two or three nodes are repaired', async (t) => {
       disk.corrupt(path, offset, 1 << choose(8));
     });
     cluster.errors.length = 0;
-    await Promise.all([1, 2, 3].map((id) => cluster.tryBoot(id)));
-    const nodes = [...cluster.nodes.values()];
+    await Promise.all([1, 2, 3].map((id) => tryStart(cluster, id)));
+    const nodes = cluster.nodes;
     await until('all nodes to serve', () =>
       nodes.every((n) => n.leader !== null && n.status().quarantine === null),
     );
@@ -153,27 +155,27 @@ t.test('changed bits on two or three nodes are repaired', async (t) => {
 });
 
 t.test('a single node starts although log entries that its snapshot covers are damaged', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, { snapshotLogBytes: 24_000, electionTimeoutMs: 300 });
-  await cluster.push(0, 400);
+  const cluster = await NodeCluster.start(t, 1, { snapshotLogBytes: 24_000, electionTimeoutMs: 300 });
+  await pushValues(cluster, 0, 400);
   // Asked for: where the pushes share few entries the log is too short for one to be due.
-  cluster.nodes.get(1)!.snapshot();
-  await until('a snapshot', () => cluster.nodes.get(1)!.status().snapshotIndex > 0);
+  cluster.node(1).snapshot();
+  await until('a snapshot', () => cluster.node(1).status().snapshotIndex > 0);
   await cluster.stop(1);
-  const disk = cluster.disks[0]!;
+  const disk = cluster.disk(1);
   const [first] = disk.files().filter((path) => path.endsWith('.log'));
   disk.corrupt(first!, 900, 1);
-  const node = await cluster.boot(1);
+  const node = await cluster.startNode(1);
   t.match(cluster.errors, [/a snapshot covers/]);
   await readsAll(node, 400);
   t.notOk(disk.exists(first!));
 });
 
 t.test('an idle single node repeatedly replaces damaged data in its current segment', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, { electionTimeoutMs: 300 });
-  await cluster.push(0, 5);
-  const disk = cluster.disks[0]!;
+  const cluster = await NodeCluster.start(t, 1, { electionTimeoutMs: 300 });
+  await pushValues(cluster, 0, 5);
+  const disk = cluster.disk(1);
   const current = (): string => disk.files().findLast((path) => path.endsWith('.log'))!;
-  const log = cluster.logs.get(1)!;
+  const log = cluster.store(1);
   // The second time nothing has been written since: the snapshot to come is of the same entry as the last.
   for (let round = 0; round < 2; round++) {
     const rotten = current();
@@ -184,9 +186,9 @@ t.test('an idle single node repeatedly replaces damaged data in its current segm
     });
   }
   t.match(cluster.errors, [/coveredBy/, /coveredBy/]);
-  await cluster.push(5, 9);
+  await pushValues(cluster, 5, 9);
   await cluster.stop(1);
   cluster.errors.length = 0;
-  await readsAll(await cluster.boot(1), 9);
+  await readsAll(await cluster.startNode(1), 9);
   t.strictSame(cluster.errors, [], 'its next start finds it whole');
 });

@@ -1,27 +1,26 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.test('a node that returns with an empty directory and its old number does no harm', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const wiped = cluster.nodes.find((n) => n.id !== leader.id)!;
   const third = cluster.nodes.find((n) => n.id !== leader.id && n.id !== wiped.id)!;
 
   // Committed by the leader and the node that is about to forget it; the third has met both.
   await cluster.meet();
-  await cluster.stop(third.id);
+  await cluster.stop(third.id, { transfer: false });
   t.strictSame(await new Caller(leader).command(StackOp.push, 'jobs', 'precious'), {
     status: Status.ok,
     value: 1,
   });
-  await cluster.stop(wiped.id);
-  cluster.disks.set(wiped.id, new MemoryDisk());
-  await cluster.stop(leader.id);
+  await cluster.stop(wiped.id, { transfer: false });
+  cluster.wipe(wiped.id);
+  await cluster.stop(leader.id, { transfer: false });
 
   // Two of three are up: one that never saw the entry, and one that forgot it.
   const again = await cluster.startNode(wiped.id);
@@ -43,7 +42,7 @@ t.test('a node that returns with an empty directory and its old number does no h
 
   // With the one that knows, the cluster continues without the empty node.
   await cluster.startNode(leader.id);
-  await cluster.leader();
+  await cluster.settled();
   t.strictSame(await new Caller(other).query(StackOp.top, 'jobs'), { status: Status.ok, value: 'precious' });
   t.equal(again.status().leader, null);
 });
@@ -51,18 +50,18 @@ t.test('a node that returns with an empty directory and its old number does no h
 t.test(
   'if a majority returns empty first, their new data stays separate, and they report the solution',
   async (t) => {
-    const cluster = await NodeCluster.start(t, 3);
-    t.strictSame(await new Caller(await cluster.leader()).command(StackOp.push, 'jobs', 'old'), {
+    const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+    t.strictSame(await new Caller(await cluster.settled()).command(StackOp.push, 'jobs', 'old'), {
       status: Status.ok,
       value: 1,
     });
     await cluster.meet();
-    for (const id of [1, 2, 3]) await cluster.stop(id);
+    for (const id of [1, 2, 3]) await cluster.stop(id, { transfer: false });
     for (const id of [2, 3]) {
-      cluster.disks.set(id, new MemoryDisk());
+      cluster.wipe(id);
       await cluster.startNode(id);
     }
-    const begun = await cluster.leader();
+    const begun = await cluster.settled();
     t.strictSame(await new Caller(begun).command(StackOp.push, 'jobs', 'new'), {
       status: Status.ok,
       value: 1,
@@ -80,17 +79,17 @@ t.test(
 );
 
 t.test('a node that began the cluster alone serves nobody once its directory is refused', async (t) => {
-  const cluster = await NodeCluster.start(t, 1, {}, 2);
-  const first = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, spares: 2 });
+  const first = await cluster.settled();
   for (const id of [2, 3]) await cluster.startNode(id, { join: true });
-  const members = [2, 3].map((id) => ({ id, peerAddress: cluster.address(id) }));
+  const members = [2, 3].map((id) => ({ id, peerAddress: cluster.peerAddress(id) }));
   await first.reconfigure({ voters: [1, 2, 3], members });
   t.strictSame(await new Caller(first).command(StackOp.push, 'jobs', 'precious'), {
     status: Status.ok,
     value: 1,
   });
-  await cluster.stop(1);
-  cluster.disks.set(1, new MemoryDisk());
+  await cluster.stop(1, { transfer: false });
+  cluster.wipe(1);
   const again = await cluster.startNode(1);
   await cluster.until('it is told', () => again.status().quarantine !== null);
   const { status } = await new Caller(again).command(StackOp.push, 'jobs', 'lost');
@@ -99,7 +98,7 @@ t.test('a node that began the cluster alone serves nobody once its directory is 
   await cluster.until('it does not lead', () => again.status().role !== 'leader');
   await cluster.elapse(3);
   t.equal(again.leader, null, 'nor does it lead itself again');
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   const restarted = await cluster.startNode(1);
   t.match(restarted.status(), { quarantineCode: 'INCARNATION_CHANGED', leader: null }, 'nor after a restart');
   t.equal((await new Caller(restarted).command(StackOp.push, 'jobs', 'lost')).status, Status.noLeader);

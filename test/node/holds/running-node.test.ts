@@ -6,7 +6,7 @@ import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 async function answerTo(node: RaftNode, method: 'query' | 'submit'): Promise<unknown> {
   const [frame, out] = [new ByteWriter(), new ByteWriter()];
@@ -22,10 +22,10 @@ t.test('registering a hold is all that a new failure mode needs', async (t) => {
   t.capture(Holds.prototype, 'assertComplete', function (this: Holds) {
     started.push(this);
   });
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3);
   // Nodes start concurrently, so only a restart tells which instance belongs to which node.
   await cluster.stop(1);
-  const node = await cluster.boot(1);
+  const node = await cluster.startNode(1);
   await until('node 1 to catch up', () => node.isCaughtUp());
   await until('node 1 to lead', async () => {
     await (await cluster.leader()).transferLeadershipTo(1).catch(() => undefined);

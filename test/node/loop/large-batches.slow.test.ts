@@ -6,15 +6,15 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 const COUNT = 20;
 
 // A frame between peers has 16 MiB and a little more.
 for (const where of ['the leader', 'a follower'] as const) {
   t.test(`more data than fits into a frame, sent to ${where} at once, does no harm`, async (t) => {
-    const cluster = await NodeCluster.start(t, 3);
-    const leader = await cluster.leader();
+    const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+    const leader = await cluster.settled();
     const node = where === 'the leader' ? leader : cluster.nodes.find((other) => other !== leader)!;
     const caller = new Caller(node);
     const body = encodeValue([StackOp.push, 'a', new Uint8Array(1 << 20)]);

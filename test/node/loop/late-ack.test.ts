@@ -6,7 +6,9 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { pause, until } from '../../support/until.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
+import { replacing } from '../../support/replacing.ts';
 
 /** No heartbeat falls into the test: turns come from what it does. */
 const ELECTION_TIMEOUT_MS = 3_600_000;
@@ -14,7 +16,7 @@ const ELECTION_TIMEOUT_MS = 3_600_000;
 /** A cluster at rest, and how often each node's transport was flushed: twice in each turn. */
 async function atRest(
   t: Test,
-): Promise<{ cluster: MemoryCluster; leader: RaftNode; flushes: Map<number, number> }> {
+): Promise<{ cluster: NodeCluster; leader: RaftNode; flushes: Map<number, number> }> {
   const flushes = new Map<number, number>();
   const counting = (id: number, transport: Transport): Transport =>
     replacing(transport, {
@@ -23,11 +25,11 @@ async function atRest(
         transport.flush();
       },
     });
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: counting,
   });
-  await cluster.push(0, 5);
+  await pushValues(cluster, 0, 5);
   const leader = await cluster.leader();
   await until('a leader that waits for nobody', () => {
     const { lastIndex, appliedIndex, peers } = leader.status();
@@ -46,7 +48,7 @@ async function atRest(
 
 /** Node `from` tells the leader that it has everything up to `match`, or that it has not. */
 function acknowledge(
-  cluster: MemoryCluster,
+  cluster: NodeCluster,
   leader: RaftNode,
   from: number,
   match: number,
@@ -58,7 +60,7 @@ function acknowledge(
     { kind: 'appendAck', term, match, rejected, prevIndex: match, hintIndex: 0, hintTerm: 0 },
     out,
   );
-  cluster.inboxes.get(leader.id)!.onFrame(from, Lane.data, out.buffer, 0, out.position);
+  cluster.inbox(leader.id).onFrame(from, Lane.data, out.buffer, 0, out.position);
 }
 
 const turns = (): Promise<void> => new Promise((resolve) => setImmediate(() => setImmediate(resolve)));

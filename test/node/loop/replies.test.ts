@@ -7,7 +7,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Kind, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
-import { startOneNode } from '../support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 
 t.test('mayRead is a boolean or a function, and decides about a query that has waited', async (t) => {
   const node = await startOneNode(t);

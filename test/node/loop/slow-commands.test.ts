@@ -5,7 +5,7 @@ import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import t from '../../support/tap.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 class Rig {
   #nowMs = 0;
@@ -65,7 +65,7 @@ t.test('the estimate ignores pauses of the process, and follows lasting changes'
 });
 
 t.test('a burst yields to the event loop, and each client gets its answers in order', async (t) => {
-  const cluster = await NodeCluster.start(t, 0, {}, 2);
+  const cluster = await NodeCluster.start(t, 0, { ...FAST_ELECTIONS, spares: 2 });
   let mostInTurn = 0;
   for (const id of [1, 2]) {
     let [workMs, inTurn] = [0, 0];
@@ -84,21 +84,21 @@ t.test('a burst yields to the event loop, and each client gets its answers in or
     });
     const runtime = { ...systemRuntime, now: () => systemRuntime.now() + workMs };
     await cluster.startNode(id, {
-      cluster: [cluster.address(1), cluster.address(2)],
+      cluster: [cluster.peerAddress(1), cluster.peerAddress(2)],
       machine,
       runtime,
       electionTimeoutMs: 2000,
     });
   }
-  await cluster.leader();
+  await cluster.settled();
   await using one = Client.local(cluster.node(1), { timeoutMs: 60_000 });
   await using two = Client.local(cluster.node(2), { timeoutMs: 60_000 });
   for (let i = 0; i < 10; i++) for (const client of [one, two]) await client.send(['count', 'first']);
-  const framesBefore = (await cluster.leader()).state.frames;
+  const framesBefore = (await cluster.settled()).state.frames;
   const expected = Array.from({ length: 101 }, (_, i) => i + 1);
   const burst = (client: Client, key: string): Promise<unknown[]> =>
     Promise.all(expected.map(() => client.send(['count', key])));
   t.strictSame(await Promise.all([burst(one, 'a'), burst(two, 'b')]), [expected, expected]);
   t.ok(mostInTurn <= 6, `${mostInTurn} commands in one turn`);
-  t.equal((await cluster.leader()).state.frames - framesBefore, 202, 'no command was retried');
+  t.equal((await cluster.settled()).state.frames - framesBefore, 202, 'no command was retried');
 });

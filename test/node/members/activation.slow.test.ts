@@ -9,7 +9,8 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { until } from '../../support/until.ts';
 import { Notes, NoteOp } from '../../machine/combined/notes.ts';
 import { Caller, type Answer } from '../support/caller.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 
 const withNotes = (): StateMachine =>
   combine({ name: 'stack', base: new StackMachine(), parts: [new Notes()] });
@@ -19,16 +20,16 @@ const before = (): StateMachine =>
   replacing<StateMachine>(new StackMachine(), { features: undefined as never });
 
 /** Stops each node and starts it again with the machine that `machineOf` makes by now. */
-async function upgrade(cluster: MemoryCluster, ...ids: number[]): Promise<void> {
+async function upgrade(cluster: NodeCluster, ...ids: number[]): Promise<void> {
   for (const id of ids) {
     await cluster.stop(id);
-    const node = await cluster.boot(id);
+    const node = await cluster.startNode(id);
     await node.ready({ timeoutMs: 10_000 });
   }
 }
 
 /** Sends a command to a leader until it is neither lost nor told to come again. */
-function command(cluster: MemoryCluster, ...body: unknown[]): Promise<Answer> {
+function command(cluster: NodeCluster, ...body: unknown[]): Promise<Answer> {
   return until(`an answer to ${JSON.stringify(body)}`, async () => {
     const answer = await new Caller(await cluster.leader()).command(...body);
     const again: number[] = [Status.noLeader, Status.busy, Status.shuttingDown];
@@ -40,7 +41,7 @@ const ask = async (node: RaftNode, ...query: unknown[]): Promise<unknown> =>
   (await new Caller(node).query(...query)).value;
 
 t.test('a follower passes on all answers to a run of which the leader refuses a part', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: before });
+  const cluster = await NodeCluster.start(t, 3, { machineOf: before });
   await command(cluster, StackOp.push, 's', 0);
   cluster.machineOf = withNotes;
   await upgrade(cluster, 1, 2);
@@ -49,14 +50,14 @@ t.test('a follower passes on all answers to a run of which the leader refuses a 
     if (leader.id === 3) await leader.resign();
     return leader.id !== 3;
   });
-  await using client = Client.local(cluster.nodes.get(3)!, { timeoutMs: 30_000 });
+  await using client = Client.local(cluster.node(3), { timeoutMs: 30_000 });
   await client.push('s', 1);
   const calls = [client.push('s', 2), client.send([NoteOp.put, 'a', 'text', 1e9]), client.push('s', 3)];
   t.match(await Promise.allSettled(calls), [{ value: 3 }, { status: 'rejected' }, { value: 4 }]);
 });
 
 t.test('the first command for a new part activates it once all nodes support it', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: before });
+  const cluster = await NodeCluster.start(t, 3, { machineOf: before });
   await command(cluster, StackOp.push, 's', 1);
   cluster.machineOf = withNotes;
   await upgrade(cluster, 1, 2);
@@ -70,7 +71,7 @@ t.test('the first command for a new part activates it once all nodes support it'
   t.strictSame(await command(cluster, StackOp.push, 's', 2), { status: Status.ok, value: 2 });
 
   t.strictSame(await command(cluster, NoteOp.put, 'a', 'text', 1e9), { status: Status.ok, value: 1 });
-  for (const node of cluster.nodes.values()) {
+  for (const node of cluster.nodes) {
     t.match(await ask(node, NoteOp.get, 'a'), ['text', Number]);
     t.strictSame(node.members().features, [
       'quorums',
@@ -89,23 +90,23 @@ t.test('the first command for a new part activates it once all nodes support it'
   // A new leader's first tick may have counted, too.
   t.ok((revision as number) > 1);
   cluster.machineOf = () => new StackMachine();
-  await t.rejects(cluster.boot(1), { code: 'INCOMPATIBLE_VERSION', message: /uses timers, notes, which/ });
+  await t.rejects(cluster.startNode(1), {
+    code: 'INCOMPATIBLE_VERSION',
+    message: /uses timers, notes, which/,
+  });
   cluster.machineOf = withNotes;
-  await cluster.boot(1);
-  await until(
-    'equal states',
-    () => new Set([...cluster.nodes.values()].map((n) => n.state.hash())).size === 1,
-  );
+  await cluster.startNode(1);
+  await until('equal states', () => new Set(cluster.nodes.map((n) => n.state.hash())).size === 1);
   t.end();
 });
 
 t.test('due changes happen on all nodes without any command', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3);
   cluster.machineOf = withNotes;
   await upgrade(cluster, 1, 2, 3);
   await command(cluster, NoteOp.put, 'a', 'text', 300);
   await command(cluster, NoteOp.put, 'b', 'text', 1e9);
-  const nodes = [...cluster.nodes.values()];
+  const nodes = cluster.nodes;
   // Local reads, because a linearizable one might bring an entry.
   for (const node of nodes) {
     const local = async (key: string): Promise<unknown> =>
@@ -117,12 +118,12 @@ t.test('due changes happen on all nodes without any command', async (t) => {
 });
 
 t.test('all features of a machine that does not assign them to commands are activated at once', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, { machineOf: before });
+  const cluster = await NodeCluster.start(t, 1, { machineOf: before });
   await command(cluster, StackOp.create, 's');
   await cluster.stop(1);
   cluster.machineOf = () =>
     Object.assign(new StackMachine(), { features: ['counted'], featureOf: undefined });
-  const node = await cluster.boot(1);
+  const node = await cluster.startNode(1);
   await until('the activation', () => node.state.features.includes('counted'));
   t.strictSame(node.state.features, ['quorums', 'merged-data', 'engine-level:7', 'revisions', 'counted']);
   await command(cluster, StackOp.push, 's', 1);
@@ -142,8 +143,8 @@ const ALL = [
 const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ code }) => code);
 
 t.test('a new cluster has everything active, so a first use needs no more than a majority', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: withNotes });
-  for (const node of cluster.nodes.values()) {
+  const cluster = await NodeCluster.start(t, 3, { machineOf: withNotes });
+  for (const node of cluster.nodes) {
     await node.ready();
     t.match(node.members(), { features: ALL, changing: false });
     t.notOk(codesOf(node).includes('FEATURES_INACTIVE'));
@@ -157,7 +158,7 @@ t.test('a new cluster has everything active, so a first use needs no more than a
 });
 
 t.test('an upgraded cluster activates nothing until it is told to, and reminds of that', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: before, electionTimeoutMs: 200 });
+  const cluster = await NodeCluster.start(t, 3, { machineOf: before, electionTimeoutMs: 200 });
   await command(cluster, StackOp.push, 's', 1);
   const { features } = (await cluster.leader()).members();
   cluster.machineOf = withNotes;
@@ -172,11 +173,11 @@ t.test('an upgraded cluster activates nothing until it is told to, and reminds o
   const { status, value } = await command(cluster, NoteOp.put, 'a', 'text', 1e9);
   t.equal(status, Status.unsupported);
   t.notMatch((value as { message: string }).message, /remove/, 'the advice costs no member');
-  await using client = Client.local([...cluster.nodes.values()][0]!);
+  await using client = Client.local(cluster.nodes[0]!);
   const message = new RegExp(`node ${other} cannot be reached`);
   await t.rejects(client.admin.activateFeatures(), { code: 'UNSUPPORTED', message });
 
-  await (await cluster.boot(other)).ready();
+  await (await cluster.startNode(other)).ready();
   const activated = ALL.filter((feature) => !features.includes(feature));
   const plan = await until('all nodes', () =>
     client.admin.activateFeatures({ dryRun: true }).catch(() => null),

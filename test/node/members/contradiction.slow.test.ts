@@ -6,7 +6,8 @@ import { encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { encodeSnapshotBegin, encodeSnapshotChunk } from '../../../protocol/peer/peer-transfer.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
 
 /** Frames of a second leader in the term of the first. */
 const frames: Record<string, (out: ByteWriter, leader: RaftNode) => void> = {
@@ -27,21 +28,21 @@ const frames: Record<string, (out: ByteWriter, leader: RaftNode) => void> = {
 
 for (const [name, encode] of Object.entries(frames)) {
   t.test(`${name} that contradicts the known state stops the node and not the process`, async (t) => {
-    const cluster = await MemoryCluster.start(t, 3);
-    await cluster.push(0, 3);
+    const cluster = await NodeCluster.start(t, 3);
+    await pushValues(cluster, 0, 3);
     const leader = await cluster.leader();
-    const [fooled, liar] = [...cluster.nodes.values()].filter((node) => node !== leader);
+    const [fooled, liar] = cluster.nodes.filter((node) => node !== leader);
     await until('a follower that knows its leader', () => fooled!.leader?.id === leader.id);
 
     const out = new ByteWriter(256);
     encode(out, leader);
     const bytes = out.take();
-    cluster.inboxes.get(fooled!.id)!.onFrame(liar!.id, Lane.control, bytes, 0, bytes.length);
+    cluster.inbox(fooled!.id).onFrame(liar!.id, Lane.control, bytes, 0, bytes.length);
 
     await fooled!.closed;
     t.match(fooled!.failure, { code: 'TWO_LEADERS_IN_TERM' });
     t.match(cluster.errors, [new RegExp(`^${fooled!.id}: the node stops`)], 'said once');
-    await cluster.push(3, 6);
+    await pushValues(cluster, 3, 6);
     t.equal(leader.failure, null);
     t.equal(liar!.failure, null);
   });

@@ -4,11 +4,10 @@ import { type AddressInfo, createServer } from 'node:net';
 import t, { type Test } from '../../support/tap.ts';
 import { CLUSTER_FEATURES, supportedFeatures } from '../../../lib/machine/features.ts';
 import { StackMachine } from '../../../lib/index.ts';
-import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { encodeIntroduction } from '../../../protocol/peer/introduction.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 /** Whoever asks there who this is hears `answer`. Returns the address. */
 async function listener(t: Test, answer: (address: string) => Uint8Array): Promise<string> {
@@ -39,10 +38,10 @@ function withData(t: Test, incarnation: string): Promise<string> {
 }
 
 t.test('a node whose addition was lost with its leader can be added again with its data', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
-  await cluster.stop(1);
-  new PeerFile(cluster.disks.get(1)!, 'node').remember(4, 'the directory it was met with');
-  const leader = await cluster.startNode(1).then(() => cluster.leader());
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
+  await cluster.stop(1, { transfer: false });
+  new PeerFile(cluster.disk(1), 'node').remember(4, 'the directory it was met with');
+  const leader = await cluster.startNode(1).then(() => cluster.settled());
   const add = async (incarnation: string): Promise<unknown> => {
     const members = [{ id: 4, peerAddress: await withData(t, incarnation) }];
     return leader.reconfigure({ voters: [1, 4], members }, { dryRun: true });
@@ -52,8 +51,8 @@ t.test('a node whose addition was lost with its leader can be added again with i
 });
 
 t.test('a node with data that no member has met must join with another number', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const members = [{ id: 4, peerAddress: await withData(t, 'never met') }];
   await t.rejects(leader.reconfigure({ voters: [1, 4], members }, { force: true }), {
     code: 'NOT_EMPTY',
@@ -63,9 +62,9 @@ t.test('a node with data that no member has met must join with another number', 
 });
 
 t.test('no node becomes a member without naming its directory, not even by force', async (t) => {
-  const cluster = await NodeCluster.start(t, 1, {}, 1);
-  const leader = await cluster.leader();
-  const target = { voters: [1, 2], members: [{ id: 2, peerAddress: cluster.address(2) }] };
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
+  const target = { voters: [1, 2], members: [{ id: 2, peerAddress: cluster.peerAddress(2) }] };
   await t.rejects(leader.reconfigure(target, { force: true }), {
     code: 'UNREACHABLE',
     outcome: 'not_applied',
@@ -76,8 +75,8 @@ t.test('no node becomes a member without naming its directory, not even by force
 });
 
 t.test('an address with another server is reported as a mistake in the request', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const peerAddress = await listener(t, () => Buffer.from('HTTP/1.1 400 Bad Request\r\n\r\n'));
   await t.rejects(leader.reconfigure({ voters: [1, 4], members: [{ id: 4, peerAddress }] }), {
     code: 'BAD_OPTION',
@@ -87,13 +86,13 @@ t.test('an address with another server is reported as a mistake in the request',
 });
 
 t.test('a wiped learner is refused, and its peers say why', async (t) => {
-  const cluster = await NodeCluster.start(t, 1, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   await cluster.startNode(2, { join: true });
-  const members = [{ id: 2, peerAddress: cluster.address(2) }];
+  const members = [{ id: 2, peerAddress: cluster.peerAddress(2) }];
   await leader.reconfigure({ voters: [1], learners: [2], members });
-  await cluster.stop(2);
-  cluster.disks.set(2, new MemoryDisk());
+  await cluster.stop(2, { transfer: false });
+  cluster.wipe(2);
   await cluster.startNode(2, { join: true });
   await cluster.until('the reason is known', () =>
     leader.explain().findings.some(({ data }) => data?.['refusal'] === 'INCARNATION_CHANGED'),
@@ -102,7 +101,7 @@ t.test('a wiped learner is refused, and its peers say why', async (t) => {
     leader.explain().findings.find(({ peer }) => peer === 2),
     { code: 'PEER_DOWN', message: /one rejects the other: .*directory/ },
   );
-  await cluster.stop(2);
+  await cluster.stop(2, { transfer: false });
   await cluster.until('it is only down', () =>
     leader.explain().findings.some(({ message }) => message.startsWith('node 2 cannot be reached at 127.')),
   );

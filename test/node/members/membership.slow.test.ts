@@ -2,7 +2,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import t from '../../support/tap.ts';
-import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { askIntroduction } from '../../../lib/transport/ask-introduction.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -10,7 +9,7 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeIntroduction } from '../../../protocol/peer/introduction.ts';
 import { pause } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 /** Pushes one value after the other until stopped; whatever was acknowledged must be there. */
 function load(nodes: () => readonly RaftNode[]): { acknowledged: Set<number>; stop(): Promise<void> } {
@@ -35,8 +34,8 @@ function load(nodes: () => readonly RaftNode[]): { acknowledged: Set<number>; st
 }
 
 t.test('a node can join and vote, and another can be removed, under load', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   const pushes = load(() => cluster.nodes.filter((n) => n.id <= 3));
   const joiner = await cluster.startNode(4, { join: true });
   t.strictSame(joiner.status().config.members, []);
@@ -45,7 +44,7 @@ t.test('a node can join and vote, and another can be removed, under load', async
 
   const added = await leader.reconfigure({
     voters: [1, 2, 3, 4],
-    members: [{ id: 4, peerAddress: cluster.address(4) }],
+    members: [{ id: 4, peerAddress: cluster.peerAddress(4) }],
   });
   t.match(added, { done: true, changed: true, config: { voters: [1, 2, 3, 4], outgoing: [], learners: [] } });
   t.match(added.plan.steps, [
@@ -69,7 +68,7 @@ t.test('a node can join and vote, and another can be removed, under load', async
   const { term } = leader.status();
   await cluster.elapse(3);
   t.equal(leader.status().term, term, 'and keeps quiet');
-  await cluster.stop(gone.id);
+  await cluster.stop(gone.id, { transfer: false });
   await pushes.stop();
   t.ok(pushes.acknowledged.size > 0);
   const size = await new Caller(joiner).query(StackOp.size, 'load');
@@ -89,34 +88,34 @@ t.test('a node can join and vote, and another can be removed, under load', async
 });
 
 t.test('a leader can remove itself, and transfers leadership', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const others = [1, 2, 3].filter((id) => id !== leader.id);
   const result = await leader.reconfigure({ voters: others });
   t.strictSame(result.config.voters, others);
   await cluster.until('another leads', () =>
     cluster.nodes.some((n) => n.id !== leader.id && n.status().role === 'leader'),
   );
-  const next = await cluster.leader();
+  const next = await cluster.settled();
   t.strictSame(await new Caller(next).command(StackOp.push, 's', 1), { status: Status.ok, value: 1 });
   await cluster.until('the old one is out', () => leader.status().quarantine !== null);
 });
 
 t.test('a node whose list is outdated after a change of members finds the new members', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 2);
-  const first = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 2 });
+  const first = await cluster.settled();
   const away = [1, 2, 3].find((id) => id !== first.id)!;
   await cluster.meet();
   await cluster.startNode(4, { join: true });
   await cluster.startNode(5, { join: true });
-  const members = [4, 5].map((id) => ({ id, peerAddress: cluster.address(id) }));
+  const members = [4, 5].map((id) => ({ id, peerAddress: cluster.peerAddress(id) }));
   await first.reconfigure({ voters: [1, 2, 3, 4, 5], members });
-  await cluster.stop(away);
+  await cluster.stop(away, { transfer: false });
   // The two that the node that is away has never heard of make up the majority of those who know the news.
   const old = [1, 2, 3].filter((id) => id !== away);
-  const leader = await cluster.leader();
+  const leader = await cluster.settled();
   await leader.reconfigure({ voters: [...new Set([away, 4, 5, leader.id])] });
-  for (const id of old) if (id !== leader.id) await cluster.stop(id);
+  for (const id of old) if (id !== leader.id) await cluster.stop(id, { transfer: false });
   if (leader.id <= 3) {
     const target = leader.transferLeadership(4);
     t.equal(target, 4);
@@ -131,8 +130,8 @@ t.test('a node whose list is outdated after a change of members finds the new me
 });
 
 t.test('a plan does not undo the change of another leader that was made after it', async (t) => {
-  const cluster = await NodeCluster.start(t, 4, { electionTimeoutMs: 2000 });
-  const planner = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 4, { ...FAST_ELECTIONS, electionTimeoutMs: 2000 });
+  const planner = await cluster.settled();
   await cluster.meet();
   const other = planner.id === 1 ? 2 : 1;
   const [moving, demoted] = [1, 2, 3, 4].filter((id) => id !== planner.id && id !== other) as [
@@ -141,7 +140,7 @@ t.test('a plan does not undo the change of another leader that was made after it
   ];
   // Where node `moving` is said to have moved to somebody listens who takes his time to say who he is.
   const introduction = encodeIntroduction(
-    await askIntroduction(cluster.address(moving), { timeoutMs: 3000 }),
+    await askIntroduction(cluster.peerAddress(moving), { timeoutMs: 3000 }),
   );
   const asked: Socket[] = [];
   const slow = createServer((socket) => socket.on('error', () => {}).once('data', () => asked.push(socket)));
@@ -165,11 +164,11 @@ t.test('a plan does not undo the change of another leader that was made after it
 });
 
 t.test('impossible changes are refused, and nothing is changed', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 2);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 2 });
+  const leader = await cluster.settled();
   const before = leader.status().config;
   const follower = cluster.nodes.find((n) => n.id !== leader.id)!;
-  const four = { id: 4, peerAddress: cluster.address(4) };
+  const four = { id: 4, peerAddress: cluster.peerAddress(4) };
   const refused = async (promise: Promise<unknown>, code: string, what: string): Promise<void> => {
     await t.rejects(promise, { code, outcome: 'not_applied' }, what);
   };
@@ -178,7 +177,7 @@ t.test('impossible changes are refused, and nothing is changed', async (t) => {
   await refused(leader.reconfigure({ voters: [1, 2, 4] }), 'BAD_OPTION', 'no address');
   await refused(leader.reconfigure({ voters: [1, 2], learners: [2] }), 'BAD_OPTION', 'both at once');
   await refused(
-    leader.reconfigure({ voters: [1, 2, 4], members: [{ id: 4, peerAddress: cluster.address(1) }] }),
+    leader.reconfigure({ voters: [1, 2, 4], members: [{ id: 4, peerAddress: cluster.peerAddress(1) }] }),
     'BAD_OPTION',
     'an address twice',
   );
@@ -190,15 +189,15 @@ t.test('impossible changes are refused, and nothing is changed', async (t) => {
   );
   await cluster.startNode(5, { join: true });
   await refused(
-    leader.reconfigure({ voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.address(5) }] }),
+    leader.reconfigure({ voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.peerAddress(5) }] }),
     'WRONG_NODE',
     'another node answers',
   );
-  const five = { id: 5, peerAddress: cluster.address(5) };
+  const five = { id: 5, peerAddress: cluster.peerAddress(5) };
   const dry = await leader.reconfigure({ voters: [1, 2, 3, 5], members: [five] }, { dryRun: true });
   t.match(dry, { done: false, changed: true, plan: { warnings: [/4 voters survive the loss of 1/] } });
 
-  await cluster.stop(follower.id);
+  await cluster.stop(follower.id, { transfer: false });
   await cluster.until('the loss is seen', () => leader.status().peers.some((p) => !p.connected));
   const lonely = { voters: [leader.id, follower.id] };
   await refused(leader.reconfigure(lonely), 'WOULD_LOSE_QUORUM', 'one of two is dead');
@@ -207,8 +206,8 @@ t.test('impossible changes are refused, and nothing is changed', async (t) => {
 });
 
 t.test('an address that cannot be encoded or that followers would refuse is refused', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   for (const host of ['\ud800', 'a'.repeat(2000)]) {
     const members = [{ id: 4, peerAddress: `${host}:1` }];
     await t.rejects(leader.reconfigure({ voters: [1, 2, 3, 4], members }, { force: true, timeoutMs: 400 }), {
@@ -220,13 +219,13 @@ t.test('an address that cannot be encoded or that followers would refuse is refu
 });
 
 t.test('a learner that was wiped while it caught up is not accepted as the same node', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   await cluster.startNode(4, { join: true });
-  const four = { id: 4, peerAddress: cluster.address(4) };
+  const four = { id: 4, peerAddress: cluster.peerAddress(4) };
   await leader.reconfigure({ voters: [1, 2, 3], learners: [4], members: [four] });
-  await cluster.stop(4);
-  cluster.disks.set(4, new MemoryDisk());
+  await cluster.stop(4, { transfer: false });
+  cluster.wipe(4);
   const again = await cluster.startNode(4, { join: true });
   const before = leader.status().peers.find(({ id }) => id === 4)!.match!;
   await cluster.until('it is refused', () =>
@@ -241,8 +240,8 @@ t.test('a learner that was wiped while it caught up is not accepted as the same 
 });
 
 t.test('a change that a dead leader has made in part is completed when it is requested again', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   const voters = [1, 2, 3].filter((id) => id !== leader.id);
   await cluster.until('the term to begin', () => leader.core.termCommitted);
   // The joint configuration reaches the others, and is not committed.
@@ -251,7 +250,7 @@ t.test('a change that a dead leader has made in part is completed when it is req
   await cluster.until('both to have the change', () =>
     voters.every((id) => cluster.node(id).core.config.outgoing.length > 0),
   );
-  await cluster.stop(leader.id);
+  await cluster.stop(leader.id, { transfer: false });
   // Asked again the moment there is a leader, as a client does that was told of it.
   let asked = false;
   const again = new Promise<unknown>((resolve, reject) => {
@@ -273,11 +272,11 @@ t.test('a change that a dead leader has made in part is completed when it is req
 });
 
 t.test('a request that repeats a change in progress gets its result', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   await cluster.startNode(4, { join: true });
   cluster.gate(4).stall();
-  const target = { voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.address(4) }] };
+  const target = { voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.peerAddress(4) }] };
   const first = leader.reconfigure(target);
   await cluster.until('the newcomer to be a learner', () => leader.status().config.learners.length > 0);
   const again = leader.reconfigure({ ...target, voters: [4, 3, 2, 1] });
@@ -289,10 +288,10 @@ t.test('a request that repeats a change in progress gets its result', async (t) 
 });
 
 t.test('a dry run is not in the way of its own repetition, or of the change itself', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   await cluster.startNode(4, { join: true });
-  const target = { voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.address(4) }] };
+  const target = { voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.peerAddress(4) }] };
   const results = await Promise.all(
     [true, true, false].map((dryRun) => leader.reconfigure(target, { dryRun })),
   );
@@ -300,16 +299,16 @@ t.test('a dry run is not in the way of its own repetition, or of the change itse
 });
 
 t.test('a learner that does not answer gets no vote', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   await cluster.startNode(4, { join: true });
-  const members = [{ id: 4, peerAddress: cluster.address(4) }];
+  const members = [{ id: 4, peerAddress: cluster.peerAddress(4) }];
   await leader.reconfigure({ voters: [1, 2, 3], learners: [4], members });
   await cluster.until(
     'it has caught up',
     () => cluster.node(4).status().commitIndex === leader.core.commitIndex,
   );
-  await cluster.stop(4);
+  await cluster.stop(4, { transfer: false });
   const promoted = leader.reconfigure({ voters: [1, 2, 3, 4] });
   await t.rejects(promoted, {
     code: 'UNREACHABLE',

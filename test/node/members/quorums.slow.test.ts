@@ -1,13 +1,13 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 const voters = [1, 2, 3, 4, 5];
 
 t.test('with 2 copies of 5, writes continue while three followers are down', async (t) => {
-  const cluster = await NodeCluster.start(t, 5);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 5, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   await cluster.meet();
   const client = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => client.close());
@@ -23,7 +23,7 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   t.ok((await client.admin.explain()).findings.some(({ code }) => code === 'QUORUM'));
 
   const followers = voters.filter((id) => id !== leader.id);
-  for (const id of followers.slice(0, 3)) await cluster.stop(id);
+  for (const id of followers.slice(0, 3)) await cluster.stop(id, { transfer: false });
   await client.push('s', 'a');
   t.equal(await client.top('s'), 'a');
   const { healthy, findings } = leader.explain();
@@ -36,7 +36,7 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
 
   // Three of five elect nobody, because the two that are down may hold the write.
   for (const id of followers.slice(0, 2)) await cluster.startNode(id);
-  await cluster.stop(leader.id);
+  await cluster.stop(leader.id, { transfer: false });
   const rest = cluster.nodes;
   await cluster.until('the leader to be missed', () => rest.every((node) => node.status().leader === null));
   await cluster.elapse(3);
@@ -44,21 +44,22 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   t.match(rest[0]!.explain().summary, /of 5 voters 4 are needed, and this node reaches 3/);
 
   await cluster.startNode(followers[2]!);
-  const next = Client.local(await cluster.leader(), { timeoutMs: 10_000 });
+  const next = Client.local(await cluster.settled(), { timeoutMs: 10_000 });
   t.teardown(() => next.close());
   t.equal(await next.top('s'), 'a', 'nothing is lost');
 });
 
 t.test('with 4 copies of 5 and two nodes down, writes wait until the number is reduced', async (t) => {
   // A change needs to know who is alive, also on a machine that is busy.
-  const cluster = await NodeCluster.start(t, 5, { electionTimeoutMs: 2000 });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 5, { ...FAST_ELECTIONS, electionTimeoutMs: 2000 });
+  const leader = await cluster.settled();
   await cluster.meet();
   const client = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => client.close());
   await client.push('s', 'a');
   await client.admin.set({ copies: 4 });
-  for (const id of voters.filter((id) => id !== leader.id).slice(0, 2)) await cluster.stop(id);
+  for (const id of voters.filter((id) => id !== leader.id).slice(0, 2))
+    await cluster.stop(id, { transfer: false });
   const write = client.push('s', 'b');
   await cluster.until('the write to wait', () =>
     leader.explain().findings.some(({ message }) => /not yet durable on 4 nodes/.test(message)),
@@ -76,17 +77,17 @@ t.test('with 4 copies of 5 and two nodes down, writes wait until the number is r
 });
 
 t.test('a leader that was elected with too few voters for a write can reduce their number', async (t) => {
-  const cluster = await NodeCluster.start(t, 5, { electionTimeoutMs: 2000 });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 5, { ...FAST_ELECTIONS, electionTimeoutMs: 2000 });
+  const leader = await cluster.settled();
   await cluster.meet();
   const first = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => first.close());
   await first.push('s', 'a');
   await first.admin.set({ copies: 4 });
   const follower = voters.find((id) => id !== leader.id)!;
-  await cluster.stop(follower);
-  await cluster.stop(leader.id);
-  const next = await cluster.leader();
+  await cluster.stop(follower, { transfer: false });
+  await cluster.stop(leader.id, { transfer: false });
+  const next = await cluster.settled();
   await cluster.until('what it cannot do', () =>
     next.explain().findings.some((f) => f.code === 'READS_WAIT'),
   );
@@ -104,8 +105,8 @@ t.test('a leader that was elected with too few voters for a write can reduce the
 });
 
 t.test('a write is stored in two zones', async (t) => {
-  const cluster = await NodeCluster.start(t, 4);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 4, FAST_ELECTIONS);
+  const leader = await cluster.settled();
   await cluster.meet();
   const client = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => client.close());

@@ -14,7 +14,8 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { Caller, type Answer } from '../support/caller.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 
 /** An operation that only the next version has. */
 const GREET = 15;
@@ -44,7 +45,7 @@ function earlier(): StateMachine {
 
 const again: readonly number[] = [Status.noLeader, Status.busy, Status.shuttingDown, Status.unknown];
 
-function command(cluster: MemoryCluster, ...body: unknown[]): Promise<Answer> {
+function command(cluster: NodeCluster, ...body: unknown[]): Promise<Answer> {
   return until(`an answer to ${JSON.stringify(body)}`, async () => {
     const answer = await new Caller(await cluster.leader()).command(...body);
     return again.includes(answer.status) ? null : answer;
@@ -52,14 +53,14 @@ function command(cluster: MemoryCluster, ...body: unknown[]): Promise<Answer> {
 }
 
 /** Waits until all nodes have applied the same entries, and returns the different hashes of their answers. */
-async function hashes(cluster: MemoryCluster): Promise<number[]> {
-  const states = [...cluster.nodes.values()].map(({ state }) => state);
+async function hashes(cluster: NodeCluster): Promise<number[]> {
+  const states = cluster.nodes.map(({ state }) => state);
   await until('all entries everywhere', () => new Set(states.map((one) => one.appliedIndex)).size === 1);
   return [...new Set(states.map(({ answersHash }) => answersHash))];
 }
 
 t.test('nodes of two versions agree, whoever of them leads', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     machineOf: (id) => (id === 3 ? machine(new NextStacks()) : earlier()),
   });
   for (const leader of [3, 1]) {
@@ -80,7 +81,7 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
   cluster.machineOf = () => machine(new NextStacks());
   for (const id of [1, 2]) {
     await cluster.stop(id);
-    await cluster.boot(id);
+    await cluster.startNode(id);
   }
   await until('the leader to meet the upgraded nodes', async () => {
     const { members } = (await cluster.leader()).members();
@@ -88,14 +89,14 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
   });
   t.match(await command(cluster, GREET, 's'), { status: Status.ok, value: /^hello/ });
   t.equal((await cluster.leader()).members().features.at(-1), RELEASE_2);
-  for (const node of cluster.nodes.values()) {
+  for (const node of cluster.nodes) {
     const { appliedIndex } = node.state;
     node.snapshot();
     await until('a snapshot', () => node.status().snapshotIndex >= appliedIndex);
   }
   for (const id of [1, 2, 3]) {
     await cluster.stop(id);
-    await cluster.boot(id);
+    await cluster.startNode(id);
   }
   t.match(await command(cluster, GREET, 's'), { status: Status.ok, value: /^hello/ });
   t.equal((await hashes(cluster)).length, 1);
@@ -103,7 +104,7 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
 });
 
 t.test('people read corrected sentences, and replicas compare those of version 0.1.0', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, { machineOf: () => machine(new StackMachine()) });
+  const cluster = await NodeCluster.start(t, 1, { machineOf: () => machine(new StackMachine()) });
   await command(cluster, MapOp.put, 'm', 'k', 1);
   const { status, value } = await command(cluster, MapOp.put, 'm', 'k', 1, 0);
   t.equal(status, Status.conflict);

@@ -7,14 +7,17 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { pause, until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster, putBack, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
+import { putBack } from '../support/disk-faults.ts';
+import { replacing } from '../../support/replacing.ts';
 
 const ELECTION_TIMEOUT_MS = 500;
 
 /** A new cluster may elect a second leader right after the first, but not once all nodes follow one. */
-async function leaderAfter(cluster: MemoryCluster, pushes: number): Promise<RaftNode> {
-  await cluster.push(0, pushes);
-  const nodes = [...cluster.nodes.values()];
+async function leaderAfter(cluster: NodeCluster, pushes: number): Promise<RaftNode> {
+  await pushValues(cluster, 0, pushes);
+  const nodes = cluster.nodes;
   return until('all to follow one leader', () =>
     nodes.find((one) => nodes.every(({ core }) => core.leader === one.id && core.term === one.core.term)),
   );
@@ -24,20 +27,20 @@ t.test('a node whose removal is not committed still votes for those who need its
   let cut = false;
   let healed = false;
   let removed = 0;
-  const cluster = await MemoryCluster.start(t, 2, {
+  const cluster = await NodeCluster.start(t, 2, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (id, transport) =>
       replacing(transport, {
         send: (peer, lane, parts) => {
           // The entry that ends the joint phase is on the disk of the leader alone.
-          const config = cluster.nodes.get(id)?.core.config;
+          const config = cluster.nodes.find((node) => node.id === id)?.core.config;
           cut ||= id === removed && config!.outgoing.length === 0 && config!.voters.length === 1;
           return (cut && !healed) || transport.send(peer, lane, parts);
         },
       }),
   });
   const leader = await leaderAfter(cluster, 1);
-  const other = cluster.nodes.get(3 - leader.id)!;
+  const other = cluster.node(3 - leader.id);
   removed = leader.id;
 
   const change = leader.reconfigure({ voters: [other.id] });
@@ -62,13 +65,13 @@ t.test('a removed voter still gets votes while its removal is uncommitted', asyn
   let lagging = 0;
   let cut = false;
   let healed = false;
-  const cluster = await MemoryCluster.start(t, 4, {
+  const cluster = await NodeCluster.start(t, 4, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (id, transport) =>
       replacing(transport, {
         ackChannel: () => null,
         send: (to, lane, parts) => {
-          const config = cluster.nodes.get(id)?.core.config;
+          const config = cluster.nodes.find((node) => node.id === id)?.core.config;
           cut ||= id === first && config!.outgoing.length === 0 && config!.voters.length === 3;
           const kind = peerFrameKind(parts[0]!, 0);
           const isLost =
@@ -81,13 +84,13 @@ t.test('a removed voter still gets votes while its removal is uncommitted', asyn
         },
       }),
   });
-  const ids = [...cluster.nodes.keys()];
+  const ids = cluster.ids;
   const leader = await leaderAfter(cluster, 2);
   first = leader.id;
   removed = ids.findLast((id) => id !== first)!;
   const change = leader.reconfigure({ voters: ids.filter((id) => id !== removed) });
   await Promise.race([change, until('the joint phase to end', () => cut)]);
-  const others = (): RaftNode[] => [...cluster.nodes.values()].filter((node) => node !== leader);
+  const others = (): RaftNode[] => cluster.nodes.filter((node) => node !== leader);
   await until('the next leader', () => cut && others().some(({ core }) => core.role === 'leader'));
   const next = others().find(({ core }) => core.role === 'leader')!;
   const rest = others().filter((node) => node !== next);
@@ -96,16 +99,13 @@ t.test('a removed voter still gets votes while its removal is uncommitted', asyn
   );
   lagging = rest.find(({ id }) => id !== removed)!.id;
   void new Caller(next).command(StackOp.push, 's', 1).catch(() => undefined);
-  const needed = cluster.nodes.get(removed)!;
-  await until(
-    'one entry more',
-    () => needed.core.durableIndex > cluster.nodes.get(lagging)!.core.durableIndex,
-  );
+  const needed = cluster.node(removed);
+  await until('one entry more', () => needed.core.durableIndex > cluster.node(lagging).core.durableIndex);
   await cluster.stop(next.id);
   healed = true;
 
   await until('three of four to have a leader', () =>
-    [...cluster.nodes.values()].some(({ core }) => core.role === 'leader' && core.termCommitted),
+    cluster.nodes.some(({ core }) => core.role === 'leader' && core.termCommitted),
   );
 });
 
@@ -115,25 +115,25 @@ t.test('a node in quarantine tells no voter of a removal that may never have bee
   let first = 0;
   let witness = 0;
   let cut = false;
-  const cluster = await MemoryCluster.start(t, 6, {
+  const cluster = await NodeCluster.start(t, 6, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (id, transport) =>
       replacing(transport, {
         send: (to, lane, parts) => {
-          const config = cluster.nodes.get(id)?.core.config;
+          const config = cluster.nodes.find((node) => node.id === id)?.core.config;
           cut ||= id === first && config!.outgoing.length === 0 && config!.voters.length === 5;
           return (cut && id === first && to !== witness) || transport.send(to, lane, parts);
         },
       }),
   });
-  const ids = [...cluster.nodes.keys()];
+  const ids = cluster.ids;
   const leader = await leaderAfter(cluster, 3);
   const [second, removed] = ids.filter((id) => id !== leader.id) as [number, number];
   witness = second;
   first = leader.id;
   const change = leader.reconfigure({ voters: ids.filter((id) => id !== removed) });
   await Promise.race([change, until('the joint phase to end', () => cut)]);
-  const disk = cluster.disks[witness - 1]!;
+  const disk = cluster.disk(witness);
   const placeOf = (text: string): { path: string; offset: number } | undefined =>
     disk
       .files()
@@ -152,8 +152,8 @@ t.test('a node in quarantine tells no voter of a removal that may never have bee
   const { path, offset } = placeOf('first marker')!;
   disk.corrupt(path, offset, 0xff);
 
-  await cluster.boot(witness);
-  t.ok(cluster.nodes.get(witness)!.status().quarantine, 'it has lost what it may have acknowledged');
-  await Promise.all(ids.filter((id) => id !== lost && id !== witness).map((id) => cluster.boot(id)));
-  await until('a leader', () => [...cluster.nodes.values()].some(({ core }) => core.termCommitted));
+  await cluster.startNode(witness);
+  t.ok(cluster.node(witness).status().quarantine, 'it has lost what it may have acknowledged');
+  await Promise.all(ids.filter((id) => id !== lost && id !== witness).map((id) => cluster.startNode(id)));
+  await until('a leader', () => cluster.nodes.some(({ core }) => core.termCommitted));
 });

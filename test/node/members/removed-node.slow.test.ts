@@ -6,14 +6,14 @@ import { startServer } from '../../../lib/server/index.ts';
 import { ask, errorOf, raw } from '../../server/support/http.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 const REMOVED = /was removed from the cluster.*Stop it/;
 /** A call that waited for its timeout would outlast the test. */
 const HOUR_MS = 3_600_000;
 
-const cluster = await NodeCluster.start(t, 3, {}, 0, { newMachine: () => builtInMachine() });
-const node = await cluster.leader();
+const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, machineOf: () => builtInMachine() });
+const node = await cluster.settled();
 const limits = { commandTimeoutMs: HOUR_MS, maxCommandTimeoutMs: HOUR_MS };
 const server = await startServer({ node, listen: { port: 0 }, limits });
 t.teardown(() => server.close());

@@ -3,13 +3,16 @@ import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
-import { FULL_DISK_BYTES, MemoryCluster, replacing, setFree } from '../support/memory-cluster.ts';
-import { startOneNode } from '../support/one-node.ts';
+import { FULL_DISK_BYTES, setFree } from '../support/disk-faults.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
+import { replacing } from '../../support/replacing.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 
 t.test('a node is ready only when it has caught up, also after it has fallen behind again', async (t) => {
   /** The node that gets heartbeats, but no entries. Link marks pass too, or its link would count as stalled after a while. */
   let starved = 0;
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: 400,
     through: (_id, transport) =>
       replacing(transport, {
@@ -18,13 +21,12 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
           transport.send(to, lane, parts),
       }),
   });
-  for (const node of cluster.nodes.values())
-    await until('a new cluster to be ready', () => node.isCaughtUp());
+  for (const node of cluster.nodes) await until('a new cluster to be ready', () => node.isCaughtUp());
   const id = ((await cluster.leader()).id % 3) + 1;
   await cluster.stop(id);
-  await cluster.push(0, 40);
+  await pushValues(cluster, 0, 40);
   starved = id;
-  const node = await cluster.boot(id);
+  const node = await cluster.startNode(id);
   await using server = await startServer({ node, listen: { port: 0 } });
   const ask = async (): Promise<unknown> => {
     const answer = await fetch(`http://${server.address}/readyz`, {
@@ -46,10 +48,10 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
   setFree(cluster, id, FULL_DISK_BYTES);
   await until('the disk to be full', () => node.status().diskFull);
   t.match(await ask(), { status: 503, error: { code: 'DISK_FULL' } });
-  await cluster.push(40, 41);
+  await pushValues(cluster, 40, 41);
   t.equal(await node.isCaughtUp(), false, 'one missing entry is enough');
   t.equal(node.whyNotReady().code, 'DISK_FULL');
-  await cluster.push(41, 80);
+  await pushValues(cluster, 41, 80);
   await until('the node to know', () => node.explain().findings.some(({ code }) => code === 'CATCHING_UP'));
   t.equal(await node.isCaughtUp(), false);
 });

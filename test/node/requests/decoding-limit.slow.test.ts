@@ -13,7 +13,7 @@ import {
   wrapMachine,
 } from '../../../lib/index.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { Pretended } from '../support/pretended-memory.ts';
 
 class SmallHeap extends Pretended {
@@ -43,8 +43,13 @@ const machine = (): ReturnType<typeof builtInMachine> =>
     {},
   );
 
-const cluster = await NodeCluster.start(t, 3, {}, 0, { newMachine: machine, ram: new SmallHeap() });
-const leader = await cluster.leader();
+const smallHeap = new SmallHeap();
+const cluster = await NodeCluster.start(t, 3, {
+  ...FAST_ELECTIONS,
+  machineOf: machine,
+  ramOf: () => smallHeap,
+});
+const leader = await cluster.settled();
 const follower = cluster.nodes.find((node) => node !== leader)!;
 
 function clientOf(node: RaftNode): Client {
@@ -118,7 +123,7 @@ t.test('writes behind a staged call survive a change of leader', async (t) => {
   const calls = Promise.allSettled([stage(client, 'moved', TOO_MANY), pile.push(1)]);
   const before = leader.status().lastIndex;
   await cluster.until('the pieces are in the log', () => leader.status().lastIndex > before);
-  const stopped = cluster.stop(leader.id);
+  const stopped = cluster.stop(leader.id, { transfer: false });
   for (const id of [1, 2, 3]) cluster.gate(id).goOn();
   await stopped;
   t.match(await calls, [{ reason: { code: 'TOO_LARGE' } }, { value: 2 }]);
@@ -133,10 +138,10 @@ t.test('entries that are already in the log still run', async (t) => {
       commands: { count: ({ counts }, list: unknown[]) => void counts.set('last', list.length) },
       queries: { last: ({ counts }) => counts.get('last') },
     });
-  const one = await NodeCluster.start(t, 1, {}, 0, { newMachine: counting, ram });
+  const one = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machineOf: counting, ramOf: () => ram });
   const command = ['count', TOO_MANY];
-  await Client.local(await one.leader()).send(command, { idempotencyKey: 'first' });
-  await one.stop(1);
+  await Client.local(await one.settled()).send(command, { idempotencyKey: 'first' });
+  await one.stop(1, { transfer: false });
   ram.heapLimitBytes = 32 << 20;
   await using client = Client.local(await one.startNode(1));
   t.equal(await client.ask(['last']), TOO_MANY.length);

@@ -9,10 +9,11 @@ import { CALLER_LEFT, runWhileConnected } from '../../../lib/operations/while-co
 import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
 import { GIVE_BACK_KEY_PREFIX } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
-import { FULL_DISK_BYTES, MemoryCluster, MIN_FREE_BYTES, setFree } from '../support/memory-cluster.ts';
+import { FULL_DISK_BYTES, setFree } from '../support/disk-faults.ts';
+import { MIN_FREE_BYTES, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 const ram = new SimMemory();
-const cluster = await MemoryCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 600_000 });
+const cluster = await NodeCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 600_000 });
 const node = await cluster.leader();
 const client = Client.local(node);
 t.teardown(() => client.close());
@@ -72,11 +73,11 @@ t.test('with a disk that takes nothing, it goes back as soon as there is room', 
   const once = { idempotencyKey: 'parcel' };
   await client.push('parcels', 'only one', once);
   const { lastIndex } = node.status();
-  cluster.gates[0]!.stall();
+  cluster.gate(1).stall();
   const popping = popAndLeave('parcels');
   await until('the pop to be in the log', () => node.status().lastIndex > lastIndex);
   setFree(cluster, 1, FULL_DISK_BYTES);
-  cluster.gates[0]!.goOn();
+  cluster.gate(1).goOn();
   await until('the pop', async () => (await client.size('parcels')) === 0);
   await untilPushes('DISK_FULL');
   t.equal(await client.push('parcels', 'only one', once), 1);

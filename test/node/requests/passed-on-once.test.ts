@@ -8,7 +8,8 @@ import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 
 const ELECTION_TIMEOUT_MS = 3000;
 const POPS = 4;
@@ -41,7 +42,7 @@ class Ways {
 // followed: all pops but the first ran and were never answered.
 t.test('a forwarded run is answered completely although its leader is transferring leadership', async (t) => {
   const ways = new Ways();
-  const cluster = await MemoryCluster.start(t, 5, {
+  const cluster = await NodeCluster.start(t, 5, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (id, transport) => ways.through(id, transport),
   });
@@ -49,13 +50,13 @@ t.test('a forwarded run is answered completely although its leader is transferri
   let leader = await cluster.leader();
   await until('everybody to know the leader', async () => {
     leader = await cluster.leader();
-    return [...cluster.nodes.values()].every((node) => node.leader?.id === leader.id);
+    return cluster.nodes.every((node) => node.leader?.id === leader.id);
   });
   for (let i = 0; i < POPS; i++) {
     const { status } = await new Caller(leader).command(StackOp.push, 's', 'x'.repeat(VALUE_BYTES));
     t.equal(status, Status.ok);
   }
-  const [origin, next, ...others] = [...cluster.nodes.values()].filter((node) => node !== leader);
+  const [origin, next, ...others] = cluster.nodes.filter((node) => node !== leader);
   // The first node hears of nobody but the old leader.
   for (const { id } of [next!, ...others]) ways.cut.add(`${origin!.id}>${id}`).add(`${id}>${origin!.id}`);
   const kept: (() => void)[] = [];

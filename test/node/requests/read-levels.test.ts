@@ -15,8 +15,7 @@ import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { type Answer, Caller } from '../support/caller.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 
 /** A node drops its lease and its bound when its monotonic clock falls behind the wall clock. */
@@ -29,8 +28,8 @@ function bounded(caller: Caller, maxStalenessMs: number): Promise<Answer> {
 }
 
 t.test('lease reads are answered without a round trip while the lease holds', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { ...REAL_TIME, leaseReads: true });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...REAL_TIME, leaseReads: true });
+  const leader = await cluster.settled();
   await cluster.meet();
   const caller = new Caller(leader);
   await caller.command(StackOp.push, 's', 1);
@@ -56,8 +55,8 @@ t.test('lease reads are answered without a round trip while the lease holds', as
 });
 
 t.test('without `leaseReads`, a lease read asks a quorum', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, REAL_TIME);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...REAL_TIME });
+  const leader = await cluster.settled();
   const caller = new Caller(leader);
   await caller.command(StackOp.push, 's', 1);
   await cluster.elapse(1);
@@ -68,19 +67,20 @@ t.test('without `leaseReads`, a lease read asks a quorum', async (t) => {
 });
 
 t.test('a leader without contact to its followers answers no lease reads', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { ...REAL_TIME, leaseReads: true });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...REAL_TIME, leaseReads: true });
+  const leader = await cluster.settled();
   const caller = new Caller(leader);
   await caller.command(StackOp.push, 's', 1);
-  for (const node of cluster.nodes) if (node.id !== leader.id) await cluster.stop(node.id);
+  for (const node of cluster.nodes)
+    if (node.id !== leader.id) await cluster.stop(node.id, { transfer: false });
   await cluster.elapse(1);
   const { status } = await caller.queryAt(ReadLevel.lease, StackOp.size, 's');
   t.equal(status, Status.noLeader);
 });
 
 t.test('bounded reads are never older than allowed', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, REAL_TIME);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...REAL_TIME });
+  const leader = await cluster.settled();
   const follower = cluster.nodes.find((n) => n.id !== leader.id)!;
   const caller = new Caller(follower);
   t.strictSame(await new Caller(leader).command(StackOp.push, 's', 1), { status: Status.ok, value: 1 });
@@ -90,7 +90,8 @@ t.test('bounded reads are never older than allowed', async (t) => {
   t.equal(caller.waiting, 0, 'the next ones need not');
   t.strictSame(await again, { status: Status.ok, value: 1 });
 
-  for (const node of cluster.nodes) if (node.id !== follower.id) await cluster.stop(node.id);
+  for (const node of cluster.nodes)
+    if (node.id !== follower.id) await cluster.stop(node.id, { transfer: false });
   await cluster.until('the leader is gone', () => follower.status().leader === null);
   t.strictSame(await bounded(caller, 60_000), { status: Status.ok, value: 1 }, 'old enough for that');
   await cluster.elapse(1);
@@ -243,7 +244,7 @@ t.test('a query is answered at once if the machine does not know how long it sho
       queries: { next: (_state, _waitMs: number) => 'nothing' },
       waits: { next: (_state, waitMs) => waitMs },
     });
-  const cluster = await MemoryCluster.start(t, 1, { machineOf });
+  const cluster = await NodeCluster.start(t, 1, { machineOf });
   const caller = new Caller(await cluster.leader());
   const notANumber = { valueOf: 1, toString: 1 };
   t.strictSame(await caller.queryAt(ReadLevel.local, 'next', notANumber), {

@@ -7,7 +7,9 @@ import type { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
+import { replacing } from '../../support/replacing.ts';
 
 /** So long that no test waits until patience ends, which is five times this. */
 const ELECTION_TIMEOUT_MS = 20_000;
@@ -22,19 +24,19 @@ function withoutControl(transport: Transport, isCut: () => boolean): Transport {
 /** A follower that answers reads, and what cuts off a node's control lane: its number in `way.cut`. */
 async function asking(t: Test): Promise<{
   way: { cut: number | null };
-  cluster: MemoryCluster;
+  cluster: NodeCluster;
   leader: RaftNode;
   follower: RaftNode;
   caller: Caller;
 }> {
   const way: { cut: number | null } = { cut: null };
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (id, transport) => withoutControl(transport, () => way.cut === id),
   });
-  await cluster.push(0, 1);
+  await pushValues(cluster, 0, 1);
   const leader = await cluster.leader();
-  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  const follower = cluster.nodes.find((node) => node !== leader)!;
   const caller = new Caller(follower);
   await until('an answer', async () => (await caller.query(StackOp.size, 's')).status === Status.ok);
   return { way, cluster, leader, follower, caller };
@@ -61,6 +63,6 @@ t.test('a read is refused when the connection of its request is lost', async (t)
   const answer = caller.query(StackOp.size, 's');
   await until('the question to arrive', () => asked);
   t.equal(caller.waiting, 1);
-  cluster.inboxes.get(follower.id)!.onDown(leader.id, Lane.control);
+  cluster.inbox(follower.id).onDown(leader.id, Lane.control);
   t.equal((await answer).status, Status.noLeader);
 });

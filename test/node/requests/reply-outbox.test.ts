@@ -7,10 +7,11 @@ import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { replacing } from '../../support/replacing.ts';
 
 t.test('a reply that the leader could not send follows when its data lane connects', async (t) => {
-  const cluster: MemoryCluster = await MemoryCluster.start(t, 3, {
+  const cluster: NodeCluster = await NodeCluster.start(t, 3, {
     through(id, transport) {
       let isConnecting = false;
       return replacing(transport, {
@@ -19,7 +20,7 @@ t.test('a reply that the leader could not send follows when its data lane connec
             return transport.send(to, lane, parts);
           queueMicrotask(() => {
             isConnecting = true;
-            cluster.inboxes.get(id)!.onUp(to, Lane.data);
+            cluster.inbox(id).onUp(to, Lane.data);
             isConnecting = false;
           });
           return false;
@@ -31,7 +32,7 @@ t.test('a reply that the leader could not send follows when its data lane connec
   let attempts = 0;
   const { value } = await until('a forwarded command to succeed', async () => {
     const leader = await cluster.leader();
-    const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+    const follower = cluster.nodes.find((node) => node !== leader)!;
     const answer = await new Caller(follower).command(StackOp.push, `stack ${attempts++}`, 'a');
     return answer.status === Status.ok ? answer : null;
   });

@@ -15,7 +15,8 @@ import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
 import { CLASSIFY, type SpaceUse } from '../../../lib/machine/abilities.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster, MIN_FREE_BYTES, setFree } from '../support/memory-cluster.ts';
+import { MIN_FREE_BYTES, NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { setFree } from '../support/disk-faults.ts';
 
 const KINDS = {
   memory: { code: 'MEMORY_FULL', message: /^the memory of this node is full, .*more memory$/ },
@@ -31,7 +32,7 @@ for (const [kind, refusal] of Object.entries(KINDS))
   t.test(`while the ${kind} is full`, async (t) => {
     const ram = new SimMemory();
     const options = { ramOf: () => ram, machineOf: builtInMachine, electionTimeoutMs: 600_000 };
-    const cluster = await MemoryCluster.start(t, 1, options);
+    const cluster = await NodeCluster.start(t, 1, options);
     const node = await cluster.leader();
     const clientOf = (maxBytes?: number): Client =>
       Client.local(nodeWithin(node, new Scope({ namespace: 'shop', maxBytes })));
@@ -118,7 +119,7 @@ for (const [kind, refusal] of Object.entries(KINDS))
 
 t.test('transactions that only seem to free space are stopped', async (t) => {
   const node = await (
-    await MemoryCluster.start(t, 1, { machineOf: builtInMachine, electionTimeoutMs: 600_000 })
+    await NodeCluster.start(t, 1, { machineOf: builtInMachine, electionTimeoutMs: 600_000 })
   ).leader();
   const value = text(1 << 20);
   await Client.local(node).map('m').put('original', value);

@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 const MIB = 1 << 20;
 
@@ -21,16 +21,13 @@ const echo = (): StateMachine =>
   });
 
 t.test('a command whose answer is too large runs once, and its client gets an error at once', async (t) => {
-  const options = {
-    // A busy machine must not decide whether there is an election.
+  // A busy machine must not decide whether there is an election.
+  const cluster = await NodeCluster.start(t, 3, {
+    ...FAST_ELECTIONS,
     electionTimeoutMs: 5000,
-    // Read again for each node.
-    get machine() {
-      return echo();
-    },
-  };
-  const cluster = await NodeCluster.start(t, 3, options);
-  const leader = await cluster.leader();
+    machineOf: echo,
+  });
+  const leader = await cluster.settled();
   const follower = cluster.nodes.find((node) => node !== leader)!;
   // An election after the largest answer may take longer than a call has by default.
   await using near = Client.local(leader, { timeoutMs: 60_000 });

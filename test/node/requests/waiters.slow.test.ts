@@ -9,8 +9,7 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { slowClock } from '../support/slow-clock.ts';
 
 /** So long a time that no leader is replaced because this process gets little of a core. */
@@ -41,11 +40,8 @@ async function waiting(leader: RaftNode, count: number): Promise<void> {
 
 t.test('a hundred waiting clients get one value each, in the order in which they came', async (t) => {
   // A client that needs half a second to send its command counts as gone, and the next one is called.
-  const cluster = await NodeCluster.start(t, 3, {
-    ...CALM,
-    runtime: slowClock,
-  });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, ...CALM, runtime: slowClock });
+  const leader = await cluster.settled();
   const clients = cluster.nodes.map((node) => new SlowClient(node));
   t.teardown(() => Promise.all(clients.map((client) => client.close())));
   const order: number[] = [];
@@ -72,7 +68,7 @@ t.test('a hundred waiting clients get one value each, in the order in which they
 });
 
 t.test('if nothing comes, the answer is empty, and a later value stays on the stack', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, CALM);
+  const cluster = await NodeCluster.start(t, 1, CALM);
   const leader = await cluster.leader();
   const client = clientOf(leader);
   t.teardown(() => client.close());
@@ -87,9 +83,9 @@ t.test('if nothing comes, the answer is empty, and a later value stays on the st
 });
 
 t.test('disconnected clients take nothing', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, CALM);
+  const cluster = await NodeCluster.start(t, 3, CALM);
   const leader = await cluster.leader();
-  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  const follower = cluster.nodes.find((node) => node !== leader)!;
   const client = clientOf(leader);
   t.teardown(() => client.close());
   for (const node of [leader, follower]) {
@@ -112,7 +108,7 @@ t.test('disconnected clients take nothing', async (t) => {
 });
 
 t.test('clients that have vanished delay a value only briefly', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, CALM);
+  const cluster = await NodeCluster.start(t, 1, CALM);
   const leader = await cluster.leader();
   const command = encodeValue([StackOp.pop, 'jobs']);
   const silent = new Caller(leader);
@@ -132,9 +128,9 @@ t.test('clients that have vanished delay a value only briefly', async (t) => {
 });
 
 t.test('a hundred waiting clients continue at the next leader', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, CALM);
+  const cluster = await NodeCluster.start(t, 3, CALM);
   const first = await cluster.leader();
-  const others = [...cluster.nodes.values()].filter((node) => node !== first);
+  const others = cluster.nodes.filter((node) => node !== first);
   const clients = others.map((node) => clientOf(node));
   t.teardown(() => Promise.all(clients.map((client) => client.close())));
   const taken = Array.from({ length: 100 }, (_, i) => clients[i % 2]!.pop('jobs', WAIT));
@@ -148,7 +144,7 @@ t.test('a hundred waiting clients continue at the next leader', async (t) => {
 });
 
 t.test('a client that lost the answer to its pop gets the value when it repeats the request', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1, CALM);
+  const cluster = await NodeCluster.start(t, 1, CALM);
   const leader = await cluster.leader();
   const client = clientOf(leader);
   t.teardown(() => client.close());
@@ -167,8 +163,8 @@ t.test('a client that lost the answer to its pop gets the value when it repeats 
 });
 
 t.test('waiting clients do not keep an idle cluster awake', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { restMs: 200 });
-  const client = clientOf(await cluster.leader());
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, restMs: 200 });
+  const client = clientOf(await cluster.settled());
   t.teardown(() => client.close());
   await client.create('jobs');
   const taken = client.pop('jobs', WAIT);

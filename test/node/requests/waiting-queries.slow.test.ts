@@ -7,21 +7,21 @@ import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 
-async function startMaps(): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: builtInMachine });
-  for (const node of cluster.nodes.values()) await node.ready({ timeoutMs: 20_000 });
+async function startMaps(): Promise<NodeCluster> {
+  const cluster = await NodeCluster.start(t, 3, { machineOf: builtInMachine });
+  for (const node of cluster.nodes) await node.ready({ timeoutMs: 20_000 });
   return cluster;
 }
 
 t.test('a watch continues at another node when its own one ends', async (t) => {
   const cluster = await startMaps();
   const servers = new Map<number, Server>();
-  for (const [id, node] of cluster.nodes) {
+  for (const node of cluster.nodes) {
     const server = await startServer({ node, listen: { port: 0 } });
     t.teardown(() => server.close());
-    servers.set(id, server);
+    servers.set(node.id, server);
   }
   const addresses = [...servers.values()].map(({ address }) => address);
   const [writer, watcher] = await Promise.all([1, 2].map(() => Client.connect({ addresses })));
@@ -59,7 +59,7 @@ t.test('a watch continues at another node when its own one ends', async (t) => {
 
 t.test('an isolated node does not answer that nothing has changed', async (t) => {
   const cluster = await startMaps();
-  const [node] = cluster.nodes.values();
+  const [node] = cluster.nodes;
   const query = [MapOp.changes, 'm', null, 1000, 200];
   t.match(await new Caller(node!).queryAt(ReadLevel.local, ...query), {
     status: Status.ok,

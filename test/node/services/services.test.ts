@@ -7,7 +7,7 @@ import type { NodeService, ServiceDefinition } from '../../../lib/node/services/
 import { info } from '../../../lib/util/finding.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { until } from '../../support/until.ts';
-import { memoryEnvironment } from '../support/memory-environment.ts';
+import { memoryEnvironment } from '../../support/cluster/memory-environment.ts';
 
 function start(...services: ServiceDefinition[]): Promise<RaftNode> {
   const machine = defineMachine({ name: 'none', collections: {}, commands: {} });

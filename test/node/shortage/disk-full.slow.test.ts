@@ -6,9 +6,12 @@ import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
 import { until } from '../../support/until.ts';
-import { FULL_DISK_BYTES, MIN_FREE_BYTES, MemoryCluster, setFree } from '../support/memory-cluster.ts';
+import { FULL_DISK_BYTES, setFree } from '../support/disk-faults.ts';
+import { MIN_FREE_BYTES, NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { hearReports } from '../support/hear-reports.ts';
+import { pushValues } from '../support/stack-values.ts';
 
-function roomy(cluster: MemoryCluster, id: number): void {
+function roomy(cluster: NodeCluster, id: number): void {
   setFree(cluster, id, 1 << 30);
 }
 
@@ -19,23 +22,23 @@ async function refusedAsFull(node: RaftNode, stack = 's'): Promise<boolean> {
 }
 
 t.test('a leader with a full disk transfers leadership, and the cluster continues', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 10);
   const leader = await cluster.leader();
   setFree(cluster, leader.id, MIN_FREE_BYTES - 1);
   const next = await until('another leader', () =>
-    [...cluster.nodes.values()].find((n) => n !== leader && n.status().role === 'leader'),
+    cluster.nodes.find((n) => n !== leader && n.status().role === 'leader'),
   );
   t.ok(leader.status().diskLow);
-  await cluster.push(10, 20);
+  await pushValues(cluster, 10, 20);
   t.strictSame(await new Caller(next).query(StackOp.size, 's'), { status: Status.ok, value: 20 });
 });
 
 t.test(
   'with nearly full disks, writes are refused until there is space, while reads and elections continue',
   async (t) => {
-    const cluster = await MemoryCluster.start(t, 3);
-    await cluster.push(0, 10);
+    const cluster = await NodeCluster.start(t, 3);
+    await pushValues(cluster, 0, 10);
     const leader = await cluster.leader();
     // Its own last: otherwise it would hand over to one of which it has not heard yet.
     for (const id of [1, 2, 3]) if (id !== leader.id) setFree(cluster, id, MIN_FREE_BYTES - 1);
@@ -56,22 +59,22 @@ t.test(
     setFree(cluster, next.id, MIN_FREE_BYTES + 1);
     await until('the next leader to see more room', () => next.status().diskFreeBytes === MIN_FREE_BYTES + 1);
     t.ok(next.status().diskLow);
-    await cluster.boot(leader.id);
+    await cluster.startNode(leader.id);
     for (const id of [1, 2, 3]) roomy(cluster, id);
-    await until('room on all disks', () => [...cluster.nodes.values()].every((n) => !n.status().diskLow));
+    await until('room on all disks', () => cluster.nodes.every((n) => !n.status().diskLow));
     const last = await cluster.leader();
     await until('writes to be taken', () =>
       refusedAsFull(last)
         .then(() => false)
         .catch(() => true),
     );
-    await cluster.push(11, 20);
+    await pushValues(cluster, 11, 20);
   },
 );
 
 t.test('on nearly full disks, clients can remove data, and the next snapshot frees the space', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 300 });
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 300 });
+  await pushValues(cluster, 0, 10);
   const leader = await cluster.leader();
   for (const id of [1, 2, 3]) if (id !== leader.id) setFree(cluster, id, MIN_FREE_BYTES - 1);
   await until('a leader without a majority that has room', () =>
@@ -107,7 +110,7 @@ t.test('a machine of defineMachine says which commands a nearly full disk still 
       },
       makesRoom: ['erase'],
     });
-  const cluster = await MemoryCluster.start(t, 1, { machineOf: notes });
+  const cluster = await NodeCluster.start(t, 1, { machineOf: notes });
   const leader = await cluster.leader();
   const client = Client.local(leader, { timeoutMs: 500 });
   t.teardown(() => client.close());
@@ -128,7 +131,7 @@ t.test('collections can be emptied although their machine names no commands that
         erase: ({ notes }, key: string) => notes.delete(key),
       },
     });
-  const cluster = await MemoryCluster.start(t, 1, { machineOf: notes });
+  const cluster = await NodeCluster.start(t, 1, { machineOf: notes });
   const leader = await cluster.leader();
   setFree(cluster, 1, MIN_FREE_BYTES - 1);
   await until('the leader to notice its disk', () => leader.status().diskLow);
@@ -139,16 +142,16 @@ t.test('collections can be emptied although their machine names no commands that
 });
 
 t.test('a follower with a full disk accepts no entries, and catches up later', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 10);
   const leader = await cluster.leader();
   const victim = leader.id === 1 ? 2 : 1;
   setFree(cluster, victim, FULL_DISK_BYTES);
-  const node = cluster.nodes.get(victim)!;
+  const node = cluster.node(victim);
   await until('the follower to see its full disk', () => node.status().diskFull);
   const { lastIndex, diskFreeBytes } = node.status();
   t.equal(diskFreeBytes, FULL_DISK_BYTES);
-  await cluster.push(10, 60);
+  await pushValues(cluster, 10, 60);
   t.equal(node.status().lastIndex, lastIndex);
   t.equal(node.failure, null);
   t.match(node.status(), { diskLow: true, diskFull: true });
@@ -162,11 +165,11 @@ t.test('a follower with a full disk accepts no entries, and catches up later', a
 });
 
 t.test('if most nodes have no space, a leader with space accepts no writes, either', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 10);
   const leader = await cluster.leader();
   const low = new Set<number>();
-  cluster.hearReports(leader.id, (from, report) => {
+  hearReports(cluster, leader.id, (from, report) => {
     if (report.low) low.add(from);
   });
   for (const id of [1, 2, 3].filter((other) => other !== leader.id)) setFree(cluster, id, FULL_DISK_BYTES);
@@ -183,12 +186,12 @@ t.test('if most nodes have no space, a leader with space accepts no writes, eith
 });
 
 t.test('a voter cannot be removed if writes depend on its disk space', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 10);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 10);
   const leader = await cluster.leader();
   const [low, other] = [1, 2, 3].filter((id) => id !== leader.id) as [number, number];
   let heard = false;
-  cluster.hearReports(leader.id, (from, report) => {
+  hearReports(cluster, leader.id, (from, report) => {
     if (from === low && report.low) heard = true;
   });
   setFree(cluster, low, MIN_FREE_BYTES - 1);

@@ -2,10 +2,10 @@
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
 import { SpaceGuard } from '../../../lib/node/shortage/space-guard.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.test('a full disk stops the growth of young keys, and keeps those that it has', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   await node.ready();
   const { state } = node;

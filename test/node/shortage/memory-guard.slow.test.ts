@@ -11,7 +11,8 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeOpenSession } from '../../../protocol/client/client-codec.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { hearReports } from '../support/hear-reports.ts';
 import { Pretended, Unpaged } from '../support/pretended-memory.ts';
 import { testDir } from '../../support/test-dir.ts';
 
@@ -21,7 +22,7 @@ const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ cod
 
 t.test('one voter whose memory is full stops growth, and nothing else', async (t) => {
   const rams = [1, 2, 3].map(() => new Pretended());
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     ramOf: (id) => rams[id - 1],
     electionTimeoutMs: 400,
     machineOf: () => new Unpaged(),
@@ -30,7 +31,7 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
   await using client = Client.local(leader);
   // So much that the memory of the process can be that of the data.
   for (let i = 0; i < 5; i++) await client.push('big', Buffer.alloc(MIB));
-  const other = cluster.nodes.get((leader.id % 3) + 1)!;
+  const other = cluster.node((leader.id % 3) + 1);
   const ram = rams[other.id - 1]!;
   t.equal(ram.collections, 0, 'far from the limit, nothing is collected');
 
@@ -63,15 +64,15 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
     electionTimeoutMs: 400,
     machineOf: () => new Unpaged(),
   };
-  const cluster = await MemoryCluster.start(t, 3, options);
+  const cluster = await NodeCluster.start(t, 3, options);
   const leader = await cluster.leader();
   await using client = Client.local(leader);
   await until('the leader to hear all voters', () => leader.explain().healthy);
-  const learner = cluster.nodes.get((leader.id % 3) + 1)!;
+  const learner = cluster.node((leader.id % 3) + 1);
   await client.admin.set({ voters: [1, 2, 3].filter((id) => id !== learner.id), learners: [learner.id] });
   for (let i = 0; i < 10; i++) await client.push('big', Buffer.alloc(MIB));
   let hasReported = false;
-  cluster.hearReports(leader.id, (_, { memoryFull }) => (hasReported ||= memoryFull === true));
+  hearReports(cluster, leader.id, (_, { memoryFull }) => (hasReported ||= memoryFull === true));
   rams[learner.id - 1]!.live.buffers = 150 * MIB;
   await until('the leader to know', () => hasReported);
   t.equal(await client.push('s', 1), 1);
@@ -92,7 +93,7 @@ t.test('the last of the reserve is kept for short commands', async (t) => {
     electionTimeoutMs: 400,
     machineOf: builtInMachine,
   };
-  const node = await (await MemoryCluster.start(t, 1, options)).leader();
+  const node = await (await NodeCluster.start(t, 1, options)).leader();
   await using client = Client.local(node);
   const queue = client.queue('reports');
   await queue.pushMany([1, 2], { keepResultMs: 3_600_000 });
@@ -108,7 +109,7 @@ t.test('the last of the reserve is kept for short commands', async (t) => {
 t.test('sessions that their clients have left behind are closed when memory is short', async (t) => {
   const ram = new SimMemory();
   ram.limitBytes = () => 8 * MIB;
-  const node = await (await MemoryCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 50 })).leader();
+  const node = await (await NodeCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 50 })).leader();
   await using client = Client.local(node);
   await client.push('s', 1);
   const frames = new ByteWriter(1024);
@@ -133,7 +134,7 @@ const inHeap = (namesRoom = true): StateMachine =>
 
 t.test('the memory of the program around a small state counts only once', async (t) => {
   const ram = new Pretended();
-  const cluster = await MemoryCluster.start(t, 1, {
+  const cluster = await NodeCluster.start(t, 1, {
     ramOf: () => ram,
     electionTimeoutMs: 400,
     machineOf: () => inHeap(),
@@ -201,7 +202,7 @@ t.test(
       electionTimeoutMs: 400,
       machineOf: builtInMachine,
     };
-    const node = await (await MemoryCluster.start(t, 1, options)).leader();
+    const node = await (await NodeCluster.start(t, 1, options)).leader();
     await using client = Client.local(node);
     for (let i = 0; i < 8; i++) await client.push('big', Buffer.alloc(MIB));
     ram.live = { heap: 150 * MIB, buffers: 20 * MIB };

@@ -4,7 +4,7 @@ import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
 import { ReplayTime } from '../../../lib/node/snapshots/replay-time.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import t, { type Test } from '../../support/tap.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 /** Starts a node whose clock jumps by `commandMs` in each command. */
 async function startSlowNode(
@@ -20,7 +20,7 @@ async function startSlowNode(
     return apply(...args);
   };
   const runtime = { ...systemRuntime, now: () => systemRuntime.now() + workMs, waitedMs: () => 0 };
-  const cluster = await NodeCluster.start(t, 1, { machine, runtime, ...options });
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine, runtime, ...options });
   await cluster.node(1).ready();
   return cluster;
 }
@@ -31,7 +31,7 @@ async function push(cluster: NodeCluster, count: number, bytes: number): Promise
 }
 
 async function snapshotIndexAfterRestart(cluster: NodeCluster): Promise<number> {
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   return (await cluster.startNode(1, { machine: new StackMachine() })).status().snapshotIndex;
 }
 

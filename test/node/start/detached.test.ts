@@ -3,13 +3,14 @@ import t from '../../support/tap.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller } from '../support/caller.ts';
-import { ask, MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { ask, pushValues } from '../support/stack-values.ts';
 
 t.test('a disconnected client gets no answers to earlier requests, but all to later ones', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
-  await cluster.push(0, 1);
+  const cluster = await NodeCluster.start(t, 3);
+  await pushValues(cluster, 0, 1);
   // One of them leads, the others pass commands on.
-  for (const node of cluster.nodes.values()) {
+  for (const node of cluster.nodes) {
     await ask(node, StackOp.size);
     const caller = new Caller(node);
     void caller.command(StackOp.push, 's', 'before');

@@ -12,8 +12,8 @@ import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { loggerTo } from '../../../lib/util/logger.ts';
 import { pause } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
-import { MIN_FREE_BYTES } from '../support/memory-cluster.ts';
-import { memoryEnvironment } from '../support/memory-environment.ts';
+import { MIN_FREE_BYTES } from '../../support/cluster/node-cluster.ts';
+import { memoryEnvironment } from '../../support/cluster/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
 
 /** Starts a node whose log says something while the node is still being put together. */

@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { memoryEnvironment } from '../support/memory-environment.ts';
+import { memoryEnvironment } from '../../support/cluster/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 

@@ -3,36 +3,37 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { failFiles } from '../../support/fail-files.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../support/stack-values.ts';
 
-async function restart(cluster: MemoryCluster): Promise<unknown> {
-  await cluster.nodes.get(1)!.close();
-  return (await cluster.boot(1)).status().quarantine;
+async function restart(cluster: NodeCluster): Promise<unknown> {
+  await cluster.node(1).close();
+  return (await cluster.startNode(1)).status().quarantine;
 }
 
 t.test('a sole founder does not serve while the file that may exclude it is unreadable', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
-  const disk = cluster.disks[0]!;
+  const cluster = await NodeCluster.start(t, 1);
+  const disk = cluster.disk(1);
   const failing = new Set(['node/peers', 'node/peers.parity']);
-  await cluster.push(0, 1);
+  await pushValues(cluster, 0, 1);
   failFiles(disk, failing, 'read', 'EIO');
   t.notOk(await restart(cluster), 'a node that has never met another has no such file');
   new PeerFile(disk, 'node').give(2, 'two');
   failing.add('node/peers').add('node/peers.parity');
   t.match(await restart(cluster), /peers cannot be read/);
-  await t.rejects(cluster.nodes.get(1)!.ready({ timeoutMs: 200 }));
+  await t.rejects(cluster.node(1).ready({ timeoutMs: 200 }));
   failing.clear();
   t.notOk(await restart(cluster), 'the file has no exclusion');
-  await cluster.push(1, 1);
+  await pushValues(cluster, 1, 1);
 });
 
 t.test('neither a snapshot nor a corrupt file lets such a founder serve', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
-  const disk = cluster.disks[0]!;
+  const cluster = await NodeCluster.start(t, 1);
+  const disk = cluster.disk(1);
   const files = ['node/peers', 'node/peers.parity'];
-  await cluster.push(0, 1);
-  await cluster.nodes.get(1)!.vacuum();
-  t.ok(cluster.nodes.get(1)!.status().snapshotIndex > 0);
+  await pushValues(cluster, 0, 1);
+  await cluster.node(1).vacuum();
+  t.ok(cluster.node(1).status().snapshotIndex > 0);
   new PeerFile(disk, 'node').give(2, 'two');
   const failing = new Set(files);
   failFiles(disk, failing, 'read', 'EIO');
@@ -43,19 +44,19 @@ t.test('neither a snapshot nor a corrupt file lets such a founder serve', async 
   t.match(await restart(cluster), /may record that this node is excluded/, 'also at the next start');
   for (const file of files) disk.unlink(file);
   t.notOk(await restart(cluster), 'the advice for a node that was always alone works');
-  await cluster.push(1, 1);
+  await pushValues(cluster, 1, 1);
 });
 
 t.test('the last member of a larger cluster serves without that file', async (t) => {
-  const cluster = await MemoryCluster.start(t, 2);
-  await cluster.push(0, 1);
-  const node = cluster.nodes.get(1)!;
+  const cluster = await NodeCluster.start(t, 2);
+  await pushValues(cluster, 0, 1);
+  const node = cluster.node(1);
   await using client = Client.local(node);
   await client.admin.transferLeadershipTo(1);
   await client.admin.remove(2);
-  await cluster.nodes.get(2)!.close();
+  await cluster.node(2).close();
   await node.vacuum();
-  failFiles(cluster.disks[0]!, new Set(['node/peers', 'node/peers.parity']), 'read', 'EIO');
+  failFiles(cluster.disk(1), new Set(['node/peers', 'node/peers.parity']), 'read', 'EIO');
   t.notOk(await restart(cluster));
-  await cluster.nodes.get(1)!.ready();
+  await cluster.node(1).ready();
 });

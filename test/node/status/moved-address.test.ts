@@ -4,7 +4,7 @@ import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { movedAddress } from '../../../lib/node/peers/cluster-list.ts';
 import type { DescribedNode } from '../../../lib/node/status/described-node.ts';
 import { whyNoLeader } from '../../../lib/node/status/explain.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 t.test('the advice for a moved node contains the complete command', async (t) => {
   const members = [1, 2, 3].map((id) => ({ id, peerAddress: `W${id}:1` }));
@@ -18,16 +18,16 @@ t.test('the advice for a moved node contains the complete command', async (t) =>
 });
 
 t.test('a node that no other reaches says so, and not that an election is under way', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
-  await cluster.leader();
-  await cluster.stop(3);
-  const node = await cluster.startNode(3, { peerListen: cluster.address(4) });
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
+  await cluster.settled();
+  await cluster.stop(3, { transfer: false });
+  const node = await cluster.startNode(3, { peerListen: cluster.peerAddress(4) });
   const knows = (): boolean => node.explain().findings.some(({ code }) => code === 'NOT_REACHED');
   await cluster.until('it knows', knows);
   await cluster.elapse(2);
   // A node that hears nothing dials again, and reaches nobody for that moment.
   await cluster.until('it has its connections', knows);
-  const both = `look for it at ${cluster.address(3)}, but it listens at ${cluster.address(4)}`;
+  const both = `look for it at ${cluster.peerAddress(3)}, but it listens at ${cluster.peerAddress(4)}`;
   t.match(node.explain().summary, both);
   t.match(node.status().whyNoLeader, both);
 });

@@ -2,12 +2,12 @@
 import t from '../../support/tap.ts';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { AuthFile } from './support/auth-file.ts';
 
 t.test('a node names the nodes that know other client identities', async (t) => {
-  const cluster = await MemoryCluster.start(t, 2, { electionTimeoutMs: 300 });
-  const nodes = [...cluster.nodes.values()];
+  const cluster = await NodeCluster.start(t, 2, { electionTimeoutMs: 300 });
+  const nodes = cluster.nodes;
   const files = nodes.map(() => new AuthFile(t));
   files[0]!.add('ci', ['read']);
   Object.assign(files[1]!.users, files[0]!.users);

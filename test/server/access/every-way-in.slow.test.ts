@@ -15,7 +15,7 @@ import { Kind, type Right, Rights, RightsOfKind, Status } from '../../../protoco
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { BinaryClient } from '../support/binary.ts';
 import { ask, errorOf } from '../support/http.ts';
 import { addressesOf } from '../../../lib/server/http/operation-routes.ts';
@@ -118,9 +118,9 @@ const OPS: Readonly<Record<string, Right>> = {
 /** These also need `read`, so no single right is enough. */
 const SHOWS_DATA = ['log', 'GET /v1/admin/log'];
 
-const cluster = await MemoryCluster.start(t, 2);
+const cluster = await NodeCluster.start(t, 2);
 const leader = await cluster.leader();
-const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+const follower = cluster.nodes.find((node) => node !== leader)!;
 await until('a follower that knows its leader', () => follower.leader !== null);
 const file = new AuthFile(t);
 /** Callers by the one right that they have; `none` has logged in, too, and may do nothing. */

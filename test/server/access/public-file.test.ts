@@ -2,7 +2,7 @@
 import { chmodSync, existsSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { AuthFile } from './support/auth-file.ts';
 
@@ -32,7 +32,7 @@ t.test(
   'the finding about such a file ends with a private one, and with the server',
   WITH_MODES,
   async (t) => {
-    const [node] = (await MemoryCluster.start(t, 1)).nodes.values();
+    const [node] = (await NodeCluster.start(t, 1)).nodes;
     const isFound = (): boolean =>
       node!.explain().findings.some(({ message }) => message.includes('chmod o-r'));
     const file = new AuthFile(t);

@@ -10,7 +10,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeLogin } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { ask } from '../support/http.ts';
@@ -20,7 +20,7 @@ type Line = Record<string, unknown>;
 const warnings: string[] = [];
 process.on('warning', ({ name }) => warnings.push(name));
 
-const cluster = await MemoryCluster.start(t, 1);
+const cluster = await NodeCluster.start(t, 1);
 const node = await cluster.leader();
 const file = new AuthFile(t);
 const ops = file.add('ops', ['admin', 'backup', 'write', 'read', 'metrics']);

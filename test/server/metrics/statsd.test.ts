@@ -5,7 +5,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 /** Adds up what it receives, as a StatsD daemon does. */
 class Daemon {
@@ -38,7 +38,7 @@ class Daemon {
 
 t.test('StatsD gets the same metrics as Prometheus', async (t) => {
   const daemon = await Daemon.start(t);
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   const statsd = { address: daemon.address, intervalMs: 20 };
   const server = await startServer({ node, listen: { port: 0 }, statsd });
@@ -79,7 +79,7 @@ t.test('metrics are sent once the network is up, if it was down at the start', a
       given.find((each) => typeof each === 'function') ?? ((error: Error) => this.emit('error', error));
     process.nextTick(report, new Error('connect ENETUNREACH'));
   };
-  const node = await (await MemoryCluster.start(t, 1)).leader();
+  const node = await (await NodeCluster.start(t, 1)).leader();
   const statsd = { address: daemon.address, intervalMs: 20 };
   const server = await startServer({ node, listen: { port: 0 }, statsd });
   t.teardown(() => server.close());
@@ -94,7 +94,7 @@ t.test('without a daemon, the server works and logs one warning', HEARS_REFUSALS
   await once(gone, 'listening');
   const refused = `127.0.0.1:${gone.address().port}`;
   gone.close();
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   let flushes = 0;
   const metrics = node.metrics.bind(node);
@@ -122,7 +122,7 @@ t.test('without a daemon, the server works and logs one warning', HEARS_REFUSALS
 });
 
 t.test('the settings for StatsD are checked', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   const wrong: [unknown, RegExp][] = [
     ['', /statsd must be host:port/],

@@ -6,8 +6,7 @@ import { WebSocket } from 'ws';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import type { OverviewMessage } from '../../../lib/server/overview/overview.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
-import { NodeCluster } from '../../node/support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask } from '../support/http.ts';
 
@@ -28,9 +27,9 @@ async function refusal(server: Server, query: string): Promise<number> {
 }
 
 t.test('all watchers get the same bytes, and learn of the next leader', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3);
   const leader = await cluster.leader();
-  const node = [...cluster.nodes.values()].find((each) => each !== leader)!;
+  const node = cluster.nodes.find((each) => each !== leader)!;
   const server = await startServer({ node, listen: { port: 0 } });
   t.teardown(() => server.close());
   const open = (): WebSocket => new WebSocket(`ws://${server.address}/v1/live?show=overview`);
@@ -50,8 +49,8 @@ t.test('all watchers get the same bytes, and learn of the next leader', async (t
 });
 
 t.test('the overview does not wake an idle cluster', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, { restMs: 200 });
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, restMs: 200 });
+  const leader = await cluster.settled();
   const server = await startServer({ node: leader, listen: { port: 0 } });
   t.teardown(() => server.close());
   /** Who has woken the leader. A node does so by itself, too, when its disk or process stands still. */

@@ -5,12 +5,12 @@ import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
 import { ask } from '../support/http.ts';
 
 t.test('the overview shows clients by name, failed logins and reloads', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const auth = new AuthFile(t);
   const token = auth.add('shop', ['read', 'write']);
   auth.write();

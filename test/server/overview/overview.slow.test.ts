@@ -7,7 +7,9 @@ import { OverviewFeed } from '../../../lib/server/overview/overview-feed.ts';
 import type { Overview, OverviewHistory, OverviewNode } from '../../../lib/server/overview/overview.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { MemoryCluster, replacing } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { pushValues } from '../../node/support/stack-values.ts';
+import { replacing } from '../../support/replacing.ts';
 import { ask } from '../support/http.ts';
 import { open, untilOverview } from '../support/overview.ts';
 
@@ -18,11 +20,11 @@ function nodeOf({ nodes }: Overview, id: number): OverviewNode {
 }
 
 t.test('the overview is right when one node after the other is lost', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3);
   const leader = await cluster.leader();
-  const [asked, lost] = [...cluster.nodes.values()].filter((node) => node !== leader) as [RaftNode, RaftNode];
+  const [asked, lost] = cluster.nodes.filter((node) => node !== leader) as [RaftNode, RaftNode];
   const server = await open(t, asked);
-  await cluster.push(0, 3);
+  await pushValues(cluster, 0, 3);
   const isWhole = ({ cluster, nodes }: Overview): boolean =>
     cluster.leader !== null &&
     nodes.every(
@@ -62,7 +64,7 @@ t.test('the overview is right when one node after the other is lost', async (t) 
   t.equal(down[0]!.command, undefined, 'these nodes were not started by cordwood local up');
   t.equal(down[0]!.since, two.events.find(({ about, node }) => about === lost.id && node === asked.id)!.time);
 
-  for (const id of [...cluster.nodes.keys()]) if (id !== asked.id) await cluster.stop(id);
+  for (const id of cluster.ids) if (id !== asked.id) await cluster.stop(id);
   const one = await untilOverview(server, 'the loss of the majority', ({ findings }) =>
     findings.some(({ code }) => code === 'QUORUM_UNREACHABLE'),
   );
@@ -83,14 +85,14 @@ t.test('the overview is right when one node after the other is lost', async (t) 
 
 t.test('two nodes that cannot reach each other appear through the third', async (t) => {
   const apart: Readonly<Record<number, number>> = { 1: 2, 2: 1 };
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (id, transport) =>
       replacing(transport, {
         setPeers: (members) => transport.setPeers(members.filter((member) => member.id !== apart[id])),
       }),
   });
-  const server = await open(t, cluster.nodes.get(1)!);
+  const server = await open(t, cluster.node(1));
   const overview = await untilOverview(server, 'news of node 2', (overview) => {
     const { reachedBy, version } = nodeOf(overview, 2);
     return reachedBy.length > 0 && version !== null;
@@ -100,7 +102,7 @@ t.test('two nodes that cannot reach each other appear through the third', async 
 });
 
 t.test('nodes of an earlier version have no summary, but are counted', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (_id, transport) =>
       replacing(transport, {
@@ -111,7 +113,7 @@ t.test('nodes of an earlier version have no summary, but are counted', async (t)
   const leader = await cluster.leader();
   const server = await open(
     t,
-    [...cluster.nodes.values()].find((node) => node !== leader)!,
+    cluster.nodes.find((node) => node !== leader)!,
   );
   const overview = await untilOverview(server, 'a leader', ({ health }) => health.canRead);
   const other = overview.nodes.find(({ id }) => id !== overview.node)!;
@@ -121,12 +123,12 @@ t.test('nodes of an earlier version have no summary, but are counted', async (t)
 });
 
 t.test('a node that must not take part reports that in its overview', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3);
   await cluster.leader();
-  await cluster.push(0, 2);
+  await pushValues(cluster, 0, 2);
   await cluster.stop(3);
-  cluster.disks[2] = new (cluster.disks[2]!.constructor as new () => (typeof cluster.disks)[0])();
-  const server = await open(t, await cluster.boot(3));
+  cluster.wipe(3);
+  const server = await open(t, await cluster.startNode(3));
   const overview = await untilOverview(server, 'that it is barred', ({ findings }) =>
     findings.some(({ code }) => code === 'INCARNATION_CHANGED'),
   );
@@ -135,7 +137,7 @@ t.test('a node that must not take part reports that in its overview', async (t) 
 });
 
 t.test('two first overviews at once both wait for the summaries of the other nodes', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   const feed = new OverviewFeed(node, node.telemetry, new ClientTable());
   let made = 0;

@@ -5,7 +5,7 @@ import { collection, defineMachine } from '../../../lib/index.ts';
 import { waitingJsonBytes } from '../../../lib/server/http/json/json-thread.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { oneLine } from '../../../lib/util/text.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { ask } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
@@ -66,7 +66,7 @@ t.test('a query with large JSON can run again after it has waited for memory', a
     commands: {},
     queries: { many: (_state, ids: string[]) => ids.map(() => 'x'.repeat(200)) },
   });
-  const own = await (await MemoryCluster.start(t, 1, { machineOf: () => machine })).leader();
+  const own = await (await NodeCluster.start(t, 1, { machineOf: () => machine })).leader();
   const limits = { maxTotalOutputBytes: 16 << 20, commandTimeoutMs: 60_000 };
   const server = await startServer({ node: own, listen: { port: 0 }, limits });
   t.teardown(() => server.close());

@@ -6,7 +6,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { Client, collection, combine, defineMachine, definePart } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
-import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
@@ -301,7 +301,7 @@ t.test('commands of a machine of one’s own', async (t) => {
       base: defineMachine({ ...bank, name: 'bank' }),
       parts: [definePart({ ...bank, name: 'other', op: 500 })],
     });
-  const own = await (await MemoryCluster.start(t, 1, { machineOf })).leader();
+  const own = await (await NodeCluster.start(t, 1, { machineOf })).leader();
   const server = await startServer({ node: own, listen: { port: 0 } });
   t.teardown(() => server.close());
   const client = open(t, server.port);

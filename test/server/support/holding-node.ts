@@ -6,7 +6,7 @@ import type { Requests } from '../../../lib/node/api/requests.ts';
 import type { Sink } from '../../../lib/node/loop/replies.ts';
 import type { Runtime } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 
 /** A cluster of one node, at whose server commands can be held up while they are on their way. */
 export class HoldingNode {

@@ -1,6 +1,6 @@
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer, type Server, type ServerOptions } from '../../../lib/server/index.ts';
-import { startOneNode } from '../../node/support/one-node.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import type { Ending } from '../../support/ending.ts';
 
 /** Serves a real node, a cluster of its own, until the test ends. */

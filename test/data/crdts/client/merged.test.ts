@@ -3,9 +3,9 @@ import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { until } from '../../../support/until.ts';
-import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 
-const cluster = await MemoryCluster.start(t, 3);
+const cluster = await NodeCluster.start(t, 3);
 await cluster.leader();
 
 async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
@@ -19,12 +19,12 @@ t.test('a client that keeps asking does not prevent its node from receiving chan
   setImmediate(() => turns++);
   // Each client is new, as with `Client.local(node).merged` in the condition of a loop.
   for (let i = 0; i < 100 && turns === 0; i++)
-    t.equal(await Client.local(cluster.nodes.get(1)!).merged.counter('nothing').get(), 0);
+    t.equal(await Client.local(cluster.node(1)).merged.counter('nothing').get(), 0);
   t.equal(turns, 1);
 });
 
 t.test('counters, sets and maps work', async (t) => {
-  const { merged } = Client.local(cluster.nodes.get(1)!);
+  const { merged } = Client.local(cluster.node(1));
   const likes = merged.counter('likes');
   t.equal(await likes.get(), 0);
   t.equal(await likes.add(), 1);
@@ -60,7 +60,7 @@ t.test('counters, sets and maps work', async (t) => {
 });
 
 t.test('a name is dropped on all nodes', async (t) => {
-  const clients = [...cluster.nodes.values()].map((node) => Client.local(node));
+  const clients = cluster.nodes.map((node) => Client.local(node));
   const counters = clients.map(({ merged }) => merged.counter('old'));
   await counters[0]!.add(3);
   await until('all to know it', async () =>
@@ -77,7 +77,7 @@ t.test('a name is dropped on all nodes', async (t) => {
 });
 
 t.test('a client continues when the cluster has no majority', async (t) => {
-  const server = await startServer({ node: cluster.nodes.get(1)!, listen: { port: 0 } });
+  const server = await startServer({ node: cluster.node(1), listen: { port: 0 } });
   t.teardown(() => server.close());
   await using client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
   await Promise.all([cluster.stop(2), cluster.stop(3)]);

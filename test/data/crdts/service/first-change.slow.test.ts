@@ -5,15 +5,16 @@ import { PeerKind, Status } from '../../../../protocol/constants.ts';
 import { MergedOp } from '../../../../lib/data/crdts/operations.ts';
 import { peerFrameKind } from '../../../../protocol/peer/peer-frame.ts';
 import { until } from '../../../support/until.ts';
-import { MemoryCluster, replacing } from '../../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { replacing } from '../../../support/replacing.ts';
 import { MergedCaller } from './support/merged-caller.ts';
 
 const ALL = [1, 2, 3];
 const DATA: readonly number[] = [PeerKind.mergedQuestion, PeerKind.mergedChanges];
 
 /** Three nodes that have met. Frames for which `isLost` returns true do not leave their node. */
-async function start(t: Test, isLost = (_kind: number): boolean => false): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start(t, 3, {
+async function start(t: Test, isLost = (_kind: number): boolean => false): Promise<NodeCluster> {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: 400,
     through: (_id, transport) =>
       replacing(transport, {
@@ -21,13 +22,13 @@ async function start(t: Test, isLost = (_kind: number): boolean => false): Promi
       }),
   });
   await until('all nodes to meet', () =>
-    [...cluster.nodes.values()].every((node) => node.status().peers.every(({ connected }) => connected)),
+    cluster.nodes.every((node) => node.status().peers.every(({ connected }) => connected)),
   );
   return cluster;
 }
 
 /** Removes members, through whichever node leads. Returns that node. */
-function remove(cluster: MemoryCluster, ...gone: number[]): Promise<RaftNode> {
+function remove(cluster: NodeCluster, ...gone: number[]): Promise<RaftNode> {
   return until(`${gone.join()} to be removed`, async () => {
     const leader = await cluster.leader();
     try {
@@ -40,7 +41,7 @@ function remove(cluster: MemoryCluster, ...gone: number[]): Promise<RaftNode> {
   });
 }
 
-async function followerOf(cluster: MemoryCluster): Promise<number> {
+async function followerOf(cluster: NodeCluster): Promise<number> {
   const { id } = await cluster.leader();
   return (id % 3) + 1;
 }
@@ -56,8 +57,8 @@ t.test(
       return !isAsked && DATA.includes(kind);
     });
     const gone = await followerOf(cluster);
-    await new MergedCaller(cluster.nodes.get(gone)!).add('likes', 5);
-    isLeavingLeader = () => cluster.nodes.get(gone)!.core.role === 'leader';
+    await new MergedCaller(cluster.node(gone)).add('likes', 5);
+    isLeavingLeader = () => cluster.node(gone).core.role === 'leader';
     const leader = await remove(cluster, gone);
     t.equal(await new MergedCaller(leader).count('likes'), 5);
   },
@@ -92,10 +93,10 @@ t.test('a removal creates no files for merged data, and does not wait for a node
 
 t.test('the others hear of merged data before the first change is acknowledged', async (t) => {
   const cluster = await start(t);
-  const gate = cluster.gates[0]!;
+  const gate = cluster.gate(1);
   gate.stall();
-  const adding = new MergedCaller(cluster.nodes.get(1)!).add('likes', 1);
-  await until('node 2 to hear of it', () => cluster.disks[1]!.exists('node/merged'));
+  const adding = new MergedCaller(cluster.node(1)).add('likes', 1);
+  await until('node 2 to hear of it', () => cluster.disk(2).exists('node/merged'));
   gate.goOn();
   t.equal(await adding, 1);
 });
@@ -104,12 +105,10 @@ t.test('a member that leaves is kept from accepting changes while another one is
   const cluster = await start(t);
   const leader = await cluster.leader();
   const [first, slow] = ALL.filter((id) => id !== leader.id) as [number, number];
-  const writer = new MergedCaller(cluster.nodes.get(slow)!);
+  const writer = new MergedCaller(cluster.node(slow));
   await writer.add('likes', 1);
-  await until('all to have it', () =>
-    [...cluster.nodes.values()].every((node) => node.merged()!.names === 1),
-  );
-  const gate = cluster.gates[slow - 1]!;
+  await until('all to have it', () => cluster.nodes.every((node) => node.merged()!.names === 1));
+  const gate = cluster.gate(slow);
   gate.stall();
   const adding = writer.add('likes', 1);
   let closes = 0;

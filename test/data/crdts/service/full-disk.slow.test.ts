@@ -1,31 +1,32 @@
 // @shares-process
 import t, { type Test } from '../../../support/tap.ts';
 import { Client, type Merged } from '../../../../lib/client/index.ts';
-import { FULL_DISK_BYTES, MemoryCluster, setFree } from '../../../node/support/memory-cluster.ts';
+import { FULL_DISK_BYTES, setFree } from '../../../node/support/disk-faults.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { until } from '../../../support/until.ts';
 
 t.jobs = 2;
 
 async function startCluster(t: Test) {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 400 });
   const leader = (await cluster.leader()).id;
   const full = (leader % 3) + 1;
   const at = (id: number): Merged => {
-    const client = Client.local(cluster.nodes.get(id)!, { timeoutMs: 60_000 });
+    const client = Client.local(cluster.node(id), { timeoutMs: 60_000 });
     t.teardown(() => client.close());
     return client.merged;
   };
   const untilFull = (): Promise<unknown> =>
     until('a full disk', () => {
-      cluster.logs.get(full)!.checkSpace();
-      return cluster.nodes.get(full)!.merged()!.refusal !== null;
+      cluster.store(full).checkSpace();
+      return cluster.node(full).merged()!.refusal !== null;
     });
   return { cluster, leader, full, at, untilFull };
 }
 
 t.test("a node whose disk is full survives the cluster's first CRDT, and a restart", async (t) => {
   const { cluster, leader, full, at } = await startCluster(t);
-  const disk = cluster.disks[full - 1]!;
+  const disk = cluster.disk(full);
   let hasRoom = false;
   const open = disk.open.bind(disk);
   // Only the journal finds no room: without a reserve, the node's log would stop at its next vote.
@@ -35,13 +36,13 @@ t.test("a node whose disk is full survives the cluster's first CRDT, and a resta
   };
   await at(leader).counter('likes').add(5);
   for (const round of ['running', 'restarted']) {
-    const node = cluster.nodes.get(full)!;
+    const node = cluster.node(full);
     await until('a refusal', () => node.merged()!.refusal?.includes('until its disk has free space'));
     await t.rejects(at(full).counter('likes').get(), { code: 'DISK_FULL' }, round);
     await t.rejects(at(full).counter('likes').add(), { code: 'DISK_FULL', outcome: 'not_applied' });
     await t.rejects(node.backup(), { code: 'DISK_FULL' });
     await cluster.stop(full);
-    await cluster.boot(full);
+    await cluster.startNode(full);
   }
   hasRoom = true;
   const likes = at(full).counter('likes');
@@ -54,10 +55,10 @@ t.test('a journal that waits for room holds up no answers, and fills no memory',
   const [there, here] = [at(leader), at(full)];
   await here.counter('likes').add(5, { idempotencyKey: 'first' });
   await here.counter('likes').get();
-  cluster.gates[full - 1]!.stall();
+  cluster.gate(full).stall();
   setFree(cluster, full, FULL_DISK_BYTES);
-  cluster.logs.get(full)!.checkSpace();
-  cluster.gates[full - 1]!.letThrough();
+  cluster.store(full).checkSpace();
+  cluster.gate(full).letThrough();
   await untilFull();
 
   let frames = 0;
@@ -73,6 +74,6 @@ t.test('a journal that waits for room holds up no answers, and fills no memory',
   t.equal(await here.counter('likes').add(5, { idempotencyKey: 'first' }), 5);
 
   setFree(cluster, full, 2 ** 30);
-  cluster.gates[full - 1]!.goOn();
+  cluster.gate(full).goOn();
   await until('the node to catch up', async () => (await lastAt(here)) === 22);
 });

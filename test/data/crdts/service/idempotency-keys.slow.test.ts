@@ -6,7 +6,9 @@ import { RememberedKeys } from '../../../../lib/data/crdts/service/remembered-ke
 import { SimMemory } from '../../../../lib/testing/cluster/sim-memory.ts';
 import { PeerKind } from '../../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../../protocol/peer/peer-frame.ts';
-import { FULL_DISK_BYTES, MemoryCluster, replacing, setFree } from '../../../node/support/memory-cluster.ts';
+import { FULL_DISK_BYTES, setFree } from '../../../node/support/disk-faults.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { replacing } from '../../../support/replacing.ts';
 import { until } from '../../../support/until.ts';
 
 t.jobs = 3;
@@ -39,7 +41,7 @@ async function stateOf(merged: Merged): Promise<string> {
 t.test(
   'no repeat undoes a later change: at any node, at one that was away, and after restarts',
   async (t) => {
-    const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
+    const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 400 });
     const leader = await cluster.leader();
     const away = (leader.id % 3) + 1;
     await cluster.stop(away);
@@ -57,9 +59,9 @@ t.test(
     cluster.onFrame = (to, bytes, start) => {
       hasKeys ||= to === away && peerFrameKind(bytes, start) === PeerKind.mergedKeys;
     };
-    await cluster.boot(away);
+    await cluster.startNode(away);
     for (const round of ['running', 'restarted']) {
-      for (const node of cluster.nodes.values()) {
+      for (const node of cluster.nodes) {
         const other = mergedOf(t, node);
         await until('the changes to arrive', async () => hasKeys && (await stateOf(other)) === later);
         t.strictSame(await changeAll(other), first, `${round} node ${node.id}`);
@@ -67,44 +69,42 @@ t.test(
       }
       if (round === 'restarted') break;
       for (const id of [1, 2, 3]) await cluster.stop(id);
-      for (const id of [1, 2, 3]) await cluster.boot(id);
+      for (const id of [1, 2, 3]) await cluster.startNode(id);
     }
-    const map = mergedOf(t, cluster.nodes.get(away)!).map('settings');
+    const map = mergedOf(t, cluster.node(away)).map('settings');
     await t.rejects(map.put('theme', 'blue', { idempotencyKey: 'put' }), { code: 'KEY_REUSED' });
   },
 );
 
 t.test('an addition that was repeated at nodes which had not heard of it counts once', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 400 });
   await mergedOf(t, await cluster.leader())
     .counter('likes')
     .add(100);
-  const counterAt = (id: number, name = 'likes') => mergedOf(t, cluster.nodes.get(id)!).counter(name);
+  const counterAt = (id: number, name = 'likes') => mergedOf(t, cluster.node(id)).counter(name);
   const allShow = (sum: number, name?: string): Promise<unknown> =>
     until(`all nodes to show ${sum}`, async () =>
-      (await Promise.all([...cluster.nodes.keys()].map((id) => counterAt(id, name).get()))).every(
-        (one) => one === sum,
-      ),
+      (await Promise.all(cluster.ids.map((id) => counterAt(id, name).get()))).every((one) => one === sum),
     );
   await allShow(100);
   for (const id of [1, 2, 3]) await cluster.stop(id);
   for (const id of [3, 1, 2]) {
-    await cluster.boot(id);
+    await cluster.startNode(id);
     t.equal(await counterAt(id).add(5, { idempotencyKey: 'like' }), 105);
     if (id !== 1) await counterAt(id, 'views').add(7, { idempotencyKey: 'view' });
     await cluster.stop(id);
   }
-  for (const id of [1, 2]) await cluster.boot(id);
+  for (const id of [1, 2]) await cluster.startNode(id);
   await cluster.leader();
   await counterAt(1, 'views').drop();
   await allShow(0, 'views');
   for (const round of [1, 2]) {
-    await cluster.boot(3);
+    await cluster.startNode(3);
     await counterAt(3).add(1000);
     await allShow(105 + 1000 * round);
     await allShow(0, 'views');
     for (const id of [1, 2, 3]) await cluster.stop(id);
-    for (const id of [1, 2]) await cluster.boot(id);
+    for (const id of [1, 2]) await cluster.startNode(id);
   }
 });
 
@@ -135,8 +135,8 @@ const STORIES: readonly (readonly [steps: string, left: number | undefined])[] =
 ];
 
 t.test('changes of sets and maps that were repeated at nodes which had not heard of them', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
-  const at = (id: number): Merged => mergedOf(t, cluster.nodes.get(id)!);
+  const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 400 });
+  const at = (id: number): Merged => mergedOf(t, cluster.node(id));
   const change = (merged: Merged, story: string, step: string): Promise<unknown> => {
     const [, value, key] = /^\d(?:=(\d)|-)(\w)?$/.exec(step)!;
     const once = (kind: string) => (key === undefined ? {} : { idempotencyKey: `${kind} ${key} ${story}` });
@@ -148,7 +148,7 @@ t.test('changes of sets and maps that were repeated at nodes which had not heard
     );
   };
   const allShow = async (expected: typeof STORIES): Promise<void> => {
-    for (const id of cluster.nodes.keys()) {
+    for (const id of cluster.ids) {
       const merged = at(id);
       for (const [story, value] of expected)
         await until(`node ${id} to have ${value} after ${story}`, async () => {
@@ -170,7 +170,7 @@ t.test('changes of sets and maps that were repeated at nodes which had not heard
     { id: 2, stories: STORIES.filter((one) => !withThird.includes(one)) },
   ];
   for (const [turn, { id, stories }] of turns.entries()) {
-    await cluster.boot(id);
+    await cluster.startNode(id);
     const merged = at(id);
     await Promise.all(
       stories.map(async ([story]) => {
@@ -179,22 +179,20 @@ t.test('changes of sets and maps that were repeated at nodes which had not heard
     );
     if (turn < turns.length - 1) await cluster.stop(id);
   }
-  for (const id of [1, 3]) await cluster.boot(id);
+  for (const id of [1, 3]) await cluster.startNode(id);
   for (const round of ['met', 'restarted']) {
     await until('equal data', () =>
-      [...cluster.nodes.values()].every((node) =>
-        node.merged()!.peers.every(({ standing }) => standing === 'equal'),
-      ),
+      cluster.nodes.every((node) => node.merged()!.peers.every(({ standing }) => standing === 'equal')),
     );
     await t.resolves(allShow(STORIES), round);
     for (const id of [1, 2, 3]) await cluster.stop(id);
-    for (const id of [1, 2, 3]) await cluster.boot(id);
+    for (const id of [1, 2, 3]) await cluster.startNode(id);
   }
 });
 
 t.test('a key reaches a node with its change, also by way of a third node', async (t) => {
   let isBridged = false;
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: 400,
     through: (id, transport) =>
       replacing(transport, {
@@ -202,7 +200,7 @@ t.test('a key reaches a node with its change, also by way of a third node', asyn
       }),
   });
   await cluster.leader();
-  const [first, far] = [1, 3].map((id) => mergedOf(t, cluster.nodes.get(id)!).counter('likes'));
+  const [first, far] = [1, 3].map((id) => mergedOf(t, cluster.node(id)).counter('likes'));
   await first!.add(100);
   await until('the first change to arrive', async () => (await far!.get()) === 100);
   isBridged = true;
@@ -213,7 +211,7 @@ t.test('a key reaches a node with its change, also by way of a third node', asyn
 
 t.test('a drop whose leader was lost before it recorded the answer is not repeated', async (t) => {
   let isCutOff = (_id: number): boolean => false;
-  const cluster = await MemoryCluster.start(t, 3, {
+  const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: 400,
     through: (id, transport) =>
       replacing(transport, { send: (...message) => isCutOff(id) || transport.send(...message) }),
@@ -230,9 +228,7 @@ t.test('a drop whose leader was lost before it recorded the answer is not repeat
     .catch(() => undefined);
   await until('the drop to be committed', hasDropped);
   const next = await until('another leader', () =>
-    [...cluster.nodes.values()].find(
-      (node) => node !== old && node.core.role === 'leader' && node.core.termCommitted,
-    ),
+    cluster.nodes.find((node) => node !== old && node.core.role === 'leader' && node.core.termCommitted),
   );
   const likes = mergedOf(t, next).counter('likes');
   await likes.add(42);
@@ -243,7 +239,7 @@ t.test('a drop whose leader was lost before it recorded the answer is not repeat
 
 t.test('a repeat is answered while memory or disk are full', async (t) => {
   const ram = new SimMemory();
-  const cluster = await MemoryCluster.start(t, 1, { ramOf: () => ram });
+  const cluster = await NodeCluster.start(t, 1, { ramOf: () => ram });
   const node = await cluster.leader();
   const likes = mergedOf(t, node).counter('likes');
   await likes.add(5, { idempotencyKey: 'first' });

@@ -11,8 +11,8 @@ import { absorb, salvageCrdts } from '../../../../lib/data/crdts/service/salvage
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { MergedKind, MergedOp } from '../../../../lib/data/crdts/operations.ts';
 import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { incarnationOf } from '../../../node/support/memory-environment.ts';
-import { NodeCluster } from '../../../node/support/node-cluster.ts';
+import { incarnationOf } from '../../../support/cluster/memory-environment.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { MergedCaller, untilAll } from './support/merged-caller.ts';
 
 const MERGED = 'node/merged/';
@@ -47,15 +47,15 @@ async function countIn(content: Iterable<Uint8Array>, counter: string): Promise<
 }
 
 t.test('a node without merged data has no files for it', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
-  await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
+  await cluster.settled();
   t.equal(await new MergedCaller(cluster.node(1)).count('likes'), 0);
-  t.equal(sizeOf(cluster.disks.get(1)!), 0);
+  t.equal(sizeOf(cluster.disk(1)), 0);
   t.equal(cluster.node(1).merged()?.names, 0);
 });
 
 t.test('a key that is overwritten many times takes no more space than after the first time', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const caller = new MergedCaller(cluster.node(1));
   const value = 'x'.repeat(100);
   await caller.write(MergedOp.mapPut, 'm', 'k', value);
@@ -63,39 +63,39 @@ t.test('a key that is overwritten many times takes no more space than after the 
   for (let i = 0; i < 40; i++)
     await Promise.all(Array.from({ length: 1000 }, () => caller.write(MergedOp.mapPut, 'm', 'k', value)));
   t.equal(cluster.node(1).merged()!.memoryBytes, memoryBytes);
-  const disk = cluster.disks.get(1)!;
+  const disk = cluster.disk(1);
   await cluster.until('the journal is short again', () => sizeOf(disk) < 6 << 20);
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   await cluster.startNode(1);
   t.equal(cluster.node(1).merged()!.memoryBytes, memoryBytes);
 });
 
 t.test('damaged merged data is restored from the other nodes', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
   const caller = new MergedCaller(cluster.node(1));
   for (let i = 0; i < 10; i++) await caller.add('likes', 1);
   await untilAll(cluster, 'likes', 10);
-  await cluster.stop(1);
-  damage(cluster.disks.get(1)!);
+  await cluster.stop(1, { transfer: false });
+  damage(cluster.disk(1));
   await cluster.startNode(1);
   await untilAll(cluster, 'likes', 10);
   const { findings } = cluster.node(1).explain();
   t.ok(findings.some(({ code }) => code === 'MERGED_DAMAGED'));
   await new MergedCaller(cluster.node(1)).add('likes', 1);
   await untilAll(cluster, 'likes', 11);
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   await cluster.startNode(1);
   t.equal(await new MergedCaller(cluster.node(1)).count('likes'), 11);
 });
 
 t.test('a single node does not start with damaged data, but the rest can be read', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const caller = new MergedCaller(cluster.node(1));
   await caller.add('first', 3);
   for (let i = 0; i < 10; i++) await caller.add('likes', 1);
-  await cluster.stop(1);
-  const disk = cluster.disks.get(1)!;
+  await cluster.stop(1, { transfer: false });
+  const disk = cluster.disk(1);
   damage(disk);
   await t.rejects(cluster.startNode(1), { code: 'LOG_DAMAGED', message: /cordwood recover/ });
 });
@@ -121,8 +121,8 @@ t.test('a recovery keeps the changes of a node that has missed a drop', async (t
 
 /** Stops the only node. Returns a function that recovers its data, and reads counters from the result. */
 async function stopForRecovery(cluster: NodeCluster) {
-  await cluster.stop(1);
-  const disk = cluster.disks.get(1)!;
+  await cluster.stop(1, { transfer: false });
+  const disk = cluster.disk(1);
   const identity = { clusterId: 'test', nodeId: 1, incarnation: incarnationOf(disk) } as Identity;
   return async (decisions: Decision[], ...counters: string[]): Promise<unknown[]> => {
     const recovered = await salvageCrdts(disk, [{ identity, path: 'node' }], { decisions });
@@ -132,7 +132,7 @@ async function stopForRecovery(cluster: NodeCluster) {
 }
 
 t.test('a recovery carries out a drop that is in the log, but in no journal', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const caller = new MergedCaller(cluster.node(1));
   await caller.add('kept', 1);
   await caller.add('dropped', 2);
@@ -144,9 +144,9 @@ t.test('a recovery carries out a drop that is in the log, but in no journal', as
 });
 
 t.test('a recovery reads on after damage in records that a snapshot has replaced', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const caller = new MergedCaller(cluster.node(1));
-  const disk = cluster.disks.get(1)!;
+  const disk = cluster.disk(1);
   for (let i = 0; i < 22; i++) {
     await caller.add('likes', 1);
     await caller.write(MergedOp.mapPut, 'm', 'k', 'x'.repeat(96_000));
@@ -163,7 +163,7 @@ t.test('a recovery reads on after damage in records that a snapshot has replaced
 });
 
 t.test('a backup contains the merged data', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const node = cluster.node(1);
   await node.ready();
   await new MergedCaller(node).add('likes', 12);

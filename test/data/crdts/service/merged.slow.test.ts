@@ -4,16 +4,15 @@ import { Client } from '../../../../lib/client/index.ts';
 import { encodeAdminRequest } from '../../../../protocol/client/client-codec.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { MergedOp } from '../../../../lib/data/crdts/operations.ts';
-import { MemoryDisk } from '../../../../lib/log/disk/memory-disk.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import { until } from '../../../support/until.ts';
 import { type Answer, Caller } from '../../../node/support/caller.ts';
-import { NodeCluster } from '../../../node/support/node-cluster.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { MergedCaller, untilAll } from './support/merged-caller.ts';
 
 t.test('a change reaches all other nodes', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
   const first = new MergedCaller(cluster.node(1));
   t.equal(await first.add('likes', 2), 2);
@@ -24,15 +23,15 @@ t.test('a change reaches all other nodes', async (t) => {
 });
 
 t.test('a single node accepts changes, keeps them, and sends them when it meets others', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
   await new MergedCaller(cluster.node(1)).add('likes', 1);
   await untilAll(cluster, 'likes', 1);
-  await Promise.all([cluster.stop(2), cluster.stop(3)]);
+  await Promise.all([cluster.stop(2, { transfer: false }), cluster.stop(3, { transfer: false })]);
   const alone = new MergedCaller(cluster.node(1));
   t.equal(await alone.add('likes', 10), 11);
   t.strictSame(await alone.read(MergedOp.get, 'likes'), { status: Status.ok, value: [11, [2, 3]] });
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   await cluster.startNode(1);
   t.equal(await new MergedCaller(cluster.node(1)).add('likes', 100), 111);
   await Promise.all([cluster.startNode(2), cluster.startNode(3)]);
@@ -40,12 +39,12 @@ t.test('a single node accepts changes, keeps them, and sends them when it meets 
 });
 
 t.test('a request with the same idempotency key runs once, even after a restart', async (t) => {
-  const cluster = await NodeCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const caller = new MergedCaller(cluster.node(1));
   t.strictSame(await caller.once('a', MergedOp.add, 'likes', 1), { status: Status.ok, value: [1, []] });
   t.strictSame(await caller.once('a', MergedOp.add, 'likes', 1), { status: Status.ok, value: [1, []] });
   t.equal((await caller.once('a', MergedOp.add, 'likes', 2)).status, Status.keyReused);
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   await cluster.startNode(1);
   const again = new MergedCaller(cluster.node(1));
   t.strictSame(await again.once('a', MergedOp.add, 'likes', 1), { status: Status.ok, value: [1, []] });
@@ -53,12 +52,12 @@ t.test('a request with the same idempotency key runs once, even after a restart'
 });
 
 t.test('the data about earlier runs of nodes is removed', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
-  await cluster.leader();
+  await cluster.settled();
   await new MergedCaller(cluster.node(1)).add('likes', 1);
   await untilAll(cluster, 'likes', 1);
-  await cluster.stop(1);
+  await cluster.stop(1, { transfer: false });
   await cluster.startNode(1);
   await untilAll(cluster, 'likes', 1);
   await cluster.until('a decision', () =>
@@ -72,7 +71,7 @@ t.test('the data about earlier runs of nodes is removed', async (t) => {
 async function drop(cluster: NodeCluster, counter: string, node?: RaftNode): Promise<Answer> {
   let answer: Answer | null = null;
   for (;;) {
-    answer = await new Caller(node ?? (await cluster.leader())).send((out, id) => {
+    answer = await new Caller(node ?? (await cluster.settled())).send((out, id) => {
       encodeAdminRequest(out, id, { op: 'mergedDrop', kind: 'counter', name: counter });
     });
     if (answer.status !== Status.busy && answer.status !== Status.noLeader) return answer;
@@ -80,11 +79,11 @@ async function drop(cluster: NodeCluster, counter: string, node?: RaftNode): Pro
 }
 
 t.test('a dropped name is gone on all nodes, and can be used again', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
   await new MergedCaller(cluster.node(1)).add('likes', 5);
   await untilAll(cluster, 'likes', 5);
-  await cluster.leader();
+  await cluster.settled();
   t.strictSame(await drop(cluster, 'likes'), { status: Status.ok, value: {} });
   await untilAll(cluster, 'likes', 0);
   await new MergedCaller(cluster.node(2)).add('likes', 1);
@@ -92,13 +91,13 @@ t.test('a dropped name is gone on all nodes, and can be used again', async (t) =
 });
 
 t.test('a name is dropped even if the leader has never had merged data', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
-  await Promise.all([cluster.stop(1), cluster.stop(2)]);
+  await Promise.all([cluster.stop(1, { transfer: false }), cluster.stop(2, { transfer: false })]);
   const alone = new MergedCaller(cluster.node(3));
   await alone.add('likes', 5);
   await alone.add('kept', 1);
-  await cluster.stop(3);
+  await cluster.stop(3, { transfer: false });
   await Promise.all([cluster.startNode(1), cluster.startNode(2)]);
   t.strictSame(await drop(cluster, 'likes'), { status: Status.ok, value: {} });
   await cluster.startNode(3);
@@ -107,9 +106,9 @@ t.test('a name is dropped even if the leader has never had merged data', async (
 });
 
 t.test('a change right after a drop is kept, if both are made at the same follower', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
-  const leader = await cluster.leader();
+  const leader = await cluster.settled();
   const follower = cluster.nodes.find((node) => node !== leader)!;
   const caller = new MergedCaller(follower);
   // In the first round, no journal is open yet.
@@ -121,24 +120,24 @@ t.test('a change right after a drop is kept, if both are made at the same follow
 });
 
 t.test('the only node passes its merged data on to the node that replaces it', async (t) => {
-  const cluster = await NodeCluster.start(t, 1, {}, 1);
-  const leader = await cluster.leader();
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, spares: 1 });
+  const leader = await cluster.settled();
   await new MergedCaller(leader).add('likes', 5);
   const heir = await cluster.startNode(2, { join: true });
-  await leader.reconfigure({ voters: [2], members: [{ id: 2, peerAddress: cluster.address(2) }] });
-  await cluster.stop(1);
+  await leader.reconfigure({ voters: [2], members: [{ id: 2, peerAddress: cluster.peerAddress(2) }] });
+  await cluster.stop(1, { transfer: false });
   t.equal(await new MergedCaller(heir).count('likes'), 5);
 });
 
 t.test('a decision about merged data does not make a change of the members fail', async (t) => {
-  const cluster = await NodeCluster.start(t, 3, {}, 1);
+  const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
   await cluster.meet();
   await new MergedCaller(cluster.node(1)).add('likes', 5);
   await untilAll(cluster, 'likes', 5);
-  const leader = await cluster.leader();
+  const leader = await cluster.settled();
   await cluster.startNode(4, { join: true });
   cluster.gate(4).stall();
-  const members = [{ id: 4, peerAddress: cluster.address(4) }];
+  const members = [{ id: 4, peerAddress: cluster.peerAddress(4) }];
   const adding = leader.reconfigure({ voters: [1, 2, 3, 4], members });
   const { core } = leader;
   await cluster.until(
@@ -154,14 +153,14 @@ t.test('a decision about merged data does not make a change of the members fail'
 });
 
 t.test('nothing is lost when a member is removed', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
   await new MergedCaller(cluster.node(1)).add('likes', 1);
   await untilAll(cluster, 'likes', 1);
-  const leader = await cluster.leader();
+  const leader = await cluster.settled();
   const [gone, other] = [1, 2, 3].filter((id) => id !== leader.id) as [number, number];
   const target = { voters: [leader.id, other] };
-  await cluster.stop(gone);
+  await cluster.stop(gone, { transfer: false });
   await cluster.until('it is missed', () => leader.status().peers.some((peer) => !peer.connected));
   await t.rejects(leader.reconfigure(target), { code: 'UNREACHABLE', message: /--force/ });
   await cluster.startNode(gone);
@@ -175,20 +174,20 @@ t.test('nothing is lost when a member is removed', async (t) => {
       added++;
     }
   })();
-  await (await cluster.leader()).reconfigure({ voters: [leader.id, other] });
+  await (await cluster.settled()).reconfigure({ voters: [leader.id, other] });
   isOver = true;
   await writing;
-  await cluster.stop(gone);
+  await cluster.stop(gone, { transfer: false });
   await untilAll(cluster, 'likes', added);
 });
 
 t.test('a node that has lost its directory answers no requests', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   await cluster.meet();
   await new MergedCaller(cluster.node(1)).add('likes', 5);
   await untilAll(cluster, 'likes', 5);
-  await cluster.stop(2);
-  cluster.disks.set(2, new MemoryDisk());
+  await cluster.stop(2, { transfer: false });
+  cluster.wipe(2);
   const empty = await cluster.startNode(2);
   await cluster.until('the empty node is told', () => empty.status().quarantine !== null);
   const caller = new MergedCaller(empty);
@@ -198,11 +197,11 @@ t.test('a node that has lost its directory answers no requests', async (t) => {
 });
 
 t.test('nor does it before it has met the others, even if it meets another empty node', async (t) => {
-  const cluster = await NodeCluster.start(t, 5);
+  const cluster = await NodeCluster.start(t, 5, FAST_ELECTIONS);
   await cluster.node(3).ready({ timeoutMs: 60_000 });
-  for (const id of [1, 2, 3, 4, 5]) await cluster.stop(id);
+  for (const id of [1, 2, 3, 4, 5]) await cluster.stop(id, { transfer: false });
   for (const id of [1, 2]) {
-    cluster.disks.set(id, new MemoryDisk());
+    cluster.wipe(id);
     const client = Client.local(await cluster.startNode(id), { timeoutMs: 100 });
     await cluster.meet();
     await t.rejects(client.merged.counter('likes').drop(), { code: 'NO_LEADER', outcome: 'not_applied' });
@@ -215,8 +214,8 @@ t.test('nor does it before it has met the others, even if it meets another empty
 });
 
 t.test('a write wins over another one that it has seen, whatever the clocks say', async (t) => {
-  const cluster = await NodeCluster.start(t, 2);
-  await cluster.stop(1);
+  const cluster = await NodeCluster.start(t, 2, FAST_ELECTIONS);
+  await cluster.stop(1, { transfer: false });
   const ahead = { ...systemRuntime, wallNow: () => Date.now() + 3_600_000 };
   await cluster.startNode(1, { runtime: ahead });
   await cluster.meet();

@@ -6,7 +6,7 @@ import { Client } from '../../../../lib/client/index.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Locks } from '../../../../lib/data/locks/operations.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { until } from '../../../support/until.ts';
 
 const client = Client.local(await startOneNode(t));

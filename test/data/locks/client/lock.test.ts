@@ -8,7 +8,7 @@ import { Client, type HeldLock } from '../../../../lib/client/index.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import { Lock } from '../../../../lib/data/locks/client/lock.ts';
 import { until } from '../../../support/until.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { expectWarnings } from '../../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_IGNORED_OPTION');

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { until } from '../../../support/until.ts';
 
 const node = await startOneNode(t);

@@ -3,7 +3,7 @@ import t from '../../../support/tap.ts';
 import { Client, type MapEvent, ReplicatedMap } from '../../../../lib/client/index.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { until } from '../../../support/until.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);
 const client = Client.local(node);

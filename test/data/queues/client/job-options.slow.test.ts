@@ -5,8 +5,8 @@ import t from '../../../support/tap.ts';
 import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
 import { describeFailure, reasonOf } from '../../../../lib/data/queues/client/failure.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
-import { NodeCluster } from '../../../node/support/node-cluster.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { until } from '../../../support/until.ts';
 
 const node = await startOneNode(t);
@@ -81,15 +81,15 @@ t.test('a wait for a result ends with a failure, a cancellation, its signal or i
 });
 
 t.test('a wait for a result outlasts the leader, in a cluster that was upgraded', async (t) => {
-  const cluster = await NodeCluster.start(t, 3);
-  for (const id of [1, 2, 3]) await cluster.stop(id);
+  const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
+  for (const id of [1, 2, 3]) await cluster.stop(id, { transfer: false });
   await Promise.all([1, 2, 3].map((id) => cluster.startNode(id, { machine: builtInMachine() })));
   await cluster.meet();
-  const leader = await cluster.leader();
+  const leader = await cluster.settled();
   const [caller, worker] = cluster.nodes.filter((one) => one !== leader).map((one) => Client.local(one));
   const result = caller!.queue('q').run('a');
   const job = (await worker!.queue('q').take({ waitMs: 60_000, leaseMs: 3_600_000 }))!;
-  await cluster.stop(leader.id);
+  await cluster.stop(leader.id, { transfer: false });
   await job.finish('after the election');
   t.equal(await result, 'after the election');
 });

@@ -4,7 +4,7 @@ import { Client, type Job } from '../../../../lib/client/index.ts';
 import { LocalChannel } from '../../../../lib/client/link/local-channel.ts';
 import type { ChannelEvents } from '../../../../lib/client/link/channel.ts';
 import { until } from '../../../support/until.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);
 const client = Client.local(node);

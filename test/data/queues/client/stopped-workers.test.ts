@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Client } from '../../../../lib/index.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import t from '../../../support/tap.ts';
 import { until } from '../../../support/until.ts';
 

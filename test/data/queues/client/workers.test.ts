@@ -15,8 +15,8 @@ import {
 import { SharedAcks } from '../../../../lib/data/queues/client/shared-acks.ts';
 import { collection, defineMachine, type StateMachine } from '../../../../lib/index.ts';
 import { combine, MapPart } from '../../../../lib/primitives/index.ts';
-import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { until } from '../../../support/until.ts';
 
 const node = await startOneNode(t);
@@ -285,9 +285,9 @@ t.test('an onError that throws ends the worker, after its other jobs', async (t)
 
 for (const closed of ['client', 'node'])
   t.test(`when the ${closed} closes, jobs are finished or given back, and cost no try`, async (t) => {
-    const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
+    const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
     const leader = await cluster.leader();
-    const follower = [...cluster.nodes.values()].find((one) => one !== leader)!;
+    const follower = cluster.nodes.find((one) => one !== leader)!;
     const own = Client.local(follower, { timeoutMs: 30_000 });
     const queue = Client.local(leader, { timeoutMs: 30_000 }).queue('q');
     await queue.pushMany(['finishes', 'throws', 'returns', 'hangs', 'consumed'], { maxTries: 1 });
@@ -346,7 +346,7 @@ t.test('cron names the part that a machine lacks', async (t) => {
   for (const hasBase of [false, true]) {
     const machineOf = (): StateMachine =>
       combine({ name: 'shop', base: hasBase ? defineMachine(own) : undefined, parts: [new MapPart()] });
-    const lacking = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader(), {
+    const lacking = Client.local(await (await NodeCluster.start(t, 1, { machineOf })).leader(), {
       timeoutMs: 30_000,
     });
     await t.rejects(lacking.cron('@daily', never), { message: /QueuePart for queues and cron/ });

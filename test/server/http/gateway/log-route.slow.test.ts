@@ -12,7 +12,8 @@ import { createDashboard, startServer } from '../../../../lib/server/index.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeLogin } from '../../../../protocol/client/client-codec.ts';
 import type { NodeLog } from '../../../../protocol/client/log-report.ts';
-import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { pushValues } from '../../../node/support/stack-values.ts';
 import { cordwood, PROGRAM, type Running, start } from '../../../support/run-program.ts';
 import { testDir } from '../../../support/test-dir.ts';
 import { pause, until } from '../../../support/until.ts';
@@ -20,8 +21,8 @@ import { AuthFile } from '../../access/support/auth-file.ts';
 import { BinaryClient } from '../../support/binary.ts';
 import { ask, type HttpAnswer } from '../../support/http.ts';
 
-const cluster = await MemoryCluster.start(t, 3, { snapshotLogBytes: 4_096 });
-const node = cluster.nodes.get(1)!;
+const cluster = await NodeCluster.start(t, 3, { snapshotLogBytes: 4_096 });
+const node = cluster.node(1);
 const file = new AuthFile(t);
 const admin = file.add('ops', ['admin', 'read']);
 const operator = file.add('operator', ['admin']);
@@ -32,7 +33,7 @@ file.write();
 const audit = path.join(testDir(t), 'audit.log');
 const server = await startServer({ node, listen: { port: 0 }, auth: file.path, audit });
 t.teardown(() => server.close());
-await cluster.push(0, 1);
+await pushValues(cluster, 0, 1);
 
 const get = (query: string, token = admin): Promise<HttpAnswer> =>
   ask(server.port, `/v1/admin/log${query}`, { headers: { authorization: `Bearer ${token}` } });
@@ -74,7 +75,7 @@ t.test('the binary protocol requires the same permissions', async (t) => {
 
 t.test('watching adds no entries, and --follow --json accounts for every entry', async (t) => {
   // A single voter holds no further elections, so only requests can extend its log.
-  const single = await MemoryCluster.start(t, 1);
+  const single = await NodeCluster.start(t, 1);
   const leader = await single.leader();
   await using open = await startServer({ node: leader, listen: { port: 0 } });
   const run = (...args: string[]): Running => {
@@ -95,7 +96,7 @@ t.test('watching adds no entries, and --follow --json accounts for every entry',
     [],
   );
 
-  for (let i = 0; i < 10; i++) await single.push(i, i + 1);
+  for (let i = 0; i < 10; i++) await pushValues(single, i, i + 1);
   const { lastIndex } = leader.status();
   const updates = await until('the last entry', () => {
     const lines = follow.stdout().split('\n').slice(0, -1);
@@ -115,7 +116,7 @@ t.test('watching adds no entries, and --follow --json accounts for every entry',
 
 t.test('log summarizes a batch, and --commands lists its commands', async (t) => {
   // With any other machine, the leader splits a batch if earlier commands were slow, as they are on a busy host.
-  const single = await MemoryCluster.start(t, 1, { machineOf: () => builtInMachine() });
+  const single = await NodeCluster.start(t, 1, { machineOf: () => builtInMachine() });
   const leader = await single.leader();
   await using open = await startServer({ node: leader, listen: { port: 0 } });
   await using client = Client.local(leader);
@@ -128,7 +129,7 @@ t.test('log summarizes a batch, and --commands lists its commands', async (t) =>
 });
 
 t.test('status --watch asks an idle node less often, and keeps its timeline when it stops', async (t) => {
-  const single = await MemoryCluster.start(t, 1);
+  const single = await NodeCluster.start(t, 1);
   await using open = await startServer({ node: await single.leader(), listen: { port: 0 } });
   const watch = start(process.execPath, [PROGRAM, 'status', '--watch', '--addr', open.address]);
   t.teardown(() => watch.child.kill());
@@ -191,13 +192,13 @@ t.test('a mounted dashboard shows the log only with raftLog', async (t) => {
 
 t.test('the timeline shows a snapshot transfer', async (t) => {
   await cluster.stop(3);
-  const lastIndex = Math.max(...[1, 2].map((id) => cluster.nodes.get(id)!.status().lastIndex));
+  const lastIndex = Math.max(...[1, 2].map((id) => cluster.node(id).status().lastIndex));
   let pushed = 1;
   await until('compaction', async () => {
-    await cluster.push(pushed, (pushed += 50));
-    return [1, 2].every((id) => cluster.nodes.get(id)!.status().firstIndex > lastIndex + 10);
+    await pushValues(cluster, pushed, (pushed += 50));
+    return [1, 2].every((id) => cluster.node(id).status().firstIndex > lastIndex + 10);
   });
-  await cluster.boot(3);
+  await cluster.startNode(3);
   const log = await until('the installation', async () => {
     const { text } = await get('?node=3&from=1');
     return text.includes('node 3 installed a snapshot') && (JSON.parse(text) as NodeLog);

@@ -2,7 +2,7 @@
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
-import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { until } from '../../../support/until.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -28,7 +28,7 @@ function parse(text: string): Map<string, number> {
 
 t.test('the metrics of a node and its server have the format of Prometheus', async (t) => {
   // Alone, it leads whatever the machine is busy with: what it is asked is answered once, and can be counted.
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const leader = await cluster.leader();
   const server = await startServer({ node: leader, listen: { port: 0 } });
   t.teardown(() => server.close());
@@ -91,7 +91,7 @@ t.test('the metrics of a node and its server have the format of Prometheus', asy
 });
 
 t.test('counters exist before anything has happened', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
   t.teardown(() => server.close());
   const samples = parse(await (await fetch(`http://${server.address}/metrics`)).text());
@@ -108,7 +108,7 @@ t.test('counters exist before anything has happened', async (t) => {
 });
 
 t.test('a machine’s metric with an invalid name is left out, with one warning', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await NodeCluster.start(t, 1);
   const leader = await cluster.leader();
   const counts: Record<string, unknown> = { 'a b': 1, 'c\nd 5': 2, 'e-f_total': 3, text: '1 2', good: 4 };
   const metrics = leader.metrics.bind(leader);

@@ -7,7 +7,7 @@ import {
   issueCertificate,
 } from '../../../../lib/transport/certificates/issue-certificate.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';
-import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
+import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { TestBrowser } from '../support/browser.ts';
 
 const browser = await TestBrowser.start(t);
@@ -15,7 +15,7 @@ const file = new AuthFile(t);
 const reader = file.add('reader', ['read']);
 const writer = file.add('writer', ['write']);
 file.write();
-const cluster = await MemoryCluster.start(t, 1);
+const cluster = await NodeCluster.start(t, 1);
 const node = await cluster.leader();
 const server = await startServer({ node, listen: { port: 0 }, auth: file.path });
 t.teardown(() => server.close());

@@ -9,7 +9,7 @@ import {
   createAuthority,
   issueCertificate,
 } from '../../../../lib/transport/certificates/issue-certificate.ts';
-import { startOneNode } from '../../../node/support/one-node.ts';
+import { startOneNode } from '../../../support/cluster/one-node.ts';
 import type { Ending } from '../../../support/ending.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';
 import { REBOUND_HOST, TestBrowser } from '../support/browser.ts';

@@ -3,7 +3,7 @@ import { beginFrame, endFrame } from '../../../../../protocol/client/client-code
 import { Kind, Status } from '../../../../../protocol/constants.ts';
 import { MergedOp } from '../../../../../lib/data/crdts/operations.ts';
 import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
-import type { NodeCluster } from '../../../../node/support/node-cluster.ts';
+import type { NodeCluster } from '../../../../support/cluster/node-cluster.ts';
 import { type Answer, Caller } from '../../../../node/support/caller.ts';
 
 /** Asks one node for merged data, without trying anything again. */

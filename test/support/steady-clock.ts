@@ -1,4 +1,4 @@
-import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
+import { type Runtime, systemRuntime } from '../../lib/util/runtime.ts';
 
 const TICK_MS = 10;
 /** Less than a quarter of the election timeouts in these tests, at which a node counts a stall. */

@@ -1,6 +1,6 @@
 // @shares-process
-import t from '../../support/tap.ts';
-import { Deployment } from '../../sim/pairs/deployment.ts';
+import t from './tap.ts';
+import { Deployment } from '../sim/pairs/deployment.ts';
 import { steadyClock } from './steady-clock.ts';
 
 t.test('a simulation in the same process does not set the steady clock back', async (t) => {
