@@ -6,7 +6,7 @@ import type { MembersView, MemberView } from '../../lib/node/status/status.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';
-import { askNode } from '../cluster/ask-node.ts';
+import { askNode, type NodeAnswer } from '../cluster/ask-node.ts';
 import { advice, findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
 import { type NodeReport, nodeTable } from '../cluster/node-table.ts';
 import { VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
@@ -157,19 +157,19 @@ interface Explained {
 async function explainCluster(options: ClusterOptions): Promise<void> {
   const timeoutMs = Math.min(options.timeout, EXPLAIN_TIMEOUT_MS);
   const { found, asker } = await findCluster(options, timeoutMs);
-  const answers = await Promise.all(
-    found.map(async ({ address, id, status }): Promise<Explained> => {
-      if (status === null) return { address, id, explanation: null };
-      const { answer } = await askNode<Explanation>(asker, address, '/v1/explain', timeoutMs);
-      return { address, id, explanation: answer };
+  const asked = await Promise.all(
+    found.map(async (node): Promise<FoundNode & NodeAnswer<Explanation>> => {
+      if (node.status === null) return { ...node, answer: null };
+      return { ...node, ...(await askNode<Explanation>(asker, node.address, '/v1/explain', timeoutMs)) };
     }),
   );
+  const answers = asked.map(({ address, id, answer }): Explained => ({ address, id, explanation: answer }));
   const known = answers.flatMap(({ explanation }) => (explanation === null ? [] : [explanation]));
-  if (known.length === 0) throw noAnswer(found);
+  if (known.length === 0) throw noAnswer(asked);
   if (options.json === true) printLine(JSON.stringify({ nodes: answers }));
   else
     answers.forEach((answer, i) =>
-      printExplained(answer, found[i]!, answer.explanation === known.find(hasWork)),
+      printExplained(answer, asked[i]!, answer.explanation === known.find(hasWork)),
     );
   // The others follow a frozen leader until their timeout.
   const silent = answers.find((one) => one.explanation === null && known.some((it) => follows(it, one.id)));
@@ -189,12 +189,13 @@ function hasWork({ findings }: Explanation): boolean {
 /** All nodes have the same queues, so only one `showsWork`. */
 function printExplained(
   { address, id, explanation }: Explained,
-  { problem, refusal }: FoundNode,
+  { problem, refusal, httpStatus }: NodeAnswer<Explanation>,
   showsWork: boolean,
 ): void {
   if (explanation === null) {
     if (address === '') printLine(`node ${id}: ${problem}`);
-    else printLine(oneLine(refusal === undefined ? `${address} does not answer` : `${address}: ${problem}`));
+    else if ((refusal ?? httpStatus) === undefined) printLine(oneLine(`${address} does not answer`));
+    else printLine(oneLine(`${address}: ${problem}`));
     return;
   }
   printLine(`${oneLine(address)} ${oneLine(withOwnCommand(explanation.summary))}`);

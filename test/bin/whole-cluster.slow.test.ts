@@ -1,4 +1,7 @@
 // Commands that are about the whole cluster find all of it by one of its nodes.
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import t from '../support/tap.ts';
 import type { Explanation } from '../../lib/node/status/explain.ts';
 import type { MembersView } from '../../lib/node/status/status.ts';
@@ -95,6 +98,21 @@ t.test('the number of copies for a write can be changed', async (t) => {
     ),
   );
   t.match(await set('--copies', 'majority', '--zones', '1'), { code: 0, stdout: /done/ });
+});
+
+t.test('explain says why a node that reports its status gives no explanation', async (t) => {
+  const status = (await (await fetch(`http://${two}/v1/status`)).json()) as object;
+  const failing = createServer(({ url }, response) => {
+    if (url === '/v1/status') response.end(JSON.stringify({ ...status, peers: [] }));
+    else response.writeHead(502).end();
+  }).listen(0, '127.0.0.1');
+  t.teardown(() => failing.close().closeAllConnections());
+  await once(failing, 'listening');
+  const address = `127.0.0.1:${(failing.address() as AddressInfo).port}`;
+  const alone = await host.run(['explain', '--addr', address]);
+  t.match(alone, { code: 3, stderr: `${address} (answers with HTTP 502)` });
+  const withOthers = await host.run(['explain', '--addr', [address, ...cluster.addresses].join(',')]);
+  t.match(withOthers.stdout, `${address}: answers with HTTP 502\n`);
 });
 
 t.test('explain asks the remaining nodes, and each answers for itself', async (t) => {
