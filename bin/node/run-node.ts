@@ -2,6 +2,7 @@ import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
+import { inheritedOwnerOf } from '../../lib/log/disk/ownership.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
 import { isListRefusal } from '../../lib/node/peers/cluster-list.ts';
 import { dedicateProcess, processMemory } from '../../lib/node/shortage/process-memory.ts';
@@ -75,6 +76,12 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     const opened = await opening;
     bar.end();
     node = opened;
+    const owner = inheritedOwnerOf(path.join(dataDir, 'LOCK'));
+    if (owner !== null)
+      logger.info(
+        { data: dataDir },
+        `this node runs as root, and gives the files in its data directory to user ${owner}, who owns that directory`,
+      );
     if (unused.length > 0) {
       const message = `${UNUSED}: ${unused.join(', ')}`;
       node.addFindings(() => [{ topic: 'node', code: 'SETUP', severity: 'info', message }]);

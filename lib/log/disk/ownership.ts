@@ -39,6 +39,13 @@ export function inheritOwner(path: string): void {
   });
 }
 
+/** Returns the user to whom `inheritOwner` has given a file of this process; null if it has given it to nobody. */
+export function inheritedOwnerOf(path: string): number | null {
+  if (getEnvironmentData(WRITES_AS_OWNER) !== true) return null;
+  const uid = attempt(() => fs.statSync(path).uid);
+  return uid === 0 ? null : uid;
+}
+
 function giveAway(path: string, { uid, gid }: fs.Stats): void {
   const status = fs.lstatSync(path);
   const isOwn = status.uid === 0 && (status.isDirectory() || (status.isFile() && status.nlink === 1));

@@ -1,10 +1,9 @@
 // Commands that root runs on the data of a service user.
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { chmodSync, chownSync, copyFileSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
+import { chmodSync, chownSync, copyFileSync, lchownSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
 import t from '../../support/tap.ts';
-import { Client, RaftNode } from '../../../lib/index.ts';
-import { freePorts } from '../../support/free-ports.ts';
+import { Client, collection, defineMachine, RaftNode } from '../../../lib/index.ts';
+import { freePortRange, freePorts } from '../../support/free-ports.ts';
+import { start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { PATIENCE_MS, until } from '../../support/until.ts';
 import { PROGRAM, run } from '../../bin/support/run-command.ts';
@@ -53,11 +52,8 @@ t.test('restore, start and recover write as the owner of the directory above', {
   check('restore into an empty directory of root');
 
   const args = ['start', ...place, '--port', `${port}`, '--data', `${state}/new/node`];
-  const node = spawn(process.execPath, [PROGRAM, ...args, '--backup-to', `${base}/continuous`], {
-    stdio: 'ignore',
-  });
-  const ended = once(node, 'close');
-  t.teardown(() => node.kill('SIGKILL') && ended);
+  const node = start(process.execPath, [PROGRAM, ...args, '--backup-to', `${base}/continuous`]);
+  t.teardown(() => node.child.kill('SIGKILL') && node.finished);
   await until('the node is ready', () =>
     fetch(`http://127.0.0.1:${port}/readyz`).then(
       ({ ok }) => ok,
@@ -68,9 +64,10 @@ t.test('restore, start and recover write as the owner of the directory above', {
   await client.push('woodpile', 'birch');
   await until('the backup', async () => (await run(['inspect', `${base}/continuous`])).code === 0);
   await client.close();
-  node.kill('SIGTERM');
-  await ended;
+  node.child.kill('SIGTERM');
+  const { stdout, stderr } = await node.finished;
   check('start');
+  t.match(stdout + stderr, `runs as root, and gives the files in its data directory to user ${SERVICE}`);
 
   await succeeds(
     'recover',
@@ -85,6 +82,42 @@ t.test('restore, start and recover write as the owner of the directory above', {
   await succeeds('restore', `${base}/continuous`, '--voters', '2', '--data', `${state}/new-replicas`);
   await succeeds('restore', `${base}/continuous`, '--voters', '2', '--data', `${state}/new-replicas`);
   check('restore of replicas, which moves the old slots aside');
+});
+
+t.test('so does local up', { skip }, async (t) => {
+  const state = directoryOf(SERVICE, 'local');
+  const basePort = `${(await freePortRange(10)) + 1}`;
+  const args = ['local', 'up', '--nodes', '1', '--base-port', basePort, '--data', `${state}/cluster`];
+  const up = start(process.execPath, [PROGRAM, ...args]);
+  t.teardown(() => up.child.kill('SIGINT') && up.finished);
+  await until(
+    () => up.stdout() + up.stderr(),
+    () => up.stdout().includes('Ctrl-C stops all nodes'),
+  );
+  t.ok(readdirSync(`${state}/cluster`).includes('cluster.json'));
+  t.strictSame(ownersBelow(state), [`${SERVICE}:${SERVICE}`]);
+});
+
+t.test('so does settle', { skip }, async (t) => {
+  const state = directoryOf(SERVICE, 'settled');
+  const machine = () =>
+    defineMachine({ name: 'notes', collections: { notes: collection() }, commands: { note() {} } });
+  const peers = (await freePorts(2)).map((free) => `127.0.0.1:${free}`);
+  const nodes = await Promise.all(
+    [1, 2].map((id) => RaftNode.start({ id, cluster: peers, dataDir: `${state}/${id}`, machine: machine() })),
+  );
+  await Client.local(nodes[0]!, { timeoutMs: PATIENCE_MS }).send(['note']);
+  await Promise.all(nodes.map((node) => node.ready({ timeoutMs: PATIENCE_MS })));
+  await Promise.all(nodes.map((node) => node.close()));
+  const files = (): string[] => readdirSync(state, { recursive: true, encoding: 'utf8' });
+  const before = files();
+  for (const name of before) lchownSync(`${state}/${name}`, SERVICE, SERVICE);
+  await succeeds('settle', '--keep', '1', `${state}/1`, `${state}/2`);
+  t.ok(
+    files().some((name) => !before.includes(name)),
+    'it has created a file',
+  );
+  t.strictSame(ownersBelow(state), [`${SERVICE}:${SERVICE}`]);
 });
 
 t.test("below root's own directory, the files stay root's", { skip }, async (t) => {
