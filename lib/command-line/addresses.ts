@@ -4,6 +4,7 @@ import {
   type AddressDefaults,
   DEFAULT_CLIENT_PORT,
   DEFAULT_PEER_PORT,
+  isLoopback,
   normalAddress,
   parseAddress,
   splitAddresses,
@@ -81,11 +82,14 @@ export function memberAddress(text: string): { id: number; peerAddress: string }
   return { id: Number(id), peerAddress: peerAddress(address, text) };
 }
 
-/** Chooses a client port for each node: the next port that no node uses, as in `cordwood local up`. */
+/** Chooses a client port for each node: the next port that is neither a peer port, nor a client port on the same host. */
 export function clientPorts(peers: readonly string[]): number[] {
-  const taken = new Set(peers.map((peer) => parseAddress(peer).port));
-  return peers.map((peer) => {
-    let port = parseAddress(peer).port;
+  const addresses = peers.map((peer) => parseAddress(peer));
+  const takenByHost = new Map<string, Set<number>>();
+  return addresses.map(({ host, port }) => {
+    const place = isLoopback(host) ? 'localhost' : host;
+    const taken = takenByHost.get(place) ?? new Set(addresses.map((address) => address.port));
+    takenByHost.set(place, taken);
     // After the last port, it continues with the first that any program may use.
     do port = port < 65_535 ? port + 1 : 1024;
     while (taken.has(port));

@@ -169,7 +169,8 @@ t.test('printed commands can be pasted into a shell', async (t) => {
 
 t.test('ports for clients follow those of the nodes', async (t) => {
   t.strictSame(clientPorts(['a:1', 'a:2', 'a:9', 'a:65535']), [3, 4, 10, 1024]);
-  t.strictSame(clientPorts(['a:12379', 'b:12379']), [12380, 12381]);
+  t.strictSame(clientPorts(['a:12379', 'b:12379', 'b:22379']), [12380, 12380, 22380], 'separate hosts');
+  t.strictSame(clientPorts(['127.0.0.1:1', '127.0.0.2:1', 'localhost:1']), [2, 3, 4], 'names of this host');
 });
 
 t.test('the addresses to listen on and to announce are right', async (t) => {
