@@ -158,7 +158,7 @@ export class PeerDial {
   /** Checks the peer's certificate before the peer learns anything about this node. */
   #examine(socket: TLSSocket): void {
     const { peer, address } = this.target;
-    const refusal = this.#context.tls!.judge(socket, { id: peer, host: address.host });
+    const refusal = this.#context.tls!.judge(socket, { id: peer, host: address.host, isDialled: true });
     if (refusal === null) {
       this.#introduce();
       return;

@@ -166,6 +166,8 @@ interface ExpectedNode {
   readonly id: number | null;
   /** The host at which peers reach the node; null if that is unknown. */
   readonly host: string | null;
+  /** Set if the id is only that of the dialled address, at which another node may answer. */
+  readonly isDialled?: boolean;
 }
 
 /** The node that checks the certificate: its id, and the names in its own certificate. */
@@ -204,7 +206,12 @@ function certificateFault(
         `${judge.id} is for ${judge.names.cluster}: give both nodes certificates for the same cluster`
       );
     if (expected.id === null || names.nodeId === expected.id) return null;
-    return `${whose} presented the certificate of node ${names.nodeId}: give each node its own certificate`;
+    const presented = `presented the certificate of node ${names.nodeId}`;
+    // A restore renumbers the nodes.
+    const remedy = 'give each node its own certificate, for its current ID';
+    return expected.isDialled === true
+      ? `the node at the address of ${whose} ${presented}: if node ${names.nodeId} has replaced ${whose}, remove ${whose}; otherwise ${remedy}`
+      : `${whose} ${presented}: ${remedy}`;
   }
   if (expected.host === null || isFor(leaf, expected.host)) return null;
   return (

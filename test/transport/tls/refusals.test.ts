@@ -30,7 +30,7 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp, isOneWay?: tr
   [
     "another node's certificate",
     authority.options(authority.node(3)),
-    /node 2 presented the certificate of node 3: give each node its own/,
+    /node 2 presented the certificate of node 3: give each node its own certificate, for its current ID/,
   ],
   [
     'another cluster by the same authority',
@@ -76,6 +76,15 @@ for (const [name, tls, pattern, isOneWay] of refused) {
     await bothTell(t, await pair(t, { tls: good }, { tls }), pattern, isOneWay);
   });
 }
+
+t.test('a node does not assume who answers at the address of its peer', async (t) => {
+  const nodes = await pair(t, { tls: good }, { tls: authority.options(authority.node(3)) });
+  await bothTell(
+    t,
+    nodes,
+    /the node at the address of node 2 presented .* if node 3 has replaced node 2, remove node 2/,
+  );
+});
 
 t.test('a certificate of another kind is accepted if it is valid for the address of the node', async (t) => {
   const [one, two] = await pair(t, { tls: good }, { tls: authority.options(authority.host('127.0.0.1')) });
