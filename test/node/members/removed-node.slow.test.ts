@@ -27,6 +27,7 @@ const others = cluster.nodes.filter((other) => other !== node);
 const holder = Client.local(others[0]!, { timeoutMs: HOUR_MS });
 t.teardown(() => holder.close());
 await holder.lock('door').acquire({ ttlMs: HOUR_MS });
+await used.merged.counter('likes').add();
 const trip = used.workflow('trip');
 await trip.start(null, { id: '1' });
 const caught = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
@@ -88,6 +89,12 @@ t.test('waits for a lock, a run or a job end too', async (t) => {
   t.match(await longWaits.run, refusal);
   t.match(await longWaits.event, { ...refusal, outcome: 'unknown' }, 'the event is stored');
   t.match(await longWaits.job, { ...refusal, outcome: 'unknown' }, 'the job is stored');
+});
+
+t.test('so do calls for CRDTs', async (t) => {
+  const likes = used.merged.counter('likes');
+  await t.rejects(likes.add(), { code: 'SHUTTING_DOWN', outcome: 'not_applied', message: REMOVED });
+  await t.rejects(likes.get(), { code: 'NO_LEADER', outcome: 'not_applied', message: REMOVED });
 });
 
 t.test('a client with another address continues there', async (t) => {

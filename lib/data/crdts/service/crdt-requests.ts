@@ -123,7 +123,7 @@ export class CrdtRequests {
   get refusal(): WriteRefusal | null {
     const { space } = this.#deps;
     if (this.#isClosed) return STOPPING;
-    if (this.#fence.isClosed) return LEAVING;
+    if (this.#fence.isClosed) return this.#namingRemoval(LEAVING);
     if (this.#obstacle !== null) return this.#obstacle;
     if (this.#open?.compaction?.isUnsaved === true) return UNSAVED;
     return this.#whyNotMember() ?? (space.low ? DISK_LOW : null);
@@ -139,7 +139,7 @@ export class CrdtRequests {
     const outsider = isRead || open === null ? this.#whyNotMember() : null;
     const refusal = outsider ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
     if (refusal !== null) {
-      this.replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message);
+      this.replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message, refusal.code);
       this.replies.flush();
     } else if (waits) {
       this.#waiting.push({ frame: copyOf(bytes, start, end), recipient: recipientOf(sink) });
@@ -176,8 +176,14 @@ export class CrdtRequests {
     const message = isMember(core.config, id)
       ? registry.eviction?.message
       : 'this node is not a member of the cluster';
-    if (message !== undefined) return { status: Status.noLeader, message };
+    if (message !== undefined) return this.#namingRemoval({ status: Status.noLeader, message });
     return this.checkAccepted() ? null : NOT_JOINED;
+  }
+
+  /** Once the node knows of its removal, it says so, and a client that has no other node need not retry. */
+  #namingRemoval(refusal: WriteRefusal): WriteRefusal {
+    const { removal } = this.#deps.registry;
+    return removal === null ? refusal : { status: refusal.status, code: 'NODE_REMOVED', message: removal };
   }
 
   /**

@@ -11,7 +11,7 @@ t.test('answers name the members that are out of reach, whichever other nodes ar
   const configOf = (...ids: number[]) => bootstrapOf(ids.map((id) => ({ id, peerAddress: `node${id}:1` })));
   const connected = new Set([2, 3]);
   const core = { config: configOf(1, 2, 3) };
-  const parts = { id: 1, runtime: systemRuntime, core, registry: { barred: null }, connected };
+  const parts = { id: 1, runtime: systemRuntime, core, registry: { barred: null, removal: null }, connected };
   const requests = new CrdtRequests(parts as unknown as CrdtRequestsDeps, { isClosed: false }, null);
   const node = { query: requests.handle.bind(requests), submit: requests.handle.bind(requests) };
   const caller = new MergedCaller(node as unknown as RaftNode);
