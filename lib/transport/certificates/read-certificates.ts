@@ -1,5 +1,6 @@
 import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import type { SecureContextOptions } from 'node:tls';
+// oxlint-disable-next-line no-restricted-imports -- only for DEFAULT_CIPHERS, whose changes a named import would miss
+import tls, { type SecureContextOptions } from 'node:tls';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { certificateNames, type CertificateNames } from './certificate-names.ts';
 import { trustPath } from './trust-path.ts';
@@ -288,9 +289,23 @@ export function secureOptions(
     minVersion: port === 'peer' ? 'TLSv1.3' : 'TLSv1.2',
     // By default, OpenSSL may choose secp384r1, with which a handshake takes 2.5 times the CPU.
     ecdhCurve: 'X25519:prime256v1',
+    ciphers: cheapestCipherFirst(),
     // A resumed connection counts as authorized in Node even if it never showed a certificate, and it would outlive the
     // removal of a CA. A resumption saves only an eighth of a handshake. With version 1.2, a client could also
     // start another handshake on an open connection, which would bypass the queue for handshakes.
     secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
   };
+}
+
+const NODE_CIPHER_ORDER =
+  /^(TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256):(TLS_AES_128_GCM_SHA256)(?=:)/;
+
+/**
+ * Returns Node's ciphers with AES-128 in front of AES-256, which takes a third more CPU time. Node has that order
+ * only for TLS 1.2. A list in which the operator or the program has chosen other ciphers for TLS 1.3 stays as it is.
+ */
+function cheapestCipherFirst(): string | undefined {
+  // Other runtimes may have no such list.
+  const ciphers = (tls.DEFAULT_CIPHERS as string | undefined) ?? '';
+  return NODE_CIPHER_ORDER.test(ciphers) ? ciphers.replace(NODE_CIPHER_ORDER, '$2:$1') : undefined;
 }
