@@ -1,9 +1,11 @@
 import type { Socket } from 'node:net';
 import type { Lane } from '../../protocol/constants.ts';
 import { copyBytes } from '../../protocol/byte-writer.ts';
+import type { AckChannel } from '../log/log-store.ts';
 import { DirectAckSocket } from '../log/thread/direct-ack-socket.ts';
+import { StallWatch } from './stall-watch.ts';
 import { isEncrypted } from './tls/tls-acceptor.ts';
-import { maxFrameBytesOf, type TransportLimits } from './transport-options.ts';
+import { maxFrameBytesOf, type SetTimer, systemTimer, type TransportLimits } from './transport-options.ts';
 
 /** The output queue of a lane, with its size limit and its connection. */
 export class LaneOutput {
@@ -14,12 +16,16 @@ export class LaneOutput {
   /** A connection whose peer accepts no bytes for this long is closed. */
   readonly #stallTimeoutMs: number;
   readonly #maxQueuedBytes: number;
+  readonly #setTimer: SetTimer;
   readonly #queue = new WriteQueue();
   #socket: Socket | null = null;
   /** The same socket, once it has been lent. */
   #lent: DirectAckSocket | null = null;
+  /** Null unless the socket is encrypted. */
+  #stallWatch: StallWatch | null = null;
 
-  constructor(limits: TransportLimits, lane: Lane) {
+  constructor(limits: TransportLimits, lane: Lane, setTimer: SetTimer = systemTimer) {
+    this.#setTimer = setTimer;
     this.maxFrameBytes = maxFrameBytesOf(limits, lane);
     this.#maxQueuedBytes = limits.maxQueuedBytes[lane];
     this.#stallTimeoutMs = limits.stallTimeoutMs;
@@ -42,6 +48,10 @@ export class LaneOutput {
   use(socket: Socket | null): void {
     this.#socket = socket;
     this.#lent = null;
+    this.#stallWatch =
+      socket !== null && isEncrypted(socket)
+        ? new StallWatch(socket, this.#stallTimeoutMs, this.#setTimer)
+        : null;
   }
 
   /** Adds a frame of `bytes` bytes. Returns false if too much is waiting; a single frame always has room. */
@@ -72,16 +82,19 @@ export class LaneOutput {
     }
     this.#queue.writeTo(socket);
     // The timeout starts only when the kernel has left something unsent, because a socket's timer restarts with each
-    // write. Under TLS, `PeerDial` looks for progress twice in that time.
-    if (socket.writableLength > 0 && !socket.timeout)
-      socket.setTimeout(isEncrypted(socket) ? this.#stallTimeoutMs / 2 : this.#stallTimeoutMs);
+    // write.
+    if (socket.writableLength === 0) return;
+    if (this.#stallWatch !== null) this.#stallWatch.start();
+    else if (!socket.timeout) socket.setTimeout(this.#stallTimeoutMs);
   }
 
-  /** Lends the connection to another thread for sending; null: there is none, or it still has unsent data. */
-  lend(): DirectAckSocket | null {
+  /** Lends the connection to the log for its acks; null: there is none, or it still has unsent data. */
+  lend(): AckChannel | null {
     const socket = this.#socket;
     // A socket that has just been destroyed stays in place until its 'close' event, in a later phase of the event loop.
-    if (socket === null || socket.destroyed || this.queuedBytes > 0) return null;
+    if (socket === null || socket.destroyed || this.#queue.bytes > 0) return null;
+    if (isEncrypted(socket)) return this.#channelInThread(socket);
+    if (socket.writableLength > 0) return null;
     this.#lent ??= DirectAckSocket.of(socket);
     this.#lent?.lend();
     return this.#lent;
@@ -93,25 +106,37 @@ export class LaneOutput {
     this.#lent?.reclaim();
     this.#socket!.end();
   }
+
+  /** Only this thread can encrypt, so the ack is sent like any other frame, and follows what the socket still holds. */
+  #channelInThread(socket: Socket): AckChannel {
+    const { totalBytes } = this;
+    return {
+      send: (frame) => {
+        const isLent = this.#socket === socket && socket.writable && this.totalBytes === totalBytes;
+        if (!isLent || !this.add([frame], frame.length)) return false;
+        this.flush();
+        return true;
+      },
+    };
+  }
 }
 
 /** Parts shorter than this are copied together, because one write of many small buffers costs more than the copy. */
 const COPIED_PART_BYTES: number = 32 << 10;
 const OUT_BYTES: number = 128 << 10;
-const SMALL_BYTES = 1024;
 
 /** Data waiting to be written to one socket: long parts as they are, short ones copied together in order. */
 class WriteQueue {
-  /** The queue consists of these parts, followed by what has been copied to `#out`. */
+  /** The queue consists of these parts, followed by `#out` from `#outStart` to `#outEnd`. */
   #parts: Uint8Array[] = [];
   #partsBytes = 0;
+  /** What precedes `#outStart` may still be read: it is one of the parts, or the socket has not sent it. */
   #out: Buffer | null = null;
-  /** A buffer that was written from and that the socket may still read. */
-  #lent: Buffer | null = null;
-  #outBytes = 0;
+  #outStart = 0;
+  #outEnd = 0;
 
   get bytes(): number {
-    return this.#partsBytes + this.#outBytes;
+    return this.#partsBytes + this.#outEnd - this.#outStart;
   }
 
   /** Adds a part. A long one must not change until `socket` has taken it; a short one may change once this returns. */
@@ -122,10 +147,16 @@ class WriteQueue {
       this.#partsBytes += part.length;
       return;
     }
-    if (this.#outBytes + part.length > OUT_BYTES) this.#sealOut();
-    this.#out ??= this.#takeBack(socket) ?? Buffer.allocUnsafeSlow(OUT_BYTES);
-    copyBytes(part, 0, part.length, this.#out, this.#outBytes);
-    this.#outBytes += part.length;
+    // Usually the kernel has taken everything. A TLS socket reports that only in the next iteration of the event loop.
+    if (this.bytes === 0 && (socket === null || socket.writableLength === 0))
+      this.#outStart = this.#outEnd = 0;
+    if (this.#out === null || this.#outEnd + part.length > OUT_BYTES) {
+      this.#sealOut();
+      this.#out = Buffer.allocUnsafeSlow(OUT_BYTES);
+      this.#outStart = this.#outEnd = 0;
+    }
+    copyBytes(part, 0, part.length, this.#out, this.#outEnd);
+    this.#outEnd += part.length;
   }
 
   /** Hands everything to the kernel in one write. */
@@ -138,42 +169,25 @@ class WriteQueue {
       socket.cork();
       for (const part of parts) socket.write(part);
       socket.uncork();
-    } else if (this.#outBytes > 0) {
-      const out = this.#out!;
-      socket.write(out.subarray(0, this.#outBytes));
-      this.#outBytes = 0;
-      // Usually the kernel has taken all of it before write() returns, and then the buffer can be reused.
-      if (socket.writableLength > 0) {
-        this.#lent = out;
-        this.#out = null;
-      }
-    }
+    } else if (this.#outEnd > this.#outStart) socket.write(this.#takeOut());
   }
 
   clear(): void {
     this.#parts = [];
     this.#partsBytes = 0;
-    this.#outBytes = 0;
-  }
-
-  #takeBack(socket: Socket | null): Buffer | null {
-    if (socket !== null && socket.writableLength > 0) return null;
-    const buffer = this.#lent;
-    this.#lent = null;
-    return buffer;
+    this.#outStart = this.#outEnd;
   }
 
   #sealOut(): void {
-    if (this.#outBytes === 0) return;
-    const out = this.#out!.subarray(0, this.#outBytes);
-    this.#partsBytes += this.#outBytes;
-    this.#outBytes = 0;
-    if (out.length < SMALL_BYTES) {
-      // Usually this is the header before a long part: too little to give up the whole buffer for.
-      this.#parts.push(Buffer.from(out));
-      return;
-    }
-    this.#parts.push(out);
-    this.#out = null;
+    if (this.#outEnd === this.#outStart) return;
+    const part = this.#takeOut();
+    this.#parts.push(part);
+    this.#partsBytes += part.length;
+  }
+
+  #takeOut(): Buffer {
+    const bytes = this.#out!.subarray(this.#outStart, this.#outEnd);
+    this.#outStart = this.#outEnd;
+    return bytes;
   }
 }

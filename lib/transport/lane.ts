@@ -1,7 +1,7 @@
 import type { Address } from '../../protocol/address.ts';
 import { Lane } from '../../protocol/constants.ts';
 import type { PeerWelcome, PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
-import type { DirectAckSocket } from '../log/thread/direct-ack-socket.ts';
+import type { AckChannel } from '../log/log-store.ts';
 import {
   type DialFault,
   dialFault,
@@ -122,8 +122,8 @@ export class OutgoingLane implements DialHost {
     if (this.#state === 'up' && !this.#successor?.welcome) this.#output.flush();
   }
 
-  /** Lends the connection to another thread for sending; null: there is none, or it still has unsent data. */
-  lend(): DirectAckSocket | null {
+  /** Lends the connection to the log for its acks; null: there is none, or it still has unsent data. */
+  lend(): AckChannel | null {
     return this.#state === 'up' && !this.#successor?.welcome ? this.#output.lend() : null;
   }
 

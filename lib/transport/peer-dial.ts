@@ -17,7 +17,6 @@ import {
 import { foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
 import { HandshakeBuffer, introductionTo, judgeWelcome } from './handshake.ts';
 import { dial, reset } from './sockets.ts';
-import { flushedBytes } from './flushed-bytes.ts';
 import { type TransportContext } from './transport-options.ts';
 
 /** Callbacks from a connection to the lane that made it. */
@@ -58,9 +57,6 @@ export class PeerDial {
   readonly #raw: Socket;
   readonly #sinceMs = performance.now();
   #state: 'asking' | 'welcomed' | 'refused' = 'asking';
-  #flushedBytes = 0;
-  /** How many checks in a row have found the same `#flushedBytes`. */
-  #stillChecks = 0;
   #cancelLimit: () => void;
 
   /** @param answerMs how long the peer may take for each answer once it has been reached */
@@ -142,17 +138,8 @@ export class PeerDial {
       else if (this.#state === 'asking') this.#readReply(reply, chunk);
     });
     socket.on('close', () => this.#onClose());
-    socket.on('timeout', () => this.#checkProgress(socket));
-  }
-
-  /** Called when no write has ended for the socket's timeout. Node itself notices progress within a write only without TLS. */
-  #checkProgress(socket: Socket): void {
-    const before = this.#flushedBytes;
-    this.#flushedBytes = flushedBytes(socket);
-    this.#stillChecks = this.#flushedBytes === before ? this.#stillChecks + 1 : 0;
-    if (socket.writableLength === 0) socket.setTimeout(0);
-    else if (this.target.encrypted && this.#stillChecks < 2) socket.setTimeout(socket.timeout!);
-    else socket.destroy();
+    // `LaneOutput` sets the timeout of a plain socket when the kernel has left something unsent.
+    socket.on('timeout', () => (socket.writableLength === 0 ? socket.setTimeout(0) : socket.destroy()));
   }
 
   /** Checks the peer's certificate before the peer learns anything about this node. */

@@ -1,10 +1,9 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { encodeMessage } from '../../../protocol/peer/peer-codec.ts';
-import { ackOf, type Index } from '../../core/types.ts';
+import type { Index } from '../../core/types.ts';
 import { diskError, logClosed, readError } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { DurableAck, LogSlice, LogWrite } from '../log-store.ts';
+import { sendAck } from '../send-ack.ts';
 import { bytesOfWrite } from './log-tail.ts';
 import type { DiskSpace } from '../disk/disk.ts';
 
@@ -57,7 +56,6 @@ export class LogScheduler {
   /** The ack of that write, which also covers the writes before it. */
   #ack: DurableAck | null = null;
   #acked = 0;
-  readonly #frame = new ByteWriter(64);
   #compactThrough: Index = 0;
   /** A piece of compaction is due even if writes are waiting: otherwise a busy log would never shrink. */
   #compactTurn = false;
@@ -227,18 +225,10 @@ export class LogScheduler {
     const ticket = this.#unsynced;
     this.#unsynced = -1;
     this.#compactTurn = true;
-    const isSent = this.#ack !== null && this.#sendAck(this.#ack);
+    const isSent = this.#ack !== null && sendAck(this.#ack);
     if (isSent) this.#acked = ticket;
     this.#events.durable(ticket, this.#acked, this.#ack !== null && !isSent);
   };
-
-  #sendAck({ term, match, channel }: DurableAck): boolean {
-    if (channel === null) return false;
-    const frame = this.#frame;
-    frame.clear();
-    encodeMessage(ackOf(term, match), frame);
-    return channel.send(frame.buffer.subarray(0, frame.position));
-  }
 
   #read(): void {
     const operation = this.#queue.shift()!;

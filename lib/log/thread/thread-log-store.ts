@@ -8,6 +8,7 @@ import { outlastFault } from '../disk/fault-wait.ts';
 import {
   type CheckedFiles,
   defaultLogSizes,
+  type DurableAck,
   type LogEvents,
   type LogHelp,
   type LogSizes,
@@ -22,6 +23,7 @@ import {
 } from '../log-store.ts';
 import { fetchUnread } from '../repair/fetch-unread.ts';
 import { type RemoteSnapshots, snapshotDamage } from '../snapshots/remote-snapshots.ts';
+import { sendAck } from '../send-ack.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
 import {
@@ -103,6 +105,11 @@ class ThreadLogStore implements LogStore {
   #stats: SegmentStats = { segments: 0, logBytes: 0 };
   #verified: Pick<LogStats, 'verifiedMs'> = {};
   #durable = 0;
+  /** The ack of the newest write, `#newestTicket`, if only this thread can send on its channel. */
+  #localAck: DurableAck | null = null;
+  #newestTicket = 0;
+  /** The last ticket whose ack this thread has sent. */
+  #ackedLocally = 0;
   #announces = true;
   #failure: Error | null = null;
   #closing: Promise<void> | null = null;
@@ -169,6 +176,8 @@ class ThreadLogStore implements LogStore {
   append(write: LogWrite): void {
     if (this.#closing !== null || this.#failure !== null) return;
     const lent = write.ack?.channel?.shared ?? null;
+    this.#localAck = lent === null ? (write.ack ?? null) : null;
+    this.#newestTicket = write.ticket;
     const message = encodeAppend(
       write,
       lent,
@@ -194,7 +203,8 @@ class ThreadLogStore implements LogStore {
     const { durable } = this.#ring;
     if (durable === this.#durable) return;
     this.#durable = durable;
-    if (this.#failure === null) this.#events.onDurable(durable, this.#ring.durableForMs, this.#ring.acked);
+    const acked = Math.max(this.#ring.acked, this.#ackedLocally);
+    if (this.#failure === null) this.#events.onDurable(durable, this.#ring.durableForMs, acked);
   }
 
   announce(wanted: boolean): void {
@@ -286,13 +296,29 @@ class ThreadLogStore implements LogStore {
 
   readonly #awaitDurable = (): void => {
     while (!this.#closed) {
-      this.poll();
-      const next = this.#ring.durableAfter(this.#durable);
+      const { durable } = this.#ring;
+      if (!this.#sendLocalAck(durable) || this.#announces) this.poll();
+      const next = this.#ring.durableAfter(durable);
       if (next === null) continue;
       void next.then(this.#awaitDurable);
       return;
     }
   };
+
+  /**
+   * Sends the ack that the log thread could not send, as on an encrypted connection, and saves the node a turn. It does
+   * so only for the newest write: a later one may be a vote or an overwrite, after which the ack is no longer true.
+   */
+  #sendLocalAck(durable: number): boolean {
+    const ack = this.#localAck;
+    if (ack === null || durable !== this.#newestTicket) return false;
+    this.#localAck = null;
+    // A node that knows of the write sends the ack itself.
+    if (durable === this.#durable || this.#failure !== null || this.#closing !== null || !sendAck(ack))
+      return false;
+    this.#ackedLocally = durable;
+    return true;
+  }
 
   #receive(message: FromLogThread): void {
     switch (message.kind) {

@@ -117,7 +117,7 @@ export const driverBugs: readonly PlantedBug[] = [
     'a replaced connection stays open': ['other.lane === hello.lane) other.destroy();', 'false);'],
   }),
   ...bugsIn('lanes', 'transport/lane-output', {
-    'a socket is lent while frames wait': [' || this.queuedBytes > 0', ''],
+    'a socket is lent while frames wait': [' || this.#queue.bytes > 0', ''],
   }),
   ...bugsIn('quarantine', 'node/loop/append-outbox', {
     'lostLog takes another lane than acks': [" || message.kind === 'lostLog'", ''],

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import type { DirectAckSocket } from '../../../lib/log/thread/direct-ack-socket.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
 import { resolveOptions } from '../../../lib/node/options/options.ts';
 import { connectPeers, type ConnectPeersOptions } from '../../../lib/node/start/connect-peers.ts';
@@ -90,7 +91,7 @@ export const connectionCases: readonly DutyCase[] = [
         const [socket] = await dial();
         const output = new LaneOutput(transportContext({} as TcpTransportOptions).limits, Lane.data);
         output.use(socket);
-        const lent = output.lend();
+        const lent = output.lend() as DirectAckSocket | null;
         // Sockets have no descriptors there, so the node sends all acks.
         if (process.platform === 'win32') return assert.equal(lent, null);
         const frame = frameOf(1);

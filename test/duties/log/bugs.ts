@@ -37,7 +37,7 @@ export const logBugs: readonly PlantedBug[] = [
   ...bugsIn('ack', 'log/engine/log-scheduler', {
     'an ack leaves before the sync': [
       'this.#ack = last.ack ?? null;',
-      'this.#ack = last.ack ?? null; if (last.ack) this.#sendAck(last.ack);',
+      'this.#ack = last.ack ?? null; if (last.ack) sendAck(last.ack);',
     ],
     'an ack that was not sent is reported as sent': ['if (isSent) this.#acked', 'this.#acked'],
   }),

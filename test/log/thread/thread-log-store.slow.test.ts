@@ -8,10 +8,12 @@ import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import type { LogStore, LogWrite } from '../../../lib/log/log-store.ts';
 import { DirectAckSocket } from '../../../lib/log/thread/direct-ack-socket.ts';
+import { RingWriter } from '../../../lib/log/thread/thread-ring.ts';
 import { decodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 import { config, entry, tinySizes, writeOf } from '../support/log-model.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
 
 interface Opened {
   readonly directory: DataDirectory;
@@ -142,6 +144,61 @@ t.test('the thread sends acks to the leader itself, and wakes its node only if i
   t.equal(acked(), 2, 'the connection was taken back before');
   log.append({ ...writeOf(4, [entry(4, 1, 4)]), ack: { term: 1, match: 4, channel: null } });
   t.equal(await durable(4), 4);
+  await close();
+});
+
+t.test('on a channel that cannot be shared, the store sends the ack of its newest write', async (t) => {
+  const { log, durable, newest, acked, close } = await openAt(testDir(t));
+  const matches: unknown[] = [];
+  let isLent = true;
+  const send = (frame: Uint8Array): boolean => {
+    if (isLent) matches.push(Reflect.get(decodeMessage(frame, 0, frame.length), 'match'));
+    return isLent;
+  };
+  const append = (index: number): void =>
+    log.append({
+      ...writeOf(index, [entry(index, 1, index)]),
+      ack: { term: 1, match: index, channel: { send } },
+    });
+  log.append(writeOf(1, [entry(1, 1, 1)], { term: 1, vote: 1 }));
+  await durable(1);
+  log.announce(false);
+  append(2);
+  t.strictSame(matches, []);
+  await until('the ack', () => matches.length > 0);
+  t.equal(newest(), 1, 'the node was not woken');
+  log.announce(true);
+  await durable(2);
+  t.strictSame([matches, acked()], [[2], 2], 'a node that asks learns of the write and its ack');
+
+  append(3);
+  await durable(3);
+  t.strictSame([matches, acked()], [[2, 3], 3], 'also one that has asked before');
+
+  append(4);
+  log.append(writeOf(5, [entry(4, 2, 4)], { term: 2, vote: 2 }));
+  await durable(5);
+  t.strictSame([matches, acked()], [[2, 3], 3], 'the ack of an overwritten entry is not sent');
+
+  log.announce(false);
+  isLent = false;
+  log.append({ ...writeOf(6, [entry(5, 2, 5)]), ack: { term: 2, match: 5, channel: { send } } });
+  await durable(6);
+  t.equal(acked(), 3, 'the node is woken for an ack that could not be sent');
+  await close();
+});
+
+t.test('an ack is not sent when only an earlier write is durable', async (t) => {
+  const { log, durable, close } = await openAt(testDir(t));
+  const sent: Uint8Array[] = [];
+  const channel = { send: (frame: Uint8Array) => sent.push(frame) > 0 };
+  // The log thread never learns of the second write, as if the disk were slow.
+  log.append(writeOf(1, [entry(1, 1, 1)], { term: 1, vote: 1 }));
+  const ringWrites = t.capture(RingWriter.prototype, 'write');
+  log.append({ ...writeOf(2, []), ack: { term: 1, match: 2, channel } });
+  ringWrites.restore();
+  await durable(1);
+  t.strictSame(sent, []);
   await close();
 });
 

@@ -23,7 +23,11 @@ t.test('all lanes carry frames over TLS, including large ones', async (t) => {
     const got = two.events.of('frame').filter((e) => e.lane === lane);
     t.ok(got[0]!.detail === 'small' && got[1]!.detail === large, `lane ${lane}`);
   }
-  t.equal(one.transport.ackChannel?.(2), null, 'the log sends no acks on an encrypted connection');
+  t.equal(
+    one.transport.ackChannel!(2)!.shared,
+    undefined,
+    'the log thread cannot write to an encrypted connection',
+  );
   t.notOk(one.transport.isPlain?.(2));
   t.strictSame([...one.events.of('rejected'), ...two.events.of('rejected')], []);
 });
@@ -58,7 +62,7 @@ t.test('connections between loopback addresses are encrypted only on request', a
   });
   const [one, two] = await joined(t, tls(1), tls(2));
   // On Windows, sockets have no file descriptor that the log could write to.
-  if (process.platform !== 'win32') t.not(one.transport.ackChannel?.(2), null);
+  if (process.platform !== 'win32') t.ok(one.transport.ackChannel?.(2)?.shared);
   t.notOk(one.transport.isPlain?.(2), 'that is no fault');
   t.strictSame([...one.events.of('rejected'), ...two.events.of('rejected')], []);
 });
