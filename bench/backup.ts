@@ -314,7 +314,7 @@ function placeOf(name: string, peer: number): string[] {
 function singleNode(name: string, peer: number, port: number, flags: readonly string[]): ClusterNode {
   const data = path.join(directory, name);
   const command = [COMMAND, 'start', ...placeOf(name, peer), '--port', String(port), ...flags];
-  return new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, command);
+  return new ClusterNode(1, `127.0.0.1:${port}`, data, command);
 }
 
 /** Measures from the command until a restored node has answered a linearizable read. */
@@ -346,6 +346,6 @@ async function restore(
     };
   } finally {
     await node.kill();
-    rmSync(node.directory, { recursive: true });
+    rmSync(node.dataDir, { recursive: true });
   }
 }

@@ -103,7 +103,7 @@ function look(done: number, perSecond: number): Row {
   return {
     calls: done,
     calls_per_s: Math.round(perSecond),
-    directory_mb: Math.round(most(({ directory }) => directoryBytes(directory)) / 2 ** 20),
+    directory_mb: Math.round(most(({ dataDir }) => directoryBytes(dataDir)) / 2 ** 20),
     open_files: most(({ pid }) => openFiles(pid)),
     rss_mb: Math.round(Math.max(...usageOf(cluster.pids).map(({ rssBytes }) => rssBytes)) / 2 ** 20),
   };

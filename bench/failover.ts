@@ -62,8 +62,8 @@ const faults: Readonly<Record<string, Fault>> = {
     mend: (leader) => leader.start(),
   },
   freeze: {
-    strike: async (leader) => leader.signal('SIGSTOP'),
-    mend: async (leader) => leader.signal('SIGCONT'),
+    strike: async (leader) => void leader.signal('SIGSTOP'),
+    mend: async (leader) => void leader.signal('SIGCONT'),
   },
   stop: {
     strike: (leader) => leader.stop(),

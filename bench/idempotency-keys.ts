@@ -45,7 +45,7 @@ const cgroups = peers.map(() =>
 );
 const nodes = cgroups.map((cgroup, i) => {
   const data = `${directory}/node-${i + 1}`;
-  const node = new ClusterNode(i + 1, `127.0.0.1:${ports[i]}`, data, `${data}.log`, [
+  const node = new ClusterNode(i + 1, `127.0.0.1:${ports[i]}`, data, [
     ...[COMMAND, 'start', '--id', `${i + 1}`, '--port', `${ports[i]}`, '--data', data],
     ...['--max-memory-mb', `${memoryMb}`, '--cluster'],
     ...(i < 3 ? [peers.slice(0, 3).join()] : [peers.join(), '--join']),
@@ -102,8 +102,8 @@ async function step(
       assert.equal(await push(key), size, `a push was applied twice after the ${name}`),
     ),
   );
-  for (const { id, pid } of running)
-    assert.ok(pid > 0, `node ${id} has ended, perhaps killed for lack of memory`);
+  for (const { id, alive } of running)
+    assert.ok(alive, `node ${id} has ended, perhaps killed for lack of memory`);
   const peakBytes = Math.max(...usageOf(running.map(({ pid }) => pid)).map((usage) => usage.peakRssBytes));
   const oldestS = (nowMs - (young[0]?.sentMs ?? nowMs)) / 1000;
   const figures = [load.done, await keysAt(running.at(-1)!), young.length, oldestS, peakBytes / MIB];
@@ -124,7 +124,7 @@ await step('snapshot transfer', nodes, async () => {
   await client.admin.add({ id: newcomer.id, address: peers[3]!, learner: true });
   // A leader that is behind would hand over again, and another node would answer the retries.
   const hasCaughtUp = async (): Promise<true | undefined> => {
-    assert.ok(newcomer.pid > 0, 'the new node has ended, perhaps killed for lack of memory');
+    assert.ok(newcomer.alive, 'the new node has ended, perhaps killed for lack of memory');
     const { commitIndex } = await client.status();
     await sleep(200);
     return ((await statusOf(newcomer.address))?.appliedIndex ?? 0) >= commitIndex || undefined;

@@ -137,7 +137,7 @@ async function* follower(subject: Subject, plan: Plan): ReturnType<Step> {
     const startedMs = performance.now();
     await client.admin.add({ id, address: joining.peerAddress, learner: true });
     const hasAll = async (): Promise<true | undefined> => {
-      if (joining.process.pid === 0) throw new Error('the new follower has ended');
+      if (!joining.process.alive) throw new Error('the new follower has ended');
       return ((await statusOf(joining.process.address))?.appliedIndex ?? 0) > commitIndex || undefined;
     };
     await until(hasAll, TIMEOUT_MS, 'the new follower does not catch up', 200);
@@ -146,7 +146,7 @@ async function* follower(subject: Subject, plan: Plan): ReturnType<Step> {
     await client.admin.remove(id);
   } finally {
     await joining[Symbol.asyncDispose]();
-    rmSync(joining.process.directory, { recursive: true, force: true });
+    rmSync(joining.process.dataDir, { recursive: true, force: true });
   }
 }
 
@@ -154,7 +154,7 @@ async function* follower(subject: Subject, plan: Plan): ReturnType<Step> {
 async function* tools(subject: Subject): ReturnType<Step> {
   const { directory, kind, node } = subject;
   if (kind.isEmbedded === true) return;
-  const [data, old, file] = [node.process.directory, `${directory}/old`, `${directory}/backup`];
+  const [data, old, file] = [node.process.dataDir, `${directory}/old`, `${directory}/backup`];
   const into = ['--cluster', node.peerAddress, '--id', '1', '--data', data];
   await subject.end('stop');
   yield { name: 'inspect, s', value: await node.runTool('inspect', data) };

@@ -49,7 +49,7 @@ export class LimitedNode implements AsyncDisposable {
     const { memoryMb, cgroup } = (this.#limits = limits);
     const data = `${directory}/node-${id}`;
     this.peerAddress = `127.0.0.1:${peerPort}`;
-    this.process = new ClusterNode(id, `127.0.0.1:${port}`, data, `${data}.log`, [
+    this.process = new ClusterNode(id, `127.0.0.1:${port}`, data, [
       ...(kind.isEmbedded === true ? [ITEMS_NODE] : [COMMAND, 'start']),
       ...['--id', `${id}`, '--port', `${port}`, '--data', data, '--max-memory-mb', `${memoryMb}`],
       ...(leader === undefined
@@ -66,7 +66,8 @@ export class LimitedNode implements AsyncDisposable {
 
   /** The most resident memory of any of its processes so far. Read it before one ends. */
   peakMb(): number {
-    this.#peakBytes = Math.max(this.#peakBytes, usageOf([this.process.pid])[0]!.peakRssBytes);
+    if (this.process.alive)
+      this.#peakBytes = Math.max(this.#peakBytes, usageOf([this.process.pid])[0]!.peakRssBytes);
     return this.#peakBytes / MIB;
   }
 
@@ -80,7 +81,7 @@ export class LimitedNode implements AsyncDisposable {
   }
 
   get pageFileBytes(): number {
-    const pages = `${this.process.directory}/pages`;
+    const pages = `${this.process.dataDir}/pages`;
     const sizeOf = (name: string): number =>
       statSync(`${pages}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
     return existsSync(pages) ? readdirSync(pages).reduce((sum, name) => sum + sizeOf(name), 0) : 0;

@@ -2,12 +2,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { accessSync, constants, closeSync, openSync, readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import path from 'node:path';
+import { killAtExit } from '../support/kill-at-exit.ts';
 
 const PORT_TIMEOUT_MS = 20_000;
-const alive = new Set<ChildProcess>();
-process.on('exit', () => {
-  for (const child of alive) child.kill('SIGKILL');
-});
 
 /** Returns the path of a program; null if it is not installed. */
 export function installed(program: string): string | null {
@@ -48,14 +45,11 @@ export class PeerProcess {
       env: { ...process.env, ...env },
     });
     closeSync(log);
-    alive.add(child);
+    killAtExit(child);
     this.#child = child;
     this.#gone = new Promise((resolve) => {
       child.once('error', () => resolve());
-      child.once('exit', () => {
-        alive.delete(child);
-        resolve();
-      });
+      child.once('exit', () => resolve());
     });
   }
 

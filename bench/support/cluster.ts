@@ -1,14 +1,13 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
-import { SUPERVISED } from '../../bin/node/environment.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { freePorts } from '../../bin/bench/free-ports.ts';
 import type { Pause } from './probes/loop-watch.ts';
 import { nodeCertificates } from './node-certificates.ts';
+import { NodeProcess } from './node-process.ts';
 import { roomAhead } from './room-ahead.ts';
 import { until } from './until.ts';
 
@@ -43,99 +42,43 @@ export interface ClusterOptions {
   readonly clientTls?: boolean;
 }
 
-/** The running child processes. They are killed when this process ends, whatever the reason. */
-const alive = new Set<ChildProcess>();
-process.on('exit', () => {
-  for (const child of alive) child.kill('SIGKILL');
-});
+// An orderly exit kills the nodes.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.once(signal, () => process.exit(130));
 }
 
-/** One node: a process that can be started repeatedly. */
-export class ClusterNode {
-  readonly id: number;
+/** One node of a benchmark. */
+export class ClusterNode extends NodeProcess {
   readonly address: string;
-  readonly directory: string;
   /** The stalls of its event loop, with `watchLoops`. */
   readonly pauses: Pause[] = [];
   /** The program that runs the node's command, and its first arguments. */
   launcher: readonly [string, ...string[]] = [process.execPath];
   readonly #command: readonly string[];
-  readonly #logFile: string;
-  #child: ChildProcess | null = null;
-  #exited: Promise<void> = Promise.resolve();
 
-  constructor(id: number, address: string, directory: string, logFile: string, command: readonly string[]) {
-    this.id = id;
+  constructor(id: number, address: string, dataDir: string, command: readonly string[]) {
+    super(id, dataDir, `${dataDir}.log`);
     this.address = address;
-    this.directory = directory;
-    this.#logFile = logFile;
     this.#command = command;
-  }
-
-  get pid(): number {
-    return this.#child?.pid ?? 0;
-  }
-
-  /** Resolves when the process has ended. */
-  get exited(): Promise<void> {
-    return this.#exited;
   }
 
   /** Resolves when the node serves. */
   async start(timeoutMs: number = START_TIMEOUT_MS): Promise<void> {
-    const log = openSync(this.#logFile, 'a');
-    // The channel ties the node to this process: the node stops when the channel breaks.
-    const [program, ...first] = this.launcher;
-    const child = spawn(program, [...first, ...this.#command], {
-      stdio: ['ignore', log, log, 'ipc'],
-      env: { ...withHugePages(process.env), [SUPERVISED]: '1' },
-    });
-    closeSync(log);
-    this.#child = child;
-    alive.add(child);
-    let ready: () => void;
-    const serving = new Promise<string>((resolve) => {
-      ready = () => resolve('');
-    });
-    child.on('message', (message: { type?: string }) => {
-      if (message.type === 'ready') ready();
-      else if (message.type === 'pause') this.pauses.push(message as Pause);
-    });
-    this.#exited = new Promise((resolve) => {
-      child.once('exit', () => {
-        alive.delete(child);
-        this.#child = null;
-        resolve();
+    const problem = await new Promise<string | null>((resolve) => {
+      this.launch([...this.launcher, ...this.#command], withHugePages(process.env), (message) => {
+        if (message.type === 'ready') resolve(null);
+        else if (message.type === 'pause') this.pauses.push(message as Pause);
       });
+      void this.exited.then(() => resolve('ended'));
+      setTimeout(resolve, timeoutMs, 'is not ready yet').unref();
     });
-    const problem = await Promise.race([
-      serving,
-      this.#exited.then(() => 'ended'),
-      after(timeoutMs).then(() => 'is not ready yet'),
-    ]);
-    if (problem !== '')
-      throw new Error(`node ${this.id} ${problem}; its log ends:\n${tailOf(this.#logFile)}`);
-  }
-
-  signal(name: NodeJS.Signals): void {
-    this.#child?.kill(name);
-  }
-
-  /** Kills the node at once; resolves when its process has ended. */
-  async kill(): Promise<void> {
-    this.#child?.kill('SIGKILL');
-    await this.#exited;
+    if (problem !== null) throw new Error(`node ${this.id} ${problem}; its log ends:\n${this.logTail()}`);
   }
 
   /** Stops the node normally. */
   async stop(): Promise<void> {
-    const child = this.#child;
-    if (child === null) return;
-    const force = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
-    child.kill('SIGTERM');
-    await this.#exited;
+    const force = setTimeout(() => void this.kill(), STOP_TIMEOUT_MS);
+    await this.signal('SIGTERM');
     clearTimeout(force);
   }
 }
@@ -163,30 +106,24 @@ export class Cluster implements AsyncDisposable {
         const id = i + 1;
         const dataDirectory = path.join(directory, `node-${id}`);
         mkdirSync(dataDirectory, { recursive: true });
-        return new ClusterNode(
-          id,
-          `127.0.0.1:${ports[i]!}`,
-          dataDirectory,
-          path.join(directory, `node-${id}.log`),
-          [
-            ...flagsOf(options, id),
-            options.command ?? COMMAND,
-            'start',
-            ...['--id', String(id), '--cluster', peers.join(','), '--port', String(ports[i]!)],
-            ...['--data', dataDirectory],
-            ...(aheadMb === 0 ? [] : ['--log-ahead-mb', String(aheadMb)]),
-            ...(certsOf === null ? [] : ['--certs', certsOf(id)]),
-            ...(peerTls ? ['--peer-tls', 'require-all'] : []),
-            ...(options.args ?? []),
-          ],
-        );
+        return new ClusterNode(id, `127.0.0.1:${ports[i]!}`, dataDirectory, [
+          ...flagsOf(options, id),
+          options.command ?? COMMAND,
+          'start',
+          ...['--id', String(id), '--cluster', peers.join(','), '--port', String(ports[i]!)],
+          ...['--data', dataDirectory],
+          ...(aheadMb === 0 ? [] : ['--log-ahead-mb', String(aheadMb)]),
+          ...(certsOf === null ? [] : ['--certs', certsOf(id)]),
+          ...(peerTls ? ['--peer-tls', 'require-all'] : []),
+          ...(options.args ?? []),
+        ]);
       }),
       certsOf !== null && clientTls ? path.join(certsOf(1), 'ca.crt') : null,
     );
     try {
       await Promise.all(cluster.nodes.map((node) => node.start()));
       await cluster.leader();
-      for (const node of cluster.nodes) await roomAhead(node.directory, aheadMb);
+      for (const node of cluster.nodes) await roomAhead(node.dataDir, aheadMb);
     } catch (error) {
       await cluster.kill();
       throw error;
@@ -199,7 +136,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   get pids(): number[] {
-    return this.nodes.map(({ pid }) => pid).filter((pid) => pid > 0);
+    return this.nodes.filter(({ alive }) => alive).map(({ pid }) => pid);
   }
 
   node(id: number): ClusterNode {
@@ -210,7 +147,7 @@ export class Cluster implements AsyncDisposable {
   leader(): Promise<ClusterNode> {
     const leading = async (): Promise<ClusterNode | undefined> => {
       for (const node of this.nodes) {
-        if (node.pid === 0) continue;
+        if (!node.alive) continue;
         const status = await statusOf(node.address);
         if (status?.role === 'leader') return node;
       }
@@ -247,10 +184,6 @@ export async function statusOf(address: string): Promise<NodeStatus | null> {
   }
 }
 
-function after(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms).unref());
-}
-
 function flagsOf(options: ClusterOptions, id: number): string[] {
   const { nodeFlags = [], profileDirectory, slowDiskMs = 0, watchLoops = false } = options;
   const flags = [...nodeFlags];
@@ -260,8 +193,4 @@ function flagsOf(options: ClusterOptions, id: number): string[] {
   if (watchLoops) flags.push('--import', LOOP_WATCH);
   if (slowDiskMs > 0) flags.push('--import', `${SLOW_DISK}?ms=${slowDiskMs}`);
   return flags;
-}
-
-function tailOf(file: string): string {
-  return readFileSync(file, 'utf8').trimEnd().split('\n').slice(-10).join('\n');
 }

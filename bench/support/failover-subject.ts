@@ -13,10 +13,10 @@ export const GIVE_UP_MS = 30_000;
 
 /** The leader that is about to get a fault. */
 export interface Victim {
-  kill(): Promise<void>;
+  kill(): Promise<unknown>;
   stop(): Promise<void>;
   start(): Promise<void>;
-  signal(name: NodeJS.Signals): void;
+  signal(name: NodeJS.Signals): unknown;
 }
 
 /** A cluster that is written to while one of its nodes has a fault. */

@@ -40,7 +40,7 @@ export async function ourRecovery(
     get pids() {
       return cluster.pids;
     },
-    directory: cluster.nodes[0]!.directory,
+    directory: cluster.nodes[0]!.dataDir,
     servesOnceStarted: true,
     fill: async () => {
       await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: GIVE_UP_MS });

@@ -1,6 +1,6 @@
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
-import type { Exit } from '../../support/cluster/test-node.ts';
+import type { Exit } from '../../../bench/support/node-process.ts';
 import type { Image } from './build-image.ts';
 import { PATIENCE_MS } from '../../support/until.ts';
 
