@@ -2,12 +2,11 @@
  * Measures the bare pipeline (see bare/format.ts) alone: `node dist/bench/bare-pipeline.js --conc=1,1000`. With `npm
  * run bench -- --ceiling`, it runs beside a real cluster.
  */
-import { fork, type ChildProcess } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { withHugePages } from '../bin/node/huge-pages.ts';
-import type { FromBare, ToBare } from './bare/process.ts';
+import type { Calls } from './bare/process.ts';
 import type { BareResult } from './bare/load.ts';
 import { Arguments } from './support/arguments.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
@@ -16,43 +15,34 @@ import { type Point, type PointSpec, round } from './support/load/measure.ts';
 import { resetPeak, sumCpuMs, usageOf } from './support/probes/process-usage.ts';
 import { throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
+import { ChildProgram } from './support/child-program.ts';
 
 const PROGRAM = fileURLToPath(new URL('bare/process.js', import.meta.url));
 
 /** Measures one point on processes of its own, which end with it. */
 export async function measureBare(directory: string, disk: DiskCounters, spec: PointSpec): Promise<Point> {
-  const children: ChildProcess[] = [];
-  const begin = (): ChildProcess => {
-    const child = fork(PROGRAM, {
-      execArgv: [],
-      serialization: 'advanced',
-      env: withHugePages(process.env),
-    });
+  const children: ChildProgram<Calls>[] = [];
+  const begin = (): ChildProgram<Calls> => {
+    const child = new ChildProgram<Calls>(PROGRAM, { execArgv: [], env: withHugePages(process.env) });
     children.push(child);
     return child;
   };
   const files = ['leader', 'follower-1', 'follower-2'].map((name) => path.join(directory, `bare-${name}`));
   try {
     const [leader, ...followers] = [begin(), begin(), begin()];
-    const ports = await Promise.all(
-      followers.map((child, i) => ask(child, { type: 'follow', path: files[i + 1]! }, 'port')),
-    );
-    const { port } = await ask(
-      leader,
-      { type: 'lead', path: files[0]!, followers: ports.map((answer) => answer.port) },
-      'port',
-    );
-    const pids = [leader, ...followers].map((child) => child.pid!);
+    const ports = await Promise.all(followers.map((child, i) => child.call('follow', files[i + 1]!)));
+    const port = await leader.call('lead', files[0]!, ports);
+    const pids = [leader, ...followers].map(({ pid }) => pid);
     let usages = usageOf(pids);
     let counts = disk.read();
     const cost = { cpuMs: 0, leaderCpuMs: 0, writtenBytes: 0, flushes: 0 };
     const load = begin();
-    load.on('message', (message: FromBare) => {
-      if (message.type === 'begin') {
+    load.onEdge = (edge) => {
+      if (edge === 'begin') {
         resetPeak(pids);
         usages = usageOf(pids);
         counts = disk.read();
-      } else if (message.type === 'measured') {
+      } else {
         const now = usageOf(pids);
         const after = disk.read();
         cost.cpuMs = sumCpuMs(now) - sumCpuMs(usages);
@@ -61,7 +51,7 @@ export async function measureBare(directory: string, disk: DiskCounters, spec: P
         cost.flushes = (after?.flushes ?? 0) - (counts?.flushes ?? 0);
         usages = now;
       }
-    });
+    };
     const { outstanding, connections, valueBytes, warmS, measureS } = spec;
     const job = {
       port,
@@ -71,11 +61,11 @@ export async function measureBare(directory: string, disk: DiskCounters, spec: P
       warmMs: warmS * 1000,
       measureMs: measureS * 1000,
     };
-    const { result } = await ask(load, { type: 'load', job }, 'done');
+    const result = await load.call('load', job);
     const peak = Math.max(...usages.map(({ peakRssBytes }) => peakRssBytes));
     return point(spec, result, cost, peak, disk.device !== null);
   } finally {
-    await Promise.all(children.map(end));
+    await Promise.all(children.map((child) => child.kill()));
     for (const file of files) rmSync(file, { force: true });
   }
 }
@@ -114,32 +104,6 @@ function point(
     missed: 0,
     faults: [],
   };
-}
-
-function ask<Type extends FromBare['type']>(
-  child: ChildProcess,
-  message: ToBare,
-  type: Type,
-): Promise<Extract<FromBare, { type: Type }>> {
-  return new Promise((resolve, reject) => {
-    child.on('message', (answer: FromBare) => {
-      if (answer.type === type) resolve(answer as Extract<FromBare, { type: Type }>);
-      else if (answer.type === 'failed') reject(new Error(answer.message));
-    });
-    child.once('exit', () => reject(new Error('a process of the bare pipeline ended')));
-    child.send(message);
-  });
-}
-
-function end(child: ChildProcess): Promise<void> {
-  return new Promise((resolve) => {
-    if (child.exitCode !== null || child.signalCode !== null) {
-      resolve();
-      return;
-    }
-    child.once('exit', () => resolve());
-    child.kill('SIGKILL');
-  });
 }
 
 if (import.meta.url === pathToFileURL(process.argv[1] ?? '').href) {

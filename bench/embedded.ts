@@ -3,7 +3,6 @@
  * client without a connection makes the load inside the leader's process. Other libraries are measured in the same way,
  * in turn.
  */
-import { type ChildProcess, fork } from 'node:child_process';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type Contestant, present } from './peers/contestant.ts';
@@ -11,7 +10,7 @@ import { startHashicorp } from './peers/raft/hashicorp.ts';
 import { startLibraft } from './peers/raft/libraft.ts';
 import { Arguments } from './support/arguments.ts';
 import { DiskCounters } from './support/probes/disk-counters.ts';
-import type { FromEmbedded, ToEmbedded } from './support/embedded-node.ts';
+import type { Calls } from './support/embedded-node.ts';
 import type { Operation } from './support/load/load-job.ts';
 import { freePorts } from '../bin/bench/free-ports.ts';
 import { Histogram } from '../bin/bench/histogram.ts';
@@ -25,6 +24,7 @@ import { ratioTable, throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 import { roomAhead } from './support/room-ahead.ts';
 import { until } from './support/until.ts';
+import { ChildProgram } from './support/child-program.ts';
 
 const USAGE = `
 npm run bench -- embedded [options]
@@ -63,57 +63,7 @@ const START_TIMEOUT_MS = 20_000;
 const OURS = 'cordwood-embedded';
 const asJson = args.flag('json') || args.text('peer-name') !== '';
 
-class Member {
-  leads = false;
-  onMessage: (message: FromEmbedded) => void = () => undefined;
-  readonly #child: ChildProcess = fork(PROGRAM, {
-    serialization: 'advanced',
-    ...loadSettings(args.flag('plain-client'), process.execArgv),
-  });
-  readonly #gone: Promise<void>;
-
-  constructor() {
-    const child = this.#child;
-    const kill = (): void => void child.kill('SIGKILL');
-    process.on('exit', kill);
-    this.#gone = new Promise((resolve) => {
-      child.once('exit', () => {
-        process.off('exit', kill);
-        this.onMessage({ type: 'failed', message: 'a process ended' });
-        resolve();
-      });
-    });
-    child.on('message', (message: FromEmbedded) => {
-      if (message.type === 'leads') this.leads = message.leads;
-      this.onMessage(message);
-    });
-  }
-
-  get pid(): number {
-    return this.#child.pid!;
-  }
-
-  ask<Type extends FromEmbedded['type']>(
-    type: Type,
-    message: ToEmbedded,
-    also: (message: FromEmbedded) => void = () => undefined,
-  ): Promise<Extract<FromEmbedded, { type: Type }>> {
-    return new Promise((resolve, reject) => {
-      this.onMessage = (answer) => {
-        if (answer.type === type) resolve(answer as Extract<FromEmbedded, { type: Type }>);
-        else if (answer.type === 'failed') reject(new Error(answer.message));
-        else also(answer);
-      };
-      this.#child.send(message);
-    });
-  }
-
-  async end(): Promise<void> {
-    this.onMessage = () => undefined;
-    if (this.#child.connected) this.#child.send({ type: 'end' } satisfies ToEmbedded);
-    await this.#gone;
-  }
-}
+type Member = ChildProgram<Calls>;
 
 if (!['stacks', 'count'].includes(args.text('machine'))) throw new RangeError('--machine is stacks or count');
 const directory = scratchDirectory(args.text('data'));
@@ -121,7 +71,8 @@ const disk = new DiskCounters(directory);
 const nodes = args.number('nodes', 1);
 const ports = await freePorts(nodes);
 const cluster = ports.map((port) => `127.0.0.1:${port}`);
-const members = cluster.map(() => new Member());
+const settings = loadSettings(args.flag('plain-client'), process.execArgv);
+const members = cluster.map((): Member => new ChildProgram(PROGRAM, settings));
 const points: Point[] = [];
 const loads = args
   .list('ops')
@@ -138,16 +89,11 @@ const method = new SteadyState(args);
 const others = await beside();
 const aheadMb = args.number('log-ahead');
 await Promise.all(
-  members.map((member, i) =>
-    member.ask('started', {
-      type: 'start',
-      id: i + 1,
-      cluster,
-      dataDir: path.join(directory, `node-${i + 1}`),
-      logAheadBytes: aheadMb * 2 ** 20,
-      onlyCounts: args.text('machine') === 'count',
-    }),
-  ),
+  members.map((member, i) => {
+    const dataDir = path.join(directory, `node-${i + 1}`);
+    const options = { id: i + 1, cluster, dataDir, logAheadBytes: aheadMb * 2 ** 20 };
+    return member.call('start', options, args.text('machine') === 'count');
+  }),
 );
 for (let id = 1; id <= nodes; id++) await roomAhead(path.join(directory, `node-${id}`), aheadMb);
 let worker = 0;
@@ -170,7 +116,7 @@ for (const load of loads)
     },
   });
 await Promise.all(others.map((other) => other.stop()));
-await Promise.all(members.map((member) => member.end()));
+await Promise.all(members.map((member) => member.call('close').then(() => member.end())));
 if (!asJson) {
   const shown = medians(points);
   const terms = others.map(({ name, terms }) => `${name}: ${terms}\n`).join('');
@@ -195,7 +141,8 @@ async function beside(): Promise<Contestant[]> {
 }
 
 function leading(): Promise<Member> {
-  return until(() => members.find(({ leads }) => leads), START_TIMEOUT_MS, 'no leader');
+  const leads = (): Promise<boolean[]> => Promise.all(members.map((member) => member.call('leads')));
+  return until(async () => members[(await leads()).indexOf(true)], START_TIMEOUT_MS, 'no leader');
 }
 
 async function measureOne(leader: Member, spec: PointSpec): Promise<Point> {
@@ -206,32 +153,25 @@ async function measureOne(leader: Member, spec: PointSpec): Promise<Point> {
   let after = before;
   let counts = disk.read();
   let countsAfter = counts;
-  const { result, size } = await leader.ask(
-    'done',
-    {
-      type: 'load',
-      worker: ++worker,
-      job: {
-        operation,
-        stack: `embedded-${worker}`,
-        outstanding,
-        valueBytes,
-        ratePerS: 0,
-        warmMs: spec.warmS * 1000,
-        measureMs: spec.measureS * 1000,
-      },
-    },
-    (message) => {
-      if (message.type === 'begin') {
-        resetPeak(pids);
-        before = usageOf(pids);
-        counts = disk.read();
-      } else if (message.type === 'measured') {
-        after = usageOf(pids);
-        countsAfter = disk.read();
-      }
-    },
-  );
+  leader.onEdge = (edge) => {
+    if (edge === 'begin') {
+      resetPeak(pids);
+      before = usageOf(pids);
+      counts = disk.read();
+    } else {
+      after = usageOf(pids);
+      countsAfter = disk.read();
+    }
+  };
+  const { result, size } = await leader.call('load', ++worker, {
+    operation,
+    stack: `embedded-${worker}`,
+    outstanding,
+    valueBytes,
+    ratePerS: 0,
+    warmMs: spec.warmS * 1000,
+    measureMs: spec.measureS * 1000,
+  });
   const latencies = new Histogram(result.latencies, result.maxMs);
   const perOp = (value: number, digits: number): number =>
     round(value / Math.max(1, result.operations), digits);

@@ -1,6 +1,4 @@
 /** `npm run bench -- catch-up`: how long a returning follower takes by the log, by a snapshot, and by its own choice. */
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import fs from 'node:fs';
 import path from 'node:path';
 import { freePorts } from '../../bin/bench/free-ports.ts';
@@ -9,6 +7,7 @@ import { median } from '../support/report/medians.ts';
 import { hardware, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import type { MemberCalls, MemberSettings } from './member.ts';
+import { ChildProgram } from '../support/child-program.ts';
 
 const USAGE = `
 npm run bench -- catch-up [options]
@@ -41,6 +40,7 @@ const args = new Arguments(USAGE, {
   verbose: '',
   json: '',
 });
+const MEMBER = new URL(`member${path.extname(import.meta.url)}`, import.meta.url);
 const WAYS = ['log', 'snapshot', 'chosen'] as const;
 type Way = (typeof WAYS)[number];
 type Kind = MemberSettings['kind'];
@@ -61,25 +61,7 @@ interface FilledCluster {
   readonly writes: number;
 }
 
-class Member {
-  readonly #child: ChildProcess = fork(new URL(`member${path.extname(import.meta.url)}`, import.meta.url));
-  readonly #exited = once(this.#child, 'exit');
-
-  async call<Name extends keyof MemberCalls>(
-    name: Name,
-    ...input: Parameters<MemberCalls[Name]>
-  ): Promise<Awaited<ReturnType<MemberCalls[Name]>>> {
-    this.#child.send([name, ...input]);
-    const answer = await Promise.race([once(this.#child, 'message'), this.#exited.then(() => null)]);
-    if (answer === null) throw new Error(`a node has ended during "${name}"`);
-    return (answer as [[Awaited<ReturnType<MemberCalls[Name]>>]])[0][0];
-  }
-
-  async kill(): Promise<void> {
-    this.#child.kill('SIGKILL');
-    await this.#exited;
-  }
-}
+type Member = ChildProgram<MemberCalls>;
 
 function settingsOf(
   { kind, directory, cluster }: Pick<FilledCluster, 'kind' | 'directory' | 'cluster'>,
@@ -98,7 +80,7 @@ function settingsOf(
 }
 
 async function withMembers<T>(use: (members: readonly Member[]) => Promise<T>): Promise<T> {
-  const members = [new Member(), new Member(), new Member()];
+  const members = [1, 2, 3].map((): Member => new ChildProgram(MEMBER));
   try {
     return await use(members);
   } finally {

@@ -1,6 +1,7 @@
 /** A process with one embedded node, which does what `main.ts` tells it. */
 import { subscribe } from 'node:diagnostics_channel';
 import { Client, collection, defineMachine, RaftNode } from '../../lib/index.ts';
+import { answerCalls } from '../support/answer-calls.ts';
 
 export interface MemberSettings {
   readonly id: number;
@@ -95,7 +96,4 @@ const calls: MemberCalls = {
   },
 };
 
-process.on('message', ([name, input]: [keyof MemberCalls, never]) => {
-  void calls[name](input).then((result) => process.send!([result]));
-});
-process.on('disconnect', () => process.exit());
+answerCalls(calls);

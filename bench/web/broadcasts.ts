@@ -1,11 +1,10 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { io, type Socket } from 'socket.io-client';
 import type { SteadyState } from '../support/method/steady-state.ts';
 import { comparisonTable } from '../support/report/report.ts';
-import type { BroadcastRequest, CpuTimes, SocketWiring } from './socket-server.ts';
+import type { BroadcastRequest, Calls, SocketWiring } from './socket-server.ts';
+import { ChildProgram } from '../support/child-program.ts';
 
 const SERVER = path.join(import.meta.dirname, `socket-server${path.extname(import.meta.filename)}`);
 const SERVERS = 3;
@@ -61,17 +60,20 @@ export async function compareBroadcasts(options: BroadcastOptions): Promise<stri
 /** Three servers with one adapter, and one WebSocket client of each, whose CPU time does not count. */
 class SocketApp {
   readonly name: SocketWiring;
-  readonly #servers: readonly ChildProcess[];
+  readonly #servers: readonly ChildProgram<Calls>[];
   #sockets: Socket[] = [];
   #received = 0;
 
   constructor(wiring: SocketWiring, location: string, execArgv: string[]) {
     this.name = wiring;
-    this.#servers = Array.from({ length: SERVERS }, () => fork(SERVER, [wiring, location], { execArgv }));
+    this.#servers = Array.from(
+      { length: SERVERS },
+      () => new ChildProgram(SERVER, { execArgv }, [wiring, location]),
+    );
   }
 
   async connect(): Promise<void> {
-    const ports = await Promise.all(this.#servers.map(nextMessage<number>));
+    const ports = await Promise.all(this.#servers.map((server) => server.call('port')));
     this.#sockets = ports.map((port) =>
       io(`http://127.0.0.1:${port}`, { transports: ['websocket'] }).on('chat', () => this.#received++),
     );
@@ -92,9 +94,7 @@ class SocketApp {
 
   async stop(): Promise<void> {
     for (const socket of this.#sockets) socket.close();
-    const running = this.#servers.filter((server) => server.connected);
-    for (const server of running) server.disconnect();
-    await Promise.all(running.map((server) => once(server, 'exit')));
+    await Promise.all(this.#servers.map((server) => server.end()));
   }
 
   /** Returns the total CPU time after the request. The servers start in turn, so that their bursts do not coincide. */
@@ -102,8 +102,7 @@ class SocketApp {
     const times = await Promise.all(
       this.#servers.map(async (server, i) => {
         await sleep((i * request.pauseMs) / SERVERS);
-        server.send(request);
-        return nextMessage<CpuTimes>(server);
+        return server.call('broadcast', request);
       }),
     );
     return times.reduce((sum, { ownUs }) => sum + ownUs, times[0]!.redisUs);
@@ -117,14 +116,4 @@ class SocketApp {
       await sleep(2);
     }
   }
-}
-
-function nextMessage<Message>(server: ChildProcess): Promise<Message> {
-  return new Promise((resolve, reject) => {
-    const onExit = (code: number | null): void => reject(new Error(`a server exited with status ${code}`));
-    server.once('exit', onExit).once('message', (message) => {
-      server.off('exit', onExit);
-      resolve(message as Message);
-    });
-  });
 }

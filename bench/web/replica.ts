@@ -1,4 +1,5 @@
 /** One replica of the benchmark's app. A request passes a rate limit, reads its session, and has three cache hits. */
+import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import express from 'express';
 import { rateLimit, type Store } from 'express-rate-limit';
@@ -10,6 +11,7 @@ import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
 import { Client, type NodeOptions, RaftNode, type ReplicaOptions } from '../../lib/index.ts';
 import { requirePeer } from '../peers/npm-peer.ts';
 import { type BareLocation, BareReadStore } from './bare-read.ts';
+import { answerCalls } from '../support/answer-calls.ts';
 
 export type Wiring = 'redis' | 'default' | 'recommended' | 'stale-sessions' | 'bare-read' | 'memory';
 
@@ -64,7 +66,6 @@ async function inMemory(): Promise<Stores> {
   return { cache: new Map(), ...(sessions && { sessions }) };
 }
 
-process.on('disconnect', () => process.exit());
 const isInMemory = wiring === 'memory' || wiring === 'bare-read';
 const { hits, sessions, cache } = await (isInMemory
   ? inMemory()
@@ -87,6 +88,12 @@ const server = express()
     for (const key of KEYS) isCorrect &&= (await keyv.get(key)) === VALUE;
     response.status(isCorrect ? 200 : 500).end();
   })
-  .listen(0, '127.0.0.1', () => process.send!((server.address() as AddressInfo).port));
+  .listen(0, '127.0.0.1');
 // Connections stay open while the other wirings are measured.
 server.keepAliveTimeout = 0;
+await once(server, 'listening');
+
+const calls = { port: (): number => (server.address() as AddressInfo).port };
+export type Calls = typeof calls;
+
+answerCalls(calls);

@@ -1,10 +1,12 @@
-/** One Socket.IO server of the broadcast benchmark. It answers each request of its parent with its CPU time so far. */
+/** One Socket.IO server of the broadcast benchmark. */
+import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Server, type ServerOptions } from 'socket.io';
 import { createAdapter } from '../../lib/adapters/socket-io.ts';
 import { Client, RaftNode } from '../../lib/index.ts';
 import { requirePeer } from '../peers/npm-peer.ts';
+import { answerCalls } from '../support/answer-calls.ts';
 
 export type SocketWiring = 'redis' | 'default' | 'recommended';
 
@@ -15,7 +17,7 @@ export interface BroadcastRequest {
   readonly pauseMs: number;
 }
 
-export interface CpuTimes {
+interface CpuTimes {
   readonly ownUs: number;
   readonly redisUs: number;
 }
@@ -46,26 +48,35 @@ async function onCordwood(): Promise<unknown> {
   return createAdapter(Client.local(node), { durable: wiring === 'default' });
 }
 
-async function reportCpuTimes(): Promise<void> {
+async function cpuTimes(): Promise<CpuTimes> {
   const { user, system } = process.cpuUsage();
   let redisUs = 0;
   for (const [, seconds] of ((await redis?.info('cpu')) ?? '').matchAll(/^used_cpu_(?:sys|user):(.+)/gm))
     redisUs += Number(seconds) * 1e6;
-  process.send!({ ownUs: user + system, redisUs } satisfies CpuTimes);
+  return { ownUs: user + system, redisUs };
 }
 
-process.on('disconnect', () => process.exit());
 const http = createServer();
 const adapter = (await (wiring === 'redis' ? onRedis() : onCordwood())) as ServerOptions['adapter'];
 const io = new Server(http, { adapter });
-process.on('message', ({ bursts, size, pauseMs }: BroadcastRequest) => {
-  let left = bursts;
-  const timer = setInterval(() => {
-    if (left-- > 0) for (let i = 0; i < size; i++) io.emit('chat', EVENT);
-    else {
-      clearInterval(timer);
-      void reportCpuTimes();
-    }
-  }, pauseMs);
-});
-http.listen(0, '127.0.0.1', () => process.send!((http.address() as AddressInfo).port));
+await once(http.listen(0, '127.0.0.1'), 'listening');
+
+const calls = {
+  port: (): number => (http.address() as AddressInfo).port,
+
+  /** Resolves to the CPU time so far, after the last burst. */
+  broadcast: ({ bursts, size, pauseMs }: BroadcastRequest): Promise<CpuTimes> =>
+    new Promise((resolve) => {
+      let left = bursts;
+      const timer = setInterval(() => {
+        if (left-- > 0) for (let i = 0; i < size; i++) io.emit('chat', EVENT);
+        else {
+          clearInterval(timer);
+          resolve(cpuTimes());
+        }
+      }, pauseMs);
+    }),
+};
+export type Calls = typeof calls;
+
+answerCalls(calls);

@@ -1,10 +1,9 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import http from 'node:http';
 import path from 'node:path';
 import { closedLoop, type LoopSample } from '../support/method/closed-loop.ts';
 import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
-import type { Location, Wiring } from './replica.ts';
+import type { Calls, Location, Wiring } from './replica.ts';
+import { ChildProgram } from '../support/child-program.ts';
 
 const REPLICA = path.join(import.meta.dirname, `replica${path.extname(import.meta.filename)}`);
 const USERS = 300;
@@ -25,7 +24,7 @@ export interface WebSample extends LoopSample {
 export class WebApp {
   readonly name: Wiring;
   readonly #pids: readonly number[];
-  readonly #replicas: readonly ChildProcess[];
+  readonly #replicas: readonly ChildProgram<Calls>[];
   readonly #agent = new http.Agent({ keepAlive: true });
   readonly #users: User[] = [];
 
@@ -36,15 +35,16 @@ export class WebApp {
     storePids: readonly number[],
   ) {
     this.name = wiring;
-    this.#replicas = locations.map((location) =>
-      fork(REPLICA, [wiring, JSON.stringify(location)], { execArgv: [STAY_WARM, ...execArgv] }),
+    this.#replicas = locations.map(
+      (location) =>
+        new ChildProgram(REPLICA, { execArgv: [STAY_WARM, ...execArgv] }, [wiring, JSON.stringify(location)]),
     );
-    this.#pids = [...this.#replicas.map(({ pid }) => pid!), ...storePids];
+    this.#pids = [...this.#replicas.map(({ pid }) => pid), ...storePids];
   }
 
-  /** Waits for the replicas to listen, and logs the users in. Call it immediately after the constructor. */
+  /** Waits for the replicas to listen, and logs the users in. */
   async logIn(): Promise<void> {
-    const ports = await Promise.all(this.#replicas.map(portOf));
+    const ports = await Promise.all(this.#replicas.map((replica) => replica.call('port')));
     for (let i = 0; i < USERS; i++)
       this.#users.push({ port: ports[i % ports.length]!, headers: { user: `u${i}` } });
     await Promise.all(
@@ -63,9 +63,7 @@ export class WebApp {
 
   async stop(): Promise<void> {
     this.#agent.destroy();
-    const running = this.#replicas.filter((replica) => replica.connected);
-    for (const replica of running) replica.disconnect();
-    await Promise.all(running.map((replica) => once(replica, 'exit')));
+    await Promise.all(this.#replicas.map((replica) => replica.end()));
   }
 
   #get({ port, headers }: User, target: string): Promise<http.IncomingMessage> {
@@ -79,11 +77,4 @@ export class WebApp {
         .on('error', reject);
     });
   }
-}
-
-function portOf(replica: ChildProcess): Promise<number> {
-  return new Promise((resolve, reject) => {
-    replica.once('message', (port) => resolve(port as number));
-    replica.once('exit', (code) => reject(new Error(`a replica exited with status ${code}`)));
-  });
 }

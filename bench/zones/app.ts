@@ -3,6 +3,7 @@ import { Client, RaftNode } from '../../lib/index.ts';
 import { atRandom } from '../apps/paced.ts';
 import { connectRabbitMq } from '../peers/queues/rabbitmq.ts';
 import { connectGrpcJs, connectHttp2 } from './grpc-clients.ts';
+import { answerCalls } from '../support/answer-calls.ts';
 
 const SLOTS = 10;
 const VALUE_BYTES = 200;
@@ -94,9 +95,4 @@ const calls = {
 };
 export type Calls = typeof calls;
 
-process.on('message', ({ name, args }: { name: keyof Calls; args: unknown[] }) => {
-  void Promise.resolve(Reflect.apply(calls[name], calls, args)).then((result: unknown) =>
-    process.send!({ result }),
-  );
-});
-process.on('disconnect', () => process.exit());
+answerCalls(calls);

@@ -1,6 +1,4 @@
 /** `npm run bench -- zones`: what callers wait for when an app's three replicas are in three zones. */
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { present } from '../peers/contestant.ts';
@@ -15,6 +13,7 @@ import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
 import type { Calls, ZoneOperation } from './app.ts';
 import { enterNamespace, makeZones, measureTripMs } from './network.ts';
+import { ChildProgram } from '../support/child-program.ts';
 
 const USAGE = `
 npm run bench -- zones [options]
@@ -60,12 +59,14 @@ const LEADER_TIMEOUT_MS = 30_000;
 const DRAIN_TIMEOUT_MS = 60_000;
 const APP = fileURLToPath(new URL('app.js', import.meta.url));
 
+type App = ChildProgram<Calls>;
+
 interface Contender {
   readonly name: string;
   readonly op: ZoneOperation;
-  readonly apps: readonly ChildProcess[];
+  readonly apps: readonly App[];
   /** Resolves to the replica in the leader's zone. RabbitMQ does not support this. */
-  readonly leader?: () => Promise<ChildProcess>;
+  readonly leader?: () => Promise<App>;
 }
 
 interface Sample {
@@ -95,7 +96,7 @@ const tripMs = await measureTripMs();
 const all = (await Promise.all([startEmbedded(), ...args.list('beside').map((name) => starters[name]!())]))
   .flat()
   .filter(({ op }) => args.list('ops').includes(op));
-for (const { op, apps } of all) if (op === 'get') await call(apps[0]!, 'storeReadValue');
+for (const { op, apps } of all) if (op === 'get') await apps[0]!.call('storeReadValue');
 // At the measured rates, V8 would take minutes to compile the code.
 for (const contender of all) await measure(contender, HEAT_RATE, args.number('heat'));
 const rows: string[][] = [];
@@ -157,13 +158,13 @@ async function measure(
   const callers = isAtLeader ? [await leader!()] : apps;
   const beganMs = performance.now();
   const counts = await Promise.all(
-    callers.map((app) => call(app, 'load', op, rate / callers.length, seconds)),
+    callers.map((app) => app.call('load', op, rate / callers.length, seconds)),
   );
   const count = counts.reduce((sum, one) => sum + one);
   const sentPerS = (1000 * count) / (performance.now() - beganMs);
   let latenciesMs: number[] = [];
   const isComplete = async (): Promise<true | undefined> => {
-    for (const app of apps) latenciesMs = latenciesMs.concat(await call(app, 'takeLatencies'));
+    for (const app of apps) latenciesMs = latenciesMs.concat(await app.call('takeLatencies'));
     return latenciesMs.length === count || undefined;
   };
   await until(isComplete, DRAIN_TIMEOUT_MS, `${name} has lost or repeated a ${op}`);
@@ -177,23 +178,23 @@ async function startEmbedded(): Promise<Contender[]> {
   const cluster = ports.map((port) => `${placement.peerHost}:${port}`);
   // The log syncs as part of its writes, which the launcher of the other systems would not delay.
   const slowDisk = new URL(`../support/slow-disk.js?ms=${args.number('sync-ms')}`, import.meta.url);
-  const embed = (app: ChildProcess, zone: number): Promise<void> => {
+  const embed = (app: App, zone: number): Promise<void> => {
     const dataDir = path.join(directory, `cordwood-${zone}`);
-    return call(app, 'embed', { id: zone + 1, cluster, peerListen: `127.0.0.1:${ports[zone]}`, dataDir });
+    return app.call('embed', { id: zone + 1, cluster, peerListen: `127.0.0.1:${ports[zone]}`, dataDir });
   };
   const apps = await startApps(embed, ['--import', slowDisk.href]);
-  const leading = async (): Promise<ChildProcess | undefined> => {
-    for (const app of apps) if (await call(app, 'isLeader')) return app;
+  const leading = async (): Promise<App | undefined> => {
+    for (const app of apps) if (await app.call('isLeader')) return app;
     return undefined;
   };
-  const leader = (): Promise<ChildProcess> => until(leading, LEADER_TIMEOUT_MS, 'Cordwood has no leader');
+  const leader = (): Promise<App> => until(leading, LEADER_TIMEOUT_MS, 'Cordwood has no leader');
   return OPERATIONS.map((op) => ({ name: 'Cordwood', op, apps, leader }));
 }
 
 async function startWithRabbitMq(): Promise<Contender[]> {
   const broker = present(await startRabbitMq(path.join(directory, 'rabbitmq'), placement));
   if (broker === null) return [];
-  const apps = await startApps((app, zone) => call(app, 'useRabbitMq', broker.ports[zone]!));
+  const apps = await startApps((app, zone) => app.call('useRabbitMq', broker.ports[zone]!));
   return [{ name: 'RabbitMQ', op: 'job', apps }];
 }
 
@@ -202,33 +203,18 @@ async function startWithEtcd(): Promise<Contender[]> {
   if (cluster === null) return [];
   await cluster.leader();
   const apps = await startApps((app, zone) =>
-    call(app, 'useEtcd', cluster.addresses[zone]!, isAtLeader ? 'http2' : 'grpc-js'),
+    app.call('useEtcd', cluster.addresses[zone]!, isAtLeader ? 'http2' : 'grpc-js'),
   );
-  const leader = async (): Promise<ChildProcess> => apps[cluster.members.indexOf(await cluster.leader())]!;
+  const leader = async (): Promise<App> => apps[cluster.members.indexOf(await cluster.leader())]!;
   return (['put', 'get'] as const).map((op) => ({ name: 'etcd', op, apps, leader }));
 }
 
 async function startApps(
-  prepare: (app: ChildProcess, zone: number) => Promise<void>,
+  prepare: (app: App, zone: number) => Promise<void>,
   execArgv: string[] = [],
-): Promise<ChildProcess[]> {
-  const apps = Array.from({ length: ZONES }, () =>
-    fork(APP, { execArgv }).once('exit', () => process.exit(1)),
-  );
-  // They must be gone before their directory is removed.
-  process.prependOnceListener('exit', () => {
-    for (const app of apps) app.kill('SIGKILL');
-  });
+): Promise<App[]> {
+  const apps = Array.from({ length: ZONES }, (): App => new ChildProgram(APP, { execArgv }));
+  for (const app of apps) void app.exited.then(() => process.exit(1));
   await Promise.all(apps.map(prepare));
   return apps;
-}
-
-async function call<Name extends keyof Calls>(
-  app: ChildProcess,
-  name: Name,
-  ...given: Parameters<Calls[Name]>
-): Promise<Awaited<ReturnType<Calls[Name]>>> {
-  app.send({ name, args: given });
-  const [{ result }] = (await once(app, 'message')) as [{ result: Awaited<ReturnType<Calls[Name]>> }];
-  return result;
 }

@@ -4,7 +4,7 @@ import { directoryBytes } from '../../support/probes/directory-bytes.ts';
 import { Progress } from '../../support/report/progress.ts';
 import { grouped, hardware, table } from '../../support/report/report.ts';
 import { scratchDirectory } from '../../support/scratch-directory.ts';
-import { AppProcess } from './app-process.ts';
+import { type AppProcess, startApp } from './app-process.ts';
 
 const USAGE = `
 npm run bench -- endurance app [options]
@@ -50,9 +50,11 @@ try {
   for (let row = 1; row <= rowCount; row++) {
     progress.step(`row ${row}`, 1);
     for (const task of ['runs', 'workers', 'jobs'] as const)
-      await Promise.all(apps.map((app) => app.run(task, args.number(task) / rowCount / REPLICAS)));
+      await Promise.all(
+        apps.map((app) => app.call(task, Math.ceil(args.number(task) / rowCount / REPLICAS))),
+      );
     await apps.pop()!.kill();
-    const heaps = await Promise.all(apps.map((app) => app.run('heapBytes')));
+    const heaps = await Promise.all(apps.map((app) => app.call('heapBytes')));
     apps.push(await startReplica());
     rows.push({
       jobs: Math.round((row * args.number('jobs')) / rowCount),
@@ -69,8 +71,8 @@ progress.end();
 report();
 
 async function startReplica(): Promise<AppProcess> {
-  const app = await AppProcess.start(directory, REPLICAS);
-  await app.run('serve');
+  const app = await startApp(directory, REPLICAS);
+  await app.call('serve');
   return app;
 }
 

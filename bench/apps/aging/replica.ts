@@ -1,6 +1,7 @@
-/** One replica of the README's application. `AppProcess` starts it, and calls the functions of `tasks`. */
+/** One replica of the README's application. Its parent calls the functions of `tasks`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client, RaftNode } from '../../../lib/index.ts';
+import { answerCalls } from '../../support/answer-calls.ts';
 
 const TIMEOUT_MS = 120_000;
 const JOBS_AT_ONCE = 1000;
@@ -30,6 +31,8 @@ async function drained(queue: Pick<typeof mails, 'status'>): Promise<void> {
 }
 
 const tasks = {
+  startupMs: (): number => (user + system) / 1000,
+
   /** Starts the schedule and the workers that run for the lifetime of the replica. */
   async serve(): Promise<void> {
     await client.cron('* * * * * *', { leaseMs: 5000 }, () => mails.push({ to: 'ann' }));
@@ -78,10 +81,6 @@ const tasks = {
   },
 };
 
-export type Task = keyof typeof tasks;
+export type Tasks = typeof tasks;
 
-process.on('message', ([task, count]: [Task, number]) => {
-  void tasks[task](count).then((result) => process.send!(result ?? 0));
-});
-process.on('disconnect', () => process.exit(1));
-process.send!((user + system) / 1000);
+answerCalls(tasks);

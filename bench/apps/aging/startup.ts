@@ -4,7 +4,7 @@ import { median } from '../../support/report/medians.ts';
 import { Progress } from '../../support/report/progress.ts';
 import { grouped, hardware, table } from '../../support/report/report.ts';
 import { scratchDirectory } from '../../support/scratch-directory.ts';
-import { AppProcess } from './app-process.ts';
+import { startApp } from './app-process.ts';
 
 const USAGE = `
 npm run bench -- restart aged [options]
@@ -24,12 +24,12 @@ const directory = scratchDirectory(args.text('data'));
 const progress = new Progress(2 * kills);
 const newMs: number[] = [];
 const killedMs: number[] = [];
-let app = await AppProcess.start(`${directory}/aged`, 1);
+let app = await startApp(`${directory}/aged`, 1);
 progress.step(`${grouped(jobs)} jobs`, kills);
 const closedMs = await restartAfter(jobs, 'close');
 for (let i = 1; i <= kills; i++) {
   progress.step(`kill ${i}`, 1);
-  const fresh = await AppProcess.start(`${directory}/new-${i}`, 1);
+  const fresh = await startApp(`${directory}/new-${i}`, 1);
   newMs.push(fresh.startupMs);
   await fresh.kill();
   killedMs.push(await restartAfter((jobs * i) / kills / 10, 'kill'));
@@ -50,9 +50,10 @@ process.stdout.write(
 );
 
 async function restartAfter(count: number, ending: 'close' | 'kill'): Promise<number> {
-  await app.run('serve');
-  await app.run('jobs', count);
-  await app[ending]();
-  app = await AppProcess.start(`${directory}/aged`, 1);
+  await app.call('serve');
+  await app.call('jobs', Math.ceil(count));
+  if (ending === 'close') await app.call('close');
+  await app.kill();
+  app = await startApp(`${directory}/aged`, 1);
   return app.startupMs;
 }

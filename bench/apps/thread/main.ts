@@ -2,7 +2,6 @@
  * `npm run bench -- thread`: what an embedded node and its program add to each other's event loop delay, and the rate of
  * jobs, with and without `thread: true`. Both clusters are up, and are measured in turn, in the process of the leader.
  */
-import { type ChildProcess, fork } from 'node:child_process';
 import path from 'node:path';
 import { Arguments } from '../../support/arguments.ts';
 import { freePorts } from '../../../bin/bench/free-ports.ts';
@@ -12,6 +11,7 @@ import { scratchDirectory } from '../../support/scratch-directory.ts';
 import { until } from '../../support/until.ts';
 import type { Delay } from './loop-delay.ts';
 import type { Calls, Load } from './replica.ts';
+import { ChildProgram } from '../../support/child-program.ts';
 
 const USAGE = `
 npm run bench -- thread [options]
@@ -47,36 +47,7 @@ interface Sample {
   readonly node: Delay;
 }
 
-class Replica {
-  readonly #child: ChildProcess = fork(new URL('replica.js', import.meta.url), {
-    execArgv: ['--import', new URL('loop-delay.js', import.meta.url).href, ...process.execArgv],
-  });
-  readonly #waiting = new Map<string, (result: never) => void>();
-  #isClosed = false;
-
-  constructor() {
-    this.#child.on('message', ({ name, result }: { name: string; result: never }) =>
-      this.#waiting.get(name)!(result),
-    );
-    this.#child.on('exit', () => {
-      if (!this.#isClosed) throw new Error('a replica has ended');
-    });
-  }
-
-  call<Name extends keyof Calls>(
-    name: Name,
-    ...given: Parameters<Calls[Name]>
-  ): Promise<Awaited<ReturnType<Calls[Name]>>> {
-    this.#child.send({ name, args: given });
-    return new Promise((resolve) => this.#waiting.set(name, resolve));
-  }
-
-  async close(): Promise<void> {
-    await this.call('close');
-    this.#isClosed = true;
-    this.#child.disconnect();
-  }
-}
+type Replica = ChildProgram<Calls>;
 
 const loads = args.list('loads');
 for (const name of loads)
@@ -94,7 +65,7 @@ for (let round = 0; round < args.number('rounds', 1); round++)
   for (const [i, name] of loads.entries())
     for (const side of round % 2 === 0 ? [0, 1] : [1, 0])
       samples[i]![side]!.push(await measure(clusters[side]!, name, args.number('secs', 0.01)));
-await Promise.all(clusters.flat().map((replica) => replica.close()));
+await Promise.all(clusters.flat().map((replica) => replica.call('close').then(() => replica.end())));
 
 const rows = loads.flatMap((name, i) =>
   samples[i]!.map((rounds, side) => {
@@ -120,7 +91,9 @@ async function start(thread: boolean): Promise<Replica[]> {
   const cluster = (await freePorts(args.number('nodes', 1))).map((port) => `127.0.0.1:${port}`);
   return Promise.all(
     cluster.map(async (_, i) => {
-      const replica = new Replica();
+      const replica: Replica = new ChildProgram(new URL('replica.js', import.meta.url), {
+        execArgv: ['--import', new URL('loop-delay.js', import.meta.url).href, ...process.execArgv],
+      });
       const dataDir = path.join(directory, `${thread ? 'thread' : 'shared'}-${i + 1}`);
       await replica.call('start', { id: i + 1, cluster, dataDir, thread });
       return replica;

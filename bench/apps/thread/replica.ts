@@ -5,6 +5,7 @@ import { Client, RaftNode } from '../../../lib/index.ts';
 import { until } from '../../support/until.ts';
 import { paced } from '../paced.ts';
 import { CHANNEL, type Delay, watchDelay } from './loop-delay.ts';
+import { answerCalls } from '../../support/answer-calls.ts';
 
 export interface Load {
   /** Jobs between push and handler: each handler pushes the next. */
@@ -73,9 +74,4 @@ const calls = {
 };
 export type Calls = typeof calls;
 
-process.on('message', ({ name, args }: { name: keyof Calls; args: unknown[] }) => {
-  void Promise.resolve(Reflect.apply(calls[name], calls, args)).then((result: unknown) =>
-    process.send!({ name, result }),
-  );
-});
-process.on('disconnect', () => process.exit());
+answerCalls(calls);

@@ -1,4 +1,4 @@
-/** The load process of ioredis: it answers each job with a point. A call that fails ends the process. */
+/** The load process of ioredis: it answers each job with a point. */
 import { Redis } from 'ioredis';
 import { LoadGenerator } from '../../../bin/bench/load-generator.ts';
 import { timeLoad } from '../../support/load/load.ts';
@@ -7,9 +7,10 @@ import { DiskCounters } from '../../support/probes/disk-counters.ts';
 import { Meter } from '../contestant.ts';
 import { ListLoad } from './list-load.ts';
 import { ReplicatedList } from './replicated-list.ts';
+import { answerCalls } from '../../support/answer-calls.ts';
 
 /** One point to measure, and the server to measure it on. */
-export interface IoredisJob {
+interface IoredisJob {
   readonly name: string;
   readonly port: number;
   readonly pids: readonly number[];
@@ -47,5 +48,8 @@ async function measure({ name, port, pids, isReplicated, directory, spec }: Iore
   return { ...point, ...verdict };
 }
 
-process.on('message', (job: IoredisJob) => void measure(job).then((point) => process.send!(point)));
-process.on('disconnect', () => process.exit());
+export interface Calls {
+  readonly measure: typeof measure;
+}
+
+answerCalls<Calls>({ measure });

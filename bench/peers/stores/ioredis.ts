@@ -1,11 +1,9 @@
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { loadSettings } from '../../support/load/loaders.ts';
-import type { Point } from '../../support/load/measure.ts';
 import type { Absent, Contestant } from '../contestant.ts';
-import type { IoredisJob } from './ioredis-process.ts';
+import type { Calls } from './ioredis-process.ts';
 import { NO_REDIS, redisVersion, startRedisGroup } from './redis-server.ts';
+import { ChildProgram } from '../../support/child-program.ts';
 
 const PROGRAM = fileURLToPath(new URL('ioredis-process.js', import.meta.url));
 
@@ -22,9 +20,7 @@ export async function startIoredis(
   const group = await startRedisGroup(directory, isReplicated ? 2 : 0);
   if (group === null) return { name, why: NO_REDIS };
   const { port, pids } = group;
-  const load = fork(PROGRAM, loadSettings(isPlain));
-  const exited = new AbortController();
-  load.once('exit', () => exited.abort(new Error('the load process of ioredis has exited')));
+  const load = new ChildProgram<Calls>(PROGRAM, loadSettings(isPlain));
   return {
     name,
     terms: isReplicated
@@ -32,12 +28,10 @@ export async function startIoredis(
       : `auto-pipelining, values as Buffers; one ${redisVersion()}, append-only file, fsync always; a copy on one disk only`,
     async measure(spec) {
       if (!['push', 'mixed', 'top'].includes(spec.operation)) return null;
-      load.send({ name, port, pids, isReplicated, directory, spec } satisfies IoredisJob);
-      const [point] = (await once(load, 'message', { signal: exited.signal })) as [Point];
-      return point;
+      return load.call('measure', { name, port, pids, isReplicated, directory, spec });
     },
     async stop() {
-      load.kill('SIGKILL');
+      await load.kill();
       await group.kill();
     },
   };

@@ -1,9 +1,10 @@
-import { type ChildProcess, fork, type ForkOptions } from 'node:child_process';
+import type { ForkOptions } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { withHugePages } from '../../../bin/node/huge-pages.ts';
 import { Histogram } from '../../../bin/bench/histogram.ts';
 import type { Ledger, LoadJob, LoadResult } from './load-job.ts';
-import type { FromLoad, ToLoad } from './load-process.ts';
+import type { Calls } from './load-process.ts';
+import { ChildProgram } from '../child-program.ts';
 
 const PROGRAM = fileURLToPath(new URL('load-process.js', import.meta.url));
 /** Lower than the window of a session, see `Limits.maxSessionWindow`. */
@@ -42,11 +43,14 @@ export interface CombinedEvents {
 
 /** The processes that make the load. They are used for many points, so that their code is as warm as a user's. */
 export class Loaders implements AsyncDisposable {
-  readonly #processes: LoadProcess[];
+  readonly #processes: ChildProgram<Calls>[];
   #lastWorker = 0;
 
   constructor(count: number, execArgv: readonly string[] = [], isPlain = false) {
-    this.#processes = Array.from({ length: count }, () => new LoadProcess(loadSettings(isPlain, execArgv)));
+    this.#processes = Array.from(
+      { length: count },
+      () => new ChildProgram(PROGRAM, loadSettings(isPlain, execArgv)),
+    );
   }
 
   /**
@@ -62,8 +66,7 @@ export class Loaders implements AsyncDisposable {
     const shares = spread(connections, this.#processes.length);
     await Promise.all(
       this.#processes.map((process, i) =>
-        process.ask('connected', {
-          type: 'connect',
+        process.call('connect', {
           // A new number each time, so that values of different points differ, too.
           worker: ++this.#lastWorker,
           addresses,
@@ -79,75 +82,31 @@ export class Loaders implements AsyncDisposable {
     const users = spread(job.outstanding, this.#processes.length);
     const used = this.#processes.filter((_, i) => users[i]! > 0);
     let begun = 0;
-    let ended = false;
+    let ended = 0;
     const results = await Promise.all(
-      used.map(async (process, i) => {
-        process.onBegin = () => {
-          if (++begun === used.length) events.begin();
-        };
-        process.onMeasured = () => {
-          if (!ended) events.end();
-          ended = true;
+      used.map((process, i) => {
+        process.onEdge = (edge) => {
+          if (edge === 'begin' && ++begun === used.length) events.begin();
+          if (edge === 'end' && ++ended === 1) events.end();
         };
         const share = { ...job, outstanding: users[i]!, ratePerS: job.ratePerS / used.length };
-        return (await process.ask('done', { type: 'load', job: share })).result;
+        return process.call('load', share);
       }),
     );
     return combine(results);
   }
 
   async end(): Promise<void> {
-    await Promise.all(this.#processes.map((process) => process.end()));
+    await Promise.all(
+      this.#processes.map(async (process) => {
+        if (process.isConnected) await process.call('close');
+        await process.end();
+      }),
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.end();
-  }
-}
-
-class LoadProcess {
-  onBegin: () => void = () => undefined;
-  onMeasured: () => void = () => undefined;
-  readonly #child: ChildProcess;
-  readonly #gone: Promise<void>;
-  #answer: ((message: FromLoad) => void) | null = null;
-
-  constructor(settings: ForkOptions) {
-    const child = fork(PROGRAM, {
-      ...settings,
-      serialization: 'advanced',
-    });
-    this.#child = child;
-    this.#gone = new Promise((resolve) => {
-      child.once('exit', () => {
-        this.#answer?.({ type: 'failed', message: 'a load process ended' });
-        resolve();
-      });
-    });
-    child.on('message', (message: FromLoad) => {
-      if (message.type === 'begin') this.onBegin();
-      else if (message.type === 'measured') this.onMeasured();
-      else this.#answer?.(message);
-    });
-  }
-
-  ask<Type extends FromLoad['type']>(
-    type: Type,
-    message: ToLoad,
-  ): Promise<Extract<FromLoad, { type: Type }>> {
-    return new Promise((resolve, reject) => {
-      this.#answer = (answer) => {
-        this.#answer = null;
-        if (answer.type === type) resolve(answer as Extract<FromLoad, { type: Type }>);
-        else reject(new Error(answer.type === 'failed' ? answer.message : `unexpected ${answer.type}`));
-      };
-      this.#child.send(message);
-    });
-  }
-
-  async end(): Promise<void> {
-    if (this.#child.connected) this.#child.send({ type: 'end' } satisfies ToLoad);
-    await this.#gone;
   }
 }
 
