@@ -5,6 +5,7 @@ import { startServer } from '../../lib/server/index.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
+import { startOnFiles } from '../support/cluster/one-node.ts';
 
 const tenant = new AsyncLocalStorage<string>();
 const asOther = <T>(run: () => T): T => tenant.run('other', run);
@@ -136,7 +137,7 @@ t.test('each kind of callback runs in the context of its registration, or in non
 });
 
 t.test('a listener that is added twice is still called once', async (t) => {
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  const node = await startOnFiles(t);
   await using client = Client.local(node);
   let calls = 0;
   const listener = (): void => void (calls += 1);

@@ -2,13 +2,13 @@
 // An idempotency key repeats a refusal after its cause is gone, and the error says so.
 import t from '../support/tap.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
-import { builtInMachine, Client, collection, CommandError, RaftNode } from '../../lib/index.ts';
+import { builtInMachine, Client, collection, CommandError } from '../../lib/index.ts';
 import * as declare from '../../lib/operations/index.ts';
 import { startServer } from '../../lib/built-in/server.ts';
 import { runWhole } from '../../lib/operations/run-operation.ts';
 import { ask } from '../server/support/http.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
-import { testDir } from '../support/test-dir.ts';
+import { startOnFiles } from '../support/cluster/one-node.ts';
 
 const { server, port } = await serveOneNode(t);
 const client = await Client.connect({ addresses: [server.address] });
@@ -74,7 +74,7 @@ t.test("a program's own data type keeps the text of its CommandError on every in
       declare.tablePart(Seats, { ops: [600, 609], collections: { seats: collection() }, run: { book } }),
   });
   const machine = builtInMachine({ dataTypes: [seats] });
-  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t), machine });
+  const node = await startOnFiles(t, { machine });
   await node.ready({ timeoutMs: 60_000 });
   const own = await startServer({ node, listen: { port: 0 } });
   const local = Client.local(node, { timeoutMs: 60_000 });
@@ -84,5 +84,4 @@ t.test("a program's own data type keeps the text of its CommandError on every in
   const reply = await ask(Number(own.address.split(':')[1]), '/v1/seats', { method: 'POST', headers });
   t.match(JSON.parse(reply.text), { error });
   await own.close();
-  await node.close();
 });

@@ -14,6 +14,7 @@ import {
   writeCertificates,
 } from '../transport/certificates/support/certificate-files.ts';
 import { testDir } from '../support/test-dir.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
 
 const ignore = (): void => undefined;
 
@@ -31,17 +32,9 @@ t.test('both ports announce the end of their certificate until there is a new on
     path.join(dir, 'certs'),
     nodeCertificate(1, { days: 365 }, authority, new Date(Date.now() - 345 * 86_400_000)),
   );
-  const [port] = await freePorts(1);
   const { logger, warnings } = memoryLog();
-  await using node = await RaftNode.start({
-    id: 1,
-    cluster: [`127.0.0.1:${port!}`],
-    dataDir: path.join(dir, 'data'),
-    machine: new StackMachine(),
-    clientAddress: '127.0.0.1:1',
-    tls: { certs },
-    logger,
-  });
+  const options = { dataDir: path.join(dir, 'data'), clientAddress: '127.0.0.1:1', tls: { certs }, logger };
+  await using node = (await NodeCluster.start(t, 1, { disk: 'files', ...options })).node(1);
   await using server = await startServer({ node, listen: { port: 0 }, tls: { certs }, logger });
   await node.ready({ timeoutMs: 60_000 });
 

@@ -1,10 +1,7 @@
 // @shares-process
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
-import { MemoryDisk } from '../../lib/log/disk/memory-disk.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { NodeView } from '../../lib/node/status/node-view.ts';
-import { RaftNode } from '../../lib/built-in/node.ts';
 import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
 import { beginFrame, endFrame } from '../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../protocol/constants.ts';
@@ -14,47 +11,20 @@ import { until } from '../support/until.ts';
 import { Caller } from './support/caller.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { replacing } from '../support/replacing.ts';
-import { memoryEnvironment } from '../support/cluster/memory-environment.ts';
-import { freePorts } from '../support/free-ports.ts';
 
-async function startCluster(size: number, disks: MemoryDisk[]): Promise<RaftNode[]> {
-  const ports = await freePorts(size);
-  const cluster = ports.map((port) => `127.0.0.1:${port}`);
-  return Promise.all(
-    cluster.map((_, i) =>
-      RaftNode.start(
-        {
-          id: i + 1,
-          cluster,
-          dataDir: 'in memory',
-          machine: new StackMachine(),
-          heartbeatMs: 20,
-          // All nodes share one thread: on a busy machine 5,000 calls at once may take it for longer than a second.
-          electionTimeoutMs: 3000,
-        },
-        memoryEnvironment(disks[i]!),
-      ),
-    ),
-  );
-}
-
-function leaderOf(nodes: readonly RaftNode[]): Promise<RaftNode> {
-  return until('a leader', () => nodes.find((n) => n.status().role === 'leader' && n.failure === null));
-}
+// All nodes share one thread: on a busy machine 5,000 calls at once may take it for longer than a second.
+const PATIENT = { disk: 'large-segments', heartbeatMs: 20, electionTimeoutMs: 3000 } as const;
 
 await t.test('a single node works', async (t) => {
-  const [node] = await startCluster(1, [new MemoryDisk()]);
-  await leaderOf([node!]);
-  const caller = new Caller(node!);
+  const node = await (await NodeCluster.start(t, 1, PATIENT)).leader();
+  const caller = new Caller(node);
   t.strictSame(await caller.command(StackOp.push, 'a', 'x'), { status: Status.ok, value: 1 });
   t.strictSame(await caller.query(StackOp.top, 'a'), { status: Status.ok, value: 'x' });
-  await node!.close();
+  await node.close();
 });
 
 await t.test('thousands of status requests in one turn are encoded once', async (t) => {
-  const [node] = await startCluster(1, [new MemoryDisk()]);
-  t.teardown(() => node!.close());
-  await leaderOf([node!]);
+  await using node = await (await NodeCluster.start(t, 1, PATIENT)).leader();
 
   const made = t.capture(NodeView.prototype, 'status', NodeView.prototype.status);
   const ask = new ByteWriter(16);
@@ -68,21 +38,21 @@ await t.test('thousands of status requests in one turn are encoded once', async 
     },
   };
   const flushed = (): Promise<void> => new Promise((resolve) => (answered = resolve));
-  for (let i = 0; i < 1000; i++) node!.query(ask.buffer, 0, ask.position, sink);
+  for (let i = 0; i < 1000; i++) node.query(ask.buffer, 0, ask.position, sink);
   await flushed();
   t.equal(made().length, 1);
   const each = readU32(out.buffer, 0) + 4;
   t.equal(out.position, 1000 * each);
   t.match(decodeValue(out.buffer.subarray(FRAME_HEADER_BYTES, each)), { id: 1, role: 'leader' });
-  node!.query(ask.buffer, 0, ask.position, sink);
+  node.query(ask.buffer, 0, ask.position, sink);
   await flushed();
   t.equal(made().length, 1, 'the next turn has news');
 });
 
 await t.test('any of three nodes accepts any request', async (t) => {
-  const disks = [new MemoryDisk(), new MemoryDisk(), new MemoryDisk()];
-  const nodes = await startCluster(3, disks);
-  const leader = await leaderOf(nodes);
+  const cluster = await NodeCluster.start(t, 3, PATIENT);
+  const { nodes } = cluster;
+  const leader = await cluster.leader();
   const callers = nodes.map((n) => new Caller(n));
   await until('all nodes to know the leader', () => nodes.every((n) => n.leader !== null));
   let size = 0;
@@ -104,13 +74,12 @@ await t.test('any of three nodes accepts any request', async (t) => {
   t.ok(many.every((a) => a.status === Status.ok));
   t.equal(new Set(many.map((a) => a.value)).size, 5000, 'each push got a size of its own');
 
-  const others = nodes.filter((n) => n !== leader);
-  await leader.close();
-  const next = await leaderOf(others);
+  await cluster.stop(leader.id);
+  const next = await cluster.leader();
   t.not(next, leader);
   const caller = new Caller(next);
   t.strictSame(await caller.query(StackOp.size, 'n'), { status: Status.ok, value: 5000 });
-  for (const node of others) await node.close();
+  for (const id of cluster.ids) await cluster.stop(id);
 });
 
 await t.test('a node that has stopped is not the leader while it is still being closed', async (t) => {

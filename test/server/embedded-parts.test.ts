@@ -1,18 +1,14 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { RaftNode } from '../../lib/index.ts';
 import { combine, LockPart, QueuePart } from '../../lib/primitives/index.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { testDir } from '../support/test-dir.ts';
+import { startOnFiles } from '../support/cluster/one-node.ts';
 
 t.test('a machine of your own has the routes of its parts, and no others', async (t) => {
   const machine = combine({ name: 'scheduler', parts: [new QueuePart(), new LockPart()] });
-  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t), machine });
+  const node = await startOnFiles(t, { machine });
   const server = await startServer({ node, listen: { port: 0 } });
-  t.teardown(async () => {
-    await server.close();
-    await node.close();
-  });
+  t.teardown(() => server.close());
   await node.ready();
   const statusOf = async (path: string, body?: string): Promise<number> => {
     const answer = await fetch(

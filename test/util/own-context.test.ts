@@ -2,10 +2,9 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import t from '../support/tap.ts';
-import { RaftNode } from '../../lib/built-in/node.ts';
 import { EventSource } from '../../lib/util/listeners.ts';
-import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
+import { startOnFiles } from '../support/cluster/one-node.ts';
 
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
@@ -15,7 +14,7 @@ const listener = (): [] => [];
 class News extends EventSource<{ news: number }> {}
 
 t.test('a removed listener does not keep the context of its registration alive', async (t) => {
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  const node = await startOnFiles(t);
   await node.ready();
   const news = new News();
   const kinds: Record<string, () => () => void> = {
@@ -39,7 +38,7 @@ t.test('a removed listener does not keep the context of its registration alive',
 });
 
 t.test('a listener that is removed from one event keeps its context for another', async (t) => {
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  const node = await startOnFiles(t);
   const store = {};
   const seen = new Set<object | undefined>();
   const source = (): [] => (seen.add(tenant.getStore()), []);

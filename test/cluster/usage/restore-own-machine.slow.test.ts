@@ -15,6 +15,7 @@ import { Notes, NoteOp } from '../../machine/combined/notes.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 const counter = (): StateMachine =>
   defineMachine({
@@ -28,12 +29,7 @@ const counter = (): StateMachine =>
 t.test('the state comes back, and nobody is told to run it with the command', async (t) => {
   const dir = testDir(t);
   const backup = path.join(dir, 'counter.backup');
-  const first = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir: path.join(dir, 'first'),
-    machine: counter(),
-  });
+  const first = await startOnFiles(t, { machine: counter() });
   const client = Client.local(first);
   await client.send(7);
   await pipeline(await first.backup(), createWriteStream(backup));
@@ -61,12 +57,7 @@ t.test('features stay active in a cluster made from a backup, and revisions go o
   const dir = testDir(t);
   const backup = path.join(dir, 'notes.backup');
   const notes = (): StateMachine => combine({ name: 'diary', parts: [new Notes()] });
-  const first = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir: path.join(dir, 'first'),
-    machine: notes(),
-  });
+  const first = await startOnFiles(t, { machine: notes() });
   const client = Client.local(first);
   const before = await client.send<number>([NoteOp.put, 'a', 'text', 1e9]);
   await pipeline(await first.backup(), createWriteStream(backup));

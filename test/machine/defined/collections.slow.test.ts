@@ -1,19 +1,12 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import {
-  Client,
-  collection,
-  CommandError,
-  defineMachine,
-  type EntryRange,
-  RaftNode,
-} from '../../../lib/index.ts';
+import { Client, collection, CommandError, defineMachine, type EntryRange } from '../../../lib/index.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { ask, chunked, collect, run } from '../support/run-machine.ts';
-import { testDir } from '../../support/test-dir.ts';
 import { sampleSize } from '../../support/sampled-seeds.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 interface Transfer {
   readonly from: string;
@@ -169,13 +162,8 @@ t.test('a snapshot contains all entries, and they can be restored', async (t) =>
 });
 
 t.test('a client knows the input and result types of the machine', async (t) => {
-  const node = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir: testDir(t),
-    machine: bank(),
-  });
-  const client = Client.local(node);
+  const node = await startOnFiles(t, { machine: bank() });
+  await using client = Client.local(node);
   const calls = client.for(bank);
   const balance: number = await calls.send('deposit', { id: 'ann', amount: 3 }, { timeoutMs: 60_000 });
   const total: number = await calls.ask('total');
@@ -186,8 +174,6 @@ t.test('a client knows the input and result types of the machine', async (t) => 
   await t.rejects(calls.send('withdraw', 1), { code: 'BAD_COMMAND' });
   // @ts-expect-error -- the amount is missing
   await t.rejects(calls.send('deposit', { id: 'ann' }), { code: 'BAD_COMMAND' });
-  await client.close();
-  await node.close();
 });
 
 t.test('replicas agree under every kind of fault', async (t) => {

@@ -7,7 +7,6 @@ import {
   defineMachine,
   definePart,
   type EntryRange,
-  RaftNode,
 } from '../../../lib/index.ts';
 import { ReplicatedState, type StateMachine } from '../../../lib/machine/index.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
@@ -16,9 +15,9 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { testDir } from '../../support/test-dir.ts';
 import { applyOne, chunked, collect, responses } from '../support/run-machine.ts';
 import { sampleSize } from '../../support/sampled-seeds.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 interface Reading {
   readonly place: string;
@@ -60,13 +59,8 @@ const log = (op = 500, name = 'log') =>
 const both = () => combine({ name: 'orders', base: orders(), parts: [log(), log(501, 'other')] });
 
 t.test('several defined machines share a cluster, and queries wait for something new', async (t) => {
-  const node = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir: testDir(t),
-    machine: both(),
-  });
-  const client = Client.local(node);
+  const node = await startOnFiles(t, { machine: both() });
+  await using client = Client.local(node);
   const readings = client.for(log, { op: 500 });
   const others = client.for(log, { op: 501 });
   await client.for(both).send('place', { id: '17', item: 'birch' });
@@ -82,8 +76,6 @@ t.test('several defined machines share a cluster, and queries wait for something
 
   await t.rejects(client.send([502, 'add', {}]), { code: 'BAD_COMMAND' });
   await t.rejects(client.send([500]), { code: 'BAD_COMMAND', message: /these names: add, keep, forget/ });
-  await client.close();
-  await node.close();
 });
 
 t.test('the first entry of a range is the one that a visit begins with', async (t) => {
@@ -101,7 +93,7 @@ t.test('the first entry of a range is the one that a visit begins with', async (
       },
     });
   const machine = words();
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t), machine });
+  const node = await startOnFiles(t, { machine });
   await using client = Client.local(node);
   t.strictSame(await client.for(words).ask('first', {}), [null, null]);
   await client.for(words).send('fill');

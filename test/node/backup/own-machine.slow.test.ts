@@ -3,7 +3,7 @@
 import { rmSync } from 'node:fs';
 import t, { type Test } from '../../support/tap.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
-import { Client, collection, defineMachine, RaftNode, type StateMachine } from '../../../lib/index.ts';
+import { Client, collection, defineMachine, type StateMachine } from '../../../lib/index.ts';
 import { streamNewDirectory } from '../../../lib/log/directory/new-directory.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { Restoration } from '../../../lib/machine/sessions/restoration.ts';
@@ -13,6 +13,7 @@ import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 /** Only what it writes depends on `fee`, and not what it answers. */
 const shop = (fee: (version: number) => number, version = 1): StateMachine =>
@@ -28,7 +29,7 @@ const shop = (fee: (version: number) => number, version = 1): StateMachine =>
   });
 
 async function start(t: Test, dataDir: string, machine: StateMachine, more: Partial<NodeOptions> = {}) {
-  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, machine, ...more });
+  const node = await startOnFiles(t, { dataDir, machine, ...more });
   const client = Client.local(node);
   const close = (): Promise<void> => client.close().then(() => node.close());
   t.teardown(close);

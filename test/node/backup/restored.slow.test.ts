@@ -11,6 +11,7 @@ import { Client, type Logger, RaftNode } from '../../../lib/index.ts';
 import { KEY, MemoryStore, OTHER_KEY } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 interface Running {
   readonly node: RaftNode;
@@ -19,13 +20,7 @@ interface Running {
 }
 
 async function start(t: Test, dataDir: string, backupTo: BackupSettings, logger?: Logger): Promise<Running> {
-  const node = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir,
-    logger,
-    backupTo: { intervalMs: 10, ...backupTo },
-  });
+  const node = await startOnFiles(t, { dataDir, logger, backupTo: { intervalMs: 10, ...backupTo } });
   const client = Client.local(node);
   const close = (): Promise<void> => client.close().then(() => node.close());
   t.teardown(close);

@@ -1,27 +1,19 @@
 import t from '../../support/tap.ts';
-import { Client, RaftNode } from '../../../lib/index.ts';
+import { Client } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { modulePath } from '../../support/module-path.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { run } from '../../bin/support/run-command.ts';
 import machine from '../support/shared-parts-machine.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 await t.test('a restore keeps the state of its restore point if --machine reuses its parts', async (t) => {
   const dir = testDir(t);
   const backupTo = { url: `${dir}/backup`, intervalMs: 50 };
-  const node = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir: `${dir}/node`,
-    machine: machine(),
-    backupTo,
-  });
-  const server = await startServer({ node, listen: { port: 0 } });
-  const client = Client.local(node);
-  t.teardown(async () => {
-    for (const one of [client, server, node]) await one.close();
-  });
+  const node = await startOnFiles(t, { dataDir: `${dir}/node`, machine: machine(), backupTo });
+  await using server = await startServer({ node, listen: { port: 0 } });
+  await using client = Client.local(node);
   await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
   const queue = client.queue('pay');
   await queue.push('waits');

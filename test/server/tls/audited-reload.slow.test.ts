@@ -2,17 +2,15 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import {
   nodeCertificate,
   writeCertificates,
 } from '../../transport/certificates/support/certificate-files.ts';
-import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 
 interface Line {
   readonly action: string;
@@ -45,11 +43,7 @@ t.test('the audit log also has reloads of the certificates for other nodes', asy
   const dir = testDir(t, { certs: {} });
   const [certs, audit] = [path.join(dir, 'certs'), path.join(dir, 'audit.log')];
   writeCertificates(certs, nodeCertificate());
-  const [port] = await freePorts(1);
-  await using node = await RaftNode.start({
-    ...{ id: 1, cluster: [`127.0.0.1:${port!}`], dataDir: path.join(dir, 'data') },
-    ...{ machine: new StackMachine(), tls: { certs } },
-  });
+  await using node = (await NodeCluster.start(t, 1, { disk: 'files', tls: { certs } })).node(1);
   const server = await startServer({ node, listen: { port: 0 }, audit });
   t.teardown(() => server.close());
   writeCertificates(certs, nodeCertificate());

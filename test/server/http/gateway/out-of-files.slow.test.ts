@@ -2,13 +2,12 @@ import fs from 'node:fs';
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import t from '../../../support/tap.ts';
-import { RaftNode } from '../../../../lib/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
-import { testDir } from '../../../support/test-dir.ts';
 import { ask } from '../../support/http.ts';
+import { startOnFiles } from '../../../support/cluster/one-node.ts';
 
 t.test('a server needs no file of the package once it has started', async (t) => {
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  const node = await startOnFiles(t);
   await using server = await startServer({ node, listen: { port: 0 } });
   const refuse = (): never => {
     throw new Error('EMFILE');
