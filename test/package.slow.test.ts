@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from './support/tap.ts';
 import { nodeProblem } from '../protocol/supported-node.ts';
 import { root } from './support/root.ts';
-import { compiledDirectory } from './support/built.ts';
+import { PROGRAM } from './support/run-program.ts';
 
 interface LockedPackage {
   version?: string;
@@ -127,32 +127,8 @@ t.test('an ES module, on the versions of Node that have what it needs', async (t
 
 t.test('the command says in one line that Node is too old', async (t) => {
   const old = `Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '22.1.0' } });`;
-  const args = [
-    '--import',
-    `data:text/javascript,${encodeURIComponent(old)}`,
-    path.join(compiledDirectory(), 'bin/cordwood.js'),
-  ];
+  const args = ['--import', `data:text/javascript,${encodeURIComponent(old)}`, PROGRAM];
   const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' });
   t.equal(status, 3);
   t.match(stderr, /^cordwood: Node 22\.1\.0 is not supported: [^\n]*\n$/);
-});
-
-t.test('stack traces of the bundled command lead to its sources', async (t) => {
-  const args = [
-    '--enable-source-maps',
-    path.join(compiledDirectory(), 'bin/cordwood.js'),
-    'inspect',
-    'examples',
-  ];
-  const env = { ...process.env, NODE_DEBUG: 'cordwood' };
-  const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, env, encoding: 'utf8' });
-  t.equal(status, 2);
-  const [, file, line] = /\/(lib\/log\/directory\/inspect-directory\.ts):(\d+):\d+/.exec(stderr) ?? [];
-  t.ok(file, stderr);
-  const source = readFileSync(path.join(root, file!), 'utf8').split('\n');
-  t.match(source[Number(line) - 1], 'new CordwoodError');
-  for (const name of readdirSync(path.join(root, 'build/bin/parts')).filter((name) => name.endsWith('.js')))
-    // The bundler's own helpers have no source.
-    if (name !== 'rolldown-runtime.js')
-      t.ok(existsSync(path.join(root, `build/bin/parts/${name}.map`)), `${name} has a map`);
 });

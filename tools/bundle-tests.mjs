@@ -8,7 +8,7 @@ import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
-import { asAscii, isPackage } from './bundle.mjs';
+import { asAscii, embedPrograms, isPackage, link } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -20,6 +20,8 @@ const fromFile = (file, target) => JSON.stringify(`./${relative(path.dirname(fil
 const project = at('bundled/project.cjs');
 // tap leaves what is in such a folder out of its stack traces.
 const tap = at('bundled/node_modules/@tapjs/all.cjs');
+/** Every node starts this thread, so its modules are in one file, as in the package. */
+const logThread = at('bundled/log-worker.js');
 
 const IMPORT =
   /(^(?:import|export) (?:[^\n=]* from )?["']|\bimport\(["'])(tap|tcompare|\.[^"'\n]+\.js)(?=["'])/gm;
@@ -44,14 +46,15 @@ function redirectImports() {
 
 /**
  * A script has neither `import.meta` nor `import()`, so open-bundle.mjs supplies both. Each module keeps its original
- * location, except that the log thread is loaded from the command, where it is a single file.
+ * location, except that the log thread is loaded from `logThread`.
  */
 const moduleScope = (script) => ({
   name: 'module-scope',
   transform: {
     filter: { code: /import\.meta|import\(__rewrite/ },
     handler(code, file) {
-      const place = path.dirname(file) === at('lib/log/thread') ? at('bin/parts', path.basename(file)) : file;
+      const isInThreadFolder = path.dirname(file) === at('lib/log/thread');
+      const place = isInThreadFolder ? path.join(path.dirname(logThread), path.basename(file)) : file;
       return code
         .replaceAll('import(__rewriteRelativeImportExtension(', '__import(__rewriteRelativeImportExtension(')
         .replaceAll('import.meta.url', () => `__urlOf(${fromFile(script, place)})`)
@@ -114,6 +117,8 @@ ${names.map((name, i) => `let _${i} = all.${name}; export { _${i} as ${name} };`
   writeFileSync(file, code);
 }
 
+await embedPrograms('build');
+await link({ input: at('lib/log/thread/log-worker.js') }, { file: logThread, format: 'es' });
 await writeScript(
   project,
   redirectImports().map((module) => [module, at(module)]),

@@ -1,6 +1,4 @@
-// Runs the bundler. As a program, it puts the tests' copy of the command into few files, in place: node tools/bundle.mjs build
-// Node takes a third of a millisecond for each file that it loads, and a node needs 230 of ours: bundled it is up after
-// 0.3 s, not 0.45. The files that the command is made of stay as they are. bundle-library.mjs bundles what is published.
+// Runs the bundler, for the package (bundle-library.mjs) and for the programs of its threads.
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
@@ -8,18 +6,6 @@ import { fileURLToPath } from 'node:url';
 
 export const root = fileURLToPath(new URL('..', import.meta.url));
 export const canBundle = existsSync(path.join(root, 'node_modules/rolldown'));
-
-/** Hands the compiler's source maps to the bundler, so that the bundle's own lead to lib/, not to compiled files. */
-const compiledMaps = {
-  name: 'compiled-maps',
-  load(id) {
-    if (id.includes('\0') || !existsSync(`${id}.map`)) return null;
-    return { code: readFileSync(id, 'utf8'), map: JSON.parse(readFileSync(`${id}.map`, 'utf8')) };
-  },
-};
-
-/** The build for tests has source maps. The package has neither them nor the sources. */
-const hasMaps = (at) => existsSync(at('bin/main.js.map'));
 
 /**
  * Writes characters beyond ASCII as escapes. Node keeps the text of each file in memory, and one `…` in it, if only in a
@@ -45,7 +31,7 @@ export function mustApply(name, hooksFor) {
 
 /**
  * A plugin that changes the text of each chunk, and must change at least one. `change` makes one kind of replacement, so
- * that a pattern that matches cannot hide one that does not. It must not move lines if the output has source maps.
+ * that a pattern that matches cannot hide one that does not.
  */
 export const rewrite = (change) =>
   mustApply(change.name, (applied) => ({
@@ -62,12 +48,7 @@ const ascii = { name: 'ascii', renderChunk: (code) => ({ code: asAscii(code), ma
 /** The bundler declares classes with `var`, which optimized code must load and check at every use. */
 const withConstantClasses = (code) => code.replace(/^var (?=[\w$]+ = class\b)/gm, 'const ');
 
-/**
- * Turns what a chunk imports from the others, and what it exports, into plain constants. V8 keeps each such name in a cell,
- * which even optimized code loads and checks at every use: `PAGE_BYTES` is then no number that it can compute with. The
- * linter rules out circles of imports, in which a name could be read too early.
- */
-const constants = () => [noExportedVariables, rewrite(withImportedConstants), rewrite(withExportedConstants)];
+/** A chunk copies what it imports into constants, so it would not see a later assignment. */
 export const noExportedVariables = {
   name: 'no-exported-variables',
   transform: {
@@ -78,42 +59,6 @@ export const noExportedVariables = {
     },
   },
 };
-const pairsOf = (list) => list.split(', ').map((one) => [one.split(' ')[0], one.split(' ').at(-1)]);
-const each = (list, text) => pairsOf(list).map(text).join(', ');
-const withImportedConstants = (code) =>
-  code.replace(/^import \{ (.+) \} from ("\..+");$/gm, (_, list, file) => {
-    const cells = each(list, ([outer, inner]) => `${outer} as in$${inner}`);
-    return `import { ${cells} } from ${file}; const ${each(list, ([, inner]) => `${inner} = in$${inner}`)};`;
-  });
-const withExportedConstants = (code) =>
-  code.replace(/^export \{ (.+) \};$/gm, (_, list) => {
-    const cells = each(list, ([inner, outer]) => `out$${outer} = ${inner}`);
-    return `const ${cells}; export { ${each(list, ([, outer]) => `out$${outer} as ${outer}`)} };`;
-  });
-
-/** The modules whose `import()` runs when the node is up already. */
-const LOADS_LATE = /[\\/](load-protocols|protocol-imports|node-routes|live-stream)\.js$/;
-const CAN_REQUIRE = 'process.features.require_module && !process.versions.bun && !process.versions.deno';
-const REQUIRE = "process.getBuiltinModule('node:module').createRequire(import.meta.url)";
-/** What takes the place of their `import(`. */
-const REPEATABLE_IMPORT = `(async (file) => ${CAN_REQUIRE} ? ${REQUIRE}(file) : import(file))(`;
-
-/**
- * Loads their imports with `require`. Node remembers a failed `import()` until the process ends, so a moment of EIO or EMFILE
- * would cost a node HTTP or RESP. It forgets a failed `require`. The library cannot do this: bundlers would not find the files.
- */
-const repeatable = () =>
-  mustApply('repeatable', (applied) => ({
-    transform: (code, id) =>
-      LOADS_LATE.test(id) ? { code: code.replace(/\bimport\(["'][^)]+\)/g, '__late($&)'), map: null } : null,
-    renderChunk(code) {
-      if (code.includes('__late(import(')) applied();
-      return {
-        code: code.replaceAll('__late(import(', `(${REPEATABLE_IMPORT}`).replaceAll('__late(', '('),
-        map: null,
-      };
-    },
-  }));
 
 /** Whatever the bundler remarks about the code would be a fault of the package. */
 function refuse(level, log) {
@@ -175,7 +120,6 @@ export async function link({ plugins = [], hasClasses = true, ...input }, output
       minify: false,
       comments: false,
       postBanner: licences,
-      sourcemapExcludeSources: true,
       ...output,
     },
   });
@@ -232,32 +176,3 @@ export async function embedPrograms(directory) {
   const json = await programText('', { input: at('lib/server/http/json/json-worker.js') });
   embed(json, at('lib/server/http/json/json-program.js'), 'jsonProgram');
 }
-
-/** Bundles `bin/cordwood.js` of a directory that the compiler has just written. */
-export async function bundle(directory) {
-  const at = (name) => path.resolve(root, directory, name);
-  await embedPrograms(directory);
-  const sourcemap = hasMaps(at);
-  const maps = sourcemap ? [compiledMaps] : [];
-  rmSync(at('bin/parts'), { recursive: true, force: true });
-  const chunks = await link(
-    {
-      // The second is named so that nothing that it needs ends up in the first, which waits for it.
-      input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },
-      preserveEntrySignatures: 'strict',
-      plugins: [...maps, ...constants(), repeatable()],
-    },
-    { dir: at('bin'), format: 'es', chunkFileNames: 'parts/[name].js', sourcemap },
-  );
-  // The log thread's file is found by its name beside whoever starts it. If it shared files with the command, it would
-  // load a dozen, on a start that waits for it.
-  await link(
-    { input: at('lib/log/thread/log-worker.js'), plugins: maps },
-    { file: at('bin/parts/log-worker.js'), format: 'es', sourcemap },
-  );
-  const early = chunks.find(({ imports }) => imports.includes('cordwood.js'));
-  // That file waits for the command, and would be waited for: the process would end with nothing done.
-  if (early !== undefined) throw new Error(`${early.fileName} imports cordwood.js`);
-}
-
-if (process.argv[1] === fileURLToPath(import.meta.url)) await bundle(process.argv[2]);

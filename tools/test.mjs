@@ -168,6 +168,10 @@ try {
   console.error(error.message);
   process.exit(2);
 }
+// The tests start the command in dist/, and none of them may replace that directory while the others use it.
+const { updateDist } = await import('../build/test/support/built.js');
+updateDist();
+env.TEST_DIST_IS_CHECKED = '1';
 for (const signal of ['SIGINT', 'SIGTERM'])
   process.once(signal, () => {
     for (const child of running) child.kill(signal);

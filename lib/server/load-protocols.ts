@@ -98,7 +98,7 @@ const PACKAGES = [
 
 /**
  * Finds the packages that will be loaded later, without loading them. If Node cannot read a `package.json`, it takes that
- * for absent until the process ends. tools/bundle.mjs sees to it that the loading itself can be repeated.
+ * for absent until the process ends. The loading itself can be repeated, because the package's chunks use `require`.
  */
 export function findPackages(): void {
   try {

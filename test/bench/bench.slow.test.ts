@@ -13,9 +13,9 @@ import fc from '../support/fast-check.ts';
 import { run } from '../support/run-program.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { testDir } from '../support/test-dir.ts';
-import { compiledDirectory } from '../support/built.ts';
+import { distDirectory } from '../support/built.ts';
 
-const THROUGHPUT = path.join(compiledDirectory(), 'bench/throughput.js');
+const THROUGHPUT = path.join(distDirectory(), 'bench/throughput.js');
 
 t.test('percentiles are accurate to 2 %', async () => {
   const durations = fc.array(fc.double({ min: 0.001, max: 100_000, noNaN: true }), { minLength: 1 });

@@ -1,6 +1,6 @@
 // Every benchmark runs for a moment, so that none stops working unnoticed.
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
 import { BENCHMARKS } from '../../bench/benchmarks.ts';
@@ -11,15 +11,14 @@ import { lackForZones } from '../../bench/zones/network.ts';
 import { root } from '../support/root.ts';
 import { run } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
-import { compiledDirectory } from '../support/built.ts';
+import { distDirectory } from '../support/built.ts';
 
-const MAIN = path.join(compiledDirectory(), 'bench/main.js');
+const MAIN = path.join(distDirectory(), 'bench/main.js');
 const bench = (...args: string[]) => run(process.execPath, [MAIN, ...args]);
 /** They keep nothing on disk. */
 const IN_MEMORY = ['failover outages', 'machine-apply', 'bullmq-apply'];
 /** Why a benchmark cannot run here. */
 const LACKS: Record<string, string | false> = {
-  compare: !existsSync(path.join(root, 'dist/bin/cordwood.js')) && 'the checkout is not built',
   resp: spawnSync('redis-benchmark', ['--version']).status !== 0 && 'it needs redis-benchmark',
   zones: lackForZones() !== null && `it needs ${lackForZones()}`,
   'failover outages': lackForHosts() !== null && `it needs ${lackForHosts()}`,

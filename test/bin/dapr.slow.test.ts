@@ -5,6 +5,7 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
+  readFileSync,
   rmSync,
   statSync,
   symlinkSync,
@@ -23,9 +24,9 @@ import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { root } from '../support/root.ts';
 import { type Answer, Sidecar } from '../dapr/support/sidecar.ts';
 import { PROGRAM, run } from './support/run-command.ts';
-import { compiledDirectory } from '../support/built.ts';
+import { distDirectory } from '../support/built.ts';
 
-const compiled = compiledDirectory();
+const dist = distDirectory();
 
 const directory = mkdtempSync(path.join(tmpdir(), 'cordwood-dapr-'));
 t.teardown(() => rmSync(directory, { recursive: true }));
@@ -154,13 +155,14 @@ t.test('without the packages for gRPC, the error names them', async (t) => {
   const modules = path.join(place, 'node_modules');
   mkdirSync(path.join(modules, '@msgpack'), { recursive: true });
   // As after `npm install cordwood`: with what the package depends on, and nothing else.
-  for (const name of ['commander', '@msgpack/msgpack'])
+  const manifest = readFileSync(path.join(root, 'package.json'), 'utf8');
+  for (const name of Object.keys((JSON.parse(manifest) as { dependencies: object }).dependencies))
     symlinkSync(path.join(root, 'node_modules', name), path.join(modules, name));
   const copy = path.join(modules, 'cordwood');
   mkdirSync(copy);
   symlinkSync(path.join(root, 'package.json'), path.join(copy, 'package.json'));
   for (const folder of ['bin', 'lib', 'protocol'])
-    cpSync(path.join(compiled, folder), path.join(copy, folder), { recursive: true });
+    cpSync(path.join(dist, folder), path.join(copy, folder), { recursive: true });
   const child = spawn(process.execPath, [
     path.join(copy, 'bin/cordwood.js'),
     'dapr',

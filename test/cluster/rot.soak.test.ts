@@ -9,16 +9,15 @@ import type { Client } from '../../lib/built-in/client.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import type { TestNode } from '../support/cluster/test-node.ts';
 import { until } from '../support/until.ts';
-import { modulePath } from '../support/module-path.ts';
+import { PROGRAM } from '../support/run-program.ts';
 
-const COMMAND = modulePath('bin/cordwood.ts');
 const BYTES = 32 << 10;
 const COUNT = (Number(process.env['ROT_MIB'] ?? 48) * 2 ** 20) / BYTES;
 const LIMIT_MS = 900_000 + 5 * COUNT;
 const ARGS = ['--max-memory-mb', '128', '--election-timeout-ms', '3000'];
 const valueOf = (n: number): Buffer => Buffer.alloc(BYTES, `<${n}>`);
 const run = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
-  promisify(execFile)(process.execPath, [COMMAND, ...args]);
+  promisify(execFile)(process.execPath, [PROGRAM, ...args]);
 
 /** Changes more than parity can correct in each of these values, wherever the node's page files have it. */
 function rot({ dataDir }: TestNode, numbers: readonly number[]): void {

@@ -1,24 +1,36 @@
-// For the few tests whose subject is build output rather than the sources.
+// Gives tests the output of the builds, and never an output that is older than its sources.
 import { spawnSync } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { RUNS_SOURCES } from './module-path.ts';
 import { root } from './root.ts';
 
-const PRODUCT_FOLDERS = ['lib', 'protocol', 'bin'];
-const BUILD_TOOLS = ['prepare.mjs', 'bundle.mjs', 'bundle-library.mjs'];
+const BUILT_FOLDERS = ['lib', 'protocol', 'bin', 'bench'];
+const BUILD_TOOLS = ['tools/prepare.mjs', 'tools/bundle.mjs', 'tools/bundle-library.mjs'];
+/** The package also embeds the files of the dashboard. */
+const SOURCE_FILE = /\.(ts|js|css|html|svg)$/;
+/** Benchmarks write to these folders. */
+const NOT_SOURCES = ['node_modules', 'results'];
+/** tools/test.mjs checks dist/ once, for all processes of a run. */
+const IS_CHECKED = process.env['TEST_DIST_IS_CHECKED'] === '1';
 
-const modifiedMs = (...names: string[]): number =>
-  statSync(path.join(root, ...names), { throwIfNoEntry: false })?.mtimeMs ?? -Infinity;
+const modifiedMs = (file: string): number =>
+  statSync(`${root}/${file}`, { throwIfNoEntry: false })?.mtimeMs ?? -Infinity;
 
-function isOutdated(output: string, folders: readonly string[]): boolean {
+const sourcesIn = (folder: string): string[] =>
+  readdirSync(`${root}/${folder}`, { withFileTypes: true }).flatMap((entry) => {
+    const name = `${folder}/${entry.name}`;
+    if (entry.isDirectory()) return NOT_SOURCES.includes(entry.name) ? [] : sourcesIn(name);
+    return SOURCE_FILE.test(name) ? [name] : [];
+  });
+
+function isOutdated(output: string, sources: readonly string[]): boolean {
   const builtMs = modifiedMs(output);
-  return folders.some((folder) =>
-    readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' }).some(
-      (name) => name.endsWith('.ts') && modifiedMs(folder, name) > builtMs,
-    ),
-  );
+  return sources.some((file) => modifiedMs(file) > builtMs);
 }
+
+const isDistOutdated = (): boolean =>
+  isOutdated('dist/bin/cordwood.js', [...BUILD_TOOLS, ...BUILT_FOLDERS.flatMap(sourcesIn)]);
 
 function runScript(name: string): void {
   const command = `npm run ${name} --silent`;
@@ -28,19 +40,21 @@ function runScript(name: string): void {
 
 /** Returns the path of build/. A test that runs from the sources first brings that directory up to date. */
 export function compiledDirectory(): string {
-  if (RUNS_SOURCES && isOutdated('build/bundled/tap.js', [...PRODUCT_FOLDERS, 'bench', 'test']))
+  if (RUNS_SOURCES && isOutdated('build/bundled/tap.js', [...BUILT_FOLDERS, 'test'].flatMap(sourcesIn)))
     runScript('pretest');
   return path.join(root, 'build');
 }
 
-/** Returns the path of dist/, which is what users install. A test never gets a build that is older than the sources. */
+/** Builds dist/ if it is missing or older than the sources. */
+export function updateDist(): void {
+  if (isDistOutdated()) runScript('build');
+}
+
+/** Returns the path of dist/, which is what users install. */
 export function distDirectory(): string {
-  const command = 'dist/bin/cordwood.js';
-  const hasNewerTool = BUILD_TOOLS.some((name) => modifiedMs('tools', name) > modifiedMs(command));
-  if (hasNewerTool || isOutdated(command, PRODUCT_FOLDERS)) {
-    // Compiled tests run in parallel, so one of them must not replace dist/ while the others use it.
-    if (!RUNS_SOURCES) throw new Error('dist/ is missing or older than the sources. Run `npm run build`.');
-    runScript('build');
-  }
+  if (RUNS_SOURCES) updateDist();
+  // Compiled tests run in parallel, so one of them must not replace dist/ while the others use it.
+  else if (!IS_CHECKED && isDistOutdated())
+    throw new Error('dist/ is missing or older than the sources. Run `npm run build`.');
   return path.join(root, 'dist');
 }

@@ -1,8 +1,12 @@
 import { spawn, type ChildProcess } from 'node:child_process';
-import { modulePath } from './module-path.ts';
+import path from 'node:path';
+import { distDirectory } from './built.ts';
+import { modulePath, RUNS_SOURCES } from './module-path.ts';
 
-/** The path of the `cordwood` command. */
-export const PROGRAM: string = process.env['TEST_COMMAND'] ?? modulePath('bin/cordwood.ts');
+/** The path of the `cordwood` command that users install. A test that runs from the sources needs no build, and starts them. */
+export const PROGRAM: string = RUNS_SOURCES
+  ? modulePath('bin/cordwood.ts')
+  : path.join(distDirectory(), 'bin/cordwood.js');
 
 export interface Finished {
   readonly code: number | null;

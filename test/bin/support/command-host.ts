@@ -1,9 +1,16 @@
-import { main } from '../../../bin/main.ts';
+import { createRequire } from 'node:module';
+import { RUNS_SOURCES } from '../../support/module-path.ts';
+import { PROGRAM } from '../../support/run-program.ts';
 
 /*
  * Runs command lines sent by the parent process, one after the other, in this one process, and sends back what each
  * printed and its exit status. Starting a process for each would be most of a test's time.
  */
+
+type Main = typeof import('../../../bin/main.ts');
+const { main } = RUNS_SOURCES
+  ? await import('../../../bin/main.ts')
+  : (createRequire(PROGRAM)('./parts/main.cjs') as Main);
 
 let stdout = '';
 let stderr = '';

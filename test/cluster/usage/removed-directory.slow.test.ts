@@ -8,13 +8,13 @@ import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM, start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import { testDir } from '../../support/test-dir.ts';
-import { compiledDirectory } from '../../support/built.ts';
+import { distDirectory } from '../../support/built.ts';
 
 t.test('a node takes snapshots when the directories it was started from are gone', async (t) => {
   const dir = testDir(t);
   const [packaged, release] = [path.join(dir, 'package'), path.join(dir, 'release')];
   mkdirSync(release);
-  cpSync(path.join(compiledDirectory(), 'bin'), path.join(packaged, 'bin'), { recursive: true });
+  cpSync(distDirectory(), packaged, { recursive: true });
   writeFileSync(path.join(packaged, 'package.json'), '{"type":"module"}');
   symlinkSync(path.join(root, 'node_modules'), path.join(packaged, 'node_modules'));
   const [port, peer] = (await freePorts(2)) as [number, number];

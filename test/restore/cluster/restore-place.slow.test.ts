@@ -4,13 +4,12 @@ import { chmodSync, chownSync, copyFileSync, existsSync, mkdirSync, mkdtempSync,
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { modulePath } from '../../support/module-path.ts';
+import { PROGRAM } from '../../support/run-program.ts';
 
-const COMMAND = modulePath('bin/cordwood.ts');
 const isRoot = process.getuid?.() === 0;
 /** Of `nobody`. Root may write everywhere. */
 const another = isRoot ? { uid: 65534, gid: 65534 } : {};
-const canRun = spawnSync(process.execPath, [COMMAND, '--version'], another).status === 0;
+const canRun = spawnSync(process.execPath, [PROGRAM, '--version'], another).status === 0;
 
 t.test(
   'a service can restore to its own directory inside one that it may only enter',
@@ -29,7 +28,7 @@ t.test(
     chmodSync(base, 0o111);
     const args = ['--cluster', '127.0.0.1:1', '--id', '1', '--data', data];
     const run = (...words: string[]): string => {
-      const { status, stderr } = spawnSync(process.execPath, [COMMAND, ...words], { ...another, cwd: '/' });
+      const { status, stderr } = spawnSync(process.execPath, [PROGRAM, ...words], { ...another, cwd: '/' });
       return `${String(status)} ${stderr.toString()}`;
     };
     t.equal(run('restore', backup, ...args), '0 ');

@@ -9,7 +9,7 @@ import { copy } from '../../../lib/data/queues/copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
-import { modulePath } from '../../support/module-path.ts';
+import { PROGRAM } from '../../support/run-program.ts';
 import { mistakes } from '../support/mistakes.ts';
 
 const { address: addr, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
@@ -168,11 +168,7 @@ await t.test('a command that is declined or refused does not stop another restor
   await queue.drop();
   await queue.push('newer');
   const [entry] = await deletions('declined');
-  const terminal = [
-    '--import',
-    'data:text/javascript,process.stdin.isTTY=true',
-    modulePath('bin/cordwood.ts'),
-  ];
+  const terminal = ['--import', 'data:text/javascript,process.stdin.isTTY=true', PROGRAM];
   const ask = async (): Promise<(answer: string) => Promise<{ stdout: string; stderr: string }>> => {
     const ended = promisify(execFile)(process.execPath, [...terminal, 'undo', url, entry!, '--addr', addr]);
     t.teardown(() => ended.child.kill());
@@ -266,11 +262,7 @@ await t.test('a rewind does without a plan that would not fit in memory', async 
   await deletions('backlog');
   const words = ['restore', url, '--to', to, '--voters', '1', '--data', `${url}-large`, '--json'];
   const heap = ['--max-old-space-size=44', '--max-semi-space-size=1'];
-  const { stderr, stdout } = await promisify(execFile)(process.execPath, [
-    ...heap,
-    modulePath('bin/cordwood.ts'),
-    ...words,
-  ]);
+  const { stderr, stdout } = await promisify(execFile)(process.execPath, [...heap, PROGRAM, ...words]);
   t.match(stderr, /plan: not available.*max-old-space-size/);
   t.match(JSON.parse(stdout), { plan: null });
   await queue.drop();

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { promisify } from 'node:util';
-import { modulePath } from '../../support/module-path.ts';
+import { PROGRAM } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import type { Mistakes } from './mistakes.ts';
 
@@ -31,7 +31,7 @@ export async function limitedRewind(
       '--import',
       `data:text/javascript,${encodeURIComponent(container)}`,
     ],
-    ...[modulePath('bin/cordwood.ts'), 'restore', url, '--to', String(commitIndex)],
+    ...[PROGRAM, 'restore', url, '--to', String(commitIndex)],
     ...['--voters', '1', '--data', data, '--json'],
   ]);
   const isWritten = existsSync(`${data}/1/identity`);
