@@ -29,12 +29,14 @@ npm run bench -- peers [options]
   --peers=etcd,redis,redis+wait,zookeeper,bare   who takes part beside Cordwood; only when named:
                        ioredis (Redis or Valkey through ioredis with auto-pipelining; push, mixed and top),
                        ioredis+wait (the same with two replicas, and WAIT 1 after each pipeline),
+                       ioredis+wait+tls (the same with TLS and a password),
+                       cordwood+tls (Cordwood with TLS on all connections, and a token; the ratios refer to it),
                        antietcd, antietcd+interval (npm ci --prefix bench/peers)
   --loads=1x1,256x1,256x16,256x256,1000x1,10000x1   calls under way x connections
   --ops=push           push; many (Cordwood's pushes are handed over together);
                        top (etcd: linearizable get; Redis: LINDEX);
                        beside etcd alone: put, get;
-                       beside ioredis and ioredis+wait alone: mixed (pushes and pops in turn)
+                       beside ioredis and cordwood+tls alone: mixed (pushes and pops in turn)
   --values=64          bytes of a value
 ${METHOD_USAGE}
   --warm=1             seconds of load before each window
@@ -57,6 +59,7 @@ const args = new Arguments(USAGE, {
   json: '',
 });
 const OURS = 'cordwood';
+const OURS_SECURED = 'cordwood+tls';
 
 const method = new SteadyState(args);
 const directory = scratchDirectory(args.text('data'));
@@ -84,7 +87,7 @@ try {
     const contestant = present(await invite(name));
     if (contestant !== null) contestants.push(contestant);
   }
-  contestants.push(await ours());
+  contestants.push(await ours(OURS));
   for (const spec of specs)
     await method.compare({
       load: `${spec.operation}, ${spec.outstanding} outstanding on ${spec.connections}`,
@@ -92,7 +95,8 @@ try {
       ...POINT_SPEED,
       async measure(contestant, measureS) {
         // The loads for the other systems always send everything together that is ready.
-        const operation = spec.operation === 'many' && contestant.name !== OURS ? 'push' : spec.operation;
+        const operation =
+          spec.operation === 'many' && !contestant.name.startsWith(OURS) ? 'push' : spec.operation;
         await disk.settled();
         const found = await contestant.measure({ ...spec, operation, measureS });
         for (const fault of found?.faults ?? []) {
@@ -112,9 +116,8 @@ try {
 if (!args.flag('json')) {
   const shown = medians(points);
   const terms = contestants.map(({ name, terms }) => `${name}: ${terms}`).join('\n');
-  process.stdout.write(
-    `${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${terms}\n\n${method.summary()}\n`,
-  );
+  const ratios = ratioTable(shown, args.list('peers').includes(OURS_SECURED) ? OURS_SECURED : OURS);
+  process.stdout.write(`${throughputTable(shown)}\n\n${ratios}\n\n${terms}\n\n${method.summary()}\n`);
 }
 
 function invite(name: string): Promise<Contestant | Absent> {
@@ -128,6 +131,10 @@ function invite(name: string): Promise<Contestant | Absent> {
     case 'ioredis':
     case 'ioredis+wait':
       return startIoredis(path.join(directory, name), args.flag('plain-client'), name === 'ioredis+wait');
+    case 'ioredis+wait+tls':
+      return startIoredis(path.join(directory, name), args.flag('plain-client'), true, true);
+    case OURS_SECURED:
+      return ours(name);
     case 'zookeeper':
       return startZookeeper(path.join(directory, 'zookeeper'), disk);
     case 'antietcd':
@@ -151,21 +158,24 @@ function bare(): Contestant {
   };
 }
 
-async function ours(): Promise<Contestant> {
+async function ours(name: string): Promise<Contestant> {
+  const isSecured = name === OURS_SECURED;
   const cluster = await Cluster.start({
     nodes: 3,
-    directory: path.join(directory, OURS),
+    directory: path.join(directory, name),
+    isSecured,
     logAheadMb: args.number('log-ahead'),
   });
   const loaders = new Loaders(1, [], args.flag('plain-client'));
   let turn = 0;
   return {
-    name: OURS,
-    terms:
-      '3 nodes, fsync on two before each acknowledgement, its own client library, each push exactly once',
+    name,
+    terms: isSecured
+      ? 'the same as cordwood, with TLS between all processes, and a token'
+      : '3 nodes, fsync on two before each acknowledgement, its own client library, each push exactly once',
     measure: async (spec) => ({
       ...(await measure(cluster, loaders, disk, `peers-${turn++}`, spec)),
-      peer: OURS,
+      peer: name,
     }),
     stop: async () => {
       await loaders.end();

@@ -5,6 +5,7 @@ import { FAULTS } from './outages/faults.ts';
 import { Arguments } from './support/arguments.ts';
 
 const VALKEYS = 'peers --peers=ioredis,ioredis+wait --ops=mixed --log-ahead=0 --plain-client';
+const SECURED = 'peers --peers=ioredis+wait+tls,cordwood+tls --ops=mixed --log-ahead=0 --plain-client';
 const FAULTS_BUT_LOSS = Object.keys(FAULTS).filter((name) => name !== 'loss');
 
 /**
@@ -15,6 +16,8 @@ const COMPARISONS: Readonly<Record<string, string>> = {
   stacks: `${VALKEYS} --loads=1x1,16x1,1000x1`,
   objects: 'objects',
   'large-values': `${VALKEYS} --loads=16x1 --values=262144`,
+  tls: `${SECURED} --loads=1x1,16x1,1000x1`,
+  'tls-2kb': `${SECURED} --loads=1000x1 --values=2000`,
   interfaces: 'interfaces',
   jobs: 'jobs --log-ahead=0',
   puts: 'peers --peers=etcd --ops=put --loads=1x1,1000x1 --log-ahead=0 --plain-client',
@@ -41,7 +44,7 @@ npm run bench -- published [options]
   --chart=FILE         also draws the comparison of jobs as an SVG file, such as docs/performance.svg
   --data=DIR           where all data goes
 
-All comparisons together take about 80 minutes, and need an otherwise idle machine. A system that is not installed is left
+All comparisons together take about 90 minutes, and need an otherwise idle machine. A system that is not installed is left
 out, with a line that says so. \`outages\` and \`packet-loss\` need etcd.
 `;
 

@@ -6,6 +6,7 @@ import { withHugePages } from '../../bin/node/huge-pages.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { freePorts } from '../../bin/bench/free-ports.ts';
 import type { Pause } from './probes/loop-watch.ts';
+import { type Credentials, writeAuthFile } from './credentials.ts';
 import { nodeCertificates } from './node-certificates.ts';
 import { NodeProcess } from './node-process.ts';
 import { roomAhead } from './room-ahead.ts';
@@ -40,6 +41,8 @@ export interface ClusterOptions {
   readonly peerTls?: boolean;
   /** Let clients encrypt their connections: see `Cluster.authority`. */
   readonly clientTls?: boolean;
+  /** Require TLS on all connections, and a token from each client: see `Cluster.credentials`. */
+  readonly isSecured?: boolean;
 }
 
 // An orderly exit kills the nodes.
@@ -88,8 +91,11 @@ export class Cluster implements AsyncDisposable {
   readonly nodes: readonly ClusterNode[];
   /** The file with the authority that encrypted clients trust; null without `clientTls`. */
   readonly authority: string | null;
+  /** What every client needs; empty without `isSecured`. */
+  readonly credentials: Credentials;
 
-  private constructor(nodes: readonly ClusterNode[], authority: string | null) {
+  private constructor(nodes: readonly ClusterNode[], authority: string | null, token: string | undefined) {
+    this.credentials = authority === null || token === undefined ? {} : { tls: { ca: authority }, token };
     this.nodes = nodes;
     this.authority = authority;
   }
@@ -99,8 +105,9 @@ export class Cluster implements AsyncDisposable {
     const { nodes: count, directory, logAheadMb: aheadMb = 0 } = options;
     const ports = await freePorts(2 * count);
     const peers = ports.slice(count).map((port) => `127.0.0.1:${port}`);
-    const { peerTls = false, clientTls = false } = options;
+    const { isSecured = false, peerTls = isSecured, clientTls = isSecured } = options;
     const certsOf = peerTls || clientTls ? nodeCertificates(directory, count) : null;
+    const auth = isSecured ? writeAuthFile(directory) : null;
     const cluster = new Cluster(
       Array.from({ length: count }, (_, i) => {
         const id = i + 1;
@@ -115,10 +122,12 @@ export class Cluster implements AsyncDisposable {
           ...(aheadMb === 0 ? [] : ['--log-ahead-mb', String(aheadMb)]),
           ...(certsOf === null ? [] : ['--certs', certsOf(id)]),
           ...(peerTls ? ['--peer-tls', 'require-all'] : []),
+          ...(auth === null ? [] : ['--tls', 'require-all', '--auth', auth.file]),
           ...(options.args ?? []),
         ]);
       }),
       certsOf !== null && clientTls ? path.join(certsOf(1), 'ca.crt') : null,
+      auth?.token,
     );
     try {
       await Promise.all(cluster.nodes.map((node) => node.start()));
@@ -148,7 +157,7 @@ export class Cluster implements AsyncDisposable {
     const leading = async (): Promise<ClusterNode | undefined> => {
       for (const node of this.nodes) {
         if (!node.alive) continue;
-        const status = await statusOf(node.address);
+        const status = await statusOf(node.address, this.credentials);
         if (status?.role === 'leader') return node;
       }
       return undefined;
@@ -170,10 +179,11 @@ export class Cluster implements AsyncDisposable {
 }
 
 /** Returns the status of the node at `address`; null if it does not answer. */
-export async function statusOf(address: string): Promise<NodeStatus | null> {
+export async function statusOf(address: string, credentials: Credentials = {}): Promise<NodeStatus | null> {
   try {
     await using client = await Client.connect({
       addresses: [address],
+      ...credentials,
       connectTimeoutMs: 500,
       preferLeader: false,
     });

@@ -108,6 +108,13 @@ t.test(
   },
 );
 
+t.test('stack operations with TLS and a token', async (t) => {
+  const load = ['--peers=cordwood+tls', '--ops=mixed'];
+  const { code, stdout, stderr } = await bench('peers', '--short', ...load, `--data=${testDir(t)}`);
+  t.equal(code, 0, stderr);
+  t.match(stdout, /\ncordwood\+tls \/ cordwood +mixed +8 +1 +64 +\d/);
+});
+
 t.test('the list, and a name that is not in it', async (t) => {
   t.match((await bench('--help')).stdout, /^ {2}pauses requests +how long/m);
   t.match(await bench('pauses'), { code: 2, stderr: /no benchmark "pauses"[^]*pauses overload/ });

@@ -6,6 +6,7 @@ import type { Point, PointSpec } from '../../support/load/measure.ts';
 import { DiskCounters } from '../../support/probes/disk-counters.ts';
 import { Meter } from '../contestant.ts';
 import { ListLoad } from './list-load.ts';
+import type { RedisLogin } from './redis-server.ts';
 import { ReplicatedList } from './replicated-list.ts';
 import { answerCalls } from '../../support/answer-calls.ts';
 
@@ -14,15 +15,17 @@ interface IoredisJob {
   readonly name: string;
   readonly port: number;
   readonly pids: readonly number[];
+  readonly login: RedisLogin;
   readonly isReplicated: boolean;
   readonly directory: string;
   readonly spec: PointSpec;
 }
 
-async function measure({ name, port, pids, isReplicated, directory, spec }: IoredisJob): Promise<Point> {
+async function measure(job: IoredisJob): Promise<Point> {
+  const { name, port, pids, login, isReplicated, directory, spec } = job;
   const clients = Array.from(
     { length: spec.connections },
-    () => new Redis(port, '127.0.0.1', { enableAutoPipelining: true, retryStrategy: () => null }),
+    () => new Redis(port, '127.0.0.1', { ...login, enableAutoPipelining: true, retryStrategy: () => null }),
   );
   await Promise.all(clients.map((client) => client.ping()));
   const load = new ListLoad(

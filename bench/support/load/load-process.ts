@@ -1,5 +1,6 @@
 /** A process that makes load: it connects its clients, does one job after the other, and ends with its parent. */
 import { Client } from '../../../lib/client/index.ts';
+import type { Credentials } from '../credentials.ts';
 import { runLoad } from './load.ts';
 import type { LoadJob, LoadResult } from './load-job.ts';
 import { answerCalls, windowEvents } from '../answer-calls.ts';
@@ -7,8 +8,7 @@ import { answerCalls, windowEvents } from '../answer-calls.ts';
 interface LoadConnections {
   readonly worker: number;
   readonly addresses: readonly string[];
-  /** The file with the certificate of the nodes' authority, which encrypts the connections. Null if they are plain. */
-  readonly authority: string | null;
+  readonly credentials: Credentials;
   readonly connections: number;
   /** Maximum number of calls in flight on each connection. */
   readonly maxOutstanding: number;
@@ -25,7 +25,7 @@ const calls = {
       Array.from({ length: given.connections }, () =>
         Client.connect({
           addresses: given.addresses,
-          ...(given.authority === null ? {} : { tls: { ca: given.authority } }),
+          ...given.credentials,
           maxOutstanding: given.maxOutstanding,
           timeoutMs: 30_000,
         }),

@@ -2,6 +2,7 @@ import type { ForkOptions } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { withHugePages } from '../../../bin/node/huge-pages.ts';
 import { Histogram } from '../../../bin/bench/histogram.ts';
+import type { Credentials } from '../credentials.ts';
 import type { Ledger, LoadJob, LoadResult } from './load-job.ts';
 import type { Calls } from './load-process.ts';
 import { ChildProgram } from '../child-program.ts';
@@ -53,15 +54,11 @@ export class Loaders implements AsyncDisposable {
     );
   }
 
-  /**
-   * Opens `connections` connections in all, spread over the processes.
-   *
-   * @param authority encrypts the connections: the file with the certificate of the nodes' authority
-   */
+  /** Opens `connections` connections in all, spread over the processes. */
   async connect(
     addresses: readonly string[],
     connections: number,
-    authority: string | null = null,
+    credentials: Credentials = {},
   ): Promise<void> {
     const shares = spread(connections, this.#processes.length);
     await Promise.all(
@@ -70,7 +67,7 @@ export class Loaders implements AsyncDisposable {
           // A new number each time, so that values of different points differ, too.
           worker: ++this.#lastWorker,
           addresses,
-          authority,
+          credentials,
           connections: Math.max(1, shares[i]!),
           maxOutstanding: MAX_OUTSTANDING,
         }),

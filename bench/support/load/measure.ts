@@ -73,13 +73,11 @@ export async function measure(
   stack: string,
   spec: PointSpec,
 ): Promise<Point> {
-  await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
+  const { addresses, authority, credentials } = cluster;
+  await using client = await Client.connect({ addresses, ...credentials, timeoutMs: 30_000 });
   const prefilled = await prefill(client, stack, spec);
-  await loaders.connect(
-    cluster.addresses,
-    spec.connections,
-    spec.isEncrypted === true ? cluster.authority : null,
-  );
+  const encryption = spec.isEncrypted === true && authority !== null ? { tls: { ca: authority } } : {};
+  await loaders.connect(addresses, spec.connections, { ...credentials, ...encryption });
   const leader = await cluster.leader();
   const { pids } = cluster;
   resetPeak(pids);
@@ -146,11 +144,11 @@ const HEAT_OUTSTANDING = 512;
 export async function heat(cluster: Cluster, loaders: Loaders, seconds: number): Promise<void> {
   if (seconds === 0) return;
   await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
-  const ways = cluster.authority === null ? [null] : [null, cluster.authority];
+  const ways = cluster.authority === null ? [{}] : [{}, { tls: { ca: cluster.authority } }];
   const measureMs = (seconds * 500) / ways.length;
   for (const outstanding of [HEAT_OUTSTANDING, 1]) {
-    for (const authority of ways) {
-      await loaders.connect(cluster.addresses, 1, authority);
+    for (const credentials of ways) {
+      await loaders.connect(cluster.addresses, 1, credentials);
       const job = { operation: 'push', stack: 'heat', outstanding, valueBytes: 64, ratePerS: 0 } as const;
       await loaders.run({ ...job, warmMs: 0, measureMs }, { begin: () => {}, end: () => {} });
     }
