@@ -73,6 +73,11 @@ export class FrameSplitter {
     return this.#pendingBytes;
   }
 
+  /** @internal The whole size of that frame; 0 if it is not known. */
+  get expectedBytes(): number {
+    return this.#pendingBytes < 4 ? 0 : readU32(this.#pending!, 0) + 4;
+  }
+
   /** Adds a chunk and calls `onFrame` for each frame that is now complete. */
   push(chunk: Uint8Array, onFrame: (bytes: Uint8Array, start: number, end: number) => void): void {
     const max = this.maxFrameBytes;

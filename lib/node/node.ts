@@ -200,6 +200,11 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.core;
   }
 
+  /** @internal See `Requests.memoryLimitBytes`. */
+  get memoryLimitBytes(): number {
+    return this.#driver.memory.limitBytes;
+  }
+
   /** @internal See `Requests.replica`. */
   get replica(): NonNullable<Requests['replica']> {
     return this.#driver.state;

@@ -8,8 +8,8 @@ import {
 } from '../util/check-options.ts';
 
 /**
- * Resource limits of one server. Sizes in bytes, times in milliseconds. The defaults suit a host with 1 GiB
- * of memory.
+ * Resource limits of one server. Sizes in bytes, times in milliseconds. The default sizes are those of a node with 4 GiB of
+ * memory or more. On a smaller node, large requests wait at a proportional part of each total that is not set.
  */
 export interface ServerLimits {
   /**
@@ -47,7 +47,10 @@ export interface ServerLimits {
    */
   readonly maxUnansweredRequests: number;
 
-  /** The server stops reading requests from a connection that has this many bytes of unsent replies. Default 8 MiB. */
+  /**
+   * The server stops reading requests from a connection that has this many bytes of unsent replies. Default: 1/512 of the
+   * node's memory, but between 1 and 8 MiB.
+   */
   readonly pauseOutputBytes: number;
   /**
    * A connection that accepts none of its unsent replies for this long is closed. Kernel buffers hold megabytes and
@@ -55,13 +58,14 @@ export interface ServerLimits {
    */
   readonly stallTimeoutMs: number;
   /**
-   * A connection with this many bytes of unsent replies is closed at once. Read requests are small and their replies
-   * are not, so requests already read can still produce far more than `pauseOutputBytes`. Default 128 MiB.
+   * A connection with this many bytes of unsent replies is closed at once, unless they include popped values. Read
+   * requests are small and their replies are not, so requests already read can still produce far more than
+   * `pauseOutputBytes`. Default 128 MiB.
    */
   readonly maxOutputBytes: number;
   /**
-   * Unsent replies on all connections. Above the limit, the connections that have held the most for the longest are
-   * closed. Default 512 MiB.
+   * Unsent replies on all connections. Large reads wait before the limit is reached. Above it, the connections that have
+   * held the most for the longest are closed, except those with popped values. Default 512 MiB.
    */
   readonly maxTotalOutputBytes: number;
 

@@ -240,6 +240,7 @@ class ClientServer extends ServerState implements Server {
         ...(this.access?.findings ?? []),
         ...this.scopes.findings,
         ...this.sockets.findings,
+        ...this.memory.findings,
         ...this.forgottenChoices.findings,
         ...open,
         ...ofCertificates(),
@@ -353,7 +354,7 @@ class ClientServer extends ServerState implements Server {
     await within(halfMs, socketsClosed);
     await this.#closeClients(0);
     this.#leaveNode?.();
-    await this.conversions.drain();
+    await this.memory.conversions.drain();
     await within(halfMs, socketsClosed);
     // A reply on a slow link may carry the only copy of popped values.
     const untilMs = performance.now() + this.limits.commandTimeoutMs;

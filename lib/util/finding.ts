@@ -86,6 +86,8 @@ export const FindingCodes = [
   'AUTH_DIFFERS',
   'AUDIT_FAILED',
   'AUDIT_LOST',
+  'REQUESTS_WAIT',
+  'CONNECTIONS_FULL',
   'QUOTA_LOW',
   'QUOTA_FULL',
   'MANY_NAMESPACES',

@@ -60,6 +60,11 @@ export class RequestReader {
     return this.#splitter.pendingBytes;
   }
 
+  /** @internal The whole size of that frame; 0 if it is not known. */
+  get expectedBytes(): number {
+    return this.#splitter.expectedBytes;
+  }
+
   /**
    * Takes in `chunk`, which is free again when this returns. Stops after `maxMs`, because small requests can cost a
    * thousand times as much as their bytes suggest.

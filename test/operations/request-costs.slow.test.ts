@@ -1,4 +1,5 @@
-// The most expensive requests of every operation and interface, eight at a time, on a node with a heap of 256 MiB.
+// The most expensive requests of every operation and interface, eight at a time, on a node with a heap of 256 MiB. Then
+// a sample of the crowds of callers; request-costs.soak.test.ts has all of them.
 import t, { type Test } from '../support/tap.ts';
 import {
   COSTLY_REQUESTS,
@@ -7,6 +8,7 @@ import {
 } from '../../bench/support/load/costly-requests.ts';
 import { type Shape, SHAPES } from '../../bench/support/load/costly-values.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
+import { checkCrowd, CROWDS, SKIP } from './support/crowds.ts';
 
 const CALLERS = 8;
 const REFUSALS = ['MALFORMED', 'BAD_COMMAND', 'LIMIT', 'TOO_LARGE'];
@@ -47,3 +49,9 @@ t.test('every request gets its answer or a clear refusal, and the node stays up'
     if (!(await survives(t, cases.slice(at, at + CALLERS)))) break;
   t.ok(node.alive, 'the node is still running');
 });
+
+for (const [name, protocol, hasTls] of [
+  ['slow readers of 10 MB', 'RESP', false],
+  ['idle connections that have read 1 MB', 'binary', true],
+] as const)
+  t.test(`${name}, ${protocol}`, { skip: SKIP }, (t) => checkCrowd(t, CROWDS[name]!, protocol, hasTls));

@@ -24,7 +24,6 @@ import {
 import { requestOf } from '../../lib/operations/operation-request.ts';
 import { Conversions } from '../../lib/server/conversions.ts';
 import * as http from '../../lib/server/http/result-reply.ts';
-import { defaultLimits } from '../../lib/server/limits.ts';
 import { replySteps, type RespReply, ValueList, writeReply } from '../../lib/server/resp/reply.ts';
 import { RespParser } from '../../lib/server/resp/resp-parser.ts';
 import { oneLine } from '../../lib/util/text.ts';
@@ -33,7 +32,7 @@ import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import fc, { anyCharacter } from '../support/fast-check.ts';
 import { encode as command } from './resp/support/resp-client.ts';
 
-const conversions = new Conversions(defaultLimits);
+const conversions = new Conversions();
 const bytesOf = (...parts: (string | Uint8Array)[]): Buffer =>
   Buffer.concat(parts.map((part) => Buffer.from(part as string)));
 const assertSame = (found: string | Uint8Array | undefined, wanted: Buffer, what: string): void => {

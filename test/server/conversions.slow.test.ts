@@ -3,7 +3,8 @@ import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { ListCursor } from '../../lib/operations/encoded-list.ts';
-import { Conversions, type Release, type Steps } from '../../lib/server/conversions.ts';
+import type { ServerState } from '../../lib/server/connections/server-state.ts';
+import { Conversions, type Steps } from '../../lib/server/conversions.ts';
 import { until } from '../support/until.ts';
 import { encode, RespClient } from './resp/support/resp-client.ts';
 import { ask } from './support/http.ts';
@@ -42,47 +43,26 @@ function pauseConversions(t: Test): { paused: () => number; resume: () => void }
   return { paused: () => paused, resume };
 }
 
-t.test(
-  'memory is granted in order, to one oversized result at a time, and separately to pages',
-  async (t) => {
-    const conversions = new Conversions({ maxTotalOutputBytes: 256 << 20 });
-    const granted: string[] = [];
-    const reserve = async (name: string, bytes: number): Promise<Release> => {
-      const release = await conversions.reserve(bytes);
-      granted.push(name);
-      return release;
-    };
-    const first = await reserve('first', 5 << 20);
-    const [oversized, fitting] = [reserve('oversized', 16 << 20), reserve('fitting', 2 << 20)];
-    await reserve('page', 1 << 20);
-    t.equal(conversions.tryReserve(2 << 20), null);
-    first();
-    first();
-    const release = await oversized;
-    t.strictSame(granted, ['first', 'page', 'oversized']);
-    release();
-    await fitting;
-    t.equal(conversions.tryReserve(7 << 20), null, 'a repeated release has given nothing back');
-  },
-);
+const memoryOf = (server: unknown): ServerState['memory'] => (server as ServerState).memory;
 
 t.test('small results are converted at once only up to a total', async (t) => {
-  const conversions = new Conversions({ maxTotalOutputBytes: Infinity });
+  const conversions = new Conversions();
   t.equal(conversions.admitsNow(20_000), false);
   t.equal(times(100, () => conversions.admitsNow(10_000)).filter(Boolean).length, 14);
   await until('the next iteration', () => conversions.admitsNow(10_000));
 });
 
 t.test('parallel reads wait for memory, and each gets its answer', async (t) => {
-  const { node, port } = await serveOneNode(t, { limits: { ...limits, maxTotalOutputBytes: 16 << 20 } });
+  const { node, server, port } = await serveOneNode(t, {
+    limits: { ...limits, maxTotalOutputBytes: 16 << 20 },
+  });
   const events = times(20_000, event);
   await Client.local(node).pushMany('s', events.toReversed());
   const { paused, resume } = pauseConversions(t);
-  const waits = t.capture(Conversions.prototype, 'reserve', Reflect.get(Conversions.prototype, 'reserve'));
   const clients = times(4, () => new RespClient(port));
   const resp = clients.map((client, n) => client.say(n % 2 === 0 ? 'LRANGE s 0 -1' : 'range s'));
   const http = times(3, () => ask(port, '/v1/stacks/s/range?whole=true'));
-  await until('six reads to wait', () => waits.calls.length === 6 && paused() > 0);
+  await until('six reads to wait', () => memoryOf(server).waiting === 6 && paused() > 0);
   t.equal(paused(), 1);
   t.equal(
     await new RespClient(port).say('LRANGE s 0 1'),
@@ -146,10 +126,7 @@ t.test('a pipeline of large reads proceeds only as fast as its client reads', as
   let bytes = 0;
   client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
   client.socket.pause().write(Buffer.concat(times(100, () => encode('LRANGE', 's', '0', '999'))));
-  await until(
-    'a full socket',
-    () => (server as unknown as { output: { bytes: number } }).output.bytes > 1 << 20,
-  );
+  await until('a full socket', () => memoryOf(server).output.bytes > 1 << 20);
   // Each of these takes an iteration of the event loop, in which another reply could be converted.
   for (let i = 0; i < 50; i++) await Client.local(node).size('s');
   client.socket.resume();
@@ -200,16 +177,17 @@ t.test('a repeated read that has grown to several pages does not wait for its ow
   const local = Client.local(node, { timeoutMs: 60_000 });
   const large = 'y'.repeat(2_000_000);
   await local.map('m').put('a', large);
-  const { conversions } = server as unknown as { conversions: Conversions };
-  const release = await conversions.reserve(15_000_000);
-  const waits = t.capture(Conversions.prototype, 'reserve', Reflect.get(Conversions.prototype, 'reserve'));
+  const memory = memoryOf(server);
+  const whole = { kind: 'read', bytes: 15_000_000, isCopy: false } as const;
+  const { release } = memory.reserve(whole)!;
   const list = new RespClient(port).say('map list m --values');
-  await until('the list to wait', () => waits.calls.length === 1);
-  const next = conversions.reserve(15_000_000);
+  await until('the list to wait', () => memory.waiting === 1);
+  const next = memory.reserve(whole)!;
   await local.map('m').put('b', large);
   release();
   t.match((await list).slice(0, 3), '*2 ');
-  (await next)();
+  await next.settled();
+  next.release();
 });
 
 for (const range of ['0 -1', '0 999'])

@@ -70,6 +70,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   core: null,
   replica: null,
   telemetry: null,
+  memoryLimitBytes: null,
   isRewinding: null,
   state: null,
   serviceStatus: null,

@@ -112,6 +112,8 @@ export interface Requests {
     ReplicatedState,
     'machine' | 'features' | 'nonceOf' | 'knowsKey' | 'appliedIndex' | 'termStart' | 'timeMs'
   >;
+  /** @internal The node's memory limit, of which a server uses a share for its requests. */
+  readonly memoryLimitBytes?: number;
   /** @internal The node itself, if this is a view of a part of its data. */
   readonly whole?: Requests;
   readonly clusterId: string;

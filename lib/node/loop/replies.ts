@@ -37,6 +37,12 @@ export interface Sink {
   readonly ifTerm?: number | undefined;
   /** @internal Told when a query begins to wait for a change (1), and when that ends (−1), unless the sink is detached. */
   countWaiting?(more: number): void;
+  /**
+   * @internal Asked when an answer above `LARGE_ANSWER_BYTES` to a query has been written to `out`. If the sink has no memory
+   * for it, it removes the answer, returns false, and calls `answerAgain` once it has the memory or is gone. The node then
+   * answers without asking, even if the sink is full. `isLocal` says that the query has the level at which watchers read.
+   */
+  admitsAnswer?(bytes: number, isLocal: boolean, answerAgain: () => void): boolean;
   /** Told of a run whose requests may be answered in different turns: some are refused at once, or it spans several entries. */
   answerTogether?(bytes: Uint8Array, start: number, end: number): void;
   /** Set if the sink was written to in this turn. This mark belongs to the node; other code must not set it. */
@@ -59,6 +65,9 @@ export type Recipient = NonNullable<Sink['recipient']>;
 export function recipientOf(sink: Sink): Recipient {
   return (sink.recipient ??= { sink });
 }
+
+/** Smaller answers never wait for memory. */
+export const LARGE_ANSWER_BYTES: number = 64 << 10;
 
 /** Called when the sink is gone: its pending requests get no answer. */
 export function dismiss(sink: Sink): void {

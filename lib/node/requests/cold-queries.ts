@@ -1,10 +1,11 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import type { Status } from '../../../protocol/constants.ts';
+import { frameFlags } from '../../../protocol/client/client-codec.ts';
+import { ReadLevel, type Status } from '../../../protocol/constants.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { QueryReader } from '../../bytes/paging/query-reader.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { LARGE_ANSWER_BYTES, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 
 /** After so many runs, or with so much fetched, a query lets the node wait for the rest: it must end. */
 const MAX_RUNS = 1000;
@@ -19,17 +20,21 @@ interface ColdQuery {
   reader: QueryReader | null;
   runs: number;
   isFetching: boolean;
+  /** Whether its sink has reserved the memory for the answer. */
+  readonly hasMemory: boolean;
 }
 
 /**
  * Runs queries so that a scan of data on disk delays nobody else. Such a query is interrupted, and run again when its pages
- * have been read in the background. Answering a query later than necessary is always correct.
+ * have been read in the background. So is a query whose sink has no memory for its answer yet. Answering a query later than necessary is always correct.
  */
 export class ColdQueries {
   /** Size of the queries that wait here. */
   bytes = 0;
   readonly #deps: Pick<CommonDeps, 'replies' | 'wake'>;
   #waiting: ColdQuery[] = [];
+  /** Queries whose sinks wait for memory. They are no work for the node, so `bytes` does not count them. */
+  readonly #unadmitted = new Set<ColdQuery>();
   /** For the first runs of all queries. */
   #reader: QueryReader | null = null;
 
@@ -37,12 +42,30 @@ export class ColdQueries {
     this.#deps = deps;
   }
 
-  /** Answers a query into `sink`, now or in a later `serve`. */
-  answer(state: ReplicatedState, bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    if (this.tryAnswer(state, bytes, start, end, sink)) return;
-    const frame = copyOf(bytes, start, end);
-    this.#waiting.push({ frame, recipient: recipientOf(sink), reader: null, runs: 0, isFetching: false });
-    this.bytes += frame.length;
+  /** Answers a query into `sink`, now or in a later `serve`. Returns how many bytes it has produced, kept or not. */
+  answer(state: ReplicatedState, bytes: Uint8Array, start: number, end: number, sink: Sink): number {
+    const { position } = sink.out;
+    if (!this.tryAnswer(state, bytes, start, end, sink)) this.#add(queryOf(bytes, start, end, sink, false));
+    const answerBytes = sink.out.position - position;
+    this.offer(bytes, start, end, sink, position);
+    return answerBytes;
+  }
+
+  /** Offers the answer at `position` of `sink.out` to the sink. If it has no memory for it, the query is answered later. */
+  offer(bytes: Uint8Array, start: number, end: number, sink: Sink, position: number): void {
+    const answerBytes = sink.out.position - position;
+    if (answerBytes <= LARGE_ANSWER_BYTES || sink.admitsAnswer === undefined) return;
+    const query = queryOf(bytes, start, end, sink, true);
+    const answerAgain = (): void => {
+      if (this.#unadmitted.delete(query)) this.#add(query);
+    };
+    const isLocal = frameFlags(bytes, start) === ReadLevel.local;
+    if (!sink.admitsAnswer(answerBytes, isLocal, answerAgain)) this.#unadmitted.add(query);
+  }
+
+  #add(query: ColdQuery): void {
+    this.#waiting.push(query);
+    this.bytes += query.frame.length;
     this.#deps.wake();
   }
 
@@ -68,14 +91,19 @@ export class ColdQueries {
         recipient: { sink },
       } = query;
       if (sink === null) ended.add(query);
-      else if (sink.full === true) {
+      else if (sink.full === true && !query.hasMemory) {
         // A client that does not read must hold neither a place nor memory.
         if (!query.isFetching) query.reader = null;
         isStalled = true;
+      } else if (query.hasMemory && query.runs === 0 && this.tryAnswer(state, frame, 0, frame.length, sink)) {
+        replies.touch(sink);
+        ended.add(query);
       } else if (active++ < AT_ONCE && !query.isFetching) {
+        const { position } = sink.out;
         const reader = (query.reader ??= new QueryReader(state.pager.files!));
         reader.run = ++query.runs < MAX_RUNS && reader.fetchedBytes < MAX_FETCHED_BYTES ? 'again' : 'last';
         if (run(state, reader, frame, 0, frame.length, sink)) {
+          if (!query.hasMemory) this.offer(frame, 0, frame.length, sink, position);
           replies.touch(sink);
           ended.add(query);
           continue;
@@ -96,10 +124,16 @@ export class ColdQueries {
 
   refuseAll(status: Status, message: string, code?: ErrorCode): void {
     this.bytes = 0;
-    for (const { frame, recipient } of this.#waiting.splice(0))
+    for (const { frame, recipient } of [...this.#waiting.splice(0), ...this.#unadmitted])
       if (recipient.sink !== null)
         this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message, code);
+    this.#unadmitted.clear();
   }
+}
+
+function queryOf(bytes: Uint8Array, start: number, end: number, sink: Sink, hasMemory: boolean): ColdQuery {
+  const frame = copyOf(bytes, start, end);
+  return { frame, recipient: recipientOf(sink), reader: null, runs: 0, isFetching: false, hasMemory };
 }
 
 function run(

@@ -299,9 +299,7 @@ export class PendingReads {
         this.#setAside(frames.buffer, start, ends[i]!, sink, group);
         continue;
       }
-      const before = sink.out.position;
-      this.cold.answer(state, frames.buffer, start, ends[i]!, sink);
-      answered += sink.out.position - before;
+      answered += this.cold.answer(state, frames.buffer, start, ends[i]!, sink);
       replies.touch(sink);
     }
     if (!isOpen(group)) this.#drop(group);

@@ -59,9 +59,10 @@ export class ReadLevels {
         }
         if (provisional.isTaken as boolean) return true;
         // Check the lease after the state was read: if the process stalled in between, the lease may have ended.
-        if (this.holdsLease()) return true;
-        sink.out.position = before;
-        return false;
+        const holdsLease = this.holdsLease();
+        if (holdsLease) reads.cold.offer(bytes, start, end, sink, before);
+        else sink.out.position = before;
+        return holdsLease;
       }
       default:
         return false;

@@ -6,7 +6,7 @@ import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
 import { FairShares } from '../../util/fair-shares.ts';
 import type { Clock } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { LARGE_ANSWER_BYTES, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { Watchlist } from './watchlist.ts';
 
 /** Most bytes of waiting queries. Each is small. Further clients are told to try again. */
@@ -35,6 +35,8 @@ interface WaitingQuery {
   checked: number;
   /** Whether its answer is due, and waits for a client that does not read. */
   isHeld: boolean;
+  /** The memory for its answer, if that was too large to be sent at once: see `Sink.admitsAnswer`. */
+  memory: 'none' | 'awaited' | 'reserved';
 }
 
 /**
@@ -127,13 +129,14 @@ export class WaitingQueries {
     }
     const dueMs = clock.now + waitMs;
     const frame = copyOf(bytes, start, end);
-    const query = {
+    const query: WaitingQuery = {
       frame,
       namespace,
       recipient: recipientOf(sink),
       dueMs,
       checked: state.revision,
       isHeld: false,
+      memory: 'none',
     };
     this.#queries.add(query, state.topicOf(frame, FRAME_HEADER_BYTES, frame.length), dueMs);
     this.#bytes.add(namespace, end - start + OVERHEAD_BYTES);
@@ -211,7 +214,7 @@ export class WaitingQueries {
       return dueMs;
     }
     // Answers that a slow client does not read must not pile up here.
-    query.isHeld = sink.full === true;
+    query.isHeld = query.memory === 'awaited' || (query.memory === 'none' && sink.full === true);
     if (query.isHeld) return nowMs + FULL_MS;
     // "Nothing has changed" would be false on a node that is cut off: its clients must look for another one.
     if (nowMs >= dueMs && core.leader === 0) {
@@ -227,7 +230,14 @@ export class WaitingQueries {
     }
     const { position } = sink.out;
     state.query(frame, 0, frame.length, sink.out, checked);
-    this.#left.bytes -= sink.out.position - position;
+    const bytes = sink.out.position - position;
+    this.#left.bytes -= bytes;
+    const mustAsk = bytes > LARGE_ANSWER_BYTES && query.memory === 'none';
+    if (mustAsk && sink.admitsAnswer?.(bytes, true, () => (query.memory = 'reserved')) === false) {
+      query.memory = 'awaited';
+      query.isHeld = true;
+      return nowMs + FULL_MS;
+    }
     replies.touch(sink);
     return 0;
   }

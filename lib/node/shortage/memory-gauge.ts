@@ -9,6 +9,8 @@ const MIB = 1 << 20;
 const UNSEEN_BYTES = 96 * MIB;
 /** What a full cache must leave free besides: the threads for snapshots and pages, and the allocator's free lists. */
 const BESIDE_CACHE_BYTES = 40 * MIB;
+/** What it leaves free for large requests: the thread that converts JSON, and the holes that their buffers leave. */
+const [REQUESTS_SHARE, MAX_REQUESTS_BYTES] = [1 / 8, 64 * MIB];
 /** What a cache leaves free for the uploads of a backup. Followers do so, too: they may lead before a cache could shrink. */
 const BACKUP_BYTES = 128 * MIB;
 /** The share of a limit that can be used, because memory is left with holes. */
@@ -73,7 +75,8 @@ export function firstCacheBytes(
 }
 
 function roomForCache(limitBytes: number, neededBytes: number): number {
-  return USABLE_BY_CACHE * limitBytes - neededBytes - BESIDE_CACHE_BYTES;
+  const requestsBytes = Math.min(REQUESTS_SHARE * limitBytes, MAX_REQUESTS_BYTES);
+  return USABLE_BY_CACHE * limitBytes - neededBytes - BESIDE_CACHE_BYTES - requestsBytes;
 }
 
 /** A program that names a limit has said how much the node may take. */

@@ -65,6 +65,10 @@ export class MemoryGuard {
     return this.#status;
   }
 
+  get limitBytes(): number {
+    return this.#deps.options.maxMemoryBytes ?? this.#memory?.limitBytes() ?? Infinity;
+  }
+
   get full(): boolean {
     return this.#status?.full === true;
   }

@@ -211,6 +211,13 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   MANY_NAMESPACES: () => ['Drop the namespaces that are no longer used, or move apps to another cluster.'],
   AUTH_FILE: ({ node }) => [`Fix the --auth file of node ${node} as the message says.`],
+  REQUESTS_WAIT: ({ node }) => [
+    'Look for clients that read large responses slowly, or send many large requests at once.',
+    `If that load is expected, give node ${node} more memory.`,
+  ],
+  CONNECTIONS_FULL: () => [
+    'Look for a program that leaks connections, or spread the clients over more nodes.',
+  ],
   AUTH_DIFFERS: () => ['Give all nodes the same --auth file.'],
   QUEUE_NO_WORKER: () => [
     'Start the workers, or check that they use the name in the message and can reach the cluster.',

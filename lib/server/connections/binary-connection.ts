@@ -13,12 +13,16 @@ import {
 import type { Notice } from '../../../protocol/client/client-control.ts';
 import { encodePositions } from '../../../protocol/client/position.ts';
 import { UploadReporter } from '../../../protocol/client/upload-reporter.ts';
+import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
-import { Connection } from './connection.ts';
+import { FREE_BYTES } from '../memory/input-memory.ts';
+import { LargeAnswers } from './large-answers.ts';
+import { Connection, FIRST_OUT_BYTES } from './connection.ts';
 import { Hold } from './flow.ts';
 
 /** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
@@ -39,7 +43,10 @@ const POSITION_MS = 10;
 export class BinaryConnection extends Connection {
   readonly protocol = 'binary';
   readonly #uploads = new UploadReporter(() => performance.now());
+  readonly memoryPerByte = 2;
   #nextPositionMs = 0;
+  /** Null until the first large answer. */
+  #large: LargeAnswers | null = null;
 
   /** @param head has the whole preamble, unless the client did not send it in time */
   override start(head: Buffer): void {
@@ -57,11 +64,35 @@ export class BinaryConnection extends Connection {
 
   read(chunk: Buffer, maxMs: number): number {
     const { intake } = this;
+    const before = intake.pendingBytes;
     const taken = intake.feed(chunk, maxMs);
+    if (intake.pendingBytes < before + taken) this.flow.takeUpload()?.release();
     const notice = this.#uploads.count(taken, intake.pendingBytes > 0);
     // Every version of the protocol that has `position` frames also has `notice` frames. Other clients may not expect them.
     if (notice !== null && intake.wantsPositions) this.#notify(notice);
     return taken;
+  }
+
+  override get full(): boolean {
+    return super.full || this.#large?.isCrowded === true;
+  }
+
+  /** See `Sink.admitsAnswer`. */
+  admitsAnswer(bytes: number, isLocal: boolean, answerAgain: () => void): boolean {
+    this.#large ??= new LargeAnswers(this.server.memory, this);
+    if (this.#large.admit({ kind: isLocal ? 'changes' : 'read', bytes, isCopy: true }, answerAgain))
+      return true;
+    this.#dropAnswer(bytes);
+    return false;
+  }
+
+  /** The buffer has grown for the answer, and would keep that size while the connection waits. */
+  #dropAnswer(bytes: number): void {
+    const { out } = this;
+    const { buffer, position } = out;
+    out.leave(FIRST_OUT_BYTES);
+    out.bytes(buffer, 0, position - bytes);
+    releaseBuffer(buffer);
   }
 
   override beginsRequestForData(chunk: Buffer): boolean {
@@ -91,7 +122,14 @@ export class BinaryConnection extends Connection {
       this.#nextPositionMs = state.timeMs + POSITION_MS;
       encodePositions(frames, [state.termStart, { index: state.appliedIndex, timeMs: state.timeMs }]);
     }
-    this.flow.send(frames);
+    const { flow, intake } = this;
+    const reserved = this.#large?.take();
+    if (flow.unsent.holdsOnlyCopies && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
+    // A large answer without a reservation is not that of a query, so it may be a popped value.
+    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > (reserved?.length ?? 0))
+      flow.unsent.holdsOnlyCopies = true;
+    flow.send(frames, reserved);
+    this.#large?.proceed();
   }
 
   protected sendError({ code, message }: ErrorBody): void {
@@ -131,4 +169,13 @@ export class BinaryConnection extends Connection {
       };
     return auth === null || auth.isOpen ? welcome : { ...welcome, auth: 'optional' };
   }
+}
+
+function countLarge({ buffer, position }: ByteWriter): number {
+  let count = 0;
+  for (let at = 0, end; at < position; at = end) {
+    end = frameEnd(buffer, at);
+    if (end - at > FREE_BYTES) count++;
+  }
+  return count;
 }

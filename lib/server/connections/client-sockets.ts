@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { networkOf } from '../../../protocol/address.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, warning } from '../../util/finding.ts';
 import { maxOpenFiles, morePageFiles } from '../../util/open-files.ts';
 import type { ServerLog } from '../server-log.ts';
 import type { ServerLimits } from '../limits.ts';
@@ -21,7 +21,7 @@ export class ClientSockets {
   readonly #log: ServerLog;
   readonly #maxClients: number;
   /** Says so if the system allows fewer connections than the limits do. */
-  readonly findings: Finding[] = [];
+  readonly #setupFindings: Finding[] = [];
   readonly #placesForAdmins: number;
   readonly #open = new Set<Socket>();
   /** Number of open connections for each address; for IPv6, for each /64 network. */
@@ -41,6 +41,19 @@ export class ClientSockets {
 
   get size(): number {
     return this.#open.size;
+  }
+
+  /** With so many open connections, a further client gets only answers about the node and the cluster. */
+  get limit(): number {
+    return this.#maxClients - this.#placesForAdmins;
+  }
+
+  get findings(): Finding[] {
+    const { size, limit } = this;
+    if (size < limit) return this.#setupFindings;
+    const message = `this node has reached its limit of ${limit} client connections, and refuses the requests of further clients`;
+    const data = { connections: size, limit };
+    return [...this.#setupFindings, warning('clients', 'CONNECTIONS_FULL', message, { data })];
   }
 
   /** The number of connections that the listener may accept. */
@@ -77,7 +90,7 @@ export class ClientSockets {
 
   /** Counts a connection until it closes. */
   admit(socket: Socket): void {
-    if (this.#open.size >= this.#maxClients - this.#placesForAdmins) {
+    if (this.#open.size >= this.limit) {
       this.places.add(socket);
       this.#log.warn(
         'full',
@@ -121,7 +134,7 @@ export class ClientSockets {
       `accepts at most ${room} client connections, because the process may open only ` +
       `${openFiles} files and sockets: raise the limit (ulimit -n) to allow more`;
     this.#log.warn('open files', { room, openFiles }, message);
-    this.findings.push({
+    this.#setupFindings.push({
       topic: 'clients',
       code: 'SETUP',
       severity: 'info',

@@ -7,6 +7,7 @@ import type { Recipient } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { NO_LOGIN, refusalOf, type AuthContext } from '../access/auth-context.ts';
+import { FREE_BYTES } from '../memory/input-memory.ts';
 import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
 import { remoteOf, remoteText } from '../proxies.ts';
 import { discardInput, inputDeadline } from '../rounds.ts';
@@ -16,7 +17,7 @@ import { Intake, type IntakeConnection } from './intake.ts';
 import { FULL } from './reserved-places.ts';
 
 /** Initial size of the buffer for answers: most connections never have many at once. */
-const FIRST_OUT_BYTES = 1 << 10;
+export const FIRST_OUT_BYTES: number = 1 << 10;
 /** How much of an incomplete request a connection may hold before a required login. */
 const MAX_BYTES_BEFORE_LOGIN = 64 << 10;
 
@@ -34,6 +35,8 @@ const MAX_BYTES_BEFORE_LOGIN = 64 << 10;
  */
 export abstract class Connection implements FlowConnection, IntakeConnection, ListedConnection {
   abstract readonly protocol: ListedConnection['protocol'];
+  /** The memory that a large request needs for each of its bytes, apart from what the node itself limits. */
+  abstract readonly memoryPerByte: number;
   /** Response frames, from the node and from the intake. */
   readonly out: ByteWriter = new ByteWriter(FIRST_OUT_BYTES, takeBuffer, releaseBuffer);
   awaitsFlush = false;
@@ -84,6 +87,11 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Bytes that `read` has taken, and holds because it could not pass them on yet. */
   get pendingBytes(): number {
     return this.intake.pendingBytes;
+  }
+
+  /** The size that the request which is arriving can reach; 0 if there is none. */
+  get expectedBytes(): number {
+    return this.intake.expectedBytes;
   }
 
   /** Whether the client waits for answers. */
@@ -139,7 +147,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
 
   /** Whether answers are produced faster than the client reads them. */
   get full(): boolean {
-    return this.flow.has(Hold.output);
+    return this.flow.has(Hold.output) || (this.out.position > FREE_BYTES && this.server.memory.isShort);
   }
 
   mayRead(frame: Uint8Array): boolean {

@@ -6,7 +6,9 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { readShared } from '../../transport/read-buffer.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
-import { UnfinishedInput, type UnsentOutput } from './budget.ts';
+import { UnfinishedInput, type UnsentOutput } from '../memory/budget.ts';
+import { FREE_BYTES, Upload } from '../memory/input-memory.ts';
+import type { Reservation } from '../memory/memory-pool.ts';
 import { type MeteredConnection, RateMeter } from './rate-meter.ts';
 import type { ServerState } from './server-state.ts';
 
@@ -24,6 +26,8 @@ export const Hold = {
   rate: 16,
   /** Its protocol has enough requests that wait for earlier ones. */
   protocol: 32,
+  /** There is no memory for the rest of its large request yet. */
+  memory: 64,
 } as const;
 
 /**
@@ -39,8 +43,6 @@ const UNCLOCKED_BYTES = 4 << 10;
 
 /** A buffer for answers returns to this size after a large one. */
 const OUT_BYTES = 16 << 10;
-/** A larger buffer is not kept for the next turn. */
-const KEEP_BYTES = 256 << 10;
 /**
  * A TLS socket counts all output as unsent until the next turn, so each write would cost a new buffer. Less than this is
  * copied instead, into memory that Node.js has ready.
@@ -52,6 +54,8 @@ export interface FlowConnection extends MeteredConnection {
   readonly socket: Socket;
   readonly isEncrypted: boolean;
   readonly pacesItself: boolean;
+  readonly expectedBytes: number;
+  readonly memoryPerByte: number;
   read(chunk: Buffer, maxMs: number): number;
   beginsRequestForData(chunk: Buffer): boolean;
   onInputHeld(): void;
@@ -66,11 +70,15 @@ export interface FlowConnection extends MeteredConnection {
  */
 export class Flow {
   readonly meter: RateMeter;
+  readonly unsent: UnsentOutput;
   readonly #server: ServerState;
   readonly #connection: FlowConnection;
   readonly #socket: Socket;
   readonly #unfinished: UnfinishedInput;
-  readonly #unsent: UnsentOutput;
+  /** The memory of the large request that is arriving. */
+  #upload: Upload | null = null;
+  /** Whether the connection has been held since its upload last seemed to stall. */
+  #wasHeld = false;
   /** Whether the budgets count bytes of this connection. Most connections hold none, and need not ask them. */
   #holdsInput = false;
   #holdsOutput = false;
@@ -96,8 +104,8 @@ export class Flow {
     this.#socket = connection.socket;
     this.meter = new RateMeter(server, connection);
     const cutOff = (why: string): void => connection.cutOff(why);
-    this.#unfinished = new UnfinishedInput(server.input, cutOff);
-    this.#unsent = server.output.watch(this.#socket, cutOff);
+    this.#unfinished = new UnfinishedInput(server.memory.input, cutOff);
+    this.unsent = server.memory.output.watch(this.#socket, cutOff);
   }
 
   /** Begins with the bytes that were read before the protocol was known. The socket is paused. */
@@ -122,6 +130,7 @@ export class Flow {
     this.#stopAwaitingRate?.();
     this.meter.close();
     this.#unfinished.close();
+    this.takeUpload()?.release();
   }
 
   /** Number of requests whose answers have not been sent. */
@@ -146,8 +155,11 @@ export class Flow {
     if (this.#holds === 0) this.#socket.pause();
     this.#holds |= reason;
     this.#pastHolds |= reason;
+    this.#wasHeld ||= reason !== Hold.slice;
     if (reason === Hold.output) this.#server.turns.count(-this.#unanswered);
-    if (reason === Hold.ending) this.#waiting = null;
+    if (reason !== Hold.ending) return;
+    this.#waiting = null;
+    this.takeUpload()?.release();
   }
 
   release(reason: number): void {
@@ -164,17 +176,25 @@ export class Flow {
     return wasHeld;
   }
 
-  /** Sends the content of `out` in one write, and empties it. If the connection has ended, the content is dropped. */
-  send(out: ByteWriter): void {
+  /**
+   * Sends the content of `out` in one write, and empties it. If the connection has ended, the content is dropped.
+   *
+   * @param reserved the memory of the replies in it, which is released after their last byte
+   */
+  send(out: ByteWriter, reserved?: readonly Reservation[]): void {
     const socket = this.#socket;
     if (!socket.writable) {
       out.clear();
+      if (reserved !== undefined) afterSending(null, reserved)();
       return;
     }
-    const bytes = out.buffer.subarray(0, out.position);
+    const { buffer } = out;
+    const bytes = buffer.subarray(0, out.position);
     const isCopied = this.#connection.isEncrypted && bytes.length < COPIED_BYTES;
-    const isLarge = out.buffer.length > KEEP_BYTES;
-    socket.write(isCopied ? Buffer.from(bytes) : bytes, isLarge ? releaseOnceSent(out.buffer) : undefined);
+    const isLarge = buffer.length > OUT_BYTES && buffer.length > this.#server.memory.maxIdleBytes;
+    const onSent =
+      isLarge || reserved !== undefined ? afterSending(isLarge ? buffer : null, reserved) : undefined;
+    socket.write(isCopied ? Buffer.from(bytes) : bytes, onSent);
     // Usually the kernel has taken all of it before write() returns, and then the buffer can be reused.
     const isSent = socket.writableLength === 0;
     if ((isSent || isCopied) && !isLarge) out.clear();
@@ -183,20 +203,44 @@ export class Flow {
   }
 
   #weighOutput(): void {
-    const { pauseOutputBytes, maxOutputBytes } = this.#server.limits;
-    const bytes = this.#unsent.weigh();
+    const { limits, memory } = this.#server;
+    const bytes = this.unsent.weigh();
     this.#holdsOutput = bytes > 0;
-    if (bytes > maxOutputBytes)
+    if (bytes > limits.maxOutputBytes && !this.unsent.holdsOnlyCopies)
       this.#connection.cutOff('the client does not read its responses as fast as it sends requests');
-    else if (bytes > pauseOutputBytes) this.hold(Hold.output);
+    else if (bytes > memory.pauseOutputBytes || (memory.isShort && this.#socket.writableNeedDrain))
+      this.hold(Hold.output);
   }
 
-  /** Tells the budget how much input the connection holds. */
+  /** Counts the input that the connection holds, and stops reading if there is no memory for the rest of a large request. */
   weighInput(): void {
     const bytes = this.#connection.pendingBytes + (this.#waiting?.length ?? 0);
     if (bytes > 0 || this.#holdsInput) this.#unfinished.set(bytes);
     this.#holdsInput = bytes > 0;
-    if (this.#holdsInput) this.#connection.onInputHeld();
+    if (!this.#holdsInput) return;
+    this.#connection.onInputHeld();
+    const { expectedBytes, pendingBytes, memoryPerByte } = this.#connection;
+    if (expectedBytes <= FREE_BYTES || this.has(Hold.ending | Hold.memory) || this.#socket.destroyed) return;
+    this.#upload ??= new Upload(this.#server.memory.frames, () => this.#onStall());
+    const wait = this.#upload.growTo(memoryPerByte * pendingBytes, memoryPerByte * expectedBytes);
+    if (wait === null) return;
+    this.hold(Hold.memory);
+    void wait.then(() => this.release(Hold.memory));
+  }
+
+  /** Called when a request is complete. Returns its memory if it is large, which the caller must release. */
+  takeUpload(): Upload | null {
+    const upload = this.#upload;
+    if (upload === null) return null;
+    this.#upload = null;
+    upload.complete();
+    return upload;
+  }
+
+  #onStall(): void {
+    if (this.#holds === 0 && !this.#wasHeld)
+      this.#connection.cutOff('the upload of a large request stalled, and other requests need its memory');
+    this.#wasHeld = false;
   }
 
   #onData(chunk: Buffer): void {
@@ -302,8 +346,12 @@ export class Flow {
 }
 
 /** Returns the callback for a write. After an error, it is not known whether the system still reads the buffer. */
-function releaseOnceSent(buffer: Buffer): (error?: Error | null) => void {
+function afterSending(
+  buffer: Buffer | null,
+  reserved: readonly Reservation[] = [],
+): (error?: Error | null) => void {
   return (error) => {
-    if (!error) releaseBuffer(buffer);
+    if (!error && buffer !== null) releaseBuffer(buffer);
+    for (const { release } of reserved) release();
   };
 }

@@ -91,6 +91,7 @@ export interface IntakeConnection extends Sink {
 export class Intake implements RequestHandler {
   /** Number of writes and queries so far: requests other than questions about the node and the cluster. */
   dataRequests = 0;
+  hasWritten = false;
   /** Whether the client has asked for `position` frames and notices of its uploads' progress. */
   wantsPositions = false;
   /** The part of the data that the connection reaches; null if it is not confined. */
@@ -170,6 +171,11 @@ export class Intake implements RequestHandler {
     return this.#reader.pendingBytes;
   }
 
+  /** The whole size of that frame. */
+  get expectedBytes(): number {
+    return this.#reader.expectedBytes;
+  }
+
   /** Takes request frames, as `RequestReader.feed` does. The connection may be flushed before this returns. */
   feed(frames: Uint8Array, maxMs: number = Infinity): number {
     try {
@@ -186,6 +192,7 @@ export class Intake implements RequestHandler {
   onWrites(bytes: Uint8Array, start: number, end: number, frames: number): void {
     this.#count(frames);
     this.dataRequests += frames;
+    this.hasWritten = true;
     this.#connection.flow.meter.note(bytes, start, end);
     if (this.#isOverflow()) {
       this.#refuseOverflow(bytes, start, end, frames);

@@ -39,7 +39,7 @@ export function isPlain(headers: IncomingHttpHeaders, body: Uint8Array): boolean
  * Converts a body to the form that routes expect: without compression, and text in UTF-8. If it were stored as it
  * arrives, a stack would hold bytes that no client pushed.
  *
- * @throws CordwoodError `TOO_LARGE`, `MALFORMED`, and the errors of `BodyReservation.take`; RefusedRequest (415) for an
+ * @throws CordwoodError `TOO_LARGE`, `MALFORMED`, and the errors of `BodyReservation.reserve`; RefusedRequest (415) for an
  * unsupported encoding
  */
 export async function plainBody(

@@ -1,12 +1,12 @@
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../operations/run-options.ts';
-import type { Conversions } from '../conversions.ts';
 import type { ServerLimits } from '../limits.ts';
+import type { RequestMemory } from '../memory/request-memory.ts';
 import { type Form, formOf } from './content-types.ts';
 
 /** The options for a command or query that a request contains. The gateway and routes may add to them. */
@@ -20,8 +20,10 @@ export class Request {
   readonly incoming: IncomingMessage;
   /** Carries out what the request asks of the data, within the caller's scope. */
   client!: Client;
-  /** Converts its result into the reply. */
-  conversions!: Conversions;
+  /** Reserves memory for a large result, and converts it into the reply. */
+  memory!: RequestMemory;
+  /** Closes when the reply has been sent, or never will be. */
+  outgoing!: ServerResponse;
   /** The node that serves it, without the limits of the caller's scope. */
   node!: Requests;
   /** See `Waiter.ownClient`. */
@@ -66,6 +68,12 @@ export class Request {
     const longestMs = this.#limits.maxCommandTimeoutMs;
     // If only the longest timeout was lowered, the default one may leave no time for the wait.
     return longestMs > timeoutMs ? longestMs - timeoutMs : longestMs;
+  }
+
+  /** How long the request may wait for memory. It must get its refusal before Node's timeouts end the connection. */
+  get maxMemoryWaitMs(): number {
+    if (hasTimeout(this.incoming)) return this.call.timeoutMs;
+    return (5 / 6) * Math.min(this.#limits.maxCommandTimeoutMs, this.#limits.requestTimeoutMs);
   }
 
   /** Path segments after the leading slash, still percent-encoded. */

@@ -9,13 +9,17 @@ import {
 } from '../../operations/operation-request.ts';
 import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-operation.ts';
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
-import type { Release } from '../conversions.ts';
+import type { Steps } from '../conversions.ts';
+import type { Reservation } from '../memory/memory-pool.ts';
+import { mayHaveLeft, popRefusal } from '../memory/pop-memory.ts';
+import type { RawResult } from '../memory/request-memory.ts';
 import type { Form } from './content-types.ts';
 import { emptyReply, errorReply, type Reply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
-import { replyNow, replySteps, replyWeightOf } from './result-reply.ts';
+import { copiedValue, replyNow, replySteps, replyWeightOf } from './result-reply.ts';
+import { waitForMemory } from './wait-for-memory.ts';
 
 /* The HTTP routes of a table of operations. */
 
@@ -175,13 +179,33 @@ export function answer(
   usual: Form,
   after?: Refinement['after'],
 ): Promise<Reply> {
-  return execute({ request, asked, form: formOf(request, asked, usual), after }, null);
+  const answering = { request, asked, form: formOf(request, asked, usual), after };
+  const isPop = asked.operation.removes !== undefined;
+  // Without a leader, pops would wait for each other's timeouts.
+  const turn = isPop && request.node.leader !== null ? request.memory.pops.turn() : null;
+  return turn === null ? execute(answering, null) : popInTurn(answering, turn);
+}
+
+async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply> {
+  const { request, asked } = answering;
+  try {
+    if (turn.isWaiting) {
+      await waitForMemory(turn.settled(), request.outgoing, request.maxMemoryWaitMs);
+      if (request.loss?.aborted === true || mayHaveLeft(request.incoming.socket, turn)) throw popRefusal();
+      request.closing.throwIfAborted();
+    }
+    if ('waitMs' in asked.fields) turn.release();
+    return await execute(answering, null);
+  } finally {
+    turn.release();
+  }
 }
 
 /** @param reserved the memory for the result, if an earlier attempt has waited for it */
-async function execute(answering: Answering, reserved: Release | null): Promise<Reply> {
+async function execute(answering: Answering, reserved: Reservation | null): Promise<Reply> {
   const { request, asked, form } = answering;
   const { operation, fields } = asked;
+  const { memory, outgoing } = request;
   const stored = (fields['value'] ?? fields['values']) as Uint8Array | undefined;
   // A large value is converted, sent, checked and stored. The node does other work in between, or these steps add up.
   if (stored !== undefined && stored.length > LARGE_BYTES) await setImmediate();
@@ -191,47 +215,52 @@ async function execute(answering: Answering, reserved: Release | null): Promise<
       ? waitFor(request, asked)
       : runOperation(request.client, asked, request.call));
   } catch (error) {
+    if (operation.removes !== undefined) memory.pops.note(0);
     if (operation.conflictStatus === undefined || !CordwoodError.is(error) || error.code !== 'CONFLICT')
       throw error;
     return errorReply(operation.conflictStatus, error.code, error.message);
   }
+  const bytes = result === null ? 0 : replyWeightOf(asked, result, form);
+  if (operation.removes !== undefined) memory.pops.note(bytes);
   if (result === null) return emptyReply;
-  const { conversions } = request;
-  const bytes = replyWeightOf(asked, result, form);
-  if (conversions.admitsNow(bytes)) {
+  if (memory.conversions.admitsNow(bytes)) {
     const reply = replyNow(asked, result, form);
     return completed(answering, result, reply instanceof Promise ? await reply : reply);
   }
-  const release = reserved ?? conversions.tryReserve(bytes);
-  // Nothing is awaited from here on, so that this function does not keep a dropped result.
-  if (release === null && operation.right === 'read' && !('waitMs' in fields))
-    return readAgain(answering, bytes);
-  const reply = convert(answering, result, release ?? conversions.reserve(bytes));
-  return operation.right === 'write' ? conversions.ofWrite(reply) : reply;
-}
-
-async function readAgain(answering: Answering, bytes: number): Promise<Reply> {
-  const { conversions, incoming } = answering.request;
-  const release = await conversions.reserve(bytes);
-  try {
-    if (incoming.socket.destroyed) throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
-    return await execute(answering, release);
-  } finally {
-    release();
+  const raw = { kind: kindOf(asked), bytes, isCopy: copiedValue(asked, result, form) !== null };
+  if (outgoing.destroyed && raw.kind === 'read')
+    throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
+  // A reply that has closed would never release a reservation.
+  if (reserved === null && !outgoing.destroyed) {
+    reserved = memory.reserve(raw);
+    if (reserved !== null) outgoing.once('close', reserved.release);
+    // Nothing is awaited from here on, so that this function does not keep a dropped result.
+    if (reserved?.isWaiting === true) return readAgain(answering, reserved);
   }
+  const steps = (): Steps<Reply> => replySteps(asked, result, form);
+  return completed(
+    answering,
+    result,
+    await memory.convert(raw, reserved, steps, ({ body }) => body?.length ?? 0),
+  );
 }
 
-async function convert(
-  answering: Answering,
-  result: Result,
-  reserved: Release | Promise<Release>,
-): Promise<Reply> {
-  const { request, asked, form } = answering;
-  const release = await reserved;
+function kindOf({ operation, fields }: OperationRequest): RawResult['kind'] {
+  if (operation.removes !== undefined) return 'removed';
+  return operation.right === 'read' && !('waitMs' in fields) ? 'read' : 'final';
+}
+
+async function readAgain(answering: Answering, reserved: Reservation): Promise<Reply> {
+  const { outgoing, maxMemoryWaitMs } = answering.request;
   try {
-    return completed(answering, result, await request.conversions.run(replySteps(asked, result, form)));
-  } finally {
-    release();
+    await waitForMemory(reserved.settled(), outgoing, maxMemoryWaitMs);
+    const reply = await execute(answering, reserved);
+    // The new result may have been too small to use the reservation.
+    reserved.keep(reply.body?.length ?? 0);
+    return reply;
+  } catch (error) {
+    reserved.release();
+    throw error;
   }
 }
 

@@ -23,6 +23,7 @@ import {
 } from '../../operations/show-result.ts';
 import { largeValueSteps, listSteps, weightOf } from '../conversion-steps.ts';
 import type { Steps } from '../conversions.ts';
+import { FREE_BYTES } from '../memory/input-memory.ts';
 import { type Form, JSON_TYPE, TEXT } from './content-types.ts';
 import { type Reply, valueReply } from './http-reply.ts';
 import { writeJson } from './json/json-thread.ts';
@@ -32,10 +33,16 @@ import { writeJson } from './json/json-thread.ts';
 /** Only for small results, so it stays small. */
 const scratch = new ByteWriter();
 
-/** Returns the size of a result as `Conversions` counts it; 0 if its reply is only a copy. */
+/** Returns the size of a result as `Conversions` counts it; 0 if its reply is only a small copy. */
 export function replyWeightOf(asked: OperationRequest, result: Result, form: Form): number {
+  const value = copiedValue(asked, result, form);
+  return value !== null && value.length <= FREE_BYTES ? 0 : weightOf(result);
+}
+
+/** Returns the stored value if the reply is only a copy of its text or bytes. */
+export function copiedValue(asked: OperationRequest, result: Result, form: Form): Uint8Array | null {
   const value = isJson(asked, form) ? null : bareValue(asked, result);
-  return value !== null && contentStart(value) > 0 ? 0 : weightOf(result);
+  return value !== null && contentStart(value) > 0 ? value : null;
 }
 
 /** Converts a small result without a pause. */

@@ -326,7 +326,7 @@ const REQUESTS = Object.fromEntries(Object.entries(Kind).filter(([, kind]) => ki
 
 /** Describes the clients and their requests. */
 export function describeServer(to: MetricSink, server: ServerCounts): void {
-  const { connections, httpTotals, output, totals } = server;
+  const { connections, httpTotals, memory, sockets, totals } = server;
   describeCertificate(to, 'cordwood_cert', 'clients', server);
   to.gauge('cordwood_connections', 'Open client connections.', [
     [{ protocol: 'binary' }, connections.binary],
@@ -341,7 +341,17 @@ export function describeServer(to: MetricSink, server: ServerCounts): void {
   to.gauge(
     'cordwood_unsent_bytes',
     'Size of the buffered responses that clients have not read yet.',
-    output.bytes,
+    memory.output.bytes,
+  );
+  to.gauge(
+    'cordwood_requests_waiting_for_memory',
+    'Number of large requests that wait for memory.',
+    memory.waiting,
+  );
+  to.gauge(
+    'cordwood_connections_fill_ratio',
+    'Open client connections as a fraction of their limit.',
+    sockets.size / sockets.limit,
   );
   to.counter(
     'cordwood_requests_total',

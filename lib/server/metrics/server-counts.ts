@@ -17,7 +17,8 @@ export interface ServerCounts {
     readonly resp: number;
     readonly total: number;
   };
-  readonly output: { readonly bytes: number };
+  readonly sockets: { readonly size: number; readonly limit: number };
+  readonly memory: { readonly output: { readonly bytes: number }; readonly waiting: number };
   readonly httpTotals: HttpTotals;
   readonly access?: Pick<Access, 'anonymousUse' | 'identities' | 'fault'> | null;
   /** When the certificate for clients expires, in milliseconds since 1970; undefined without TLS. */

@@ -22,7 +22,8 @@ import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operatio
 import { shownOf } from '../../operations/show-result.ts';
 import { KEY_FLAGS, parseWords, usageOf, usageWithOptions, Vocabulary } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
-import type { Conversions, Release } from '../conversions.ts';
+import type { Reservation } from '../memory/memory-pool.ts';
+import type { RequestMemory } from '../memory/request-memory.ts';
 import { hasLargeWords, parseLarge } from './large-json.ts';
 import { Converted, itemSteps, Line, OK, type RespReply, ValueList } from './reply.ts';
 import type { RespParser } from './resp-parser.ts';
@@ -34,6 +35,8 @@ export interface Command {
   readonly way: PipelineWay;
   /** Whether its reply may have megabytes. */
   readonly mayBeLarge?: boolean;
+  /** Whether its reply is the only copy of a value or job. */
+  readonly removes?: boolean;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
   /** Whether it renews a lease, and so does not count for its caller's rate. */
@@ -45,7 +48,7 @@ export interface Command {
 export type CommandCall = RunOptions & {
   readonly waiter?: Waiter | undefined;
   /** For a command that converts its reply itself. */
-  readonly conversions: Conversions;
+  readonly memory: RequestMemory;
   readonly version: 2 | 3;
 };
 
@@ -251,6 +254,7 @@ export class OperationCommand implements Command {
   readonly right: Right;
   readonly way: PipelineWay;
   readonly mayBeLarge: boolean;
+  readonly removes: boolean;
   readonly waits: boolean;
   readonly renews: boolean;
   readonly request: OperationRequest;
@@ -261,6 +265,7 @@ export class OperationCommand implements Command {
     this.right = right;
     this.way = wayOf(request);
     this.mayBeLarge = mayBeLarge;
+    this.removes = request.operation.removes !== undefined;
     this.waits = this.way === 'alone' && right === 'write' && 'waitMs' in request.fields;
     this.renews = request.operation.renews === true;
     this.request = request;
@@ -288,6 +293,19 @@ export class OperationCommand implements Command {
   recover(error: unknown): RespReply {
     return replyToMissing(this.request, error);
   }
+}
+
+export function isBlockingRead(command: Command): boolean {
+  return (
+    command.way === 'alone' &&
+    command.right === 'read' &&
+    isDirect(command) &&
+    'waitMs' in command.request.fields
+  );
+}
+
+export function isDirect(command: Command): command is OperationCommand {
+  return command instanceof OperationCommand && !command.waits;
 }
 
 /** As with Redis, a missing value is nil, and deleting what is not there deletes 0. */
@@ -325,24 +343,24 @@ export function listTooLarge(operation: Operation): CordwoodError {
 /** Converts each page as it arrives. A list of one page is left to the connection, like any other result. */
 async function wholeList(client: Client, request: OperationRequest, call: CommandCall): Promise<RespReply> {
   const { operation, fields } = request;
-  const { conversions, version } = call;
+  const { memory, version } = call;
   const overheadBytes = hasCursor(operation) ? VALUE_OVERHEAD_BYTES : 0;
   let reply: Converted | undefined;
-  let release: Release | undefined;
+  let reserved: Reservation | undefined;
   try {
     for await (const page of eachPage(client, request, call)) {
       const items = itemsOf(operation, page!);
       if (reply === undefined && (page!['next'] === null || items.length === fields['limit'])) return items;
       // The reply ends at its limit, and is copied when its buffer grows.
-      release ??= await conversions.reserveForPages(2 * MAX_LIST_BYTES);
+      await (reserved ??= memory.joinedPages.reserve(2 * MAX_LIST_BYTES)).settled();
       reply ??= new Converted(FIRST_LIST_BYTES);
-      await conversions.run(itemSteps(reply.out, items, version));
+      await memory.conversions.run(itemSteps(reply.out, items, version));
       reply.count = (reply.count ?? 0) + items.length;
       if (reply.out.position + overheadBytes * reply.count > MAX_LIST_BYTES) throw listTooLarge(operation);
     }
     return reply!;
   } finally {
-    release?.();
+    reserved?.release();
   }
 }
 

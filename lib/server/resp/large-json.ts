@@ -31,14 +31,19 @@ export function parseLarge<Parsed>(
   parse: (words: readonly Word[]) => Parsed,
 ): { draft: Parsed; complete: (() => Promise<Parsed>) | null } {
   const texts: JsonText[] = [];
+  const copied = new Map<Uint8Array, Buffer>();
   const collect = (text: Uint8Array, maxDepth: number = Limits.maxValueDepth): Uint8Array => {
-    texts.push({ text: Buffer.from(text), maxDepth });
+    copied.set(text, Buffer.from(text));
+    texts.push({ text: copied.get(text)!, maxDepth });
     return PLACEHOLDER;
   };
   const draft = withJsonConverter(collect, () => parse(words));
   if (texts.length === 0) return { draft, complete: null };
   // The words are views on the connection's input.
-  const copies = words.map((word) => (typeof word === 'string' ? word : Buffer.from(word)));
+  const copies = words.map((word) =>
+    typeof word === 'string' ? word : (copied.get(word) ?? Buffer.from(word)),
+  );
+  copied.clear();
   const convert = async (): Promise<Parsed> => {
     const outcomes = (await convertAll(texts.splice(0))).values();
     const next = (): Uint8Array => {

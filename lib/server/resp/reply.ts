@@ -16,6 +16,7 @@ import { contentStart, valueBytes } from '../../operations/encoded-value.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';
 import { largeValueSteps, listSteps, weightOf } from '../conversion-steps.ts';
 import type { Steps } from '../conversions.ts';
+import { FREE_BYTES } from '../memory/input-memory.ts';
 
 /** A reply of one line, with its first character: `+OK`, `-ERR …`. */
 export class Line {
@@ -88,12 +89,25 @@ export function failureLine(error: unknown): Line {
   });
 }
 
-/** Returns the size of a reply as `Conversions` counts it; 0 if writing it is only a copy. */
+/** Returns the size of a reply as `Conversions` counts it; 0 if writing it is only a small copy. */
 export function replyWeightOf(reply: RespReply): number {
-  if (typeof reply !== 'object' || reply === null || reply instanceof Line || reply instanceof Converted)
-    return 0;
+  if (typeof reply !== 'object' || reply === null || reply instanceof Line) return 0;
   if (reply instanceof ValueList) return reply.bytes;
-  return reply instanceof Uint8Array && contentStart(reply) > 0 ? 0 : weightOf(reply);
+  const bytes = reply instanceof Converted ? reply.out.position : weightOf(reply);
+  return bytes <= FREE_BYTES && isCopy(reply) ? 0 : bytes;
+}
+
+/** Whether writing a reply only copies its bytes. */
+export function isCopy(reply: RespReply): boolean {
+  return reply instanceof Converted || (reply instanceof Uint8Array && contentStart(reply) > 0);
+}
+
+/** Converts a reply into a buffer of its own, in slices. */
+export function* conversionSteps(reply: RespReply, bytes: number, version: 2 | 3): Steps<Converted> {
+  if (reply instanceof Converted) return reply;
+  const converted = new Converted(isCopy(reply) ? bytes + MAX_HEAD_BYTES : bytes + (bytes >> 1));
+  yield* replySteps(converted.out, reply, version);
+  return converted;
 }
 
 /** Writes a reply in RESP2 or RESP3. They differ in nil, and in RESP2 a record is a list of names and values. */

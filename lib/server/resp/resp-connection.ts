@@ -28,7 +28,9 @@ import { isLargeReply, mayJoin } from '../../operations/pipeline-way.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
-import type { Release } from '../conversions.ts';
+import type { Upload } from '../memory/input-memory.ts';
+import type { Reservation } from '../memory/memory-pool.ts';
+import { mayHaveLeft, popRefusal } from '../memory/pop-memory.ts';
 import { CommandPace } from './command-pace.ts';
 import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
@@ -39,18 +41,11 @@ import {
   commandNameOf,
   type DataCommands,
   type FastPath,
-  OperationCommand,
+  isBlockingRead,
+  isDirect,
 } from './data-commands.ts';
-import {
-  Converted,
-  errorLine,
-  failureLine,
-  Line,
-  replySteps,
-  replyWeightOf,
-  type RespReply,
-  writeReply,
-} from './reply.ts';
+import { Converted, errorLine, failureLine, Line, replyWeightOf, type RespReply } from './reply.ts';
+import { type Due, MAX_PIPELINED_RESULT_BYTES, ReplyQueue, type Started } from './reply-queue.ts';
 import { recordRequest } from '../audit/request-record.ts';
 import type { SharedClients } from '../shared-clients.ts';
 
@@ -60,10 +55,6 @@ const MAX_COMMANDS = 1_024;
 const MAX_LARGE_COMMANDS = 32;
 /** No further command starts while so many bytes are under way. On a slow link between the nodes, they would time out. */
 const MAX_BYTES_UNDER_WAY = 1 << 20;
-/** Reads with larger results run one at a time: the replies to all of a pipeline could exceed `maxOutputBytes`. */
-const MAX_PIPELINED_RESULT_BYTES = 256 << 10;
-/** A larger reply is sent from the buffer in which it was converted. */
-const MAX_COPIED_REPLY_BYTES = 64 << 10;
 /** What a client sends together with its login, at most. */
 const MAX_HANDSHAKE_COMMANDS = 16;
 /** With this many bytes of commands that have to wait for earlier ones, the connection is not read. */
@@ -75,30 +66,6 @@ const LARGE_BYTES = 4 << 10;
 /** A renewal counts as so many bytes when it runs out of turn. */
 const RENEWAL_BYTES = 64;
 
-/** The replies to one command, or to a run of the fast path; null until they are there. */
-interface Due {
-  replies: readonly RespReply[] | null;
-  version: 2 | 3;
-  /** The size of the commands, while it counts as under way. */
-  inputBytes?: number;
-}
-
-/** A command in progress. */
-interface Started extends Due {
-  readonly command: Command;
-  readonly record: ReturnType<typeof recordRequest>;
-  /** Ends its wait. */
-  readonly ending: AbortSignal | undefined;
-  /** The connection's count when it started. */
-  readonly shrinkings: number;
-  readonly call: CommandCall;
-  /** A read is `postponed` until it is the oldest command, and `dropped` if a postponed one has taken its place. */
-  state: 'running' | 'postponed' | 'dropped';
-  /** For a read that was postponed: the size of its earlier result, and then the memory that it has waited for. */
-  readonly expectedBytes: number;
-  release: Release | null;
-}
-
 /**
  * A client that speaks RESP, the protocol of Redis. RESP has no request numbers, so replies leave in the order of the
  * commands, and each command sees the effect of those before it.
@@ -108,6 +75,8 @@ interface Started extends Due {
  */
 export class RespConnection extends Connection implements Commanded, RenewalHost {
   readonly protocol = 'resp';
+  /** Large JSON is copied for the thread that converts it, and for the second parsing. */
+  readonly memoryPerByte = 6;
   readonly commands: DataCommands;
   readonly #clients: SharedClients;
   /** The scope of the commands that are under way. Those of another go through another client, and might overtake them. */
@@ -118,10 +87,11 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   /** Null if there is none, or if writes are audited: it records nothing. */
   readonly #fastPath: FastPath | null;
   readonly #own = new ConnectionCommands(this);
-  readonly #replies = new ByteWriter(256);
-  readonly #due: Due[] = [];
+  readonly #due: ReplyQueue;
   /** The command that waits for those under way. */
   #next: Command | null = null;
+  /** The memory of the latest command that was found, if it is large and has not started. */
+  #upload: Upload | null = null;
   readonly #pace = new CommandPace(
     () => this.server.rates.count(this.auth?.caller ?? null),
     () => this.#schedule(nextTick),
@@ -143,8 +113,9 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #ended = 0;
   /** The way of the commands that may join those under way. */
   #way: Command['way'] = 'alone';
-  /** Whether the latest read had a result above `MAX_PIPELINED_RESULT_BYTES`. Until the first result, that is assumed. */
+  /** Whether the latest read and pop had a result above `MAX_PIPELINED_RESULT_BYTES`. Until the first result, that is assumed. */
   #readsLarge = true;
+  #writesLarge = true;
   /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
@@ -162,11 +133,16 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     super(server, socket);
     this.commands = commands;
     this.#clients = clients;
+    this.#due = new ReplyQueue(server.memory, this.flow);
     this.#parser = new RespParser(server.node.maxFrameBytes);
     this.#fastPath =
       this.auth?.audit?.writes === true ? null : (commands.fastPath?.create(this.#parser) ?? null);
     socket.on('drain', () => this.#schedule(setImmediate));
-    socket.on('close', () => this.#rest());
+    socket.on('close', () => {
+      this.#rest();
+      this.#releaseUpload();
+      this.#due.releaseAll();
+    });
   }
 
   read(chunk: Buffer): number {
@@ -179,6 +155,11 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   override get pendingBytes(): number {
     return this.#parser.pendingBytes;
+  }
+
+  override get expectedBytes(): number {
+    // A socket that is paused for memory would not tell that the client of a waiting command has left.
+    return this.#hasInput || this.#next !== null || this.#wait !== null ? 0 : this.#parser.expectedBytes;
   }
 
   override get pacesItself(): boolean {
@@ -332,12 +313,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   protected sendError(error: ErrorBody): void {
     const hasStarted = this.#due.length > 0;
     if (!hasStarted && this.#next === null && this.pendingBytes === 0 && !this.#hasDropped) return;
-    writeReply(
-      this.#replies,
-      errorLine(hasStarted ? { ...error, outcome: 'unknown' } : error),
-      this.#own.version,
-    );
-    this.flow.send(this.#replies);
+    this.#due.sendLast(errorLine(hasStarted ? { ...error, outcome: 'unknown' } : error), this.#own.version);
   }
 
   #schedule(when: (callback: () => void) => unknown): void {
@@ -364,10 +340,16 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const { flow } = this;
     this.#startCommands();
     this.#sendFastWrites();
-    this.#parser.trim();
-    this.#sendReplies();
-    this.#resumeRead();
+    this.#parser.trim(this.server.memory.maxIdleBytes);
+    // A command must not keep the memory of others while it waits for an event, a rate or its own client.
+    if (this.#next === null || this.#wait !== null || this.#renewals !== null || flow.has(Hold.output))
+      this.#releaseUpload();
+    const wasFull = this.#due.length >= MAX_COMMANDS;
+    if (this.#due.send() && wasFull) this.#schedule(setImmediate);
+    const read = this.#due.resume();
+    if (read !== null) this.#readAgain(read);
     const isStopped = this.#next !== null || this.#hasInput;
+    if (this.#due.length === 0 && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
     if (!isStopped) this.#rest();
     else if (this.#renewals !== null) this.#weighAhead();
     // A paused socket would not tell that the client has left, so it is read for as long as a command waits.
@@ -382,14 +364,19 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (flow.has(Hold.ending)) super.end();
   }
 
+  #releaseUpload(): void {
+    this.#upload?.release();
+    this.#upload = null;
+  }
+
   #mayReadAhead(): boolean {
     if (this.#renewals === null || this.pendingBytes >= MAX_PACED_BYTES) return false;
-    return this.server.readAhead.hasRoomFor(this.#ahead.owner);
+    return this.server.memory.readAhead.hasRoomFor(this.#ahead.owner);
   }
 
   /** Tells the server how much is read ahead for this caller. */
   #weighAhead(): void {
-    const { readAhead } = this.server;
+    const { readAhead } = this.server.memory;
     const ahead = this.#ahead;
     readAhead.add(ahead.owner, -ahead.bytes);
     ahead.owner =
@@ -445,6 +432,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       }
       if (!this.#findCommand()) return;
       this.#isOwing = false;
+      this.#releaseUpload();
+      this.#upload = this.flow.takeUpload();
       if (
         this.#mayGoFast() &&
         (bucket === null || this.#pace.isOpen(bucket)) &&
@@ -488,7 +477,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
 
   #maxUnderWay({ mayBeLarge, way }: Command): number {
     if (mayBeLarge !== true) return MAX_COMMANDS;
-    return way === 'read' && this.#readsLarge ? 1 : MAX_LARGE_COMMANDS;
+    const isLarge = way === 'read' ? this.#readsLarge : way === 'write' && this.#writesLarge;
+    return isLarge || (this.socket.writableLength > 0 && this.server.memory.isShort) ? 1 : MAX_LARGE_COMMANDS;
   }
 
   #mayStart(way: Command['way'], max: number): boolean {
@@ -553,14 +543,16 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     this.#wait = waits === true ? new AbortController() : null;
     const ending = this.#wait?.signal;
-    const { limits, commandNames, conversions } = this.server;
+    const { limits, commandNames, memory } = this.server;
+    if (waits === true || isBlockingRead(command)) this.#releaseUpload();
+    if (right === 'write' && command.mayBeLarge === true) this.flow.unsent.holdsOnlyCopies = true;
     const record = right === null ? null : recordRequest(commandNames, this.auth);
     const call = {
       timeoutMs: limits.commandTimeoutMs,
       signal: isBlockingRead(command) ? (this.#readWait = new AbortController()).signal : undefined,
       waiter: ending && this.#waiterUntil(ending),
       onCommand: record?.onCommand,
-      conversions,
+      memory,
       version: this.#own.version,
     };
     const started: Started = {
@@ -573,16 +565,30 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       shrinkings: this.#shrinkings,
       call,
       state: 'running',
-      expectedBytes: 0,
-      release: null,
+      upload: this.#upload,
+      reserved: null,
     };
-    this.#expect(started, way, 1);
-    this.#run(started);
+    this.#upload = null;
+    // Without a leader, pops would wait for each other's timeouts.
+    const turn = command.removes === true && this.server.node.leader !== null ? memory.pops.turn() : null;
+    started.reserved = turn;
+    this.#expect(started, turn?.isWaiting === true ? 'alone' : way, 1);
+    if (turn?.isWaiting === true) void turn.settled().then(() => this.#runAfterTurn(started, turn));
+    else this.#run(started);
+  }
+
+  /** The caller of a pop may have given up or lost its permission while it waited, and the value would then be lost. */
+  #runAfterTurn(started: Started, turn: Reservation): void {
+    if (!this.socket.writable) return;
+    const isAllowed = started.shrinkings === this.#shrinkings && this.auth?.may('write') !== false;
+    if (!isAllowed || mayHaveLeft(this.socket, turn)) this.#onEnd(started, popRefusal(), true);
+    else this.#run(started);
   }
 
   #run(started: Started): void {
     const { command, call } = started;
     const client = this.#clients.of(this.#scope);
+    if (command.waits === true) started.reserved?.release();
     if (isDirect(command)) startOperation(client, command.request, call, this.#listener, started);
     else tellOutcome(command.run(client, call), this.#listener, started);
   }
@@ -594,6 +600,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   }
 
   #onEnd(started: Started, outcome: unknown, isError: boolean): void {
+    started.upload?.release();
     if (started.state === 'dropped') return;
     const { command, record, ending } = started;
     let reply = outcome as RespReply;
@@ -605,7 +612,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     } catch (error) {
       record?.end(error);
       if (this.#isStoppedWait(started, error)) {
-        this.#due.splice(this.#due.indexOf(started));
+        this.#due.cutAt(started);
         this.#hangUp();
       }
       reply =
@@ -615,86 +622,50 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     if (command.way === 'write' && command.mayBeLarge === true && isLargeReply(reply)) this.#way = 'alone';
     const bytes = replyWeightOf(reply);
-    if (command.right === 'read' && command.mayBeLarge === true)
-      this.#readsLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
-    if (this.server.conversions.admitsNow(bytes)) this.#settle(started, reply);
-    else this.#convert(started, reply, bytes);
+    const turn = command.removes === true ? started.reserved : null;
+    if (command.removes === true) {
+      this.server.memory.pops.note(bytes);
+      started.reserved = null;
+    }
+    if (command.mayBeLarge === true) {
+      if (command.right === 'read') this.#readsLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
+      else this.#writesLarge = bytes > MAX_PIPELINED_RESULT_BYTES;
+    }
+    if (this.server.memory.conversions.admitsNow(bytes)) this.#settle(started, reply);
+    else if (this.socket.writable) this.#convert(started, reply, bytes);
+    // Only now is the value counted in place of its estimate.
+    turn?.release();
   }
 
   /** The command stays under way until its reply has been converted, so no later reply can overtake it. */
   #convert(started: Started, reply: RespReply, bytes: number): void {
-    const { conversions } = this.server;
-    const { command, version } = started;
-    // Writes may have joined a read of a service.
-    const isRepeatable = command.right === 'read' && command.way !== 'service' && !isBlockingRead(command);
-    if (isRepeatable && bytes > MAX_PIPELINED_RESULT_BYTES) this.#way = 'alone';
-    const mustWait = isRepeatable && bytes > MAX_PIPELINED_RESULT_BYTES && !this.#isNext(started);
-    const reserved = started.release ?? (mustWait ? null : conversions.tryReserve(bytes));
-    if (reserved === null && isRepeatable) {
-      this.#postpone(started, bytes);
+    const converting = this.#due.convert(started, reply, bytes);
+    if (converting === null || (this.#way === 'read' && bytes > MAX_PIPELINED_RESULT_BYTES))
+      this.#way = 'alone';
+    if (converting !== null) {
+      converting.then(
+        (converted) => this.#settle(started, converted),
+        (error: unknown) => this.#settle(started, failureLine(error)),
+      );
       return;
     }
-    const convert = async (): Promise<void> => {
-      started.release = reserved ?? (await conversions.reserve(bytes));
-      const converted = new Converted(bytes + (bytes >> 1));
-      await conversions.run(replySteps(converted.out, reply, version));
-      this.#settle(started, converted);
-    };
-    const done = convert().catch((error: unknown) => this.#settle(started, failureLine(error)));
-    if (command.right === 'write') void conversions.ofWrite(done);
-  }
-
-  #settle(started: Started, reply: RespReply): void {
-    started.release?.();
-    if (started.state === 'dropped') return;
-    const hasShrunk = started.command.right === 'read' && started.shrinkings !== this.#shrinkings;
-    this.#fill(started, [hasShrunk ? errorLine(SHRUNK) : reply]);
-  }
-
-  /** Whether all earlier commands have their replies, and the client is reading them. */
-  #isNext(started: Started): boolean {
-    return !this.flow.has(Hold.output) && this.#due.find(({ replies }) => replies === null) === started;
-  }
-
-  /**
-   * Drops the result of a read, to read it again when there is memory for it. The commands behind it are reads, too. They are
-   * repeated as well, or they would show an older state than it does.
-   */
-  #postpone(first: Started, bytes: number): void {
-    const due = this.#due;
-    for (let i = due.indexOf(first); i < due.length; i++) {
-      const read = due[i]!;
-      if (!isStarted(read)) continue;
-      if (read.replies !== null) {
-        this.#underWay++;
-        if (this.socket.writable) this.flow.count(1);
-      }
-      const expectedBytes = read === first ? bytes : read.expectedBytes;
-      const again: Started = {
-        ...read,
-        replies: null,
-        record: null,
-        state: 'postponed',
-        expectedBytes,
-        release: null,
-      };
-      due[i] = again;
-      read.state = 'dropped';
-    }
-    this.#way = 'alone';
+    const reopened = this.#due.postpone(started);
+    this.#underWay += reopened;
+    this.flow.count(reopened);
     this.#schedule(nextTick);
   }
 
-  #resumeRead(): void {
-    const read = this.#due[0];
-    if (read === undefined || !isStarted(read) || read.state !== 'postponed' || this.flow.has(Hold.output))
-      return;
-    read.state = 'running';
-    void this.server.conversions.reserve(read.expectedBytes).then((release) => {
-      // A read that was postponed before it had a result reserves nothing.
-      if (read.expectedBytes > 0) read.release = release;
+  #settle(started: Started, reply: RespReply): void {
+    if (started.state === 'dropped') return;
+    const hasShrunk = started.command.right === 'read' && started.shrinkings !== this.#shrinkings;
+    if (hasShrunk || !(reply instanceof Converted)) started.reserved?.release();
+    this.#fill(started, [hasShrunk ? errorLine(SHRUNK) : reply]);
+  }
+
+  #readAgain(read: Started): void {
+    void Promise.resolve(read.reserved?.settled()).then(() => {
       if (this.socket.writable) this.#run(read);
-      else release();
+      else read.reserved?.release();
     });
   }
 
@@ -719,42 +690,4 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     // After the client has settled the other commands of this turn, so that there is one write.
     this.#schedule(nextTick);
   }
-
-  #sendReplies(): void {
-    const out = this.#replies;
-    let done = 0;
-    for (const { replies, version } of this.#due) {
-      if (replies === null) break;
-      for (const reply of replies) {
-        if (reply instanceof Converted && reply.out.position > MAX_COPIED_REPLY_BYTES) {
-          reply.writeHead(out);
-          if (out.position > 0) this.flow.send(out);
-          this.flow.send(reply.out);
-        } else writeReply(out, reply, version);
-      }
-      done++;
-    }
-    if (done === 0) return;
-    const wasFull = this.#due.length >= MAX_COMMANDS;
-    this.#due.splice(0, done);
-    if (out.position > 0) this.flow.send(out);
-    if (wasFull) this.#schedule(setImmediate);
-  }
-}
-
-function isStarted(due: Due): due is Started {
-  return 'command' in due;
-}
-
-function isBlockingRead(command: Command): boolean {
-  return (
-    command.way === 'alone' &&
-    command.right === 'read' &&
-    isDirect(command) &&
-    'waitMs' in command.request.fields
-  );
-}
-
-function isDirect(command: Command): command is OperationCommand {
-  return command instanceof OperationCommand && !command.waits;
 }

@@ -41,6 +41,8 @@ export class RespParser {
   #at = 0;
   /** Words that the array which is being read still lacks. */
   #missing = 0;
+  /** The size of that array up to the end of the latest word whose length is known. */
+  #declaredBytes = 0;
   /** Where the line that `#length` has read ends. */
   #lineEnd = 0;
 
@@ -51,6 +53,12 @@ export class RespParser {
 
   get pendingBytes(): number {
     return this.#input.position - this.#start;
+  }
+
+  /** After `next` has returned false: the size that the incomplete command can reach, or less while it is small. */
+  get expectedBytes(): number {
+    const known = Math.max(this.pendingBytes, this.#declaredBytes);
+    return this.#missing > 1 && known > MAX_LINE_BYTES ? this.#maxBytes : known;
   }
 
   /** The input after the command that was found. Valid as long as `buffer` is. */
@@ -115,15 +123,15 @@ export class RespParser {
   }
 
   /** Gives back the memory of a large command that is done. */
-  trim(): void {
-    if (this.pendingBytes === 0 && this.buffer.length > KEPT_BYTES) this.clear();
+  trim(maxKeptBytes: number = KEPT_BYTES): void {
+    if (this.pendingBytes === 0 && this.buffer.length > maxKeptBytes) this.clear();
   }
 
   /** Drops all input. */
   clear(): void {
     this.#input.leave(FIRST_BYTES);
     this.#bounds.length = 0;
-    this.#start = this.#at = this.#missing = 0;
+    this.#start = this.#at = this.#missing = this.#declaredBytes = 0;
   }
 
   /**
@@ -137,6 +145,7 @@ export class RespParser {
       if (!(this.buffer[this.#start] === ARRAY ? this.#readArray() : this.#readLine())) return false;
       this.bytes = this.#at - this.#start;
       this.#start = this.#at;
+      this.#declaredBytes = 0;
     } while (this.count === 0);
     this.found++;
     return true;
@@ -159,7 +168,10 @@ export class RespParser {
       const end = this.#lineEnd + length;
       if (end - this.#start > this.#maxBytes)
         throw tooLarge(`a command may have at most ${this.#maxBytes} bytes`);
-      if (end + 2 > position) return false;
+      if (end + 2 > position) {
+        this.#declaredBytes = end + 2 - this.#start;
+        return false;
+      }
       if (buffer[end] !== CR || buffer[end + 1] !== LF)
         throw broken('a bulk string is longer than its declared length');
       this.#bounds[2 * this.count] = this.#lineEnd;

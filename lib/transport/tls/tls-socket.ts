@@ -58,8 +58,11 @@ interface Implementation {
   _writev: ((chunks: Chunks, done: Done) => void) | null;
 }
 
-/** At most this much of a TLS socket's output is encrypted before the other side has received it. */
-export const PIECE_BYTES: number = 1 << 20;
+/**
+ * At most this much of a TLS socket's output is encrypted before the kernel has taken it. Node keeps the buffer of the
+ * largest piece until the connection ends.
+ */
+export const PIECE_BYTES: number = 64 << 10;
 
 /**
  * Makes a TLS socket write long output in pieces.

@@ -1,9 +1,9 @@
 // @shares-process
 import { Writable } from 'node:stream';
 import t from '../../support/tap.ts';
-import { Budget, OutputBudget } from '../../../lib/server/connections/budget.ts';
 import { Flow, type FlowConnection } from '../../../lib/server/connections/flow.ts';
 import type { ServerState } from '../../../lib/server/connections/server-state.ts';
+import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
@@ -54,11 +54,8 @@ t.test('a preamble that arrived while the process was stalled is in time', async
 });
 
 t.test('output stays intact until the socket has sent it', async (t) => {
-  const server = {
-    limits: { pauseOutputBytes: Infinity, maxOutputBytes: Infinity },
-    input: new Budget(Infinity, 'requests'),
-    output: new OutputBudget({ stallTimeoutMs: 90_000, maxTotalOutputBytes: Infinity }),
-  } as unknown as ServerState;
+  const limits = { pauseOutputBytes: Infinity, maxOutputBytes: Infinity };
+  const server = { limits, memory: new RequestMemory(limits) } as unknown as ServerState;
   for (const kind of ['free', 'blocked', 'blocked TLS'])
     for (const bytes of [100, 20_000, 300_000]) {
       const sent: Buffer[] = [];

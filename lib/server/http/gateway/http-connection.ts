@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { isEncrypted } from '../../../transport/tls/tls-acceptor.ts';
 import { type AuthContext, LAST_ANSWERS_MS } from '../../access/auth-context.ts';
-import type { UnsentOutput } from '../../connections/budget.ts';
+import type { UnsentOutput } from '../../memory/budget.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import type { ArrivingRequest } from '../http-body.ts';
 import { rawReply, type Reply } from '../http-reply.ts';
@@ -79,7 +79,7 @@ export class HttpConnection implements ListedConnection {
     // Each request is identified again, so only a certificate, which belongs to the connection, can end it.
     if (this.auth !== null)
       this.auth.events = { onChange() {}, onRevoked() {}, onRetired: () => this.#retire() };
-    this.unsent = server.output.watch(socket, (why) => {
+    this.unsent = server.memory.output.watch(socket, (why) => {
       server.log.warn('http CONNECTION_LOST', { code: 'CONNECTION_LOST' }, why);
       socket.destroy();
     });
@@ -200,6 +200,7 @@ export class HttpConnection implements ListedConnection {
   }
 
   readonly #next = (): void => {
+    this.unsent.holdsOnlyCopies = false;
     this.#unanswered.shift();
     this.#count();
     // The client has disconnected, or was told that this answer is the last one.

@@ -4,7 +4,8 @@ import { refuseConfined, refuseFast, refuseRequest, refuseWithout } from '../../
 import { type AuthContext, REVOKED, SHRUNK } from '../../access/auth-context.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import { FULL } from '../../connections/reserved-places.ts';
-import { BodyBudget, readBody } from '../http-body.ts';
+import { FREE_BYTES } from '../../memory/input-memory.ts';
+import { BodyReservation, readBody } from '../http-body.ts';
 import {
   errorReply,
   failureReply,
@@ -16,7 +17,6 @@ import {
 import { isPlain, plainBody } from '../http-content.ts';
 import { Request } from '../http-request.ts';
 import { METHODS, type Route, titleOf } from '../http-routes.ts';
-import { waitingJsonBytes } from '../json/json-thread.ts';
 import { recordAdminReply } from '../../audit/audit-events.ts';
 import { NOT_RECORDED } from '../../audit/audit-log.ts';
 import type { Exchange, HttpConnection } from './http-connection.ts';
@@ -26,9 +26,6 @@ import type { CommandNames } from '../../audit/command-names.ts';
 import type { SharedClients } from '../../shared-clients.ts';
 import { recordRequest } from '../../audit/request-record.ts';
 import { reachesAllOf } from '../../access/caller.ts';
-
-/** Limits the values that wait to be converted to JSON: they are not replies yet, but use as much memory. */
-const MAX_WAITING_JSON_BYTES = 256 << 20;
 
 /** The largest size of a request besides its value: frame header, command, name and key. */
 const FRAME_OVERHEAD_BYTES = 2_048;
@@ -43,7 +40,6 @@ export class RequestAnswerer {
   readonly #clients: SharedClients;
   readonly #findRoute: (incoming: IncomingMessage) => Route | Reply;
   readonly #policy: DefencePolicy;
-  readonly #bodies: BodyBudget;
   /** Replies that do not end by themselves. */
   readonly #endless = new Set<ReplyStream>();
   /** Its reason is the answer to requests that only wait. */
@@ -56,7 +52,6 @@ export class RequestAnswerer {
     this.#findRoute = createRouter(routes);
     this.#policy = defencePolicy(server.options.listen.host, server.options.allowedHosts);
     this.maxBodyBytes = Math.max(1, server.node.maxFrameBytes - FRAME_OVERHEAD_BYTES);
-    this.#bodies = new BodyBudget(server.limits.maxTotalBodyBytes, this.maxBodyBytes);
   }
 
   /** Answers any request; never rejects. */
@@ -115,7 +110,7 @@ export class RequestAnswerer {
   /** All steps of a request, in order. An error that is thrown here becomes the reply, and the body is not read. */
   async #replyTo(exchange: Exchange, route: Route | Reply): Promise<Reply> {
     const { connection, incoming, outgoing } = exchange;
-    const { limits, places } = this.#server;
+    const { limits, memory, places } = this.#server;
     const { auth } = connection;
     connection.begin(incoming.headers);
     if (auth !== null) auth.chosenNamespace = undefined;
@@ -131,16 +126,17 @@ export class RequestAnswerer {
 
     const caller = auth?.caller;
     refused = auth && refuseConfined(auth, route);
-    refused ??= this.#refuseUnderBackpressure(incoming, route);
+    if (places.has(incoming.socket) && !places.isOpenFor(route.path)) refused ??= noPlace();
     if (refused !== null) return refused;
     if (this.#isAboutData(route)) this.#charge(exchange, route);
     const { maxBodyBytes } = this;
     const request = new Request(incoming, limits, this.#closing.signal);
-    request.conversions = this.#server.conversions;
-    const reservation = this.#bodies.open(outgoing, request.call.timeoutMs);
+    request.memory = memory;
+    request.outgoing = outgoing;
+    connection.unsent.holdsOnlyCopies = route.right === 'write';
+    const reservation = new BodyReservation(memory.bodies, outgoing, maxBodyBytes, request.maxMemoryWaitMs);
     if (auth !== null) endWithRight(exchange, route, auth);
-    const bodyLimits = { maxBytes: maxBodyBytes, silenceMs: limits.headersTimeoutMs };
-    const body = await readBody(incoming, bodyLimits, reservation);
+    const body = await readBody(incoming, maxBodyBytes, reservation);
     const { headers } = incoming;
     request.body = isPlain(headers, body) ? body : await plainBody(headers, body, maxBodyBytes, reservation);
     // A body can take minutes, and the caller may have lost the permission in the meantime.
@@ -169,12 +165,6 @@ export class RequestAnswerer {
     if (auth !== null) auth.chosenNamespace = request.namespace;
   }
 
-  #refuseUnderBackpressure({ socket }: IncomingMessage, { path }: Route): Reply | null {
-    const { output, places } = this.#server;
-    if (places.has(socket) && !places.isOpenFor(path)) return noPlace();
-    return output.exceeded || waitingJsonBytes() > MAX_WAITING_JSON_BYTES ? tooManyReplies() : null;
-  }
-
   /** Counts a request against its caller's rate limit. Throws if there are too many. */
   #charge(exchange: Exchange, route: Route): void {
     const { connection } = exchange;
@@ -191,11 +181,13 @@ export class RequestAnswerer {
   }
 
   /**
-   * Returns the reply, or a refusal if there is no capacity for it: hundreds of replies may have been requested before
-   * any could be counted. A request that only reads can be repeated.
+   * Returns the reply, or a refusal if it is large and would make the server close other connections. That limits the routes
+   * which reserve no memory. A request that only reads can be repeated.
    */
   #ifItFits({ method }: Route, reply: Reply): Reply {
-    if (method !== 'GET' || this.#server.output.hasCapacityFor(reply.body?.length ?? 0)) return reply;
+    const bytes = reply.body?.length ?? 0;
+    if (method !== 'GET' || bytes <= FREE_BYTES || this.#server.memory.output.hasCapacityFor(bytes))
+      return reply;
     reply.stream?.close();
     return tooManyReplies();
   }

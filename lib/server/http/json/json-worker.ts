@@ -61,7 +61,9 @@ function serve(port: MessagePort): void {
       const { bytes, ...more } = 'bytes' in result ? result : { bytes: result };
       const { buffer, byteOffset, length } = bytes;
       const answer = { id, view: new DataView(buffer, byteOffset, length), ...more };
-      port.postMessage(answer, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
+      // The input leaves too. This thread would otherwise gather as much garbage as the main one before it collects any.
+      const leaving = new Set([view.buffer, buffer].filter(({ byteLength }) => byteLength > LARGE_BYTES));
+      port.postMessage(answer, [...leaving] as ArrayBuffer[]);
     } catch (error) {
       const { name, message } = error as Error;
       port.postMessage({ id, problem: { name, message } });

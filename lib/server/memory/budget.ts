@@ -44,7 +44,7 @@ export class Budget<Kind extends Share = Share> {
   /** Called by a share whose size has changed. */
   add(bytes: number): void {
     this.#bytes += bytes;
-    if (!this.exceeded || this.#isRelieving) return;
+    if (bytes < 0 || !this.exceeded || this.#isRelieving) return;
     this.#isRelieving = true;
     // Deferred, because the node may be in the middle of a turn and about to answer the connection that is closed.
     soon(() => {
@@ -56,13 +56,16 @@ export class Budget<Kind extends Share = Share> {
   #relieve(): void {
     // Much may have been sent since the connections were last weighed.
     for (const share of this.shares) share.weigh();
-    if (!this.exceeded) return;
+    // Bytes that cannot be taken back are no reason to close the connections that hold few, or none.
+    let sparedBytes = 0;
+    for (const share of this.shares) if (share.holdsOnlyCopies) sparedBytes += share.bytes;
+    if (this.hasCapacityFor(-sparedBytes)) return;
     const nowMs = performance.now();
     closeLargest(
-      this.shares,
+      [...this.shares].filter((share) => !share.holdsOnlyCopies),
       (share) => share.bytes * (1 + share.age(nowMs)),
       (share) => share.cutOff(this.#why),
-      () => this.#bytes,
+      () => this.#bytes - sparedBytes,
       this.#maxBytes,
     );
   }
@@ -70,6 +73,8 @@ export class Budget<Kind extends Share = Share> {
 
 /** What one connection holds of a budget. */
 abstract class Share {
+  /** Set while the bytes may include popped values. Such a connection is closed only if they stop moving. */
+  holdsOnlyCopies = false;
   readonly #budget: Budget;
   readonly #cutOff: CutOff;
   #bytes = 0;

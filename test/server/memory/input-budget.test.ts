@@ -3,7 +3,8 @@ import t from '../../support/tap.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { Budget, UnfinishedInput } from '../../../lib/server/connections/budget.ts';
+import type { ServerState } from '../../../lib/server/connections/server-state.ts';
+import { Budget, UnfinishedInput } from '../../../lib/server/memory/budget.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
@@ -47,7 +48,7 @@ t.test('partial frames are limited for all connections together', async (t) => {
     client.socket.write(frame);
   }
   await until('the end of as many as must go', () => server.connections.binary <= most / frame.length);
-  const { input } = server as unknown as { readonly input: Budget };
+  const { input } = (server as unknown as ServerState).memory;
   t.ok(input.bytes <= most);
   const other = new BinaryClient(server.port, encodePreamble());
   other.socket.write(pushFrame(1, 'other', 1));

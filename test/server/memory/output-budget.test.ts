@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/client/index.ts';
-import { OutputBudget } from '../../../lib/server/connections/budget.ts';
+import { OutputBudget } from '../../../lib/server/memory/budget.ts';
 import { ServerState } from '../../../lib/server/connections/server-state.ts';
 import { ServerLog } from '../../../lib/server/server-log.ts';
 import { HttpGateway } from '../../../lib/server/http/gateway/http-gateway.ts';
@@ -121,7 +121,7 @@ async function open(
   await client.push('large', 'x'.repeat(MIB));
   await client.close();
   await until('the end of that client', () => server.connections.total === 0);
-  const { output } = server as unknown as { readonly output: OutputBudget };
+  const { output } = (server as unknown as ServerState).memory;
   return { server, output, port: server.port };
 }
 
@@ -202,7 +202,7 @@ t.test('replies that were all requested at once are counted before they are kept
     null,
     null,
   );
-  const { output } = state;
+  const { output } = state.memory;
   const gateway = new HttpGateway(state, (await loadHttp(BUILT_IN, PROTOCOL_IMPORTS)).extensions, new Map());
   node.holding = true;
   const connections = Array.from({ length: 30 }, () => new StuckConnection(GET));

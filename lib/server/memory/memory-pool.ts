@@ -1,0 +1,137 @@
+import { performance } from 'node:perf_hooks';
+
+/** The finished replies of some pools, which their clients have yet to read. */
+export class KeptMemory {
+  bytes = 0;
+  /** In the order in which they get memory that is given back. */
+  readonly pools: MemoryPool[] = [];
+}
+
+/**
+ * Hands out memory in the order of the requests. A holder first works with an estimate, and may then keep the bytes of its
+ * result for as long as its client needs to read them. These two have separate limits, so that one slow client does not
+ * delay a request that needs all the memory for work. A request that exceeds the limit works alone.
+ *
+ * A holder must not wait for more memory of the same pool, or two holders could wait for each other.
+ */
+export class MemoryPool {
+  readonly #maxWorkBytes: number;
+  readonly #maxKeptBytes: number;
+  readonly #kept: KeptMemory;
+  readonly #waiting = new Set<Reservation>();
+  #workBytes = 0;
+
+  /** @param maxKeptBytes nothing is granted while `kept` is this large. Of pools that share it, a lower limit waits sooner. */
+  constructor(maxWorkBytes: number, maxKeptBytes: number = Infinity, kept: KeptMemory = new KeptMemory()) {
+    this.#maxWorkBytes = maxWorkBytes;
+    this.#maxKeptBytes = maxKeptBytes;
+    this.#kept = kept;
+    kept.pools.push(this);
+  }
+
+  get workBytes(): number {
+    return this.#workBytes;
+  }
+
+  /** Whether requests wait until clients have read earlier replies. */
+  get isFull(): boolean {
+    return this.#kept.bytes >= this.#maxKeptBytes;
+  }
+
+  /** The reservations that have not been granted, oldest first. */
+  get waiting(): ReadonlySet<Reservation> {
+    return this.#waiting;
+  }
+
+  /** The reservation is granted at once if it fits. It must be released in either case. */
+  reserve(bytes: number): Reservation {
+    const reservation = new Reservation(this, bytes);
+    this.#waiting.add(reservation);
+    this.#grant();
+    return reservation;
+  }
+
+  /** Counts bytes that exist already, whether or not they fit. */
+  keep(bytes: number): Reservation {
+    const reservation = new Reservation(this, 0);
+    reservation.grant();
+    reservation.keep(bytes);
+    return reservation;
+  }
+
+  /** Called by a reservation whose size changes, or that no longer waits. */
+  update(reservation: Reservation, moreWorkBytes: number, moreKeptBytes: number): void {
+    this.#waiting.delete(reservation);
+    this.#workBytes += moreWorkBytes;
+    this.#kept.bytes += moreKeptBytes;
+    for (const pool of this.#kept.pools) pool.#grant();
+  }
+
+  #grant(): void {
+    for (const next of this.#waiting) {
+      const fits = this.#workBytes === 0 || this.#workBytes + next.wantedBytes <= this.#maxWorkBytes;
+      if (!fits || this.isFull) return;
+      this.#waiting.delete(next);
+      this.#workBytes += next.wantedBytes;
+      next.grant();
+    }
+  }
+}
+
+/** The memory of one request, or its place in the line for that memory. */
+export class Reservation {
+  readonly wantedBytes: number;
+  readonly sinceMs: number = performance.now();
+  readonly pool: MemoryPool;
+  #state: 'waiting' | 'granted' | 'released' = 'waiting';
+  #workBytes = 0;
+  #keptBytes = 0;
+  #settled: Promise<void> | undefined;
+  #settle: (() => void) | undefined;
+
+  constructor(pool: MemoryPool, wantedBytes: number) {
+    this.pool = pool;
+    this.wantedBytes = wantedBytes;
+  }
+
+  get isWaiting(): boolean {
+    return this.#state === 'waiting';
+  }
+
+  get isGranted(): boolean {
+    return this.#state === 'granted';
+  }
+
+  /** Resolves when the reservation has been granted or released. */
+  settled(): Promise<void> {
+    if (!this.isWaiting) return Promise.resolve();
+    return (this.#settled ??= new Promise((resolve) => (this.#settle = resolve)));
+  }
+
+  /** Called by the pool. */
+  grant(): void {
+    this.#state = 'granted';
+    this.#workBytes = this.wantedBytes;
+    this.#settle?.();
+  }
+
+  /** Ends the work, and keeps only so many bytes. */
+  keep(bytes: number): void {
+    if (this.isGranted) this.#resize(bytes);
+  }
+
+  /** Gives the memory or the place in the line back. Idempotent. */
+  readonly release = (): void => {
+    if (this.#state === 'released') return;
+    this.#state = 'released';
+    this.#resize(0);
+    this.#settle?.();
+  };
+
+  #resize(keptBytes: number): void {
+    const [workBytes, before] = [this.#workBytes, this.#keptBytes];
+    this.#workBytes = 0;
+    this.#keptBytes = keptBytes;
+    this.pool.update(this, -workBytes, keptBytes - before);
+  }
+}

@@ -1,0 +1,27 @@
+// The whole table of crowds, of which request-costs.slow.test.ts has a sample, and a load beyond the nodes' memory.
+import t from '../support/tap.ts';
+import { TestCluster } from '../support/cluster/test-cluster.ts';
+import { checkCrowd, CROWDS, peakMibOf, PROTOCOLS, SKIP as skip } from './support/crowds.ts';
+
+for (const [name, crowd] of Object.entries(CROWDS))
+  for (const protocol of crowd.protocols ?? PROTOCOLS)
+    for (const hasTls of [false, true])
+      t.test(`${crowd.callers} ${name}, ${protocol}${hasTls ? ', TLS' : ''}`, { skip }, (t) =>
+        checkCrowd(t, crowd, protocol, hasTls),
+      );
+
+t.test('a load of 1 GB into nodes of 256 MiB', { skip }, async (t) => {
+  const cluster = await TestCluster.start(t, { args: ['--max-memory-mb=256'] });
+  const client = await cluster.client({ timeoutMs: 120_000 });
+  const values = Array.from({ length: 100 }, (_, n) => String(n).padEnd(1000, '.'));
+  let sent = 0;
+  const load = async (): Promise<void> => {
+    while (sent++ < 10_000) await client.pushMany('s', values);
+  };
+  await Promise.all(Array.from({ length: 64 }, load));
+  t.equal(await client.size('s'), 1_000_000);
+  for (const node of cluster.nodes) {
+    const peakMib = peakMibOf(node);
+    t.ok(peakMib <= 256, `node ${node.id} has used at most ${peakMib} MiB`);
+  }
+});

@@ -1,0 +1,253 @@
+// What callers see when the memory of requests is short.
+import { once } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
+import t, { type Test } from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import type { ServerState } from '../../../lib/server/connections/server-state.ts';
+import type { Reservation } from '../../../lib/server/memory/memory-pool.ts';
+import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeCommand } from '../../../protocol/client/client-codec.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
+import { until } from '../../support/until.ts';
+import { encode, RespClient } from '../resp/support/resp-client.ts';
+import { BinaryClient, pushFrame } from '../support/binary.ts';
+import { ask } from '../support/http.ts';
+import { serveOneNode } from '../support/serve-one-node.ts';
+
+const MIB = 1 << 20;
+const limits = { commandTimeoutMs: 60_000 };
+const memoryOf = (server: unknown): RequestMemory => (server as ServerState).memory;
+
+const read = (memory: RequestMemory, bytes: number): Reservation =>
+  memory.reserve({ kind: 'read', bytes, isCopy: false })!;
+
+/** Keeps memory as slow readers do. Returns a function that gives it back. */
+function useUp(memory: RequestMemory, keptMib: number): () => void {
+  const reservation = read(memory, MIB);
+  reservation.keep(keptMib * MIB);
+  return reservation.release;
+}
+
+/** Starts a server whose node has 512 MiB, and a client of it. */
+async function serveSmallNode(t: Test) {
+  const node = Object.defineProperty(await startOneNode(t), 'memoryLimitBytes', { value: 512 * MIB });
+  const server = await startServer({ node, listen: { port: 0 }, limits });
+  t.teardown(() => server.close());
+  const client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
+  t.teardown(() => client.close());
+  return { node, port: server.port, client, memory: memoryOf(server) };
+}
+
+t.test('the memory is a share of the limit, unless an option sets it', async (t) => {
+  const slowReaders = (memory: RequestMemory): number => {
+    for (let count = 0; count < 1000; count++) {
+      const reservation = read(memory, 2 * MIB);
+      if (reservation.isWaiting) return count;
+      reservation.keep(2 * MIB);
+    }
+    return Infinity;
+  };
+  const sizes = [512, 2048, 4096].map((mib) => slowReaders(new RequestMemory({}, mib * MIB)));
+  t.strictSame(sizes, [32, 128, Infinity], 'at full size, slow readers are closed instead');
+  t.equal(slowReaders(new RequestMemory({ maxTotalOutputBytes: 512 * MIB }, 512 * MIB)), Infinity);
+});
+
+t.test(
+  'memory is granted in order, to one oversized result at a time, and separately to pages',
+  async (t) => {
+    const memory = new RequestMemory({ maxTotalOutputBytes: 256 * MIB });
+    const all = [5, 16, 2, 1].map((mib) => read(memory, mib * MIB));
+    const granted = (): boolean[] => all.map(({ isGranted }) => isGranted);
+    t.strictSame(granted(), [true, false, false, true]);
+    all[0]!.release();
+    all[0]!.release();
+    t.strictSame(granted(), [false, true, false, true]);
+    all[1]!.keep(16 * MIB);
+    t.strictSame(granted(), [false, true, true, true], 'a slow reader does not delay the next conversion');
+    t.ok(read(memory, 7 * MIB).isWaiting, 'nothing was given back twice');
+  },
+);
+
+t.test('large reads of all protocols wait, and nothing waits behind them', async (t) => {
+  const { node, port, client, memory } = await serveSmallNode(t);
+  const value = 'x'.repeat(200_000);
+  await client.push('s', value);
+  await client.pushMany('popped', [value, value, value]);
+  const watcher = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: 60_000 });
+  t.teardown(() => watcher.close());
+  const watch = watcher.map('m').watch('', { after: await client.map('m').put('first', 0) });
+  const change = watch[Symbol.asyncIterator]().next();
+  const release = useUp(memory, 128);
+
+  const reads = Promise.all([
+    client.top('s'),
+    ask(port, '/sTop', { body: 's' }),
+    new RespClient(port).say('top s'),
+  ]);
+  await client.map('m').put('key', value);
+  await until('four reads to wait', () => memory.waiting === 4);
+  t.equal(await client.size('s'), 1, 'a small read on the same connection');
+  t.ok((await client.pop('popped')) === value);
+  t.ok((await ask(port, '/sPop', { body: 'popped' })).text === `${value}\n`);
+  t.ok((await new RespClient(port).say('LPOP popped')) === `$200000 ${value}`);
+  for (const path of ['/healthz', '/readyz']) t.equal((await ask(port, path)).status, 200);
+  t.match((await ask(port, '/metrics')).text, /^cordwood_requests_waiting_for_memory\S* 4$/m);
+  await until('the finding', () => node.explain().findings.some(({ code }) => code === 'REQUESTS_WAIT'));
+  const impatient = await ask(port, '/sTop', { body: 's', headers: { 'x-timeout-ms': '1000' } });
+  t.equal(impatient.status, 429, 'an explicit timeout ends the wait');
+
+  release();
+  const [binary, http, resp] = await reads;
+  t.ok(binary === value && http.text === `${value}\n` && resp === `$200000 ${value}`);
+  t.match((await change).value, { key: 'key' });
+  t.strictSame(memory.findings, []);
+  t.ok(read(memory, MIB).isGranted);
+});
+
+t.test('slow readers of large results delay neither smaller reads nor watchers', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  const [value, page, whole] = [100_000, 1_000_000, 2_000_000].map((bytes) => 'x'.repeat(bytes));
+  await client.pushMany([
+    ['value', value],
+    ['page', page],
+  ]);
+  await client.push('whole', whole);
+  const after = await client.map('m').put('first', 0);
+  const releases = [useUp(memory, 64)];
+  const wholes = Promise.all([client.top('whole'), client.top('whole'), client.top('whole')]);
+  await until('one of them to wait', () => memory.waiting === 1);
+  t.ok((await client.top('page')) === page, 'a page, on the same connection');
+  releases.push(useUp(memory, 32));
+  const secondPage = client.top('page');
+  await until('the page to wait', () => memory.waiting === 2);
+  t.ok((await client.top('value')) === value);
+  t.ok((await new RespClient(port).say('top value')) === `$100000 ${value}`);
+  await client.map('m').put('key', whole);
+  for await (const { key } of client.map('m').watch('', { after })) {
+    t.equal(key, 'key');
+    break;
+  }
+  for (const release of releases) release();
+  t.ok((await wholes).every((got) => got === whole) && (await secondPage) === page);
+});
+
+t.test('pops wait while clients have yet to read many popped values', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  await client.pushMany('s', ['a', 'b', 'c', 'd', 'e']);
+  const { release } = memory.reserve({ kind: 'removed', bytes: 64 * MIB, isCopy: true })!;
+  const [left, leftHttp] = [new RespClient(port), new RespClient(port)];
+  left.socket.write('LPOP s\r\n');
+  leftHttp.socket.write('POST /v1/stacks/s/pop HTTP/1.1\r\nHost: localhost\r\n\r\n');
+  await until('two pops to wait', () => memory.waiting === 2);
+  const leftMs = performance.now();
+  left.socket.destroy();
+  leftHttp.socket.destroy();
+  const resp = new RespClient(port).say('LPOP s', 'LPUSH s later');
+  await until('its place', () => memory.waiting === 3);
+  const http = ask(port, '/sPop', { body: 'other' });
+  await until('a long wait', () => memory.waiting === 4 && performance.now() - leftMs > 1100);
+  t.equal(await new RespClient(port).say('LPUSH other x'), ':1', 'other writes do not wait');
+  t.equal(await client.size('s'), 5);
+  release();
+  t.equal(await resp, '$1 e :5', 'the pipeline keeps its order, and those who left have popped nothing');
+  t.equal((await http).text, 'x\n');
+});
+
+t.test('few pops start together while values are large, and all while they are small', async (t) => {
+  const { pops } = new RequestMemory({}, 512 * MIB);
+  const started = (): number => {
+    const turns = Array.from({ length: 1000 }, () => pops.turn());
+    const count = turns.filter((turn) => turn?.isWaiting !== true).length;
+    for (const turn of turns.toReversed()) turn?.release();
+    return count;
+  };
+  t.equal(started(), 8, 'before any result');
+  for (let i = 0; i < 32; i++) pops.note(10);
+  t.equal(pops.turn(), null);
+  pops.note(MIB);
+  t.equal(started(), 32);
+});
+
+t.test('a blocking pop whose client has left behind a large command takes nothing', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  memory.frames.count(16 * MIB);
+  memory.frames.wholes.reserve(16 * MIB);
+  const { socket } = new RespClient(port);
+  socket.end(`BLPOP s 0\r\n${encode('LPUSH', 'other', 'x'.repeat(500_000)).toString().slice(0, -10)}`);
+  await once(socket, 'close');
+  await client.push('s', 1);
+  t.equal(await client.size('s'), 1);
+});
+
+t.test('large uploads are paused, and a stalled one gives way to them', async (t) => {
+  const { server, port } = await serveOneNode(t, { limits: { ...limits, headersTimeoutMs: 1000 } });
+  const { frames } = memoryOf(server);
+  frames.count(128 * MIB);
+  const taken = frames.wholes.reserve(127 * MIB);
+  const stalled = new BinaryClient(port);
+  stalled.socket.write(pushFrame(1, 's', 'x'.repeat(500_000)).subarray(0, 100_000));
+  await until('its memory', () => frames.wholes.workBytes > 127 * MIB);
+  const binary = new BinaryClient(port);
+  t.teardown(() => binary.destroy());
+  binary.socket.write(pushFrame(1, 's', 'x'.repeat(2_000_000)));
+  const resp = new RespClient(port).say(encode('push', '--json-value', 's', `"${'x'.repeat(2_000_000)}"`));
+  await until('both to wait', () => frames.wholes.waiting.size === 2);
+  t.equal(await new RespClient(port).say('push s small'), ':1');
+  await stalled.closed;
+  taken.release();
+  t.strictSame([`:${String((await binary.frame(2)).value)}`, await resp].sort(), [':2', ':3']);
+  t.equal(frames.wholes.workBytes, 0);
+});
+
+t.test('a connection with popped values is not closed for their size', async (t) => {
+  const output = { pauseOutputBytes: MIB, maxOutputBytes: 2 * MIB, maxTotalOutputBytes: 2 * MIB };
+  const { node, server, port } = await serveOneNode(t, { limits: { ...limits, ...output } });
+  const local = Client.local(node, { timeoutMs: 60_000 });
+  for (let n = 0; n < 20; n++) await local.push('s', 'x'.repeat(3_000_000));
+  const client = new RespClient(port);
+  let bytes = 0;
+  client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
+  client.socket.pause().write('LPOP s\r\n'.repeat(20));
+  await until('a full socket', () => memoryOf(server).output.bytes > 2 * MIB || client.socket.destroyed);
+  for (let i = 0; i < 20; i++) await local.size('s').then(() => setImmediate());
+  t.ok((await local.size('s')) > 0, 'further pops have not started');
+  client.socket.resume();
+  const wanted = 20 * ('$3000000\r\n\r\n'.length + 3_000_000);
+  await until('the replies', () => bytes === wanted || client.socket.destroyed);
+  t.equal(bytes, wanted);
+});
+
+t.test('popped values close neither their binary connection nor any other', async (t) => {
+  const output = { maxOutputBytes: 2 * MIB, maxTotalOutputBytes: 2 * MIB };
+  const { node, server, port } = await serveOneNode(t, { limits: { ...limits, ...output } });
+  const local = Client.local(node, { timeoutMs: 60_000 });
+  const pops = new ByteWriter();
+  for (let id = 1; id <= 5; id++) {
+    await local.push('s', 'x'.repeat(3_000_000));
+    encodeCommand(pops, id, 0, 0, 0, encodeValue([StackOp.pop, 's']));
+  }
+  const idle = new RespClient(port);
+  await idle.say('PING');
+  const consumer = new BinaryClient(port);
+  t.teardown(() => consumer.destroy());
+  consumer.socket.pause().write(pops.take());
+  await until('the pops', async () => (await local.size('s')) === 0);
+  t.ok(memoryOf(server).output.exceeded);
+  t.equal(await idle.say('PING'), '+PONG');
+  consumer.socket.resume();
+  t.equal(String((await consumer.frame(6)).value).length, 3_000_000);
+});
+
+t.test('a node reports that it is at its limit of connections', async (t) => {
+  const { node, port } = await serveOneNode(t, { limits: { maxConnections: 2 } });
+  const isFull = (): boolean => node.explain().findings.some(({ code }) => code === 'CONNECTIONS_FULL');
+  await new RespClient(port).say('PING');
+  t.equal(isFull(), false);
+  t.match((await ask(port, '/metrics')).text, /^cordwood_connections_fill_ratio\S* 1$/m);
+  await new RespClient(port).say('PING');
+  t.equal(isFull(), true);
+});
