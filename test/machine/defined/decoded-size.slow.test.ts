@@ -5,7 +5,8 @@ import { readInput } from '../../../lib/machine/defined/read-input.ts';
 import fc from '../../support/fast-check.ts';
 import { collectGarbage } from '../support/run-machine.ts';
 
-const COUNT = 20_000;
+/** The heap's size varies by about 200 kB between collections, so each sample is much larger than that. */
+const SAMPLE_BYTES = 4_000_000;
 const keys = (count: number, keyOf: (i: number) => string): object =>
   Object.fromEntries(Array.from({ length: count }, (_, i) => [keyOf(i), 1]));
 
@@ -37,7 +38,11 @@ function heapOf(bytes: Uint8Array): number {
 
 for (const [name, itemOf] of Object.entries(ITEMS))
   t.test(`the estimate for ${name} is near their real size`, async (t) => {
-    const bytes = encode(Array.from({ length: COUNT }, (_, n) => itemOf(n)));
+    const listOf = (length: number): Uint8Array => encode(Array.from({ length }, (_, n) => itemOf(n)));
+    const few = listOf(1000);
+    const bytes = listOf(
+      Math.max(20_000, Math.ceil((1000 * SAMPLE_BYTES) / decodedSize(few, 0, few.length))),
+    );
     const estimate = decodedSize(bytes, 0, bytes.length);
     // The first run also compiles code, and the test's own garbage disturbs some runs.
     const measured = [heapOf(bytes), heapOf(bytes), heapOf(bytes)].sort((a, b) => a - b)[1]!;
