@@ -209,7 +209,7 @@ export class MemoryGauge {
       fill: memory.imposedFill ?? fillOf(neededBytes + 2 * pinnedBytes, own.heap + heap),
       bareFill: fillOf(bareBytes + pinnedBytes + heap, own.heap + heap / 2),
       dataBytes,
-      neededBytes: neededBytes + (this.#deps.options.backup ? BACKUP_BYTES : 0),
+      neededBytes: neededBytes + (memory.nativeBytes ?? 0) + (this.#deps.options.backup ? BACKUP_BYTES : 0),
     };
   }
 

@@ -36,6 +36,8 @@ export interface ProcessMemory {
   /** Gives a buffer back to the system at once, whatever still refers to it. Only for a node inside a program. */
   readonly discard?: ((buffer: ArrayBuffer) => void) | undefined;
   held(): HeldMemory;
+  /** What `countNativeBytes` has been told of. A cache leaves it free. */
+  readonly nativeBytes?: number | undefined;
   /** Collects all garbage now, so that `held` is what is really in use. */
   collect(): void;
 }
@@ -67,6 +69,14 @@ export function shareMemory(): () => void {
     if (isCounted) addNodes(-1);
     isCounted = false;
   };
+}
+
+let nativeBytes = 0;
+
+/** Counts memory that the runtime's figures lack, until the returned function is called once. */
+export function countNativeBytes(bytes: number): () => void {
+  nativeBytes += bytes;
+  return () => void (nativeBytes -= bytes);
 }
 
 /** Lets a node in another thread know what this one and the others hold, until `release` is called. */
@@ -101,6 +111,9 @@ export function processMemory(): ProcessMemory {
       discard,
     }),
     held,
+    get nativeBytes() {
+      return nativeBytes;
+    },
     collect() {
       SlabPool.settleAll();
       gc ??= collector();

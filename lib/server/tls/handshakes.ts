@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { networkOf } from '../../../protocol/address.ts';
+import { countNativeBytes } from '../../node/shortage/process-memory.ts';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
 import { setNewest } from '../../util/recently-used.ts';
@@ -20,6 +21,8 @@ const COUNTED_MS = 250;
 /** Parties whose handshakes failed come last for this long. */
 const REMEMBERED_MS = 60_000;
 const MAX_REMEMBERED = 10_000;
+/** What OpenSSL and Node's buffers take for a connection that has carried a large message. An idle one has half of it. */
+const CONNECTION_BYTES = 128 << 10;
 
 /** Receives an encrypted connection. `waitedMs` is how long its client had to wait for the handshake to begin. */
 type SecureListener = (socket: TLSSocket, waitedMs: number) => void;
@@ -146,6 +149,7 @@ export class Handshakes {
         // The deadline may have passed in this turn.
         if (!this.#end(handshake)) return;
         writeInPieces(socket);
+        socket.once('close', countNativeBytes(CONNECTION_BYTES));
         handshake.onSecure(socket, waitedMs);
       },
       failed: (error) => this.#failed(handshake, reasonOf(error)),

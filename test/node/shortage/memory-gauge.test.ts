@@ -6,6 +6,7 @@ import {
   type MemoryGaugeDeps,
 } from '../../../lib/node/shortage/memory-gauge.ts';
 import {
+  countNativeBytes,
   type HeldMemory,
   type ProcessMemory,
   processMemory,
@@ -147,3 +148,26 @@ t.test(
     t.strictSame([mostGarbageWith(200), mostGarbageWith(1000)], [12, 60]);
   },
 );
+
+t.test('the cache gives way to native memory, which does not count as data', async (t) => {
+  const pager = { budgetBytes: 0, memoryBytes: 0, pinnedBytes: 0 };
+  const deps = {
+    state: { heapBytes: 0, unpagedBytes: 0, pager },
+    options: { runtime: { now: () => 0 }, maxMemoryBytes: 1024 * MIB },
+    log: { snapshots: { latest: null } },
+    services: { memoryBytes: () => 0 },
+  };
+  const held = { heap: 20 * MIB, buffers: 0 };
+  const own = { held: () => held, collect: () => undefined, headroomBytes: undefined };
+  const gauge = new MemoryGauge(deps as unknown as MemoryGaugeDeps, Object.assign(processMemory(), own));
+  const look = (): [cacheMib: number, fill: number] => {
+    gauge.read(1, false, 0);
+    const { fill } = gauge.collect(0);
+    return [Math.round(pager.budgetBytes / MIB), fill];
+  };
+  const [cacheMib, fill] = look();
+  const uncount = countNativeBytes(300 * MIB);
+  t.strictSame(look(), [cacheMib - 200, fill]);
+  uncount();
+  t.strictSame(look(), [cacheMib, fill]);
+});
