@@ -48,8 +48,8 @@ export interface ServerLimits {
   readonly maxUnansweredRequests: number;
 
   /**
-   * The server stops reading requests from a connection that has this many bytes of unsent replies. Default: 1/512 of the
-   * node's memory, but between 1 and 8 MiB.
+   * The server stops reading requests from a connection that has this many bytes of unsent replies. It stops earlier while
+   * all connections together exceed their share of the node's memory. Default 8 MiB.
    */
   readonly pauseOutputBytes: number;
   /**

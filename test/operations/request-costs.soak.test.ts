@@ -1,7 +1,7 @@
 // The whole table of crowds, of which request-costs.slow.test.ts has a sample, and a load beyond the nodes' memory.
 import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
-import { checkCrowd, CROWDS, peakMibOf, PROTOCOLS, SKIP as skip } from './support/crowds.ts';
+import { checkCrowd, connectionKib, CROWDS, peakMibOf, PROTOCOLS, SKIP as skip } from './support/crowds.ts';
 
 for (const [name, crowd] of Object.entries(CROWDS))
   for (const protocol of crowd.protocols ?? PROTOCOLS)
@@ -9,6 +9,12 @@ for (const [name, crowd] of Object.entries(CROWDS))
       t.test(`${crowd.callers} ${name}, ${protocol}${hasTls ? ', TLS' : ''}`, { skip }, (t) =>
         checkCrowd(t, crowd, protocol, hasTls),
       );
+
+for (const protocol of PROTOCOLS)
+  t.test(`an idle connection costs what docs/sizing.md says, ${protocol}`, { skip }, async (t) => {
+    const [plain, tls] = [await connectionKib(t, protocol, false), await connectionKib(t, protocol, true)];
+    t.ok(plain <= 20 && tls <= 80, `${plain} KiB, and ${tls} KiB with TLS`);
+  });
 
 t.test('a load of 1 GB into nodes of 256 MiB', { skip }, async (t) => {
   const cluster = await TestCluster.start(t, { args: ['--max-memory-mb=256'] });

@@ -208,7 +208,7 @@ export class Flow {
     this.#holdsOutput = bytes > 0;
     if (bytes > limits.maxOutputBytes && !this.unsent.holdsOnlyCopies)
       this.#connection.cutOff('the client does not read its responses as fast as it sends requests');
-    else if (bytes > memory.pauseOutputBytes || (memory.isShort && this.#socket.writableNeedDrain))
+    else if (bytes > limits.pauseOutputBytes || (memory.isShort && this.#socket.writableNeedDrain))
       this.hold(Hold.output);
   }
 

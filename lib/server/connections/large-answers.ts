@@ -4,7 +4,7 @@ import type { RawResult, RequestMemory } from '../memory/request-memory.ts';
 import { type Flow, Hold } from './flow.ts';
 
 /** With this many dropped answers, all further queries of the connection wait. Each would be answered only to be dropped. */
-const MAX_DROPPED = 64;
+const MAX_DROPPED = 1024;
 
 interface Dropped {
   readonly result: RawResult;

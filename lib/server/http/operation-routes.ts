@@ -11,7 +11,7 @@ import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
 import type { Steps } from '../conversions.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
-import { mayHaveLeft, popRefusal } from '../memory/pop-memory.ts';
+import { awaitTurn, popRefusal, sourceOf } from '../memory/pop-memory.ts';
 import type { RawResult } from '../memory/request-memory.ts';
 import type { Form } from './content-types.ts';
 import { emptyReply, errorReply, type Reply } from './http-reply.ts';
@@ -170,6 +170,8 @@ interface Answering {
   readonly asked: OperationRequest;
   readonly form: Form;
   readonly after: Refinement['after'];
+  /** See `sourceOf`. */
+  readonly source: string | undefined;
 }
 
 /** Executes a request, and replies in the form that it asks for, or in the `usual` one. */
@@ -179,22 +181,25 @@ export function answer(
   usual: Form,
   after?: Refinement['after'],
 ): Promise<Reply> {
-  const answering = { request, asked, form: formOf(request, asked, usual), after };
-  const isPop = asked.operation.removes !== undefined;
+  const source = sourceOf(asked);
+  const answering = { request, asked, form: formOf(request, asked, usual), after, source };
   // Without a leader, pops would wait for each other's timeouts.
-  const turn = isPop && request.node.leader !== null ? request.memory.pops.turn() : null;
+  const turn =
+    source === undefined || request.node.leader === null
+      ? null
+      : request.memory.pops.turn(source, 'waitMs' in asked.fields);
   return turn === null ? execute(answering, null) : popInTurn(answering, turn);
 }
 
 async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply> {
-  const { request, asked } = answering;
+  const { request } = answering;
+  const { incoming, closing } = request;
   try {
     if (turn.isWaiting) {
-      await waitForMemory(turn.settled(), request.outgoing, request.maxMemoryWaitMs);
-      if (request.loss?.aborted === true || mayHaveLeft(request.incoming.socket, turn)) throw popRefusal();
-      request.closing.throwIfAborted();
+      const mayRun = await awaitTurn(turn, incoming.socket, request.maxMemoryWaitMs, closing);
+      closing.throwIfAborted();
+      if (!mayRun || request.loss?.aborted === true) throw popRefusal();
     }
-    if ('waitMs' in asked.fields) turn.release();
     return await execute(answering, null);
   } finally {
     turn.release();
@@ -203,7 +208,7 @@ async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply
 
 /** @param reserved the memory for the result, if an earlier attempt has waited for it */
 async function execute(answering: Answering, reserved: Reservation | null): Promise<Reply> {
-  const { request, asked, form } = answering;
+  const { request, asked, form, source } = answering;
   const { operation, fields } = asked;
   const { memory, outgoing } = request;
   const stored = (fields['value'] ?? fields['values']) as Uint8Array | undefined;
@@ -215,13 +220,13 @@ async function execute(answering: Answering, reserved: Reservation | null): Prom
       ? waitFor(request, asked)
       : runOperation(request.client, asked, request.call));
   } catch (error) {
-    if (operation.removes !== undefined) memory.pops.note(0);
+    if (source !== undefined) memory.pops.note(source, 0);
     if (operation.conflictStatus === undefined || !CordwoodError.is(error) || error.code !== 'CONFLICT')
       throw error;
     return errorReply(operation.conflictStatus, error.code, error.message);
   }
   const bytes = result === null ? 0 : replyWeightOf(asked, result, form);
-  if (operation.removes !== undefined) memory.pops.note(bytes);
+  if (source !== undefined) memory.pops.note(source, bytes);
   if (result === null) return emptyReply;
   if (memory.conversions.admitsNow(bytes)) {
     const reply = replyNow(asked, result, form);

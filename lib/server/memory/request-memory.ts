@@ -54,8 +54,6 @@ export class RequestMemory {
   readonly conversions: Conversions = new Conversions();
   readonly input: Budget;
   readonly output: OutputBudget;
-  /** A connection with so many unsent bytes is not read. */
-  readonly pauseOutputBytes: number;
   readonly pops: PopMemory;
   /** The lines of reads, by the size of their results. */
   readonly #values: MemoryPool;
@@ -90,7 +88,6 @@ export class RequestMemory {
     this.joinedPages = new MemoryPool(workBytes);
     this.input = new Budget(limits.maxTotalInputBytes, 'incomplete requests are buffered');
     this.output = new OutputBudget(limits);
-    this.pauseOutputBytes = given.pauseOutputBytes ?? Math.max(MIB, scale * limits.pauseOutputBytes);
   }
 
   /** Whether so many replies are unsent that each connection must send its own before it gets more. */
@@ -123,7 +120,7 @@ export class RequestMemory {
   get #pools(): MemoryPool[] {
     const { frames, bodies, joinedPages, pops } = this;
     const reads = [this.#values, this.#pages, this.#wholes];
-    return [frames.wholes, bodies.wholes, joinedPages, pops.pool, this.#onlyCopies, ...reads];
+    return [frames.wholes, bodies.wholes, joinedPages, this.#onlyCopies, ...pops.pools, ...reads];
   }
 
   /**
@@ -134,7 +131,7 @@ export class RequestMemory {
   reserve(result: RawResult): Reservation | null {
     const { kind, bytes } = result;
     if (bytes <= FREE_BYTES || kind === 'final') return null;
-    if (kind === 'removed') return this.pops.pool.keep(bytes);
+    if (kind === 'removed') return this.pops.keep(bytes);
     if (kind === 'changes' || bytes <= MAX_VALUE_BYTES) return this.#values.reserve(workBytesOf(result));
     return (bytes <= MAX_PAGE_BYTES ? this.#pages : this.#wholes).reserve(workBytesOf(result));
   }

@@ -23,6 +23,7 @@ import { shownOf } from '../../operations/show-result.ts';
 import { KEY_FLAGS, parseWords, usageOf, usageWithOptions, Vocabulary } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
+import { sourceOf } from '../memory/pop-memory.ts';
 import type { RequestMemory } from '../memory/request-memory.ts';
 import { hasLargeWords, parseLarge } from './large-json.ts';
 import { Converted, itemSteps, Line, OK, type RespReply, ValueList } from './reply.ts';
@@ -35,8 +36,8 @@ export interface Command {
   readonly way: PipelineWay;
   /** Whether its reply may have megabytes. */
   readonly mayBeLarge?: boolean;
-  /** Whether its reply is the only copy of a value or job. */
-  readonly removes?: boolean;
+  /** The name of the stack or queue, if the reply is the only copy of what it removes there. */
+  readonly source?: string | undefined;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
   /** Whether it renews a lease, and so does not count for its caller's rate. */
@@ -254,7 +255,7 @@ export class OperationCommand implements Command {
   readonly right: Right;
   readonly way: PipelineWay;
   readonly mayBeLarge: boolean;
-  readonly removes: boolean;
+  readonly source: string | undefined;
   readonly waits: boolean;
   readonly renews: boolean;
   readonly request: OperationRequest;
@@ -265,7 +266,7 @@ export class OperationCommand implements Command {
     this.right = right;
     this.way = wayOf(request);
     this.mayBeLarge = mayBeLarge;
-    this.removes = request.operation.removes !== undefined;
+    this.source = sourceOf(request);
     this.waits = this.way === 'alone' && right === 'write' && 'waitMs' in request.fields;
     this.renews = request.operation.renews === true;
     this.request = request;

@@ -153,7 +153,7 @@ function isStarted(due: Due): due is Started {
 }
 
 function kindOf(command: Command): RawResult['kind'] {
-  if (command.removes === true) return 'removed';
+  if (command.source !== undefined) return 'removed';
   // Writes may have joined a read of a service.
   return command.right === 'read' && command.way !== 'service' && !isBlockingRead(command) ? 'read' : 'final';
 }

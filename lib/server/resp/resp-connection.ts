@@ -30,7 +30,7 @@ import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
 import type { Upload } from '../memory/input-memory.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
-import { mayHaveLeft, popRefusal } from '../memory/pop-memory.ts';
+import { awaitTurn, popRefusal } from '../memory/pop-memory.ts';
 import { CommandPace } from './command-pace.ts';
 import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
@@ -125,6 +125,10 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   #wait: AbortController | null = null;
   /** Ends the latest read that waits, such as for a job's result, when the node stops. */
   #readWait: AbortController | null = null;
+  /** Ends the wait of a pop for its turn. */
+  #turnWait: AbortController | null = null;
+  /** Set when a pop was refused because its client may have left. The pops behind it would lose their values. */
+  #refusesPops = false;
   /** Why commands may not wait any more. */
   #noWaits: ErrorBody | null = null;
   #onLogin: ((refusal: ErrorBody | null) => void) | null = null;
@@ -180,6 +184,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (reason !== undefined) {
       this.#noWaits ??= reason;
       this.#wait?.abort(reason);
+      this.#turnWait?.abort();
       if (this.#isStopping) this.#readWait?.abort(reason);
       // A backlog could take minutes. None of it has run, and its client sends it again on its next connection.
       if (this.#renewals !== null) {
@@ -529,14 +534,15 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   }
 
   #start(command: Command): void {
-    const { right, way, waits } = command;
+    const { right, way, waits, source } = command;
     if (this.#isStopping && (waits === true || isBlockingRead(command))) {
       this.#hangUp();
       return;
     }
     const refusal =
       (right === null ? null : (this.#own.refusal ?? this.intake.admit(right, 1))) ??
-      (waits === true ? this.#noWaits : null);
+      (waits === true ? this.#noWaits : null) ??
+      (source !== undefined && this.#refusesPops ? popRefusal() : null);
     if (refusal !== null) {
       this.#answer(errorLine(refusal));
       return;
@@ -570,25 +576,29 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     };
     this.#upload = null;
     // Without a leader, pops would wait for each other's timeouts.
-    const turn = command.removes === true && this.server.node.leader !== null ? memory.pops.turn() : null;
-    started.reserved = turn;
-    this.#expect(started, turn?.isWaiting === true ? 'alone' : way, 1);
-    if (turn?.isWaiting === true) void turn.settled().then(() => this.#runAfterTurn(started, turn));
+    if (source !== undefined && this.server.node.leader !== null)
+      started.reserved = memory.pops.turn(source, waits === true);
+    const mustWait = started.reserved?.isWaiting === true;
+    this.#expect(started, mustWait ? 'alone' : way, 1);
+    if (mustWait) void this.#runInTurn(started, started.reserved!);
     else this.#run(started);
   }
 
-  /** The caller of a pop may have given up or lost its permission while it waited, and the value would then be lost. */
-  #runAfterTurn(started: Started, turn: Reservation): void {
-    if (!this.socket.writable) return;
-    const isAllowed = started.shrinkings === this.#shrinkings && this.auth?.may('write') !== false;
-    if (!isAllowed || mayHaveLeft(this.socket, turn)) this.#onEnd(started, popRefusal(), true);
-    else this.#run(started);
+  async #runInTurn(started: Started, turn: Reservation): Promise<void> {
+    const ending = (this.#turnWait = new AbortController());
+    if (this.#noWaits !== null) ending.abort();
+    const mayRun = await awaitTurn(turn, this.socket, this.server.limits.commandTimeoutMs, ending.signal);
+    this.#turnWait = null;
+    this.#refusesPops ||= !mayRun && this.socket.readableEnded;
+    // The caller may have lost its permission in the meantime.
+    if (mayRun && started.shrinkings === this.#shrinkings && this.auth?.may('write') !== false)
+      this.#run(started);
+    else this.#onEnd(started, popRefusal(), true);
   }
 
   #run(started: Started): void {
     const { command, call } = started;
     const client = this.#clients.of(this.#scope);
-    if (command.waits === true) started.reserved?.release();
     if (isDirect(command)) startOperation(client, command.request, call, this.#listener, started);
     else tellOutcome(command.run(client, call), this.#listener, started);
   }
@@ -622,9 +632,9 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     }
     if (command.way === 'write' && command.mayBeLarge === true && isLargeReply(reply)) this.#way = 'alone';
     const bytes = replyWeightOf(reply);
-    const turn = command.removes === true ? started.reserved : null;
-    if (command.removes === true) {
-      this.server.memory.pops.note(bytes);
+    const turn = command.source !== undefined ? started.reserved : null;
+    if (command.source !== undefined) {
+      this.server.memory.pops.note(command.source, bytes);
       started.reserved = null;
     }
     if (command.mayBeLarge === true) {

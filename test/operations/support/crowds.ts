@@ -168,15 +168,33 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
   },
 };
 
-/** Starts a node, sends it a crowd, and checks its answers and its memory. */
-export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasTls: boolean): Promise<void> {
-  const cluster = await TestCluster.start(t, {
+function startSmallNode(t: Test, hasTls: boolean): Promise<TestCluster> {
+  return TestCluster.start(t, {
     nodes: 1,
     argsOf: (_id, dir) => [
       `--max-memory-mb=${LIMIT_MIB}`,
       ...(hasTls ? [`--certs=${writeCertificates(path.join(dir, 'certs'), nodeCertificate())}`] : []),
     ],
   });
+}
+
+/** Returns the resident memory that each of many idle connections adds to a node, in KiB. */
+export async function connectionKib(t: Test, protocol: Protocol, hasTls: boolean): Promise<number> {
+  const node = (await startSmallNode(t, hasTls)).nodes[0]!;
+  const sockets: Socket[] = [];
+  t.teardown(() => sockets.forEach((socket) => socket.destroy()));
+  const peakWith = async (count: number): Promise<number> => {
+    while (sockets.length < count) sockets.push(await open(node.clientPort, protocol, hasTls));
+    return peakMibOf(node);
+  };
+  // The first connections also load code, and grow the heap's young generation.
+  const before = await peakWith(1000);
+  return Math.round((1024 * ((await peakWith(4000)) - before)) / 3000);
+}
+
+/** Starts a node, sends it a crowd, and checks its answers and its memory. */
+export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasTls: boolean): Promise<void> {
+  const cluster = await startSmallNode(t, hasTls);
   const node = cluster.nodes[0]!;
   const client = await cluster.client({ timeoutMs: 120_000 });
   const request = (await crowd.prepare(client))[protocol]!;
@@ -186,7 +204,7 @@ export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasT
 
   const answers: Promise<string>[] = [];
   for (const socket of sockets) {
-    answers.push(answerOf(socket, protocol, crowd.answerBytes));
+    answers.push(answerOf(socket, protocol, crowd.answerBytes, request));
     if (crowd.reads === 'late') socket.pause();
     socket.write(request);
     if (crowd.reads === 'in turn') await answers.at(-1);
@@ -214,13 +232,20 @@ async function open(port: number, protocol: Protocol, hasTls: boolean): Promise<
 }
 
 /** Resolves to `OK`, or to what went wrong. */
-function answerOf(socket: Socket, protocol: Protocol, wantedBytes: number): Promise<string> {
+function answerOf(
+  socket: Socket,
+  protocol: Protocol,
+  wantedBytes: number,
+  request: Uint8Array,
+): Promise<string> {
   return new Promise((resolve) => {
     let bytes = 0;
     socket.on('close', () => resolve('the connection was closed'));
     socket.on('data', (chunk: Buffer) => {
       if (bytes === 0) {
         const text = chunk.toString('latin1', 0, 500);
+        // A RESP pop has no timeout of its own, and its turn may come later than the default one.
+        if (/^-BUSY too many large values/.test(text)) return void socket.write(request);
         const isOk =
           protocol === 'binary' ? frameFlags(chunk, 0) === Status.ok : /^([$*:]|HTTP\S+ 200)/.test(text);
         if (!isOk) resolve(text);

@@ -33,13 +33,13 @@ function useUp(memory: RequestMemory, keptMib: number): () => void {
 }
 
 /** Starts a server whose node has 512 MiB, and a client of it. */
-async function serveSmallNode(t: Test) {
+async function serveSmallNode(t: Test, commandTimeoutMs = limits.commandTimeoutMs) {
   const node = Object.defineProperty(await startOneNode(t), 'memoryLimitBytes', { value: 512 * MIB });
-  const server = await startServer({ node, listen: { port: 0 }, limits });
+  const server = await startServer({ node, listen: { port: 0 }, limits: { commandTimeoutMs } });
   t.teardown(() => server.close());
   const client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
   t.teardown(() => client.close());
-  return { node, port: server.port, client, memory: memoryOf(server) };
+  return { node, server, port: server.port, client, memory: memoryOf(server) };
 }
 
 t.test('the memory is a share of the limit, unless an option sets it', async (t) => {
@@ -135,12 +135,20 @@ t.test('slow readers of large results delay neither smaller reads nor watchers',
   t.ok((await wholes).every((got) => got === whole) && (await secondPage) === page);
 });
 
-t.test('pops wait while clients have yet to read many popped values', async (t) => {
+/** Acts as if clients had popped large values from a stack, and had yet to read them. Returns a function that ends that. */
+function holdPopped({ pops }: RequestMemory, stack: string): () => void {
+  for (let n = 0; n < 4; n++) pops.note(stack, 4 * MIB);
+  return pops.keep(64 * MIB).release;
+}
+
+t.test('pops of large values wait while clients have yet to read many', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   await client.pushMany('s', ['a', 'b', 'c', 'd', 'e']);
-  const { release } = memory.reserve({ kind: 'removed', bytes: 64 * MIB, isCopy: true })!;
+  await client.push('h', 'x');
+  const release = holdPopped(memory, 's');
+  memory.pops.note('h', MIB);
   const [left, leftHttp] = [new RespClient(port), new RespClient(port)];
-  left.socket.write('LPOP s\r\n');
+  left.socket.write('LPOP s\r\n'.repeat(3));
   leftHttp.socket.write('POST /v1/stacks/s/pop HTTP/1.1\r\nHost: localhost\r\n\r\n');
   await until('two pops to wait', () => memory.waiting === 2);
   const leftMs = performance.now();
@@ -148,28 +156,62 @@ t.test('pops wait while clients have yet to read many popped values', async (t) 
   leftHttp.socket.destroy();
   const resp = new RespClient(port).say('LPOP s', 'LPUSH s later');
   await until('its place', () => memory.waiting === 3);
-  const http = ask(port, '/sPop', { body: 'other' });
+  const http = ask(port, '/sPop', { body: 'h' });
   await until('a long wait', () => memory.waiting === 4 && performance.now() - leftMs > 1100);
-  t.equal(await new RespClient(port).say('LPUSH other x'), ':1', 'other writes do not wait');
+  t.equal(
+    await new RespClient(port).say('LPUSH other x', 'LPOP other'),
+    ':1 $1 x',
+    'other stacks do not wait',
+  );
   t.equal(await client.size('s'), 5);
   release();
-  t.equal(await resp, '$1 e :5', 'the pipeline keeps its order, and those who left have popped nothing');
+  t.equal(await resp, '$1 e :5', 'the pipeline keeps its order');
   t.equal((await http).text, 'x\n');
+  t.equal(await client.size('s'), 5, 'those who left have popped nothing');
+});
+
+t.test('a pop that waits for memory is refused at its timeout, and at a stop', async (t) => {
+  const impatient = await serveSmallNode(t, 100);
+  holdPopped(impatient.memory, 's');
+  t.match(await new RespClient(impatient.port).say('LPOP s'), /^-BUSY .*\(not_applied\)$/);
+
+  const { node, server, port, client, memory } = await serveSmallNode(t);
+  await client.push('s', 'a');
+  holdPopped(memory, 's');
+  const [resp, http] = [new RespClient(port).say('LPOP s'), ask(port, '/sPop', { body: 's' })];
+  await until('two pops to wait', () => memory.waiting === 2);
+  await server.close();
+  t.match(await resp, /^-BUSY .*\(not_applied\)/);
+  t.equal((await http).status, 503);
+  t.equal(await Client.local(node).size('s'), 1);
 });
 
 t.test('few pops start together while values are large, and all while they are small', async (t) => {
   const { pops } = new RequestMemory({}, 512 * MIB);
-  const started = (): number => {
-    const turns = Array.from({ length: 1000 }, () => pops.turn());
+  const started = (stack: string, waits = false): number => {
+    const turns = Array.from({ length: 1000 }, () => pops.turn(stack, waits));
     const count = turns.filter((turn) => turn?.isWaiting !== true).length;
     for (const turn of turns.toReversed()) turn?.release();
     return count;
   };
-  t.equal(started(), 8, 'before any result');
-  for (let i = 0; i < 32; i++) pops.note(10);
-  t.equal(pops.turn(), null);
-  pops.note(MIB);
-  t.equal(started(), 32);
+  t.equal(started('s'), 8, 'before any result');
+  for (let i = 0; i < 4; i++) pops.note('s', MIB);
+  t.strictSame([started('s'), started('other'), started('s', true)], [32, 1000, 1000]);
+  pops.keep(64 * MIB);
+  t.strictSame([started('s'), started('other'), started('s', true)], [0, 1000, 0]);
+  for (let i = 0; i < 32; i++) pops.note('s', 10);
+  t.equal(pops.turn('s', false), null);
+  pops.keep(64 * MIB);
+  t.equal(started('other'), 0);
+});
+
+t.test('a client may send a long pipeline before it reads any reply', async (t) => {
+  const { port, client } = await serveSmallNode(t);
+  const { socket } = new RespClient(port);
+  t.teardown(() => void socket.destroy());
+  const echoes = Array.from({ length: 7500 }, () => encode('ECHO', 'x'.repeat(1000)));
+  socket.pause().write(Buffer.concat([...echoes, encode('LPUSH', 's', 'last')]));
+  t.equal(await client.pop('s', { waitMs: 60_000 }), 'last');
 });
 
 t.test('a blocking pop whose client has left behind a large command takes nothing', async (t) => {
@@ -236,7 +278,7 @@ t.test('popped values close neither their binary connection nor any other', asyn
   t.teardown(() => consumer.destroy());
   consumer.socket.pause().write(pops.take());
   await until('the pops', async () => (await local.size('s')) === 0);
-  t.ok(memoryOf(server).output.exceeded);
+  await until('unsent values', () => memoryOf(server).output.exceeded);
   t.equal(await idle.say('PING'), '+PONG');
   consumer.socket.resume();
   t.equal(String((await consumer.frame(6)).value).length, 3_000_000);
