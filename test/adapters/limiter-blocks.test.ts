@@ -2,12 +2,11 @@
 import type { RateLimiterRes } from 'rate-limiter-flexible';
 import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
-import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { Random } from '../../lib/core/random.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { pick } from '../../lib/testing/scenario.ts';
 import { divertWarnings } from '../../lib/util/warn-once.ts';
 import t from '../support/tap.ts';
+import { SimulatedCluster } from '../support/cluster/simulated-cluster.ts';
 
 const SYNC_MS = 100;
 const QUIET_MS = 400;
@@ -15,17 +14,9 @@ const DAY_SECONDS = 86_400;
 const warnings: string[] = [];
 divertWarnings((code) => warnings.push(code));
 
-const simulation = new Simulation({ seed: 1, nodes: 1, machine: () => builtInMachine() });
-await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+const simulation = await SimulatedCluster.start({ nodes: 1, callLimitMs: 20_000 });
 const clients = [1, 2, 3].map(() => simulation.client());
 let lastPrefix = 0;
-
-async function settle<T>(call: Promise<T>): Promise<T> {
-  let hasEnded = false;
-  void Promise.allSettled([call]).then(() => (hasEnded = true));
-  await simulation.until('an answer', () => hasEnded, 20_000);
-  return call;
-}
 
 /** Returns three replicas of a new limiter, and an exact limiter that reads their counters. */
 function open(rule: { duration: number; blockDuration?: number }, syncMs = SYNC_MS) {
@@ -44,34 +35,34 @@ function passes(limiter: RateLimiterCordwood, points = 1): Promise<boolean> {
 }
 
 const secondsLeft = async (limiter: RateLimiterCordwood): Promise<number> =>
-  ((await settle(limiter.get('k')))?.msBeforeNext ?? 0) / 1000;
+  ((await simulation.settle(limiter.get('k')))?.msBeforeNext ?? 0) / 1000;
 
 t.test('a replica that remembers a lifted block does not store it again', async (t) => {
   for (const pauseMs of [0, QUIET_MS]) {
     const { a, b, stored } = open({ duration: 2 });
-    await settle(a.block('k', DAY_SECONDS));
+    await simulation.settle(a.block('k', DAY_SECONDS));
     t.ok((await secondsLeft(stored)) > 80_000, 'a block is stored when the call resolves');
-    await settle(passes(b));
+    await simulation.settle(passes(b));
     await simulation.run(QUIET_MS);
-    t.notOk(await settle(passes(b)));
-    await settle(a.delete('k'));
+    t.notOk(await simulation.settle(passes(b)));
+    await simulation.settle(a.delete('k'));
     await simulation.run(pauseMs);
-    await settle(passes(b));
+    await simulation.settle(passes(b));
     await simulation.run(QUIET_MS);
     t.ok((await secondsLeft(stored)) <= 2);
-    t.ok(await settle(passes(b)));
+    t.ok(await simulation.settle(passes(b)));
   }
 });
 
 t.test('an outdated count starts no block', async (t) => {
   const { a, b, stored } = open({ duration: 600, blockDuration: DAY_SECONDS });
-  await settle(passes(b, 5));
+  await simulation.settle(passes(b, 5));
   await simulation.run(QUIET_MS);
-  await settle(a.delete('k'));
-  await settle(passes(b));
+  await simulation.settle(a.delete('k'));
+  await simulation.settle(passes(b));
   await simulation.run(QUIET_MS);
-  t.equal((await settle(stored.get('k')))?.consumedPoints, 1);
-  t.ok(await settle(passes(b)));
+  t.equal((await simulation.settle(stored.get('k')))?.consumedPoints, 1);
+  t.ok(await simulation.settle(passes(b)));
 });
 
 for (const syncMs of [0, SYNC_MS])
@@ -82,7 +73,7 @@ for (const syncMs of [0, SYNC_MS])
       if (delayMs > 0) steps.reverse();
       const first = steps[0]!();
       await simulation.run(Math.abs(delayMs));
-      await settle(Promise.all([first, steps[1]!()]));
+      await simulation.settle(Promise.all([first, steps[1]!()]));
       await simulation.run(QUIET_MS);
       t.ok((await secondsLeft(stored)) > 80_000, `${delayMs} ms`);
     }
@@ -92,11 +83,13 @@ t.test(
   'no key is taken for the mark of a block, and every key keeps the counter of version 0.5.0',
   async (t) => {
     const { stored } = open({ duration: 600 });
-    await settle(clients[0]!.counter(`rate:${lastPrefix}:k#block`).add(6, { ttlMs: 1000 * DAY_SECONDS }));
-    await settle(stored.block('k', DAY_SECONDS));
-    t.equal(await settle(stored.get('k\0block')), null);
-    await settle(stored.delete('k'));
-    t.equal((await settle(stored.get('k#block')))?.consumedPoints, 6);
+    await simulation.settle(
+      clients[0]!.counter(`rate:${lastPrefix}:k#block`).add(6, { ttlMs: 1000 * DAY_SECONDS }),
+    );
+    await simulation.settle(stored.block('k', DAY_SECONDS));
+    t.equal(await simulation.settle(stored.get('k\0block')), null);
+    await simulation.settle(stored.delete('k'));
+    t.equal((await simulation.settle(stored.get('k#block')))?.consumedPoints, 6);
   },
 );
 
@@ -124,11 +117,11 @@ t.test('after a quiet interval, three replicas agree with the exact mode', async
         };
         const [name, call] = pick(rng, Object.entries(methods));
         history.push(`${[a, b, c].indexOf(replica)}:${name}(${points},${seconds})`);
-        await settle(Promise.all([call(replica), call(exact)]));
+        await simulation.settle(Promise.all([call(replica), call(exact)]));
       }
       await simulation.run(QUIET_MS);
       const readers = [exact, stored, ...(step % 3 === 0 ? [a, b, c] : [])];
-      const [expected, ...found] = await settle(Promise.all(readers.map((one) => one.get('k'))));
+      const [expected, ...found] = await simulation.settle(Promise.all(readers.map((one) => one.get('k'))));
       const agrees = (one: RateLimiterRes | null): boolean =>
         one?.consumedPoints === expected?.consumedPoints &&
         Math.abs((one?.msBeforeNext ?? 0) - (expected?.msBeforeNext ?? 0)) <= QUIET_MS;

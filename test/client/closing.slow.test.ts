@@ -3,14 +3,13 @@
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { encodeErrorResponse, frameRequestId } from '../../protocol/client/client-codec.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { HoldingNode } from '../server/support/holding-node.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { until } from '../support/until.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 t.jobs = 4;
@@ -161,8 +160,11 @@ t.test('a producer that ignores its errors does not block the event loop after t
 });
 
 /** Pops 400 kB in `count` values over a link of 50 kB/s, and closes the client as soon as the pops have been sent. */
-async function closeOnSlowLink(count: number, during: (simulation: Simulation) => void = () => undefined) {
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine: () => new StackMachine() });
+async function closeOnSlowLink(
+  count: number,
+  during: (simulation: SimulatedCluster) => void = () => undefined,
+) {
+  const simulation = new SimulatedCluster({ nodes: 1, machine: stacksOnly });
   const client = simulation.client({ timeoutMs: 60_000 });
   const pushed = client.pushMany('s', Array<string>(count).fill('v'.repeat(400_000 / count)));
   await simulation.run(3000);

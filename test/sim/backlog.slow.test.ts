@@ -5,24 +5,22 @@ import { RemoteSnapshots } from '../../lib/log/snapshots/remote-snapshots.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import type { RaftNode } from '../../lib/node/node.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { type MachineCosts, slowMachine } from '../node/support/slow-machine.ts';
 import { drainCallbacks } from './pairs/host/virtual-time.ts';
+import { SimulatedCluster } from '../support/cluster/simulated-cluster.ts';
 
 const WITH_SNAPSHOTS = { snapshotReplayMs: 200 };
 
 class SlowCluster {
   readonly costs: MachineCosts[];
-  readonly simulation: Simulation;
+  readonly simulation: SimulatedCluster;
   /** The nodes that start as an earlier release, with their features. */
   readonly older = new Map<number, readonly string[]>();
   #sent = 0;
 
   constructor(options: Partial<NodeOptions>, costs: Partial<MachineCosts>) {
     this.costs = [0, 1, 2, 3].map(() => ({ commandMs: 10, snapshotMs: 0, ...costs }));
-    this.simulation = new Simulation({
-      seed: 1,
-      nodes: 3,
+    this.simulation = new SimulatedCluster({
       features: (id) => this.older.get(id),
       settle: drainCallbacks,
       machine: (id) => slowMachine(this.costs[id]!),
@@ -39,7 +37,7 @@ class SlowCluster {
     const { simulation } = cluster;
     await simulation.run(3000);
     const leader = simulation.leader!;
-    const [first, second] = simulation.nodes.filter((node) => node !== leader);
+    const [first, second] = simulation.followers;
     return [cluster, leader, first!, second!];
   }
 
@@ -47,16 +45,12 @@ class SlowCluster {
   async time(action: () => Promise<unknown>): Promise<number> {
     const { simulation } = this;
     const startedMs = simulation.nowMs;
-    let isDone = false;
-    const result = action().finally(() => (isDone = true));
-    result.catch(() => undefined);
-    await simulation.until('the end of a call', () => isDone, 200_000);
-    await result;
+    await simulation.settle(action(), 200_000);
     return simulation.nowMs - startedMs;
   }
 
   in(node: SimNode, action: (raft: RaftNode) => Promise<unknown>): Promise<number> {
-    return this.time(() => new Promise((resolve) => node.run(() => resolve(action(node.raft!)))));
+    return this.time(() => this.simulation.callAt(node, action));
   }
 
   write(count: number): Promise<number> {

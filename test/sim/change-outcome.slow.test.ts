@@ -1,16 +1,14 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { ChangeOptions } from '../../lib/node/members/membership-change.ts';
 import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** A node that is ready to be added as number 4, and the leader of the three others. */
-async function withNewcomer(): Promise<{ simulation: Simulation; leader: SimNode }> {
-  const simulation = new Simulation({ seed: 3, nodes: 3, machine: () => new StackMachine() });
-  await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 5000);
+async function withNewcomer(): Promise<{ simulation: SimulatedCluster; leader: SimNode }> {
+  const simulation = await SimulatedCluster.start({ seed: 3, machine: stacksOnly, awaitsCommit: true });
   simulation.add();
   await simulation.run(500);
   return { simulation, leader: simulation.leader! };
@@ -38,10 +36,7 @@ t.test('if the leader is lost during a change of members, the outcome is unknown
   const end = add(leader);
   while (!hasJoined(leader)) await simulation.run(0.5);
   const others = [1, 2, 3].filter((id) => id !== leader.id);
-  for (const other of others) {
-    simulation.network.cut(leader.id, other);
-    simulation.network.cut(other, leader.id);
-  }
+  simulation.isolate(leader.id, others);
   await simulation.until('the voters’ change', () => leader.core.config.outgoing.length > 0, 5000);
   await simulation.until('another leader', () => others.includes(simulation.leader?.id ?? 0), 10_000);
   simulation.network.heal();

@@ -1,13 +1,12 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 t.test('a node whose process outlives its closing is dialled again after a restart', async (t) => {
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine() });
+  const simulation = new SimulatedCluster({ machine: stacksOnly });
   await simulation.run(1000);
   const leader = simulation.leader!;
-  const follower = simulation.nodes.find((node) => node !== leader)!;
+  const follower = simulation.followers[0]!;
   const isConnected = (): boolean =>
     leader.raft!.status().peers.some(({ id, connected }) => id === follower.id && connected);
   follower.run(() => void follower.raft!.close());

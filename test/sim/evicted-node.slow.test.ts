@@ -1,18 +1,16 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 // Cluster seed 286472245: a leader's connection, half made when the node lost power, carried heartbeats to the process
 // that came after it with an empty directory: it knew a leader whom it could not reach, and clients stayed with it.
 t.test('a node that the cluster refuses follows no leader, and its clients use other nodes', async (t) => {
   for (let seed = 1; seed <= 16; seed++) {
-    const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine() });
-    simulation.conditions.maxDelayMs = 20;
+    const simulation = new SimulatedCluster({ seed, machine: stacksOnly, conditions: { maxDelayMs: 20 } });
     const client = simulation.client({ timeoutMs: 5000 });
     void client.push('jobs', seed);
     await simulation.until('a push', () => (simulation.leader?.raft?.core.commitIndex ?? 0) > 2, 5000);
-    const wiped = simulation.nodes.find((node) => node !== simulation.leader)!;
+    const wiped = simulation.followers[0]!;
     for (const node of simulation.nodes) {
       if (node === wiped) continue;
       node.crash(true);

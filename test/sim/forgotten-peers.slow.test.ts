@@ -1,23 +1,22 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** A cluster in which one bit of node 1's list of those it has met flips while node 1, its leader, is down. */
-async function forgetful(nodes: number, voters: number[], learners: number[]): Promise<Simulation> {
-  const simulation = new Simulation({ seed: 5, nodes, machine: () => new StackMachine() });
-  await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 5000);
+async function forgetful(nodes: number, voters: number[], learners: number[]): Promise<SimulatedCluster> {
+  const simulation = await SimulatedCluster.start({
+    seed: 5,
+    nodes,
+    machine: stacksOnly,
+    awaitsCommit: true,
+  });
   if (nodes === 1) {
     simulation.add();
     await simulation.run(500);
-    let done = false;
-    const leader = simulation.leader!;
-    leader.run(() => {
-      const members = [1, 2].map(memberOf);
-      void leader.raft!.reconfigure({ voters, learners, members }).then(() => (done = true));
-    });
-    await simulation.until('the change', () => done, 5000);
+    const target = { voters, learners, members: [1, 2].map(memberOf) };
+    const changing = simulation.callAt(simulation.leader!, (raft) => raft.reconfigure(target));
+    await simulation.settle(changing, 5000);
   }
   await simulation.run(500);
   const one = simulation.node(1)!;

@@ -1,18 +1,17 @@
 // @shares-process
 // A frozen leader keeps its connections, so nothing tells a follower that the requests which it has passed on are stuck.
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { encodeAdminRequest } from '../../protocol/client/client-codec.ts';
 import { Status } from '../../protocol/constants.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { Caller } from '../node/support/caller.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** Freezes the leader and sends `request` to both followers. Returns the statuses of their answers after `forMs`. */
 async function answersTo(request: object, forMs: number): Promise<number[]> {
   const options = { electionTimeoutMs: 300, heartbeatMs: 50 };
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine(), options });
+  const simulation = new SimulatedCluster({ machine: stacksOnly, options });
   await simulation.run(1500);
   const leader = simulation.leader!;
   leader.pause();

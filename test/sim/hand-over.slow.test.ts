@@ -2,20 +2,19 @@
 // Every reason to hand over, with one unfit follower of each kind. Node 1 leads, and a tie would favour node 2.
 import type { Test } from 'tap';
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { Driver } from '../../lib/node/driver/driver.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 const TIMEOUT_MS = 200;
 const MIN_FREE_BYTES = 4 << 20;
 
 class Cluster {
-  readonly simulation = new Simulation({
-    seed: 1,
+  readonly simulation = new SimulatedCluster({
     nodes: 5,
     checksLinks: true,
-    machine: () => new StackMachine(),
+    machine: stacksOnly,
     options: { electionTimeoutMs: TIMEOUT_MS, minFreeBytes: MIN_FREE_BYTES },
+    callLimitMs: 10_000,
   });
   readonly #drivers = new Map<number, Driver>();
 
@@ -29,11 +28,12 @@ class Cluster {
     });
     await simulation.until('all nodes have applied an entry', () => cluster.#drivers.size === 5, 5000);
     capture.restore();
-    await cluster.finish(simulation.leader!.raft!.transferLeadershipTo(1));
+    await simulation.settle(simulation.leader!.raft!.transferLeadershipTo(1));
     const { core, raft } = simulation.node(1)!;
     await simulation.until('node 1 serves', () => core.termCommitted, 1000);
     const { voters, learners, members } = core.config;
-    if (copies !== undefined) await cluster.finish(raft!.reconfigure({ voters, learners, members, copies }));
+    if (copies !== undefined)
+      await simulation.settle(raft!.reconfigure({ voters, learners, members, copies }));
     for (const { id, storage } of simulation.nodes) storage.fill(id === 2 ? 1 << 29 : 1 << 28);
     return cluster;
   }
@@ -42,26 +42,10 @@ class Cluster {
     return this.#drivers.get(id)!;
   }
 
-  async finish<Result>(call: Promise<Result>): Promise<Result> {
-    let hasEnded = false;
-    const end = (): boolean => (hasEnded = true);
-    call.then(end, end);
-    await this.simulation.until('the call has ended', () => hasEnded, 10_000);
-    return call;
-  }
-
   /** Starts a write through a follower that is always fit. */
   push(bytes = 1): void {
-    const client = this.simulation.client({ addresses: ['node-3:8000'], preferLeader: false });
+    const client = this.simulation.clientAt(3);
     client.push('s', new Uint8Array(bytes)).catch(() => undefined);
-  }
-
-  /** The connections stay open, and carry nothing. */
-  cut(id: number, others: readonly number[]): void {
-    for (const other of others) {
-      this.simulation.network.cut(id, other);
-      this.simulation.network.cut(other, id);
-    }
   }
 
   fillDisk(id: number): void {
@@ -103,12 +87,12 @@ const reasons: Record<string, (cluster: Cluster) => void> = {
     for (const id of [2, 3]) Object.assign(cluster.driver(1).registry.factsOf(id)!, { priority: 10 - id });
   },
   // The leader must keep a majority, or it would simply step down.
-  reach: (cluster) => cluster.cut(1, cluster.simulation.node(2)!.paused ? [5] : [4, 5]),
+  reach: (cluster) => cluster.simulation.isolate(1, cluster.simulation.node(2)!.paused ? [5] : [4, 5]),
 };
 
 const flaws: Record<string, (cluster: Cluster) => void> = {
   'has a nearly full disk': (cluster) => cluster.fillDisk(2),
-  'reaches no other follower': (cluster) => cluster.cut(2, [3, 4, 5]),
+  'reaches no other follower': (cluster) => cluster.simulation.isolate(2, [3, 4, 5]),
   'is under repair': (cluster) => cluster.damage(2),
   'is behind': (cluster) => cluster.fallBehind(2),
   'keeps stalling': (cluster) => cluster.keepStalling(2),
@@ -160,7 +144,7 @@ t.test('after the removal of the leader, a fit follower ends up leading', async 
     await simulation.run(6 * TIMEOUT_MS);
     // Node 2 then stores the removal before it is committed, if it can.
     for (const id of [4, 5]) simulation.slowDisks.set(id, TIMEOUT_MS / 10);
-    await cluster.finish(simulation.node(1)!.raft!.reconfigure({ voters: [2, 3, 4, 5], learners: [] }));
+    await simulation.settle(simulation.node(1)!.raft!.reconfigure({ voters: [2, 3, 4, 5], learners: [] }));
     const serves = (): boolean => (simulation.leader?.id ?? 0) > 2 && simulation.leader!.core.termCommitted;
     await t.resolves(simulation.until('a fit node leads', serves, 30 * TIMEOUT_MS), `node 2 ${flaw}`);
   }
@@ -169,7 +153,7 @@ t.test('after the removal of the leader, a fit follower ends up leading', async 
 t.test('a stop takes the best voter, even if all are poor', async (t) => {
   const impair = (cluster: Cluster): void => {
     for (const id of [2, 3, 4, 5]) cluster.fillDisk(id);
-    cluster.cut(2, [3, 4, 5]);
+    cluster.simulation.isolate(2, [3, 4, 5]);
     cluster.keepStalling(3);
     cluster.damage(4);
   };
@@ -208,7 +192,7 @@ t.test('probes that find nobody become rare, and their old results do not count'
   const cluster = await Cluster.start(t);
   const { reachProbe, registry, runtime, successors } = cluster.driver(1);
   const probes = t.capture(reachProbe, 'start', reachProbe.start.bind(reachProbe));
-  cluster.cut(2, [3, 4, 5]);
+  cluster.simulation.isolate(2, [3, 4, 5]);
   Object.assign(registry.factsOf(2)!, { priority: 1 });
   await cluster.simulation.run(36 * TIMEOUT_MS);
   t.equal(probes().length, 5);

@@ -1,20 +1,18 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 // Each start after a crash begins a new file of the log, however little the old one holds.
 t.test('a node that keeps crashing does not fill its disk with files of its log', async (t) => {
-  const simulation = new Simulation({
-    seed: 1,
+  const simulation = new SimulatedCluster({
     nodes: 1,
-    machine: () => new StackMachine(),
+    machine: stacksOnly,
     options: { snapshotLogBytes: 1 << 20 },
   });
   const [node] = simulation.nodes;
   let most = 0;
   for (let crashes = 0; crashes < 200; crashes++) {
-    await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+    await simulation.untilLeader();
     await simulation.run(300);
     most = Math.max(most, node!.raft!.metrics().segments);
     node!.crash(false);

@@ -1,16 +1,14 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { changeBytes } from './support/log-rot.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** Three nodes, led by node 1, and a rotten log on node 3, which takes its time to fetch it again. */
-async function withRottenLog(): Promise<Simulation> {
-  const simulation = new Simulation({
+async function withRottenLog(): Promise<SimulatedCluster> {
+  const simulation = new SimulatedCluster({
     seed: 3,
-    nodes: 3,
-    machine: () => new StackMachine(),
+    machine: stacksOnly,
     options: { maxBatchBytes: 4 << 10 },
   });
   await leadBy(simulation, 1);
@@ -45,27 +43,20 @@ function entriesBehindSnapshot(node: SimNode): number {
   return lastIndex - snapshotIndex;
 }
 
-function quarantineOf(simulation: Simulation): string | null | undefined {
+function quarantineOf(simulation: SimulatedCluster): string | null | undefined {
   return simulation.node(3)!.raft?.status().quarantine;
 }
 
-async function leadBy(simulation: Simulation, id: number): Promise<void> {
-  await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
+async function leadBy(simulation: SimulatedCluster, id: number): Promise<void> {
+  await simulation.untilLeader();
   if (simulation.leader!.id !== id) simulation.leader!.raft!.transferLeadership(id);
   await simulation.until(`node ${id} to lead`, () => simulation.leader?.id === id, 5000);
 }
 
 /** How the call of `node` ends: the code of its error, or `done`. */
-async function change(simulation: Simulation, node: SimNode, voters: number[]): Promise<string> {
-  let end = '';
-  node.run(() => {
-    void node.raft!.reconfigure({ voters }).then(
-      () => (end = 'done'),
-      (error: unknown) => (end = (error as { code: string }).code),
-    );
-  });
-  await simulation.until('the end of the change', () => end !== '', 20_000);
-  return end;
+function change(simulation: SimulatedCluster, node: SimNode, voters: number[]): Promise<string> {
+  const changing = simulation.callAt(node, (raft) => raft.reconfigure({ voters }).then(() => 'done'));
+  return simulation.resultOrCode(changing, 20_000);
 }
 
 // Without node 2 the votes of both 1 and 3 are needed. If 1 is lost for a moment while its change is under way, nobody

@@ -1,10 +1,9 @@
 // @shares-process
 import t from '../support/tap.ts';
 import type { Client } from '../../lib/built-in/client.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 const REST_MS = 20_000;
 
@@ -16,9 +15,9 @@ const questions: Readonly<Record<string, (client: Client) => Promise<unknown>>> 
   'change of members': (client) => client.admin.promote(1),
 };
 
-async function atRest(seed: number): Promise<{ simulation: Simulation; leader: SimNode }> {
+async function atRest(seed: number): Promise<{ simulation: SimulatedCluster; leader: SimNode }> {
   const options = { restMs: REST_MS };
-  const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine(), options });
+  const simulation = new SimulatedCluster({ seed, machine: stacksOnly, options });
   const isResting = (): boolean => (simulation.leader?.core.state.quiescenceMs ?? 0) > 0;
   await simulation.until('a leader at rest', isResting, 2 * REST_MS);
   // Its followers have answered, and are not asked again for long.

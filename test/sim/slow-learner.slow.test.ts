@@ -1,10 +1,8 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { MembershipTarget } from '../../lib/node/members/membership-plan.ts';
 import { SnapshotTransfers } from '../../lib/node/snapshots/snapshot-transfers.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import type { CordwoodError } from '../../protocol/errors.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** Longer than a change may take without progress. */
 const SLOW_MS = 65_000;
@@ -12,19 +10,16 @@ const SLOW_MS = 65_000;
 /** Promotes a learner that seems to need `SLOW_MS`, and resolves to how that ends. */
 async function promote(progress: 'entries' | 'snapshot' | 'none'): Promise<string> {
   const options = { heartbeatMs: 400, electionTimeoutMs: 2000 };
-  const simulation = new Simulation({ seed: 3, nodes: 3, machine: () => new StackMachine(), options });
-  await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 50_000);
+  const simulation = await SimulatedCluster.start({
+    seed: 3,
+    machine: stacksOnly,
+    options,
+    awaitsCommit: true,
+  });
   const leader = simulation.leader!;
-  const change = async (target: MembershipTarget): Promise<string> => {
-    let outcome = '';
-    leader.run(() => {
-      leader.raft!.reconfigure(target).then(
-        () => (outcome = 'done'),
-        (error: unknown) => (outcome = (error as CordwoodError).code),
-      );
-    });
-    await simulation.until('the change', () => outcome !== '', 2 * SLOW_MS);
-    return outcome;
+  const change = (target: MembershipTarget): Promise<string> => {
+    const changing = simulation.callAt(leader, (raft) => raft.reconfigure(target).then(() => 'done'));
+    return simulation.resultOrCode(changing, 2 * SLOW_MS);
   };
   const learner = (leader.id % 3) + 1;
   await change({ voters: [1, 2, 3].filter((id) => id !== learner), learners: [learner] });

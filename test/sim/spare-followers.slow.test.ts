@@ -2,17 +2,19 @@
 // In a stream of writes, followers that commits do not need get their entries in batches, and nobody waits for that.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { SimLog } from '../../lib/testing/cluster/sim-log.ts';
 import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 async function start(t: Test, nodes = 3, slowerMs = 0.45) {
   const options = { snapshotLogBytes: 1 << 30 };
-  const simulation = new Simulation({ seed: 1, nodes, machine: () => new StackMachine(), options });
-  Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.3, maxDiskMs: 0.5 });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const simulation = await SimulatedCluster.start({
+    nodes,
+    machine: stacksOnly,
+    options,
+    conditions: { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.3, maxDiskMs: 0.5 },
+  });
   const leader = simulation.leader!;
   // The followers beyond a majority have slower disks.
   const slower = simulation.nodes.filter((node) => node !== leader).slice(nodes >> 1);
@@ -73,7 +75,7 @@ t.test('equally fast followers both get each entry at once', async (t) => {
   t.ok(writes > 2.85, `${writes} writes for each entry`);
 });
 
-const FAULTS: Record<string, (simulation: Simulation, needed: SimNode, leader: SimNode) => void> = {
+const FAULTS: Record<string, (simulation: SimulatedCluster, needed: SimNode, leader: SimNode) => void> = {
   'the needed follower dies': (_, needed) => needed.crash(true),
   'its disk stalls': ({ slowDisks }, { id }) => void slowDisks.set(id, 150),
   "the leader's disk stalls": ({ slowDisks }, _, { id }) => void slowDisks.set(id, 80),
@@ -90,9 +92,7 @@ for (const [fault, cause] of Object.entries(FAULTS))
 
 t.test('a read at the spare follower does not wait for its batch', async (t) => {
   const { followers, sent, simulation } = await start(t);
-  const readers = simulation.nodes.map(({ id }) =>
-    simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false }),
-  );
+  const readers = simulation.nodes.map(({ id }) => simulation.clientAt(id));
   const { spare } = await followers();
   let size: number | undefined;
   void readers[spare.id - 1]!.size('s').then((answer) => (size = answer));

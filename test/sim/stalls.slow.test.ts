@@ -1,21 +1,19 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** Two fifths of an election timeout: followers miss nobody yet. */
 const STALL_MS = 80;
 
-async function cluster(seed: number): Promise<Simulation> {
-  const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine() });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+async function cluster(seed: number): Promise<SimulatedCluster> {
+  const simulation = await SimulatedCluster.start({ seed, machine: stacksOnly });
   await simulation.run(1000);
   return simulation;
 }
 
 /** Lets processes stand still for a while, at the same time, and run again for longer. */
-async function stall(simulation: Simulation, nodes: readonly SimNode[], times: number): Promise<void> {
+async function stall(simulation: SimulatedCluster, nodes: readonly SimNode[], times: number): Promise<void> {
   for (let i = 0; i < times; i++) {
     for (const node of nodes) node.pause();
     await simulation.run(STALL_MS);

@@ -2,15 +2,14 @@
 import t from '../support/tap.ts';
 
 import type { VersionRange } from '../../protocol/constants.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 // There is one version of the protocol so far. What two programs that speak different ones do together is settled by
 // the handshake, and that is what runs here, in the nodes as they are.
 const both: VersionRange = { lowest: 1, highest: 2 };
 const newer: VersionRange = { lowest: 2, highest: 2 };
 
-async function upgrade(simulation: Simulation, id: number, versions: VersionRange): Promise<void> {
+async function upgrade(simulation: SimulatedCluster, id: number, versions: VersionRange): Promise<void> {
   const node = simulation.node(id)!;
   node.crash(false);
   node.versions = versions;
@@ -20,7 +19,7 @@ async function upgrade(simulation: Simulation, id: number, versions: VersionRang
 }
 
 t.test('a rolling upgrade through two versions, node by node, under load', async (t) => {
-  const simulation = new Simulation({ seed: 7, nodes: 3, machine: () => new StackMachine() });
+  const simulation = new SimulatedCluster({ seed: 7, machine: stacksOnly });
   const client = simulation.client({ timeoutMs: 20_000 });
   let pushed = 0;
   let running = true;
@@ -50,10 +49,9 @@ t.test('a rolling upgrade through two versions, node by node, under load', async
 
 t.test('a node that is too old for the cluster is refused, and the cluster keeps working', async (t) => {
   const lines: string[] = [];
-  const simulation = new Simulation({
+  const simulation = new SimulatedCluster({
     seed: 8,
-    nodes: 3,
-    machine: () => new StackMachine(),
+    machine: stacksOnly,
     trace: (line) => lines.push(line),
   });
   await simulation.run(1000);

@@ -1,41 +1,36 @@
 // @shares-process
 // A leader that reaches too few nodes for a write, when a write needs more copies than a majority.
 import t from '../support/tap.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { PeerRegistry } from '../../lib/node/peers/peer-registry.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { zoneOf } from '../../lib/testing/scenario.ts';
+import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** Five nodes, led by node 1. */
-async function led(target: { copies?: number; zones?: number }): Promise<Simulation> {
-  const simulation = new Simulation({ seed: 7, nodes: 5, machine: () => new StackMachine() });
-  const serves = (id?: number): boolean => {
-    const { leader } = simulation;
-    return leader?.core.termCommitted === true && (id === undefined || leader.id === id);
-  };
-  await simulation.until('a leader', () => serves(), 5000);
-  if (!serves(1)) simulation.leader!.run(() => simulation.leader!.raft!.transferLeadership(1));
-  await simulation.until('node 1 to lead', () => serves(1), 5000);
-  let isSet = false;
-  const leader = simulation.node(1)!;
-  leader.run(() => {
-    const { voters, learners, members } = leader.core.config;
-    const zoned = members.map((member) => ({ ...member, zone: zoneOf(member.id) }));
-    void leader.raft!.reconfigure({ voters, learners, members: zoned, ...target }).then(() => (isSet = true));
+async function led(target: { copies?: number; zones?: number }): Promise<SimulatedCluster> {
+  const simulation = await SimulatedCluster.start({
+    seed: 7,
+    nodes: 5,
+    machine: stacksOnly,
+    awaitsCommit: true,
   });
-  await simulation.until('the setting', () => isSet, 5000);
+  const [first, leader] = [simulation.leader!, simulation.node(1)!];
+  if (first !== leader) first.run(() => first.raft!.transferLeadership(1));
+  await simulation.until(
+    'node 1 to lead',
+    () => simulation.leader === leader && leader.core.termCommitted,
+    5000,
+  );
+  const { voters, learners, members } = leader.core.config;
+  const zoned = members.map((member) => ({ ...member, zone: zoneOf(member.id) }));
+  const setting = simulation.callAt(leader, (raft) =>
+    raft.reconfigure({ voters, learners, members: zoned, ...target }),
+  );
+  await simulation.settle(setting, 5000);
   return simulation;
 }
 
-function cut(simulation: Simulation, one: number, others: readonly number[]): void {
-  for (const other of others) {
-    simulation.network.cut(one, other);
-    simulation.network.cut(other, one);
-  }
-}
-
 /** Pushes a value; returns whether that has been answered. */
-function push(simulation: Simulation): () => boolean {
+function push(simulation: SimulatedCluster): () => boolean {
   let isDone = false;
   void simulation
     .client({ timeoutMs: 60_000 })
@@ -46,7 +41,7 @@ function push(simulation: Simulation): () => boolean {
 
 t.test('a leader that reaches too few nodes for a write hands over to one that reaches enough', async (t) => {
   const simulation = await led({ copies: 4 });
-  cut(simulation, 1, [4, 5]);
+  simulation.isolate(1, [4, 5]);
   await simulation.until('a write', push(simulation), 10_000);
   t.ok([2, 3].includes(simulation.leader!.id), 'these reach all others');
 });
@@ -54,7 +49,7 @@ t.test('a leader that reaches too few nodes for a write hands over to one that r
 t.test('a leader that reaches too few zones hands over', async (t) => {
   const simulation = await led({ copies: 3, zones: 3 });
   // Zone a, which is node 3 alone.
-  cut(simulation, 1, [3]);
+  simulation.isolate(1, [3]);
   await simulation.until('a write', push(simulation), 10_000);
   t.not(simulation.leader!.id, 1);
 });
@@ -66,8 +61,8 @@ t.test('a leader stays, and answers reads, if no other node reaches more nodes',
     if (deed === 'die') for (const id of [4, 5]) simulation.node(id)!.crash(true);
     else {
       // Connections to them stay open and carry nothing.
-      cut(simulation, 4, [1, 2, 3, 5]);
-      cut(simulation, 5, [1, 2, 3, 4]);
+      simulation.isolate(4, [1, 2, 3, 5]);
+      simulation.isolate(5, [1, 2, 3, 4]);
     }
     const isWritten = push(simulation);
     await simulation.run(4000);
@@ -93,7 +88,7 @@ t.test('a node of higher priority gets the leadership only when it reaches enoug
     const facts = factsOf.call(this, id);
     return facts && { ...facts, priority: id === 5 ? 10 : 0 };
   };
-  cut(simulation, 5, [2, 3, 4]);
+  simulation.isolate(5, [2, 3, 4]);
   // Node 5 may learn only from one lost election that its connections carry nothing.
   await simulation.run(5000);
   const { term } = simulation.node(1)!.core;

@@ -1,10 +1,9 @@
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
 import type { Client } from '../../../lib/built-in/client.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { BackupStatus } from '../../../lib/node/services/node-service.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { MemoryStore } from './memory-store.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 export interface ShippingOptions {
   readonly seed?: number;
@@ -19,7 +18,7 @@ export class ShippingCluster {
   readonly store: MemoryStore;
   /** A change takes effect on each node at its next start. */
   readonly settings: { -readonly [Name in keyof BackupSettings]: BackupSettings[Name] };
-  readonly simulation: Simulation;
+  readonly simulation: SimulatedCluster;
   readonly client: Client;
   /** The hash of the state after some of the entries. */
   readonly hashes: Map<number, string> = new Map();
@@ -31,12 +30,7 @@ export class ShippingCluster {
   constructor({ seed = 1, nodes = 3, settings, options, store = new MemoryStore() }: ShippingOptions = {}) {
     this.store = store;
     const backupTo = (this.settings = { store, intervalMs: 100, ...settings });
-    const simulation = new Simulation({
-      seed,
-      nodes,
-      machine: builtInMachine,
-      options: { ...options, backupTo },
-    });
+    const simulation = new SimulatedCluster({ seed, nodes, options: { ...options, backupTo } });
     this.simulation = simulation;
     this.client = simulation.client({ timeoutMs: 60_000 });
     store.before = store.after = async () => {
@@ -58,12 +52,8 @@ export class ShippingCluster {
   }
 
   /** Lets time pass until `work` has ended. */
-  async finish<T>(work: Promise<T>): Promise<T> {
-    let isOver = false;
-    const end = (): void => void (isOver = true);
-    work.then(end, end);
-    await this.simulation.until('a call', () => isOver, 120_000);
-    return work;
+  finish<T>(work: Promise<T>): Promise<T> {
+    return this.simulation.settle(work, 120_000);
   }
 
   /** Changes several data types `times` times, and notes the state after each. */

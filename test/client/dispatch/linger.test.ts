@@ -2,14 +2,16 @@
 // The commands of a steady stream share entries, and callers that wait for answers are not slowed down by that.
 import t from '../../support/tap.ts';
 import type { ClientOptions, CordwoodError } from '../../../lib/client/index.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 async function start(settings: Partial<ClientOptions> = {}) {
   const options = { snapshotLogBytes: 1 << 30 };
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine: () => new StackMachine(), options });
-  Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.7, maxDiskMs: 0.9 });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const simulation = await SimulatedCluster.start({
+    nodes: 1,
+    machine: stacksOnly,
+    options,
+    conditions: { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.7, maxDiskMs: 0.9 },
+  });
   const { core } = simulation.leader!;
   const lingering: object = { lingerMs: 2, ...settings };
   const client = simulation.client(lingering);

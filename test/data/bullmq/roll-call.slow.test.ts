@@ -1,20 +1,19 @@
 // @shares-process
 import { setImmediate } from 'node:timers/promises';
 import t from '../../support/tap.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { Presence } from '../../../lib/data/bullmq/client/presence.ts';
 import { Listing } from '../../../lib/data/bullmq/state/calls.ts';
 import { Client } from '../../../lib/index.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 for (const namespace of [undefined, 'shop'])
   t.test(`the leader removes a silent worker, and no other: ${namespace ?? 'no'} namespace`, async (t) => {
-    const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
+    const simulation = new SimulatedCluster();
     const within = async <T>(ms: number, call: Promise<T>): Promise<T> =>
       (await Promise.all([call, simulation.run(ms)]))[0];
     await simulation.run(3000);
-    const follower = simulation.nodes.find((node) => node !== simulation.leader)!;
+    const follower = simulation.followers[0]!;
     const client = Client.local(follower.raft!, { namespace });
     t.teardown(() => client.close());
     const connection = BullConnection.of(client);

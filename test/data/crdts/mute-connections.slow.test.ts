@@ -1,14 +1,12 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 // After a partition, TCP may take minutes to send again, and no heartbeat passes between followers that would show it.
 t.test('merged data gets past connections between followers that carry nothing', async (t) => {
   for (let seed = 1; seed <= 3; seed++) {
-    const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine() });
+    const simulation = new SimulatedCluster({ seed, machine: stacksOnly });
     await simulation.run(1000);
     const { leader, nodes, network } = simulation;
     const [from, to] = nodes.filter((node) => node !== leader).map(({ id }) => id) as [number, number];
@@ -19,8 +17,7 @@ t.test('merged data gets past connections between followers that carry nothing',
     transport.send = (peer, lane, parts) =>
       parts[0]![4] === PeerKind.mergedChanges || send(peer, lane, parts);
 
-    const counterAt = (id: number) =>
-      simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false }).merged.counter('likes');
+    const counterAt = (id: number) => simulation.clientAt(id).merged.counter('likes');
     void counterAt(from).add(5);
     const counter = counterAt(to);
     let likes = 0;

@@ -5,12 +5,11 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { PartCalls } from '../../../lib/client/part-calls.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { unexpiredEntry, unexpiredValue } from '../../../lib/data/maps/client/unexpired.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 t.test('after an election, only a map with grace serves what has expired', async (t) => {
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
+  const simulation = new SimulatedCluster();
   const client = simulation.client();
   const [strict, cache] = [client.map('m', { grace: false }), client.cache('c', { ttlMs: 11_000 })];
   await simulation.run(3000);

@@ -4,16 +4,15 @@ import { Client } from '../../../lib/client/index.ts';
 import { readRange } from '../../../lib/data/stacks/client/read-range.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { SlabStack } from '../../../lib/data/stacks/state/slab-stack.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { StackStream } from '../../../lib/data/stacks/state/stack-stream.ts';
 import { eachPage, itemsOf, runWhole } from '../../../lib/operations/run-operation.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { run } from '../../bin/support/run-command.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';
 import { ask } from '../../server/support/http.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 const SIZE = 1200;
 const { node, port } = await serveOneNode(t);
@@ -133,12 +132,11 @@ t.test('a range and its limit work with a node that has only ordinary pages', as
 
 t.test('a whole range on disk is not copied again for each slab', async (t) => {
   // From this seed on, nodes have a small cache.
-  const simulation = new Simulation({ seed: 500_000_002, nodes: 1, machine: () => new StackMachine() });
+  const simulation = new SimulatedCluster({ seed: 500_000_002, nodes: 1, machine: stacksOnly });
   const client = simulation.client();
   const stack = client.stack<string>('cold');
   const values = Array.from({ length: SIZE }, event);
   const copies = t.capture(StackStream.prototype, 'copy', Reflect.get(StackStream.prototype, 'copy'));
-  let isDone = false;
   const reading = (async () => {
     for (let i = 0; i < SIZE; i += 20) await stack.pushMany(values.slice(i, i + 20));
     // Only a slow disk interrupts a query.
@@ -146,8 +144,8 @@ t.test('a whole range on disk is not copied again for each slab', async (t) => {
     const { device } = simulation.leader!.raft!.state.pager.files!;
     Object.defineProperty(device, 'waitedMs', { get: () => (waitedMs += 10), set: () => undefined });
     return (await readRange(client.stackRequests, 'cold', 0, -1, undefined, true).next()).value!;
-  })().finally(() => (isDone = true));
-  await simulation.until('the range', () => isDone, 120_000);
+  })();
+  await simulation.settle(reading, 120_000);
   t.ok((await reading).join() === values.toReversed().join());
   t.ok(simulation.leader!.raft!.state.pager.files!.liveBytes > 1 << 20);
   const { length } = copies();

@@ -2,10 +2,9 @@
 // The consumer that moves each value to its own stack loses none. `stacks.workload.ts` crosses it with the other events.
 import t from '../../support/tap.ts';
 import type { Client } from '../../../lib/built-in/client.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { consumeOne } from './support/safe-consumer.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const VALUES = Array.from({ length: 40 }, (_, n) => `v${n}`);
 const PREFIXES = ['own/1/', 'own/2/'];
@@ -18,15 +17,9 @@ function ordersOf<T>(items: readonly T[]): T[][] {
 t.test('three nodes and their consumers stop or die in every order, also during a partition', async (t) => {
   let unknown = 0;
   for (const [seed, order] of ordersOf([1, 2, 3, 'consumers'] as const).entries()) {
-    const simulation = new Simulation({ seed, nodes: 3, machine: builtInMachine });
-    const finish = async <T>(work: Promise<T>): Promise<T> => {
-      let isSettled = false;
-      work.finally(() => (isSettled = true)).catch(() => undefined);
-      await simulation.until('a call settles', () => isSettled, 60_000);
-      return work;
-    };
+    const simulation = new SimulatedCluster({ seed });
     const auditor = simulation.client({ timeoutMs: 30_000 });
-    await finish(auditor.pushMany('work', VALUES));
+    await simulation.settle(auditor.pushMany('work', VALUES));
     let moves = 0;
     const done = new Set<string>();
     /** Resolves to the function that ends the consumers. Their timeout is so short that many calls run after it. */
@@ -74,7 +67,7 @@ t.test('three nodes and their consumers stop or die in every order, also during 
         );
       await simulation.run([0, 2, 10, 300][(seed + place) % 4]!);
     }
-    await finish(Promise.all(stops));
+    await simulation.settle(Promise.all(stops));
 
     simulation.network.heal();
     for (const node of simulation.nodes) node.start();
@@ -82,9 +75,9 @@ t.test('three nodes and their consumers stop or die in every order, also during 
     await simulation.run(1000);
     await simulation.until('all work is done', () => done.size === VALUES.length, 30_000);
     await simulation.run(1000);
-    await finish(endSuccessors(false));
+    await simulation.settle(endSuccessors(false));
     const left: unknown[] = [];
-    await finish(
+    await simulation.settle(
       (async () => {
         for await (const stack of auditor.stacks()) left.push(stack);
       })(),

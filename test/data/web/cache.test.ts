@@ -1,13 +1,11 @@
 // @shares-process
 import { once } from 'node:events';
 import t from '../../support/tap.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { Client } from '../../../lib/index.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { until } from '../../support/until.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 expectWarnings(t, 'CORDWOOD_CACHE');
 
@@ -129,7 +127,7 @@ t.test('a field that toJSON hides does not come out of the cache', async (t) => 
 });
 
 t.test("without a majority, fetch uses the node's copy, or loads", async (t) => {
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
+  const simulation = new SimulatedCluster();
   const cache = simulation.client().cache('c', { ttlMs: 600_000 });
   void cache.set('kept', 1);
   void cache.set('expired', 1, { ttlMs: 4000 });
@@ -146,10 +144,9 @@ t.test("without a majority, fetch uses the node's copy, or loads", async (t) => 
 t.test(
   'a follower that is cut off answers for as long as the cache allows a staleness, and no longer',
   async (t) => {
-    const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
-    await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
-    const { id } = simulation.nodes.find((node) => node !== simulation.leader)!;
-    const own = simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+    const simulation = await SimulatedCluster.start();
+    const { id } = simulation.followers[0]!;
+    const own = simulation.clientAt(id);
     const cache = own.cache('c', { ttlMs: 600_000, maxStalenessMs: 150 });
     const get = async (level?: 'linearizable'): Promise<unknown> => {
       let answer: unknown = 'no answer';

@@ -10,8 +10,8 @@ import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { MachineCluster } from '../support/machine-cluster.ts';
 import { applyOne, chunked, collect, run } from '../support/run-machine.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const COMMAND = encodeValue(['tag']);
 const REQUEST = [COMMAND, 0, COMMAND.length] as const;
@@ -134,21 +134,21 @@ const withCounters = (base: StateMachine): StateMachine =>
 for (const asks of [true, false])
   t.test(`a later feature of a base ${asks ? 'with' : 'without'} featureOf is activated once`, async (t) => {
     let machine = (): StateMachine => tagged(asks, []);
-    const cluster = await MachineCluster.start(() => machine());
+    const cluster = await SimulatedCluster.start({ machine: () => machine() });
     machine = () => withCounters(tagged(asks));
     await cluster.restartAll();
-    t.equal(await cluster.settle(cluster.client.send('other')), asks ? 0 : 1);
-    t.equal(await cluster.settle(cluster.client.send('tag')), 1);
-    await cluster.settle(cluster.client.counter('visits').add(1));
-    for (const { raft } of cluster.simulation.nodes) await cluster.settle(raft!.takeSnapshot());
+    t.equal(await cluster.settle(cluster.defaultClient.send('other')), asks ? 0 : 1);
+    t.equal(await cluster.settle(cluster.defaultClient.send('tag')), 1);
+    await cluster.settle(cluster.defaultClient.counter('visits').add(1));
+    for (const { raft } of cluster.nodes) await cluster.settle(raft!.takeSnapshot());
     await cluster.restartAll();
-    t.equal(await cluster.settle(cluster.client.send('tag')), 1);
+    t.equal(await cluster.settle(cluster.defaultClient.send('tag')), 1);
   });
 
 t.test('timers that come with a new version of the base begin before any part is used', async (t) => {
   const definition = { name: 'notes', collections: { notes: collection() }, commands: {} };
   let machine = (): StateMachine => defineMachine(definition);
-  const cluster = await MachineCluster.start(() => machine());
+  const cluster = await SimulatedCluster.start({ machine: () => machine() });
   machine = () =>
     withCounters(
       defineMachine({

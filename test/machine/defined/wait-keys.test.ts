@@ -8,7 +8,8 @@ import {
   type WaitKey,
   wrapMachine,
 } from '../../../lib/index.ts';
-import { MachineCluster } from '../support/machine-cluster.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
+import { callbackFaults } from '../support/callback-faults.ts';
 
 interface Watch {
   readonly for: WaitKey<'docs' | 'others'>;
@@ -33,14 +34,14 @@ function documents(onCheck: () => void = () => undefined): StateMachine {
 }
 
 /** Returns whether the write ends the wait. */
-async function wakes(cluster: MachineCluster, key: object, ...write: string[]): Promise<boolean> {
+async function wakes(cluster: SimulatedCluster, key: object, ...write: string[]): Promise<boolean> {
   const writes = await cluster.ask('writes', {});
   let isAnswered = false;
   const options = { level: 'local', timeoutMs: 700_000 } as const;
-  void cluster.client.ask(['writes', { for: key, writes }], options).then(() => (isAnswered = true));
-  await cluster.simulation.run(100);
+  void cluster.defaultClient.ask(['writes', { for: key, writes }], options).then(() => (isAnswered = true));
+  await cluster.run(100);
   await cluster.send('write', write);
-  await cluster.simulation.run(100);
+  await cluster.run(100);
   return isAnswered;
 }
 
@@ -52,7 +53,7 @@ const FORMS: Record<string, (machine: StateMachine) => StateMachine> = {
 
 for (const [form, place] of Object.entries(FORMS))
   t.test(`${form}: a query is checked after writes to what it names, and after no others`, async (t) => {
-    const cluster = await MachineCluster.start(() => place(documents()));
+    const cluster = await SimulatedCluster.start({ machine: () => place(documents()) });
     await cluster.send('write', ['docs', 'set', 'first']);
     const [key, prefix] = [
       { collection: 'docs', key: 'ä/1' },
@@ -65,24 +66,27 @@ for (const [form, place] of Object.entries(FORMS))
     }
     t.notOk(await wakes(cluster, key, 'docs', 'set', 'ä/2'));
     t.notOk(await wakes(cluster, prefix, 'docs', 'set', 'ö/1'));
-    t.strictSame(cluster.faults(), []);
+    t.strictSame(callbackFaults(cluster), []);
   });
 
 t.test('idle queries cost a write no calls', async (t) => {
   let checks = 0;
-  const cluster = await MachineCluster.start(() => documents(() => checks++), { nodes: 1 });
+  const cluster = await SimulatedCluster.start({ machine: () => documents(() => checks++), nodes: 1 });
   for (let i = 0; i < 100; i++)
-    void cluster.client.ask(['writes', { for: { collection: 'docs', key: `idle ${i}` }, writes: 1000 }], {
-      level: 'local',
-    });
-  await cluster.simulation.run(100);
+    void cluster.defaultClient.ask(
+      ['writes', { for: { collection: 'docs', key: `idle ${i}` }, writes: 1000 }],
+      {
+        level: 'local',
+      },
+    );
+  await cluster.run(100);
   t.equal(checks, 100);
   for (let i = 0; i < 10; i++) await cluster.send('write', ['docs', 'set', 'busy']);
   t.equal(checks, 100);
 });
 
 t.test('a query whose key is wrong is checked after every write, and is reported', async (t) => {
-  const cluster = await MachineCluster.start(() => documents(), { nodes: 1 });
+  const cluster = await SimulatedCluster.start({ machine: () => documents(), nodes: 1 });
   const docs = { collection: 'docs' };
   for (const key of [
     { collection: 'dogs' },
@@ -91,7 +95,7 @@ t.test('a query whose key is wrong is checked after every write, and is reported
     { ...docs, key: 'a', prefix: 'a' },
   ])
     t.ok(await wakes(cluster, key, 'others', 'set', 'b'));
-  t.strictSame(cluster.faults(), ['CALLBACK_FAILED waitKeys.writes']);
+  t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED waitKeys.writes']);
 });
 
 t.test('a key for a query that does not wait is refused', async (t) => {

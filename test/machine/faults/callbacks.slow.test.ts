@@ -20,9 +20,10 @@ import { quotaShortage } from '../../../lib/node/shortage/shortages.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { PATIENCE_MS } from '../../support/until.ts';
-import { MachineCluster } from '../support/machine-cluster.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { chunked, collect } from '../support/run-machine.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
+import { callbackFaults } from '../support/callback-faults.ts';
 
 const mistake = (): never => {
   throw new TypeError('a mistake');
@@ -44,20 +45,23 @@ const notes = (): StateMachine =>
   });
 
 t.test('a command, query or wait that throws costs one request, and is reported for a while', async (t) => {
-  const cluster = await MachineCluster.start(() => builtInMachine({ parts: [notes()] }), { nodes: 1 });
+  const cluster = await SimulatedCluster.start({
+    machine: () => builtInMachine({ parts: [notes()] }),
+    nodes: 1,
+  });
   await t.rejects(cluster.send('refused'), { code: 'BAD_COMMAND' });
   await t.rejects(cluster.ask('unknown'), { code: 'BAD_COMMAND' });
-  t.strictSame(cluster.faults(), [], 'a refusal is no mistake');
+  t.strictSame(callbackFaults(cluster), [], 'a refusal is no mistake');
   await t.rejects(cluster.send('broken'), { code: 'BAD_COMMAND' });
   await t.rejects(cluster.ask('broken'), { code: 'BAD_COMMAND' });
-  t.equal(await cluster.settle(cluster.client.ask(['waiting'], { level: 'local' })), 1);
+  t.equal(await cluster.settle(cluster.defaultClient.ask(['waiting'], { level: 'local' })), 1);
   t.strictSame(
-    cluster.faults(),
+    callbackFaults(cluster),
     ['commands.broken', 'queries.broken', 'waits.waiting'].map((name) => `CALLBACK_FAILED ${name}`),
   );
-  t.match(cluster.leader.explain(), { healthy: true });
-  await cluster.simulation.run(301_000);
-  t.strictSame(cluster.faults(), []);
+  t.match(cluster.leader!.raft!.explain(), { healthy: true });
+  await cluster.run(301_000);
+  t.strictSame(callbackFaults(cluster), []);
 });
 
 t.test('a wait that returns no duration is reported', async (t) => {
@@ -69,14 +73,14 @@ t.test('a wait that returns no duration is reported', async (t) => {
       queries: { nan: () => 1, yes: () => 1, no: () => 1 },
       waits: { nan: () => NaN, yes: () => true as never, no: () => false as never },
     });
-  const cluster = await MachineCluster.start(machine, { nodes: 1 });
+  const cluster = await SimulatedCluster.start({ machine, nodes: 1 });
   for (const name of ['nan', 'yes', 'no'])
-    t.equal(await cluster.settle(cluster.client.ask([name], { level: 'local' })), 1);
-  t.strictSame(cluster.faults(), ['CALLBACK_FAILED waits.nan', 'CALLBACK_FAILED waits.yes']);
+    t.equal(await cluster.settle(cluster.defaultClient.ask([name], { level: 'local' })), 1);
+  t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED waits.nan', 'CALLBACK_FAILED waits.yes']);
 });
 
 type Member = keyof typeof MEMBER_FORMS;
-type Provoke = (cluster: MachineCluster) => unknown;
+type Provoke = (cluster: SimulatedCluster) => unknown;
 
 const add: Provoke = (cluster) => cluster.send('add');
 const ADD = encodeValue(['add']);
@@ -86,14 +90,15 @@ const ADD = encodeValue(['add']);
  * listed.
  */
 const PROVOKE: Record<Member, Provoke | 'data' | 'stops the node' | 'tested elsewhere'> = {
-  waitMs: (cluster) => cluster.settle(cluster.client.ask(['waiting'], { level: 'local' })),
-  stock: (cluster) => cluster.settle(cluster.client.send(['add'], { waitMs: 100 }).catch(() => undefined)),
-  makesRoom: ({ leader }) => spaceUseOf(leader.state.machine, ADD, 0, ADD.length),
+  waitMs: (cluster) => cluster.settle(cluster.defaultClient.ask(['waiting'], { level: 'local' })),
+  stock: (cluster) =>
+    cluster.settle(cluster.defaultClient.send(['add'], { waitMs: 100 }).catch(() => undefined)),
+  makesRoom: ({ leader }) => spaceUseOf(leader!.raft!.state.machine, ADD, 0, ADD.length),
   lookAhead: add,
-  isAttempt: (cluster) => cluster.settle(cluster.client.send(['add'], { idempotencyKey: 'key' })),
-  heapBytes: ({ leader }) => leader.state.heapBytes,
-  unpagedBytes: ({ leader }) => leader.state.unpagedBytes,
-  storedBytes: ({ leader }) => quotaShortage(leader.state.machine, 'default', 1000),
+  isAttempt: (cluster) => cluster.settle(cluster.defaultClient.send(['add'], { idempotencyKey: 'key' })),
+  heapBytes: ({ leader }) => leader!.raft!.state.heapBytes,
+  unpagedBytes: ({ leader }) => leader!.raft!.state.unpagedBytes,
+  storedBytes: ({ leader }) => quotaShortage(leader!.raft!.state.machine, 'default', 1000),
   featureOf: 'tested elsewhere',
   dueMs: 'tested elsewhere',
   tick: 'tested elsewhere',
@@ -122,13 +127,13 @@ for (const [member, provoke] of Object.entries(PROVOKE))
       const sizes = (): object =>
         Object.defineProperty({}, member, { get: () => (isBroken ? mistake() : 0), enumerable: true });
       const own = (): object => (member.endsWith('Bytes') ? sizes() : { [member]: mistake });
-      const cluster = await MachineCluster.start(() => wrapMachine(notes(), own()), { nodes: 1 });
+      const cluster = await SimulatedCluster.start({ machine: () => wrapMachine(notes(), own()), nodes: 1 });
       await add(cluster);
       isBroken = true;
       await provoke(cluster);
-      await cluster.simulation.run(2000);
+      await cluster.run(2000);
       await add(cluster);
-      t.ok(cluster.faults().includes(`CALLBACK_FAILED ${member}`));
+      t.ok(callbackFaults(cluster).includes(`CALLBACK_FAILED ${member}`));
     });
 
 t.test('an error in restoreFeatures is not taken for a damaged snapshot', async (t) => {
@@ -145,10 +150,10 @@ t.test('a dry run that throws fails only its transaction', async (t) => {
     wrapMachine(notes(), { dryRun: () => ({ condition: mistake, change: mistake }) });
   const machine = (): StateMachine =>
     combine({ name: 'notes', base: base(), parts: [new TransactionPart()] });
-  const cluster = await MachineCluster.start(machine);
+  const cluster = await SimulatedCluster.start({ machine });
   await t.rejects(cluster.send(TransactionOp.commit, [], [['add']]), { code: 'BAD_COMMAND' });
   t.equal(await cluster.send('add'), 1);
-  t.strictSame(cluster.faults(), ['CALLBACK_FAILED dryRun']);
+  t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED dryRun']);
 });
 
 const CALENDARS: Record<string, [commandsAt: () => unknown, nextMs: number, finding: string]> = {
@@ -164,27 +169,27 @@ for (const [what, [commandsAt, nextMs, finding]] of Object.entries(CALENDARS))
       const own = (): StateMachine =>
         wrapMachine(notes(), { calendar: { isEmpty: false, nextMs, commandsAt } as never });
       const machine = (): StateMachine => (isPart ? builtInMachine({ parts: [own()] }) : own());
-      const cluster = await MachineCluster.start(machine, { nodes: 1 });
+      const cluster = await SimulatedCluster.start({ machine, nodes: 1 });
       t.ok((await cluster.entriesIn(30_000)) < 30);
-      t.ok(cluster.faults().includes(finding));
+      t.ok(callbackFaults(cluster).includes(finding));
       if (!isPart) return;
-      const queue = cluster.client.queue('reports');
+      const queue = cluster.defaultClient.queue('reports');
       await cluster.settle(queue.schedule('minutely', { cron: '* * * * *' }, 'job'));
-      await cluster.simulation.run(61_000);
+      await cluster.run(61_000);
       t.match(await cluster.settle(queue.take()), { value: 'job' });
     });
 
 t.test('a calendar that repeats one command is reported, but not slowed down', async (t) => {
   const calendar = { isEmpty: false, nextMs: 0, commandsAt: () => [ADD] };
   const machine = (): StateMachine => builtInMachine({ parts: [wrapMachine(notes(), { calendar })] });
-  const cluster = await MachineCluster.start(machine, { nodes: 1 });
+  const cluster = await SimulatedCluster.start({ machine, nodes: 1 });
   const entries = await cluster.entriesIn(3000);
   t.ok((await cluster.entriesIn(3000)) > 0.8 * entries);
-  t.strictSame(cluster.faults(), ['TIMER_OVERDUE calendar']);
-  t.ok(cluster.leader.explain().healthy);
-  const queue = cluster.client.queue('reports');
+  t.strictSame(callbackFaults(cluster), ['TIMER_OVERDUE calendar']);
+  t.ok(cluster.leader!.raft!.explain().healthy);
+  const queue = cluster.defaultClient.queue('reports');
   await cluster.settle(queue.schedule('secondly', { cron: '* * * * * *' }, 'job'));
-  await cluster.simulation.run(1100);
+  await cluster.run(1100);
   t.match(await cluster.settle(queue.take()), { value: 'job' }, 'other schedules run');
 });
 

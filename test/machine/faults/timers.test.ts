@@ -13,8 +13,9 @@ import {
   wrapMachine,
 } from '../../../lib/index.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { MachineCluster } from '../support/machine-cluster.ts';
 import { applyOne } from '../support/run-machine.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
+import { callbackFaults } from '../support/callback-faults.ts';
 
 type State = { readonly ends: Collection<unknown>; readonly done: Collection<unknown> };
 type Tick = (state: State, meta: { readonly timeMs: number }) => unknown;
@@ -54,45 +55,45 @@ for (const [form, place] of Object.entries(FORMS)) {
   t.test(
     `${form}: a dueMs that returns NaN suspends the timers until a command repairs the data`,
     async (t) => {
-      const cluster = await MachineCluster.start(() => place(loans()));
+      const cluster = await SimulatedCluster.start({ machine: () => place(loans()) });
       await cluster.send('lend', { book: 'novel' });
       t.equal(await cluster.entriesIn(3000), 0);
-      t.strictSame(cluster.faults(), ['CALLBACK_FAILED dueMs']);
-      t.match(cluster.leader.explain(), {
+      t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED dueMs']);
+      t.match(cluster.leader!.raft!.explain(), {
         healthy: false,
         summary: /dueMs of the machine "loans" .* not NaN/,
       });
       await cluster.restartAll();
-      t.strictSame(cluster.faults(), ['CALLBACK_FAILED dueMs'], 'also after a replay');
+      t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED dueMs'], 'also after a replay');
       await cluster.send('dropFirst');
       await cluster.send('lend', { book: 'atlas', ms: 100 });
-      await cluster.simulation.run(200);
+      await cluster.run(200);
       t.strictSame(await cluster.ask('sizes'), [0, 1]);
-      t.strictSame(cluster.faults(), []);
+      t.strictSame(callbackFaults(cluster), []);
       t.ok(await cluster.agree());
     },
   );
 
   t.test(`${form}: a tick that throws is rolled back, and retried with a growing pause`, async (t) => {
-    const cluster = await MachineCluster.start(() => place(loans()));
+    const cluster = await SimulatedCluster.start({ machine: () => place(loans()) });
     await cluster.send('lend', { ms: 10 });
     await cluster.send('lend', { book: 'atlas', ms: 20 });
     t.ok((await cluster.entriesIn(20_000)) < 20);
     t.equal(await cluster.entriesIn(20_000), 2);
     t.strictSame(await cluster.ask('sizes'), [2, 0], 'the deletion before the error was undone');
-    t.strictSame(cluster.faults(), ['CALLBACK_FAILED tick', 'TIMER_OVERDUE dueMs and tick']);
+    t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED tick', 'TIMER_OVERDUE dueMs and tick']);
     await cluster.restartAll();
     await cluster.send('dropFirst');
-    await cluster.simulation.run(100);
+    await cluster.run(100);
     t.strictSame(await cluster.ask('sizes'), [0, 1], 'the repair ends the pause');
-    t.strictSame(cluster.faults(), []);
+    t.strictSame(callbackFaults(cluster), []);
     t.ok(await cluster.agree());
   });
 }
 
 t.test('a new version that corrects tick resumes the timers', async (t) => {
   let machine = (): StateMachine => loans();
-  const cluster = await MachineCluster.start(() => machine());
+  const cluster = await SimulatedCluster.start({ machine: () => machine() });
   await cluster.send('lend', { ms: 10 });
   machine = () =>
     defineMachine({
@@ -103,9 +104,9 @@ t.test('a new version that corrects tick resumes the timers', async (t) => {
         meta.version < 2 ? expire(state, meta) : state.ends.delete(state.ends.first()?.[0] ?? ''),
     });
   await cluster.restartAll();
-  await cluster.simulation.run(11_000);
+  await cluster.run(11_000);
   t.strictSame(await cluster.ask('sizes'), [0, 0]);
-  t.strictSame(cluster.faults(), []);
+  t.strictSame(callbackFaults(cluster), []);
   t.ok(await cluster.agree());
 });
 
@@ -119,20 +120,23 @@ const STUCK: Record<string, Tick> = {
 
 for (const [what, tick] of Object.entries(STUCK))
   t.test(`a tick that ${what} is reported, but not slowed down`, async (t) => {
-    const cluster = await MachineCluster.start(() => builtInMachine({ parts: [loans(tick)] }), { nodes: 1 });
+    const cluster = await SimulatedCluster.start({
+      machine: () => builtInMachine({ parts: [loans(tick)] }),
+      nodes: 1,
+    });
     await cluster.send('lend', { book: 'atlas', ms: 10 });
     const entries = await cluster.entriesIn(3000);
-    t.strictSame(cluster.faults(), []);
+    t.strictSame(callbackFaults(cluster), []);
     t.ok((await cluster.entriesIn(3000)) > 0.8 * entries);
-    t.strictSame(cluster.faults(), ['TIMER_OVERDUE dueMs and tick']);
-    t.ok(cluster.leader.explain().healthy);
+    t.strictSame(callbackFaults(cluster), ['TIMER_OVERDUE dueMs and tick']);
+    t.ok(cluster.leader!.raft!.explain().healthy);
     t.match(
-      cluster.leader.explain().summary,
+      cluster.leader!.raft!.explain().summary,
       /a timer of the machine .* is still overdue .* removes or postpones/,
     );
-    t.ok(await cluster.settle(cluster.leader.isCaughtUp()));
+    t.ok(await cluster.settle(cluster.leader!.raft!.isCaughtUp()));
     await cluster.send('dropFirst');
-    t.strictSame(cluster.faults(), []);
+    t.strictSame(callbackFaults(cluster), []);
   });
 
 /** Each machine needs 1,000 calls for one deadline, and neither its keys nor its size change meanwhile. */
@@ -157,35 +161,36 @@ const WITH_CURSOR: Record<string, () => StateMachine> = {
 
 for (const [where, machine] of Object.entries(WITH_CURSOR))
   t.test(`a tick that advances a cursor in ${where} is not slowed down`, async (t) => {
-    const cluster = await MachineCluster.start(machine, { nodes: 1 });
+    const cluster = await SimulatedCluster.start({ machine, nodes: 1 });
     await cluster.send('lend', { book: 1, ms: 1000 });
     t.equal(await cluster.entriesIn(20_000), 1000);
-    t.strictSame(cluster.faults(), []);
+    t.strictSame(callbackFaults(cluster), []);
   });
 
 t.test('an error of a pure library in tick stops no node, although it has an errno', async (t) => {
-  const cluster = await MachineCluster.start(() =>
-    loans(({ ends }) => ends.size > 0 && gunzipSync('not gzip')),
-  );
+  const cluster = await SimulatedCluster.start({
+    machine: () => loans(({ ends }) => ends.size > 0 && gunzipSync('not gzip')),
+  });
   await cluster.send('lend', { book: 'atlas', ms: 10 });
-  await cluster.simulation.run(1000);
-  t.ok(cluster.faults().includes('CALLBACK_FAILED tick'));
+  await cluster.run(1000);
+  t.ok(callbackFaults(cluster).includes('CALLBACK_FAILED tick'));
   await cluster.send('dropFirst');
-  t.strictSame(cluster.faults(), []);
+  t.strictSame(callbackFaults(cluster), []);
   t.ok(await cluster.agree());
 });
 
 t.test('a tick that writes nothing backs off, and does not delay other timers', async (t) => {
-  const cluster = await MachineCluster.start(() => builtInMachine({ parts: [loans(() => undefined)] }), {
+  const cluster = await SimulatedCluster.start({
+    machine: () => builtInMachine({ parts: [loans(() => undefined)] }),
     nodes: 1,
   });
   await cluster.send('lend', { book: 'atlas', ms: 10 });
-  await cluster.simulation.run(60_000);
+  await cluster.run(60_000);
   t.ok((await cluster.entriesIn(10_000)) < 20);
-  t.strictSame(cluster.faults(), ['TIMER_OVERDUE dueMs and tick']);
-  await cluster.settle(cluster.client.map('cache').put('key', 1, { ttlMs: 100 }));
-  await cluster.simulation.run(120);
-  t.equal(await cluster.settle(cluster.client.map('cache').get('key')), undefined);
+  t.strictSame(callbackFaults(cluster), ['TIMER_OVERDUE dueMs and tick']);
+  await cluster.settle(cluster.defaultClient.map('cache').put('key', 1, { ttlMs: 100 }));
+  await cluster.run(120);
+  t.equal(await cluster.settle(cluster.defaultClient.map('cache').get('key')), undefined);
 });
 
 t.test('a long backlog of timers with the same deadline is not slowed down', async (t) => {
@@ -193,23 +198,23 @@ t.test('a long backlog of timers with the same deadline is not slowed down', asy
     const [key] = ends.first({ before: `${timeMs + 1}` }) ?? [];
     if (key !== undefined && ends.delete(key)) ends.set(`9${key.slice(1)}`, 'atlas');
   };
-  const cluster = await MachineCluster.start(() => loans(postponeOne), { nodes: 1 });
+  const cluster = await SimulatedCluster.start({ machine: () => loans(postponeOne), nodes: 1 });
   await cluster.send('lend', { book: 'atlas', ms: 1000, count: 1000 });
   t.equal(await cluster.entriesIn(20_000), 1000);
-  t.strictSame(cluster.faults(), []);
+  t.strictSame(callbackFaults(cluster), []);
 });
 
 for (const [what, dueMs] of Object.entries({ NaN: () => NaN, 'an exception': () => JSON.parse('') as never }))
   t.test(`${what} from dueMs of a StateMachine does not delay the timers of other parts`, async (t) => {
     const parts = () => [definePart({ ...definition(expire), name: 'other', op: 500 })];
     const base = () => wrapMachine(loans(), { dueMs });
-    const cluster = await MachineCluster.start(() =>
-      combine({ name: 'loans', base: base(), parts: parts() }),
-    );
+    const cluster = await SimulatedCluster.start({
+      machine: () => combine({ name: 'loans', base: base(), parts: parts() }),
+    });
     await cluster.send(500, 'lend', { book: 'atlas', ms: 500 });
     t.equal(await cluster.entriesIn(3000), 1);
     t.strictSame(await cluster.ask(500, 'sizes'), [0, 1]);
-    t.strictSame(cluster.faults(), ['CALLBACK_FAILED dueMs']);
+    t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED dueMs']);
   });
 
 /** Returns a state whose timers are active. */

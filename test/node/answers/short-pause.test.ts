@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { collection, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 /** No two nodes store the same. */
 const machine = (node: number): StateMachine =>
@@ -15,9 +15,8 @@ const machine = (node: number): StateMachine =>
 t.test('nodes that differ in an entry which nobody has answered ask for no node that runs', async (t) => {
   for (const seed of [1, 2, 3]) {
     const lines: string[] = [];
-    const simulation = new Simulation({
+    const simulation = new SimulatedCluster({
       seed,
-      nodes: 3,
       machine,
       onDiverged: () => undefined,
       trace: (line) => void lines.push(line),

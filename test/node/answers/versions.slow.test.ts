@@ -5,14 +5,14 @@ import { Client } from '../../../lib/built-in/client.ts';
 import { collection, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { simulateUpgrade, type UpgradeActor } from '../../../lib/testing/simulate-upgrade.ts';
 import { type Shop, shop } from '../../machine/defined/shop.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 /** Three simulated nodes, each with a machine that a test can replace. */
 async function cluster(make: (id: number) => StateMachine) {
   const makers = new Map<number, () => StateMachine>();
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: (id) => makers.get(id)?.() ?? make(id) });
+  const simulation = new SimulatedCluster({ machine: (id) => makers.get(id)?.() ?? make(id) });
   const client: Client = simulation.client();
   await simulation.run(1000);
   return {
@@ -80,7 +80,7 @@ t.test(
   'a node whose new code differs over entries that it has missed takes the state of the leader',
   async (t) => {
     const { simulation, calls, restart, outcome } = await cluster(() => shop(1));
-    const follower = simulation.nodes.find((node) => node !== simulation.leader)!;
+    const follower = simulation.followers[0]!;
     follower.crash(false);
     t.equal(await outcome(calls.send('order', { id: 'a', cents: 5 })), REFUSED);
     const read = simulation.client({
@@ -115,7 +115,7 @@ t.test('three replicas that all differ keep running, and say so after a single c
       raft!.explain().findings.find(({ code }) => code === 'ANSWERS_DIFFER'),
       { message: /"put".*key "k"/ },
     );
-  for (const { raft } of simulation.nodes.filter((node) => node !== simulation.leader))
+  for (const { raft } of simulation.followers)
     t.match(JSON.stringify(raft!.explain().findings), /no two nodes agree.*backup at the leader/);
   t.ok(simulation.nodes.every(({ raft }) => raft!.metrics().integrity!.answersDiffer));
 

@@ -1,9 +1,8 @@
 // @shares-process
 import { setImmediate } from 'node:timers/promises';
 import t from '../../support/tap.ts';
-import { builtInMachine, Client, type LeaderTaskContext, RaftNode } from '../../../lib/index.ts';
+import { Client, type LeaderTaskContext, RaftNode } from '../../../lib/index.ts';
 import { LeaderTasks } from '../../../lib/node/members/leader-tasks.ts';
-import { MachineCluster } from '../../machine/support/machine-cluster.ts';
 import { RELEASE_0_3 } from '../../sim/pairs/releases.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -13,27 +12,27 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const PATIENT = { timeoutMs: PATIENCE_MS };
 
 t.test('a task runs once in each term that its node leads, when the log is applied', async (t) => {
-  const cluster = await MachineCluster.start(() => builtInMachine());
-  const { simulation } = cluster;
-  await simulation.run(100);
+  const cluster = await SimulatedCluster.start();
+  await cluster.run(100);
   const runs: (LeaderTaskContext & { readonly id: number })[] = [];
-  const stops = simulation.nodes.map(({ raft }) =>
+  const stops = cluster.nodes.map(({ raft }) =>
     raft!.whileLeader((context) => {
       t.equal(raft!.core.termAt(raft!.state.appliedIndex), context.term);
       runs.push({ ...context, id: raft!.id });
     }),
   );
-  const first = cluster.leader.id;
+  const first = cluster.leader!.raft!.id;
   const other = (first % 3) + 1;
   for (const next of [other, first]) {
-    await simulation.run(100);
-    await cluster.settle(cluster.leader.transferLeadershipTo(next));
+    await cluster.run(100);
+    await cluster.settle(cluster.leader!.raft!.transferLeadershipTo(next));
   }
-  await simulation.run(1000);
+  await cluster.run(1000);
   t.strictSame(
     runs.map(({ id, term, signal }) => [id, term - runs[0]!.term, signal.aborted]),
     [
@@ -44,8 +43,8 @@ t.test('a task runs once in each term that its node leads, when the log is appli
   );
   for (const stop of stops) stop();
   t.ok(runs[2]!.signal.aborted);
-  await cluster.settle(cluster.leader.transferLeadershipTo(other));
-  await simulation.run(1000);
+  await cluster.settle(cluster.leader!.raft!.transferLeadershipTo(other));
+  await cluster.run(1000);
   t.equal(runs.length, 3);
 });
 
@@ -67,25 +66,25 @@ for (const hasOldMembers of [false, true])
     async (t) => {
       const features = (): readonly string[] | undefined =>
         hasOldMembers ? RELEASE_0_3.features : undefined;
-      const cluster = await MachineCluster.start(() => builtInMachine(), { features });
-      await cluster.simulation.run(1000);
-      const old = cluster.leader;
+      const cluster = await SimulatedCluster.start({ features });
+      await cluster.run(1000);
+      const old = cluster.leader!.raft!;
       const { term } = old.core;
       const early = submitFenced(old, term, 'early');
-      await cluster.simulation.run(100);
+      await cluster.run(100);
       // During a transfer, the leader accepts commands, but proposes none.
       const transfer = old.transferLeadershipTo();
-      while (!old.core.transferring) await cluster.simulation.run(0.01);
+      while (!old.core.transferring) await cluster.run(0.01);
       const answers = [submitFenced(old, term, 'fenced'), submitFenced(old, undefined, 'unfenced')];
       await cluster.settle(transfer);
-      await cluster.simulation.run(1000);
+      await cluster.run(1000);
       t.strictSame([early, ...answers], [[Status.ok], [Status.refused], [Status.ok]]);
-      await cluster.settle(cluster.leader.transferLeadershipTo(old.id));
-      await cluster.simulation.run(100);
+      await cluster.settle(cluster.leader!.raft!.transferLeadershipTo(old.id));
+      await cluster.run(100);
       const late = [submitFenced(old, undefined, 'unfenced'), submitFenced(old, term, 'late')];
-      await cluster.simulation.run(100);
+      await cluster.run(100);
       t.strictSame(late, [[Status.ok], [Status.refused]], 'also when the node leads again');
-      t.equal(await cluster.settle(cluster.client.size('log')), 3);
+      t.equal(await cluster.settle(cluster.defaultClient.size('log')), 3);
     },
   );
 

@@ -3,14 +3,17 @@
 import t from '../../support/tap.ts';
 import type { Client, CordwoodError } from '../../../lib/client/index.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { Replies } from '../../../lib/node/loop/replies.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { setDistance, setSession } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import {
+  SimulatedCluster,
+  type SimulatedClusterOptions,
+  stacksOnly,
+} from '../../support/cluster/simulated-cluster.ts';
 
 const POP = encodeValue([StackOp.pop, 's']);
 const MIN_FREE_BYTES = 4 << 20;
@@ -18,22 +21,15 @@ const STOCK = 1000;
 const ELECTION_MS = 1000;
 
 /** A cluster with a stack of `STOCK` values. */
-async function stocked(seed: number, options: Partial<SimulationOptions> = {}) {
-  const simulation = new Simulation({
+async function stocked(seed: number, options: SimulatedClusterOptions = {}) {
+  const simulation = new SimulatedCluster({
     seed,
-    nodes: 3,
-    machine: () => new StackMachine(),
+    machine: stacksOnly,
     options: { electionTimeoutMs: ELECTION_MS, heartbeatMs: 100, minFreeBytes: MIN_FREE_BYTES },
     ...options,
   });
-  const finish = async <T>(work: Promise<T>): Promise<T> => {
-    let isSettled = false;
-    work.finally(() => (isSettled = true)).catch(() => undefined);
-    await simulation.until('a call settles', () => isSettled, 60_000);
-    return work;
-  };
   const auditor = simulation.client({ timeoutMs: 30_000 });
-  await finish(
+  await simulation.settle(
     auditor.pushMany(
       's',
       Array.from({ length: STOCK }, (_, n) => n),
@@ -41,9 +37,8 @@ async function stocked(seed: number, options: Partial<SimulationOptions> = {}) {
   );
   await simulation.run(ELECTION_MS / 2);
   const leader = simulation.leader!;
-  const followers = simulation.nodes.filter((node) => node !== leader) as [SimNode, SimNode, ...SimNode[]];
-  const clientAt = ({ id }: SimNode): Client =>
-    simulation.client({ addresses: [`node-${id}:8000`], preferLeader: false, timeoutMs: 2000 });
+  const followers = simulation.followers as [SimNode, SimNode, ...SimNode[]];
+  const clientAt = ({ id }: SimNode): Client => simulation.clientAt(id, { timeoutMs: 2000 });
   /** Resolves to the duration of the stop. */
   const stop = async (node: SimNode): Promise<number> => {
     const sinceMs = simulation.events.nowMs;
@@ -59,9 +54,9 @@ async function stocked(seed: number, options: Partial<SimulationOptions> = {}) {
     }
     await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 20_000);
     await simulation.run(ELECTION_MS / 2);
-    return STOCK - (await finish(auditor.size('s')));
+    return STOCK - (await simulation.settle(auditor.size('s')));
   };
-  return { simulation, leader, followers, clientAt, finish, stop, removed };
+  return { simulation, leader, followers, clientAt, stop, removed };
 }
 
 /** Pops until a pop fails. */
@@ -77,7 +72,7 @@ for (const nodes of [3, 5])
   t.test(`${nodes} voters stop in any order under a consumer at the last one`, async (t) => {
     // Seeds 6, 16 and 18 stop the successor during its election.
     for (const seed of nodes === 3 ? [1, 2, 3, 4, 6, 9, 16, 18] : [2, 5, 18]) {
-      const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(seed, {
+      const { simulation, leader, followers, clientAt, stop, removed } = await stocked(seed, {
         nodes,
       });
       const others = [...followers];
@@ -91,23 +86,27 @@ for (const nodes of [3, 5])
         stops.push(stop(node));
         await simulation.run([0, 1, 4, 30][seed % 4]!);
       }
-      await finish(Promise.all(stops));
-      t.strictSame(await finish(outcomes), Array(3).fill('not_applied'), `seed ${seed}`);
+      await simulation.settle(Promise.all(stops));
+      t.strictSame(await simulation.settle(outcomes), Array(3).fill('not_applied'), `seed ${seed}`);
       t.equal(await removed(), ledger.length, `seed ${seed}`);
     }
   });
 
 for (const way of ['stops', 'crashes'])
   t.test(`one follower is full and the other ${way}`, async (t) => {
-    const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(1);
+    const { simulation, leader, followers, clientAt, stop, removed } = await stocked(1);
     const [full, other] = followers;
     const client = clientAt(leader);
     full.storage.fill(MIN_FREE_BYTES / 2);
     await simulation.run(2 * ELECTION_MS);
-    if (way === 'stops') await finish(stop(other));
+    if (way === 'stops') await simulation.settle(stop(other));
     else other.crash(false);
     await simulation.run(100);
-    t.equal(await finish(client.pop('s')), STOCK - 1, 'a follower that is only nearly full stores pops');
+    t.equal(
+      await simulation.settle(client.pop('s')),
+      STOCK - 1,
+      'a follower that is only nearly full stores pops',
+    );
 
     full.storage.fill(MIN_FREE_BYTES / 8);
     await simulation.run(2 * ELECTION_MS);
@@ -116,27 +115,31 @@ for (const way of ['stops', 'crashes'])
       outcome: 'not_applied',
       message: new RegExp(`full on node ${full.id}`),
     };
-    await t.rejects(finish(client.pop('s')), refusal);
-    await t.rejects(finish(client.pop('s', { idempotencyKey: 'k' })), refusal);
+    await t.rejects(simulation.settle(client.pop('s')), refusal);
+    await t.rejects(simulation.settle(client.pop('s', { idempotencyKey: 'k' })), refusal);
     const unordered = client.command(POP, { isUnordered: true });
-    await t.rejects(finish(unordered), refusal);
+    await t.rejects(simulation.settle(unordered), refusal);
     t.match(leader.raft!.explain(), { healthy: false, summary: new RegExp(`full on node ${full.id}`) });
     t.equal(leader.raft!.status().diskFull, false);
 
     const retried = client.pop('s', { timeoutMs: 30_000 });
     await simulation.run(100);
     other.start();
-    t.equal(await finish(retried), STOCK - 2, 'a refused pop runs when the other follower is back');
+    t.equal(
+      await simulation.settle(retried),
+      STOCK - 2,
+      'a refused pop runs when the other follower is back',
+    );
     t.equal(await removed(), 2);
   });
 
 t.test(
   'a leader that has restarted since the stop of one follower refuses pops when the other stops',
   async (t) => {
-    const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(1);
+    const { simulation, leader, followers, clientAt, stop, removed } = await stocked(1);
     const [first, second] = followers;
-    await finish(stop(first));
-    await finish(stop(leader));
+    await simulation.settle(stop(first));
+    await simulation.settle(stop(leader));
     leader.start();
     await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 20_000);
     await simulation.run(3 * ELECTION_MS);
@@ -146,26 +149,26 @@ t.test(
     const client = clientAt(leader);
     const outcomes = Promise.all([1, 2, 3].map(() => consume(client, ledger)));
     await simulation.until('values', () => ledger.length > 10, 5000);
-    await finish(stop(second));
-    t.strictSame(await finish(outcomes), Array(3).fill('not_applied'));
+    await simulation.settle(stop(second));
+    t.strictSame(await simulation.settle(outcomes), Array(3).fill('not_applied'));
     t.equal(await removed(), ledger.length);
   },
 );
 
 t.test('a client that has sent only unordered commands is refused too', async (t) => {
-  const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(1);
+  const { simulation, leader, followers, clientAt, stop, removed } = await stocked(1);
   const client = clientAt(leader);
-  await finish(client.command(POP, { isUnordered: true }));
+  await simulation.settle(client.command(POP, { isUnordered: true }));
   followers[0].storage.fill(MIN_FREE_BYTES / 8);
   await simulation.run(2 * ELECTION_MS);
-  await finish(stop(followers[1]));
+  await simulation.settle(stop(followers[1]));
   const refusal = { code: 'NO_LEADER', outcome: 'not_applied' };
-  await t.rejects(finish(client.command(POP, { isUnordered: true })), refusal);
+  await t.rejects(simulation.settle(client.command(POP, { isUnordered: true })), refusal);
   t.equal(await removed(), 1);
 });
 
 t.test('a command of an older client is not refused, and one that has run gets its response', async (t) => {
-  const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1);
+  const { simulation, leader, followers, clientAt, stop } = await stocked(1);
   const node = leader.raft!;
   const frames: Uint8Array[] = [];
   const submit = node.submit.bind(node);
@@ -173,8 +176,8 @@ t.test('a command of an older client is not refused, and one that has run gets i
     frames.push(Uint8Array.from(bytes.subarray(start, end)));
     submit(bytes, start, end, sink);
   };
-  await finish(clientAt(leader).pop('s'));
-  await finish(Promise.all(followers.map(stop)));
+  await simulation.settle(clientAt(leader).pop('s'));
+  await simulation.settle(Promise.all(followers.map(stop)));
   const responsesTo = async (frame: Uint8Array): Promise<Uint8Array> => {
     const out = new ByteWriter();
     leader.run(() => submit(frame, 0, frame.length, { out, flush: () => undefined }));
@@ -197,25 +200,25 @@ t.test('a command of an older client is not refused, and one that has run gets i
 t.test('the stop of one node under load waits for no timer', async (t) => {
   for (const role of ['follower', 'leader', 'follower of an older leader']) {
     const features = role.includes('older') ? () => [] : undefined;
-    const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1, { features });
+    const { simulation, leader, followers, clientAt, stop } = await stocked(1, { features });
     const ledger: unknown[] = [];
     void consume(clientAt(followers[1]), ledger);
     await simulation.until('values', () => ledger.length > 10, 5000);
-    t.ok((await finish(stop(role === 'leader' ? leader : followers[0]))) < 100, role);
+    t.ok((await simulation.settle(stop(role === 'leader' ? leader : followers[0]))) < 100, role);
   }
 });
 
 t.test('a follower whose leader is frozen stops after an election timeout', async (t) => {
-  const { leader, followers, finish, stop } = await stocked(1);
+  const { simulation, leader, followers, stop } = await stocked(1);
   leader.pause();
-  t.ok((await finish(stop(followers[0]))) < 1.1 * ELECTION_MS);
+  t.ok((await simulation.settle(stop(followers[0]))) < 1.1 * ELECTION_MS);
 });
 
 /** Lets a follower return with a backlog that takes it 20 s. */
-async function returnLate({ simulation, finish, stop }: Awaited<ReturnType<typeof stocked>>, late: SimNode) {
-  await finish(stop(late));
+async function returnLate({ simulation, stop }: Awaited<ReturnType<typeof stocked>>, late: SimNode) {
+  await simulation.settle(stop(late));
   const loader = simulation.client();
-  for (let n = 0; n < 20; n++) await finish(loader.push('ballast', new Uint8Array(50_000)));
+  for (let n = 0; n < 20; n++) await simulation.settle(loader.push('ballast', new Uint8Array(50_000)));
   simulation.network.faults.add({ affects: (_, to) => to === late.id, bytesPerMs: 50 });
   return () => late.start();
 }
@@ -237,12 +240,12 @@ for (const way of [
 ])
   t.test(`a follower is catching up, and ${way}`, async (t) => {
     const cluster = await stocked(1, KEEPS_LOG);
-    const { simulation, leader, followers, clientAt, finish, stop, removed } = cluster;
+    const { simulation, leader, followers, clientAt, stop, removed } = cluster;
     const [late, other] = followers;
     const start = await returnLate(cluster, late);
     const [stays, leaves] = way === 'the leader stops' ? [other, leader] : [leader, other];
     const client = clientAt(stays);
-    const ledger: unknown[] = [await finish(client.pop('s'))];
+    const ledger: unknown[] = [await simulation.settle(client.pop('s'))];
     if (way !== 'it returns after the stop') start();
     await simulation.run(ELECTION_MS);
     if (way === 'the other disk is full') {
@@ -254,12 +257,14 @@ for (const way of [
       for (let n = 0; n < 4; n++) outcomes.add(await consume(client, ledger));
     });
     await simulation.run(20);
-    if (way !== 'the other disk is full') await finish(stop(leaves));
+    if (way !== 'the other disk is full') await simulation.settle(stop(leaves));
     if (way === 'it returns after the stop') await simulation.run(3 * ELECTION_MS).then(start);
-    await finish(Promise.all(consumers));
+    await simulation.settle(Promise.all(consumers));
     t.strictSame([...outcomes], ['not_applied']);
-    await t.rejects(finish(client.pop('s')), { message: new RegExp(`until node ${late.id} can catch up`) });
-    ledger.push(await finish(client.pop('s', { timeoutMs: 60_000 })));
+    await t.rejects(simulation.settle(client.pop('s')), {
+      message: new RegExp(`until node ${late.id} can catch up`),
+    });
+    ledger.push(await simulation.settle(client.pop('s', { timeoutMs: 60_000 })));
     t.equal(await removed(), ledger.length);
   });
 
@@ -272,7 +277,7 @@ t.test('a follower that lags a little causes no refusal during a stop', async (t
   };
   t.teardown(() => void (Replies.prototype.refuseRun = refuseRun));
   for (const role of ['follower', 'leader']) {
-    const { simulation, leader, followers, clientAt, finish, stop } = await stocked(1);
+    const { simulation, leader, followers, clientAt, stop } = await stocked(1);
     const [slow, other] = followers;
     simulation.network.faults.add({ affects: (_, to) => to === slow.id, delayMs: 40 });
     const [stays, leaves] = role === 'leader' ? [other, leader] : [leader, other];
@@ -280,7 +285,7 @@ t.test('a follower that lags a little causes no refusal during a stop', async (t
     void consume(clientAt(stays), ledger);
     await simulation.until('values', () => ledger.length > 100, 5000);
     t.ok(slow.core.lastIndex < leader.core.commitIndex, 'it lacks committed entries');
-    t.ok((await finish(stop(leaves))) < 100, role);
+    t.ok((await simulation.settle(stop(leaves))) < 100, role);
     const before = ledger.length;
     await simulation.until('more values', () => ledger.length > before + 10, 5000);
     t.strictSame(
@@ -293,10 +298,10 @@ t.test('a follower that lags a little causes no refusal during a stop', async (t
 
 t.test('pops that wait for a stopped majority lose no value, whenever it returns', async (t) => {
   for (const seed of [1, 2, 3]) {
-    const { simulation, leader, followers, clientAt, finish, stop, removed } = await stocked(seed);
+    const { simulation, leader, followers, clientAt, stop, removed } = await stocked(seed);
     const client = clientAt(leader);
-    const ledger: unknown[] = [await finish(client.pop('s'))];
-    await finish(Promise.all(followers.map(stop)));
+    const ledger: unknown[] = [await simulation.settle(client.pop('s'))];
+    await simulation.settle(Promise.all(followers.map(stop)));
     simulation.network.faults.add({ affects: (from, to) => from < 1000 && to < 1000, delayMs: 60 });
     const pops: Promise<unknown>[] = [];
     for (let ms = 0; ms < 5000; ms += 20) {
@@ -312,7 +317,11 @@ t.test('pops that wait for a stopped majority lose no value, whenever it returns
       );
       await simulation.run(20);
     }
-    t.strictSame([...new Set(await finish(Promise.all(pops)))], ['not_applied', undefined], `seed ${seed}`);
+    t.strictSame(
+      [...new Set(await simulation.settle(Promise.all(pops)))],
+      ['not_applied', undefined],
+      `seed ${seed}`,
+    );
     t.equal(await removed(), ledger.length, `seed ${seed}`);
   }
 });

@@ -1,15 +1,14 @@
 // @shares-process
 // In a stream of jobs, a worker's takes wait at the leader, and nothing else changes for it.
 import t, { type Test } from '../../support/tap.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Client } from '../../../lib/client/index.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { encodeAdminRequest, encodeCommand, setFlags } from '../../../protocol/client/client-codec.ts';
 import { DEFERRABLE, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { Caller } from '../support/caller.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const GAP_MS = 5;
 /** A message takes 0.5 ms and a sync 0.1, so a commit takes 1.1 ms, and so does a call that is answered. */
@@ -17,9 +16,7 @@ const CONDITIONS = { minDelayMs: 0.5, maxDelayMs: 0.5, minDiskMs: 0.1, maxDiskMs
 
 async function start(t: Test) {
   const options = { snapshotLogBytes: 1 << 30 };
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine(), options });
-  Object.assign(simulation.conditions, CONDITIONS);
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const simulation = await SimulatedCluster.start({ options, conditions: CONDITIONS });
   const leader = simulation.leader!;
   const producer = simulation.client();
   void producer.queue('q').set({});
@@ -103,7 +100,7 @@ t.test('each job of a stream runs once when the leader is killed', async (t) => 
   await work('a');
   await stream(40);
   leader.crash(false);
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  await simulation.untilLeader();
   await stream(40);
   await simulation.run(1000);
   t.equal(new Set(handled.map(({ id }) => id)).size, 80);
@@ -245,7 +242,7 @@ for (const isShared of [false, true])
       const { simulation, producer, handled, work } = await start(t);
       Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDiskMs: 0.5 });
       for (const { id } of simulation.nodes) {
-        const own = simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+        const own = simulation.clientAt(id);
         await work(`${id}`, isShared ? producer : own, id);
       }
       for (let i = 0; i < 120; i++) {

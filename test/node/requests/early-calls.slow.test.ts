@@ -6,13 +6,13 @@ import { opOf } from '../../../lib/bytes/msgpack-in-place.ts';
 import type { Job, JobQueue, WorkOptions } from '../../../lib/client/index.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { EarlyCalls } from '../../../lib/node/requests/early-calls.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
 import { Caller } from '../support/caller.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 /** Three nodes whose disks are slower than their network, as real ones are. */
 async function start(t: Test) {
@@ -30,17 +30,15 @@ async function start(t: Test) {
     };
     return machine;
   };
-  const simulation: Simulation = new Simulation({ seed: 1, nodes: 3, machine: counted });
-  Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 2, maxDiskMs: 3 });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const simulation: SimulatedCluster = await SimulatedCluster.start({
+    machine: counted,
+    conditions: { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 2, maxDiskMs: 3 },
+  });
   const leader = simulation.leader!;
   const stop = new AbortController();
   t.teardown(() => stop.abort());
   const done = async <T>(promise: Promise<T>): Promise<T> => {
-    let isOver = false;
-    const end = (): unknown => (isOver = true);
-    promise.then(end, end);
-    await simulation.until('an answer', () => isOver, 5000);
+    await simulation.resultOrCode(promise, 5000);
     await simulation.run(60);
     return promise;
   };

@@ -5,7 +5,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const IDLE = 20;
 const TTL = { ttlMs: 600_000 };
@@ -19,27 +19,23 @@ async function start(t: Test, newMachine: () => StateMachine = builtInMachine) {
     return counted;
   };
   // A snapshot also sends idle watchers their position, which would hide whether the history does.
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine, options: { snapshotLogBytes: 1 << 30 } });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const simulation = await SimulatedCluster.start({
+    nodes: 1,
+    machine,
+    options: { snapshotLogBytes: 1 << 30 },
+    callLimitMs: 1000,
+  });
   const stop = new AbortController();
   t.teardown(() => stop.abort());
-  const done = async <T>(promise: Promise<T>): Promise<T> => {
-    let isOver = false;
-    const end = (): unknown => (isOver = true);
-    promise.then(end, end);
-    await simulation.until('an answer', () => isOver, 1000);
-    return promise;
-  };
   return {
     simulation,
     client: simulation.client(),
     signal: stop.signal,
-    done,
     /** Returns how often queries are checked because of a call. */
     async checksOf(call: () => Promise<unknown>): Promise<number> {
       await simulation.run(100);
       checks = 0;
-      await done(call());
+      await simulation.settle(call());
       await simulation.run(50);
       return checks;
     },
@@ -53,24 +49,27 @@ function many<T>(make: (n: number) => Promise<T>): Promise<T>[] {
 }
 
 t.test('a change of a map checks the watchers of its prefixes', async (t) => {
-  const { client, signal, done, checksOf } = await start(t);
+  const { simulation, client, signal, checksOf } = await start(t);
   const map = client.map('m');
-  await done(map.put('first', 0));
+  await simulation.settle(map.put('first', 0));
   const long = 'k'.repeat(40);
   void many((n) => client.map(`other ${n}`).watch('', { signal }).next());
   const ofKeys = many((n) => map.watch(`${long}/${n}/`, { signal }).next());
   const ofAll = ['', 'k', long].map((prefix) => map.watch(prefix, { signal }).next());
   t.equal(await checksOf(() => client.map('busy').put('k', 1)), 0);
   t.equal(await checksOf(() => map.put(`${long}/7/a`, 1, { ttlMs: 6000 })), 4);
-  for (const watch of [...ofAll, ofKeys[7]!]) t.hasStrict(await done(watch), { value: { value: 1 } });
+  for (const watch of [...ofAll, ofKeys[7]!])
+    t.hasStrict(await simulation.settle(watch), { value: { value: 1 } });
   t.equal(await checksOf(() => map.put('first', 1)), 0);
 });
 
 t.test('a watcher that no change concerns keeps up with the history', async (t) => {
   const parts = (): MapPart[] => [new MapPart({ recentBytes: 200_000 })];
-  const { client, signal, done, checksOf } = await start(t, () => combine({ name: 'm', parts: parts() }));
+  const { simulation, client, signal, checksOf } = await start(t, () =>
+    combine({ name: 'm', parts: parts() }),
+  );
   const map = client.map('m');
-  await done(map.put('first', 0));
+  await simulation.settle(map.put('first', 0));
   const positions: number[] = [];
   const watching = (async () => {
     for await (const event of map.watch('quiet', { signal, progress: true })) {
@@ -84,63 +83,63 @@ t.test('a watcher that no change concerns keeps up with the history', async (t) 
     for (let i = 0; i < 4; i++) await map.put('busy', 'x'.repeat(3000));
   });
   t.equal(checks, 0);
-  for (let i = 0; i < puts; i++) await done(map.put('busy', 'x'.repeat(3000)));
+  for (let i = 0; i < puts; i++) await simulation.settle(map.put('busy', 'x'.repeat(3000)));
   t.ok(positions.length >= 3 && positions.length < puts / 10, `${positions.length} new positions`);
-  await done(map.put('quiet', 1));
-  t.equal(await done(watching), 'quiet');
+  await simulation.settle(map.put('quiet', 1));
+  t.equal(await simulation.settle(watching), 'quiet');
 });
 
 t.test('a change of a lock checks the client whose turn it is', async (t) => {
-  const { client, signal, done, checksOf } = await start(t);
-  await done(Promise.all(many((n) => client.lock(`other ${n}`).acquire(TTL))));
+  const { simulation, client, signal, checksOf } = await start(t);
+  await simulation.settle(Promise.all(many((n) => client.lock(`other ${n}`).acquire(TTL))));
   void many((n) => client.lock(`other ${n}`).acquire({ ...TTL, signal }));
   const lock = client.lock('l');
-  let held = await done(lock.acquire(TTL));
+  let held = await simulation.settle(lock.acquire(TTL));
   const line = many(() => lock.acquire({ ...TTL, signal }));
   t.equal(await checksOf(async () => (await client.lock('free').acquire(TTL)).release()), 0);
   for (const next of line.slice(0, 3)) {
     t.equal(await checksOf(() => held.release()), 1);
-    held = await done(next);
+    held = await simulation.settle(next);
   }
 });
 
 t.test('a change of a job checks those who wait for that job', async (t) => {
-  const { client, signal, done, checksOf } = await start(t);
+  const { simulation, client, signal, checksOf } = await start(t);
   const queue = client.queue('q');
-  const ids = await done(Promise.all(many((n) => queue.push(n, { keepResultMs: 60_000 }))));
+  const ids = await simulation.settle(Promise.all(many((n) => queue.push(n, { keepResultMs: 60_000 }))));
   const results = many((n) => queue.result(ids[n]!, { signal }));
   t.equal(await checksOf(() => queue.push('more')), 0);
   t.equal(await checksOf(async () => (await queue.take())!.finish('done')), 2);
-  t.equal(await done(results[0]!), 'done');
-  await done(queue.drop());
-  await t.rejects(done(results[1]!), { code: 'NOT_FOUND' });
+  t.equal(await simulation.settle(results[0]!), 'done');
+  await simulation.settle(queue.drop());
+  await t.rejects(simulation.settle(results[1]!), { code: 'NOT_FOUND' });
 });
 
 t.test('monitoring counts a worker once, whether it waits, has jobs, or both', async (t) => {
-  const { simulation, client, signal, done } = await start(t);
+  const { simulation, client, signal } = await start(t);
   const queue = client.queue('q');
   const ends: (() => void)[] = [];
   const workers = async (): Promise<[number | undefined, number]> => {
     // The list is kept for a while.
     await simulation.run(3000);
-    const [only] = (await done(client.admin.work())).queues;
+    const [only] = (await simulation.settle(client.admin.work())).queues;
     return [only!.workers, only!.jobs.taken];
   };
-  await done(queue.set({ leaseMs: 600_000 }));
+  await simulation.settle(queue.set({ leaseMs: 600_000 }));
   for (const concurrency of [4, 6])
     void simulation
       .client()
       .queue('q')
       .work(() => new Promise<void>((end) => ends.push(end)), { concurrency, signal });
   t.strictSame(await workers(), [2, 0]);
-  await done(queue.pushMany([1, 2]));
+  await simulation.settle(queue.pushMany([1, 2]));
   t.strictSame(await workers(), [2, 2]);
-  await done(queue.pushMany(Array.from({ length: 9 }, (_, n) => n)));
+  await simulation.settle(queue.pushMany(Array.from({ length: 9 }, (_, n) => n)));
   t.strictSame(await workers(), [2, 10]);
   const rest = client.queue('q').take();
-  await done(rest);
+  await simulation.settle(rest);
   t.strictSame(await workers(), [3, 11]);
-  await done((await rest)!.ack());
+  await simulation.settle((await rest)!.ack());
   for (const end of ends) end();
   t.strictSame(await workers(), [2, 0]);
 });

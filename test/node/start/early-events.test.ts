@@ -8,13 +8,13 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { SERVICE, type ServiceDefinition } from '../../../lib/node/services/node-service.ts';
 import { EarlyEvents } from '../../../lib/node/start/early-events.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { loggerTo } from '../../../lib/util/logger.ts';
 import { pause } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { MIN_FREE_BYTES } from '../../support/cluster/node-cluster.ts';
 import { memoryEnvironment } from '../../support/cluster/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 /** Starts a node whose log says something while the node is still being put together. */
 async function start(disk: MemoryDisk, say: (events: LogEvents) => void): Promise<RaftNode> {
@@ -84,7 +84,7 @@ t.test('a node whose vote becomes durable while its services start still leads',
     }),
   };
   const machine = (): StackMachine => Object.assign(new StackMachine(), { [SERVICE]: slowStarter });
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine });
+  const simulation = new SimulatedCluster({ nodes: 1, machine });
   await simulation.run(20_000);
   t.equal(termAtStart, 1, 'the node has voted during the start');
   const pushed = simulation.client().push('woodpile', 'oak').catch(String);

@@ -1,20 +1,17 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { adviceFor } from '../../../lib/node/status/finding-advice.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import type { Finding } from '../../../lib/util/finding.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 const MIN_FREE_BYTES = 4 << 20;
 
 t.test('the leader names the disk of a follower that refuses entries', async (t) => {
-  const simulation = new Simulation({
-    seed: 1,
-    nodes: 3,
-    machine: () => new StackMachine(),
+  const simulation = await SimulatedCluster.start({
+    machine: stacksOnly,
     options: { electionTimeoutMs: 200, minFreeBytes: MIN_FREE_BYTES },
+    awaitsCommit: true,
   });
-  await simulation.until('a leader serves', () => simulation.leader?.core.termCommitted === true, 5000);
   const leader = simulation.leader!.raft!;
   const [full, other] = simulation.nodes.filter(({ id }) => id !== leader.id);
   const client = simulation.client({ addresses: [`node-${leader.id}:8000`] });

@@ -3,8 +3,8 @@ import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import type { ApplyMeta } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -26,24 +26,16 @@ class TimedMachine extends StackMachine {
 class Cluster {
   /** Of the commands each process ran, by node. */
   readonly times: number[][] = [[], [], [], []];
-  readonly simulation: Simulation = new Simulation({
-    seed: 1,
-    nodes: 3,
+  readonly simulation: SimulatedCluster = new SimulatedCluster({
     machine: (id) => new TimedMachine(this.times[id]!),
+    callLimitMs: 5000,
   });
-
-  async done<T>(call: Promise<T>): Promise<T> {
-    let answered = false;
-    void call.finally(() => (answered = true));
-    await this.simulation.until('an answer', () => answered, 5000);
-    return call;
-  }
 
   /** A node that does not lead; its machine's wall clock is off from now on. */
   async follower(offByMs: number): Promise<SimNode> {
     const { simulation } = this;
-    await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
-    const follower = simulation.nodes.find((node) => node !== simulation.leader)!;
+    await simulation.untilLeader();
+    const follower = simulation.followers[0]!;
     follower.crash(false);
     follower.jumpWallClock(offByMs);
     return follower;
@@ -68,11 +60,15 @@ for (const hours of [-25, 25]) {
     const next = await cluster.follower(hours * HOUR_MS);
     next.start();
     await simulation.run(1000);
-    t.equal(await cluster.done(idle.push('jobs', 1)), 1);
-    t.equal(await cluster.done(client.push('once', 1, { idempotencyKey: 'k' })), 1);
+    t.equal(await cluster.simulation.settle(idle.push('jobs', 1)), 1);
+    t.equal(await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })), 1);
 
     await cluster.lead(next);
-    t.equal(await cluster.done(client.push('once', 1, { idempotencyKey: 'k' })), 1, 'the key is remembered');
+    t.equal(
+      await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })),
+      1,
+      'the key is remembered',
+    );
     t.equal(next.raft!.status().sessions, 2, 'and so are the sessions');
     await Promise.all([client.close(), idle.close()]);
   });
@@ -81,14 +77,18 @@ for (const hours of [-25, 25]) {
 t.test('sessions and keys survive a leader that has just started, with a clock 25 h ahead', async (t) => {
   const cluster = new Cluster();
   const client = cluster.simulation.client();
-  t.equal(await cluster.done(client.push('once', 1, { idempotencyKey: 'k' })), 1);
+  t.equal(await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })), 1);
   await cluster.simulation.run(1000);
   const next = await cluster.follower(25 * HOUR_MS);
   next.start();
   // Nobody asks for anything: it hears of no new entry.
   await cluster.simulation.run(1000);
   await cluster.lead(next);
-  t.equal(await cluster.done(client.push('once', 1, { idempotencyKey: 'k' })), 1, 'the key is remembered');
+  t.equal(
+    await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })),
+    1,
+    'the key is remembered',
+  );
   t.equal(next.raft!.status().sessions, 1, 'and so is the session');
   await client.close();
 });
@@ -99,8 +99,8 @@ t.test("the cluster's clock does not go back if a leader has all its data from a
   const client = simulation.client();
   const next = await cluster.follower(-25 * HOUR_MS);
   await simulation.run(3000);
-  await cluster.done(client.push('jobs', 'x'.repeat(40_000)));
-  for (let i = 2; i < 5; i++) await cluster.done(client.push('jobs', i));
+  await cluster.simulation.settle(client.push('jobs', 'x'.repeat(40_000)));
+  for (let i = 2; i < 5; i++) await cluster.simulation.settle(client.push('jobs', i));
   simulation.leader!.raft!.snapshot();
   await simulation.run(500);
   next.start();
@@ -113,7 +113,7 @@ t.test("the cluster's clock does not go back if a leader has all its data from a
   t.equal(next.raft!.status().firstIndex, leader!.core.lastIndex + 1);
 
   await cluster.lead(next);
-  await cluster.done(client.push('jobs', 5));
+  await cluster.simulation.settle(client.push('jobs', 5));
   const times = cluster.times[leader!.id]!;
   t.strictSame(times, times.toSorted(), 'no command runs before the one before it');
   await client.close();

@@ -5,8 +5,8 @@ import t from '../../support/tap.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 /** What the manual promises: a thousandth, and what stamps in whole milliseconds round off. */
 const MAX_RATE = 0.001;
@@ -15,7 +15,7 @@ const PER_MINUTE = 20;
 
 /** Calls `step` again and again, while leaders stall, die, are cut off and resign. */
 async function underLeaderChanges(
-  simulation: Simulation,
+  simulation: SimulatedCluster,
   seed: number,
   untilMs: number,
   step: () => Promise<unknown>,
@@ -32,11 +32,7 @@ async function underLeaderChanges(
     };
     if (fault === 'stall') node.pause(false);
     else if (fault === 'crash') node.crash(false);
-    else if (fault === 'cut')
-      for (const other of simulation.nodes.filter((one) => one !== node)) {
-        simulation.network.cut(node.id, other.id);
-        simulation.network.cut(other.id, node.id);
-      }
+    else if (fault === 'cut') simulation.isolate(node.id);
     else void simulation.leader?.raft!.resign();
     await run(rng.between(10, 700));
     if (fault === 'stall') node.resume();
@@ -60,7 +56,7 @@ for (let seed = 1; seed <= Number(process.env['CLOCK_SEEDS'] ?? 2); seed++)
       }
     }
     const machine = (): ReturnType<typeof combine> => combine({ name: 'clock', parts: [new Recording()] });
-    const simulation = new Simulation({ seed, nodes: seed % 2 === 0 ? 5 : 3, machine });
+    const simulation = new SimulatedCluster({ seed, nodes: seed % 2 === 0 ? 5 : 3, machine });
     const queue = simulation.client({ timeoutMs: 20_000 }).queue('q');
     await underLeaderChanges(simulation, seed, 15_000, () => queue.push(255 + sentMs.push(simulation.nowMs)));
     let gainedMs = -Infinity;
@@ -75,7 +71,7 @@ for (let seed = 1; seed <= Number(process.env['CLOCK_SEEDS'] ?? 2); seed++)
 
 t.test('a rate holds in real time while the clock catches up with the wall clocks', async (t) => {
   const machine = (): ReturnType<typeof combine> => combine({ name: 'rate', parts: [new QueuePart()] });
-  const simulation = new Simulation({ seed: 3, nodes: 3, machine });
+  const simulation = new SimulatedCluster({ seed: 3, machine });
   const queue = simulation.client({ timeoutMs: 20_000 }).queue('q');
   await simulation.run(2000);
   for (const node of simulation.nodes) node.jumpWallClock(10_000);
@@ -99,7 +95,7 @@ for (const [rule, outageMs] of [
 ] as const)
   t.test(`${rule} holds if takes are committed ${outageMs} ms late`, async (t) => {
     const machine = (): ReturnType<typeof combine> => combine({ name: 'rate', parts: [new QueuePart()] });
-    const simulation = new Simulation({ seed: 4, nodes: 3, machine });
+    const simulation = new SimulatedCluster({ seed: 4, machine });
     const queue = simulation.client({ timeoutMs: 200_000 }).queue('q');
     void queue.set({ [rule]: PER_MINUTE, leaseMs: 600_000 });
     void queue.pushMany(
@@ -108,7 +104,7 @@ for (const [rule, outageMs] of [
     );
     await simulation.run(3000);
     const leader = simulation.leader!;
-    const followers = simulation.nodes.filter((node) => node !== leader);
+    const followers = simulation.followers;
     // The followers get the takes, but the leader never hears so.
     for (const { id } of followers) simulation.network.cut(id, leader.id);
     const beganMs: number[] = [];

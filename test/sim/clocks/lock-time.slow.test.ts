@@ -4,34 +4,21 @@ import t from '../../support/tap.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 const newMachine = (): ReturnType<typeof combine> =>
   combine({ name: 'locks', parts: [new LockPart(), new CounterPart()] });
 
-async function begin(): Promise<{ simulation: Simulation; done: <T>(call: Promise<T>) => Promise<T> }> {
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: newMachine });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
-  const done = async <T>(call: Promise<T>): Promise<T> => {
-    let answered = false;
-    const settled = (): void => void (answered = true);
-    call.then(settled, settled);
-    await simulation.until('an answer', () => answered, 60_000);
-    return call;
-  };
-  return { simulation, done };
-}
-
 t.test("a lock of 10 s ends after 10 s, even if the leader's clock is set an hour ahead", async (t) => {
-  const { simulation, done } = await begin();
+  const simulation = await SimulatedCluster.start({ machine: newMachine });
   const client = simulation.client();
-  const held = await done(client.lock('kept').acquire({ ttlMs: 10_000 }));
-  await done(client.send([LockOp.acquire, 'vanished', 'nobody', 10_000]));
+  const held = await simulation.settle(client.lock('kept').acquire({ ttlMs: 10_000 }));
+  await simulation.settle(client.send([LockOp.acquire, 'vanished', 'nobody', 10_000]));
   const beganMs = simulation.nowMs;
   simulation.leader!.jumpWallClock(HOUR_MS);
-  const next = await done(simulation.client().lock('vanished').acquire());
+  const next = await simulation.settle(simulation.client().lock('vanished').acquire());
   const passedMs = simulation.nowMs - beganMs;
   t.ok(next.token > 0 && passedMs >= 9900 && passedMs <= 10_200, `after ${passedMs} ms`);
   t.equal(held.signal.aborted, false, 'a holder that renews its lock keeps it');
@@ -39,17 +26,19 @@ t.test("a lock of 10 s ends after 10 s, even if the leader's clock is set an hou
 });
 
 t.test('after an hour without any node, a holder can still renew its lock', async (t) => {
-  const { simulation, done } = await begin();
+  const simulation = await SimulatedCluster.start({ machine: newMachine });
   const client = simulation.client();
-  const [token] = await done(client.send<[number]>([LockOp.acquire, 'l', 'a', 60_000]));
+  const [token] = await simulation.settle(client.send<[number]>([LockOp.acquire, 'l', 'a', 60_000]));
   // It would look for a node all the time, and so would the test.
   await client.close();
   for (const node of simulation.nodes) node.crash(true);
   await simulation.run(HOUR_MS);
   for (const node of simulation.nodes) if (!node.up) node.start();
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  await simulation.untilLeader();
   await simulation.run(5000);
-  const [renewed] = await done(simulation.client().send<[number]>([LockOp.renew, 'l', 'a', 60_000]));
+  const [renewed] = await simulation.settle(
+    simulation.client().send<[number]>([LockOp.renew, 'l', 'a', 60_000]),
+  );
   t.equal(renewed, token);
 });
 
@@ -60,34 +49,34 @@ for (const [stepMs, restarts] of [
   [HOUR_MS, 3],
 ] as const)
   t.test(`a lease lasts if clocks gain ${stepMs} ms in each of ${restarts} restarts`, async (t) => {
-    const { simulation, done } = await begin();
+    const simulation = await SimulatedCluster.start({ machine: newMachine });
     const beganMs = simulation.nowMs;
-    await done(simulation.client().send([LockOp.acquire, 'l', 'cut off', 20_000]));
+    await simulation.settle(simulation.client().send([LockOp.acquire, 'l', 'cut off', 20_000]));
     for (let i = 0; i < restarts; i++) {
       for (const node of simulation.nodes) {
         node.crash(false);
         node.jumpWallClock(stepMs);
       }
       for (const node of simulation.nodes) node.start();
-      t.equal(await done(simulation.client().lock('l').tryAcquire()), null);
+      t.equal(await simulation.settle(simulation.client().lock('l').tryAcquire()), null);
     }
     const restartsMs = simulation.nowMs - beganMs;
-    await done(simulation.client().lock('l').acquire());
+    await simulation.settle(simulation.client().lock('l').acquire());
     const passedMs = simulation.nowMs - beganMs;
     t.ok(passedMs >= 20_000 && passedMs <= 20_200 + restartsMs, `after ${passedMs} ms`);
   });
 
 t.test("a change of leaders does not give a dead holder's lease back the time that has passed", async (t) => {
-  const { simulation, done } = await begin();
+  const simulation = await SimulatedCluster.start({ machine: newMachine });
   const client = simulation.client();
   const beganMs = simulation.nowMs;
-  await done(client.send([LockOp.acquire, 'l', 'dead', 20_000]));
+  await simulation.settle(client.send([LockOp.acquire, 'l', 'dead', 20_000]));
   await simulation.run(10_000);
-  await done(client.counter('c').add());
+  await simulation.settle(client.counter('c').add());
   await simulation.run(200);
   // This node knows the time of the last entry only from its snapshot.
   const leader = simulation.leader!;
-  const restored = simulation.nodes.find((node) => node !== leader)!;
+  const restored = simulation.followers[0]!;
   restored.run(() => restored.raft!.snapshot());
   await simulation.run(200);
   restored.crash(false);
@@ -96,7 +85,7 @@ t.test("a change of leaders does not give a dead holder's lease back the time th
   t.equal(restored.raft!.status().snapshotIndex, leader.core.lastIndex);
   leader.run(() => leader.core.stepDown());
 
-  await done(client.lock('l').acquire());
+  await simulation.settle(client.lock('l').acquire());
   const passedMs = simulation.nowMs - beganMs;
   t.ok(passedMs >= 20_000 && passedMs <= 22_000, `after ${passedMs} ms`);
   await simulation.run(200);

@@ -8,10 +8,10 @@ import { featureOfLevel, RELEASE_2 } from '../../../lib/machine/features.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';
 import { EPOCH_MS } from '../../../lib/testing/cluster/sim-runtime.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { timeFaults, timeScenario } from '../support/time-scenario.ts';
 import { sampledSeeds } from '../../support/sampled-seeds.ts';
+import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 /** A node announces only the newest level of the queues, which stands for those below it. */
 const NEWEST = featureOfLevel(new QueuePart().level.newest);
@@ -26,22 +26,14 @@ t.test('clocks jump, drift and sleep: durations, cron and findings stay right', 
 const newMachine = (): StateMachine => combine({ name: 'cron', parts: [new QueuePart()] });
 
 class Cluster {
-  readonly simulation: Simulation;
+  readonly simulation: SimulatedCluster;
   readonly client: Client;
   #aheadMs = 0;
 
   constructor(machine = newMachine) {
     const options = { heartbeatMs: 200, electionTimeoutMs: 1000 };
-    this.simulation = new Simulation({ seed: 1, nodes: 3, options, machine });
+    this.simulation = new SimulatedCluster({ options, machine, callLimitMs: 30_000 });
     this.client = this.simulation.client({ timeoutMs: 20_000 });
-  }
-
-  async done<T>(call: Promise<T>): Promise<T> {
-    let isAnswered = false;
-    const answered = (): void => void (isAnswered = true);
-    call.then(answered, answered);
-    await this.simulation.until('an answer', () => isAnswered, 30_000);
-    return call;
   }
 
   setClocks(time: string): void {
@@ -55,9 +47,9 @@ class Cluster {
     this.setClocks(time);
     await this.simulation.run(8000);
     for (let jobs = 0; ; jobs++) {
-      const job = await this.done(this.client.queue('q').take());
+      const job = await this.simulation.settle(this.client.queue('q').take());
       if (job === undefined) return jobs;
-      await this.done(job.ack());
+      await this.simulation.settle(job.ack());
     }
   }
 }
@@ -68,14 +60,14 @@ t.test('a schedule runs once a day in local time, over changes of daylight savin
   const queue = client.queue('q');
   const recurrence = { cron: '30 2 * * *', tz: 'Europe/Berlin' };
   await cluster.jobsFrom('2026-10-24T12:00:00Z');
-  await cluster.done(queue.schedule('nightly', recurrence, 'report'));
+  await cluster.simulation.settle(queue.schedule('nightly', recurrence, 'report'));
   t.equal(await cluster.jobsFrom('2026-10-25T00:29:45Z'), 0);
   t.equal(await cluster.jobsFrom('2026-10-25T00:29:59Z'), 1);
   t.equal(await cluster.jobsFrom('2026-10-25T00:29:59Z'), 0, 'not again when the clocks are set back');
   t.equal(await cluster.jobsFrom('2026-10-25T01:29:59Z'), 0, 'nor at the second half past two');
   const nextMs = Date.parse('2026-10-26T01:30:00Z');
-  t.equal(await cluster.done(queue.schedule('nightly', recurrence, 'report')), nextMs);
-  t.strictSame(await cluster.done(queue.schedules()), [
+  t.equal(await cluster.simulation.settle(queue.schedule('nightly', recurrence, 'report')), nextMs);
+  t.strictSame(await cluster.simulation.settle(queue.schedules()), [
     { name: 'nightly', ...recurrence, value: 'report', nextMs },
   ]);
 
@@ -85,7 +77,7 @@ t.test('a schedule runs once a day in local time, over changes of daylight savin
   cluster.setClocks('2026-10-30T12:00:00Z');
   for (const node of simulation.nodes) node.start();
   // Its session has ended.
-  await cluster.done(queue.take({ timeoutMs: 1 }).catch(() => undefined));
+  await cluster.simulation.settle(queue.take({ timeoutMs: 1 }).catch(() => undefined));
   t.equal(await cluster.jobsFrom('2026-10-30T12:00:00Z'), 1, 'one job for five nights without a cluster');
 
   t.equal(await cluster.jobsFrom('2027-10-30T12:00:00Z'), 1, 'clocks that are a year ahead');
@@ -103,13 +95,13 @@ t.test('a schedule from before the upgrade runs once, and then follows the wall 
     return Object.assign(machine, { features });
   });
   const { client, simulation } = cluster;
-  await cluster.done(client.queue('q').schedule('minutely', { cron: '* * * * *' }, 0));
+  await cluster.simulation.settle(client.queue('q').schedule('minutely', { cron: '* * * * *' }, 0));
   isUpgraded = true;
   for (const node of simulation.nodes) node.crash(false);
   for (const node of simulation.nodes) node.start();
   await simulation.run(5000);
   t.equal(await cluster.jobsFrom('2026-01-01T00:00:59Z'), 0, "until then, it goes by the cluster's clock");
-  await cluster.done(client.queue('other').schedule('s', { cron: '@yearly', tz: 'UTC' }, 0));
+  await cluster.simulation.settle(client.queue('other').schedule('s', { cron: '@yearly', tz: 'UTC' }, 0));
   t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 1);
   cluster.setClocks('2026-01-01T00:00:00Z');
   await simulation.run(55_000);
@@ -125,8 +117,8 @@ t.test('cron() does not finalize an upgrade by itself', async (t) => {
   });
   const { client, simulation } = cluster;
   const declare = async (): Promise<void> => {
-    const job = await cluster.done(client.cron('@daily', { name: 'c' }, () => 0));
-    await cluster.done(job.stop());
+    const job = await cluster.simulation.settle(client.cron('@daily', { name: 'c' }, () => 0));
+    await cluster.simulation.settle(job.stop());
   };
   await declare();
   isUpgraded = true;
@@ -136,7 +128,7 @@ t.test('cron() does not finalize an upgrade by itself', async (t) => {
   await declare();
   const isActive = (): boolean => simulation.leader!.core.config.features!.includes(`queue.${NEWEST}`);
   t.equal(isActive(), false);
-  await cluster.done(client.queue('q').pause());
+  await cluster.simulation.settle(client.queue('q').pause());
   t.equal(isActive(), true, 'as the first use of a new operation does');
 });
 
@@ -150,7 +142,7 @@ t.test('queries of a defined machine get the time now, not that of the last entr
     }),
   );
   await cluster.simulation.run(20_000);
-  const timeMs = await cluster.done(cluster.client.ask<number>(['now']));
+  const timeMs = await cluster.simulation.settle(cluster.client.ask<number>(['now']));
   t.ok(Math.abs(timeMs - (EPOCH_MS + cluster.simulation.nowMs)) < 100);
 });
 
@@ -159,12 +151,13 @@ t.test('an advance that comes twice, or after the rule has changed, does nothing
   const { client } = cluster;
   const rule = ['@daily', 'Europe/Atlantis'];
   const advance = (...fields: unknown[]): Promise<unknown> =>
-    cluster.done(client.send([QueueOp.advance, 'q', 's', ...fields]));
-  const nextMs = async (): Promise<number> => (await cluster.done(client.queue('q').schedules()))[0]!.nextMs;
+    cluster.simulation.settle(client.send([QueueOp.advance, 'q', 's', ...fields]));
+  const nextMs = async (): Promise<number> =>
+    (await cluster.simulation.settle(client.queue('q').schedules()))[0]!.nextMs;
   await t.rejects(client.queue('q').schedule('s', { cron: '@daily', tz: rule[1] }, 0), {
     code: 'BAD_OPTION',
   });
-  t.equal(await cluster.done(client.send([QueueOp.schedule, 'q', 's', rule, 0])), null);
+  t.equal(await cluster.simulation.settle(client.send([QueueOp.schedule, 'q', 's', rule, 0])), null);
   t.equal(await nextMs(), 0, 'a zone that the nodes do not know');
   await advance(['@daily', 'UTC'], 0, 2e12);
   t.equal(await nextMs(), 0);
@@ -179,7 +172,7 @@ t.test('cron() runs the work once, in one of the programs that are left', async 
   const clients = [1, 2, 3].map(() => cluster.simulation.client({ timeoutMs: 20_000 }));
   const runs: number[] = [];
   const tz = 'Europe/Berlin';
-  const jobs = await cluster.done(
+  const jobs = await cluster.simulation.settle(
     Promise.all(clients.map((client, i) => client.cron('0 3 * * *', { tz }, () => runs.push(i)))),
   );
   await t.rejects(
@@ -192,9 +185,9 @@ t.test('cron() runs the work once, in one of the programs that are left', async 
   );
   await cluster.jobsFrom('2026-01-01T01:59:59Z');
   t.equal(runs.length, 1);
-  await cluster.done(jobs[0]!.stop());
+  await cluster.simulation.settle(jobs[0]!.stop());
   await clients[1]!.close();
   await cluster.jobsFrom('2026-01-02T01:59:59Z');
   t.strictSame(runs.slice(1), [2]);
-  await cluster.done(jobs[2]!.stop());
+  await cluster.simulation.settle(jobs[2]!.stop());
 });

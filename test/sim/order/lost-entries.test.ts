@@ -2,7 +2,6 @@
 // `recover` and a backup of a damaged directory replay a log with holes, in which predecessors are missing.
 import t from '../../support/tap.ts';
 import { EntryKind } from '../../../lib/core/types.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
 import { OrderBridge } from '../../../lib/log/repair/order-bridge.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
@@ -10,13 +9,13 @@ import { ORDER_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { engineFeature } from '../../../lib/machine/features.ts';
 import { standInsFor } from '../../../lib/restore/recover/lost-entries.ts';
 import { framesOf } from '../../../lib/restore/replay/logged-commands.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { frameSeq } from '../../../protocol/client/client-codec.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { recordsIn, recordTimeMs } from '../../../protocol/record.ts';
 import { frame } from '../../machine/support/run-machine.ts';
 import { fresh, push, sizeOf } from '../../machine/support/state-calls.ts';
 import { entriesOnDisk, spoilBody } from '../support/log-rot.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 /** Returns the sequence numbers of the pushes that run, in their order. */
 function replay(records: Uint8Array): number[] {
@@ -34,8 +33,7 @@ function replay(records: Uint8Array): number[] {
 
 t.test('a lost entry costs a pipelining client only the writes in that entry', async (t) => {
   const options = { snapshotLogBytes: 1 << 20 };
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine: () => new StackMachine(), options });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
+  const simulation = await SimulatedCluster.start({ nodes: 1, machine: stacksOnly, options });
   const [client, node] = [simulation.client(), simulation.leader!];
   const pushes = [];
   for (; pushes.length < 200; await simulation.run(0.25)) pushes.push(client.push('s', 0));

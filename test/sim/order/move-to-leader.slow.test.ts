@@ -1,17 +1,18 @@
 // @shares-process
 // A client that goes over from a follower to the leader in the middle of its work.
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 const CLIENT = 1001;
 
 for (let seed = 1; seed <= 5; seed++) {
   t.test(`commands run in order when the client changes to the leader, seed ${seed}`, async (t) => {
-    const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine() });
-    simulation.conditions.maxDelayMs = 20;
-    await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
+    const simulation = await SimulatedCluster.start({
+      seed,
+      machine: stacksOnly,
+      conditions: { maxDelayMs: 20 },
+    });
     const leader = simulation.leader!.id;
     const follower = leader === 1 ? 2 : 1;
     simulation.network.cut(CLIENT, leader);

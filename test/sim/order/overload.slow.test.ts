@@ -1,11 +1,9 @@
 // @shares-process
 // A refused command makes its successors enter the log in vain, which must not feed the overload that caused the refusal.
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { Replies } from '../../../lib/node/loop/replies.ts';
-import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { Status } from '../../../protocol/constants.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 const [CLIENTS, WRITES, IN_FLIGHT] = [12, 400, 64];
 
@@ -14,13 +12,12 @@ t.test(
   async (t) => {
     const refusals = t.capture(Replies.prototype, 'refuseRun', Reflect.get(Replies.prototype, 'refuseRun'));
     const options = { maxUncommittedBytes: 64 << 10, snapshotLogBytes: 64 << 20 };
-    const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine(), options });
-    await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
+    const simulation = await SimulatedCluster.start({ machine: stacksOnly, options });
     const leader = simulation.leader!;
     const { term } = leader.core;
     let [done, misplaced] = [0, 0];
     for (let i = 0; i < CLIENTS; i++) {
-      const client = simulation.client({ addresses: [clientAddressOf(1 + (i % 3))], preferLeader: false });
+      const client = simulation.clientAt(1 + (i % 3));
       let sent = 0;
       const loop = async (): Promise<void> => {
         for (; sent < WRITES; done++)

@@ -1,12 +1,11 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 // Node 1 refused node 4 forever, being itself of entry 13, which was void: node 4 was not in it, and came with entry 10.
 t.test('a cut-off leader follows the next one, which its own last configuration does not have', async (t) => {
-  const simulation = new Simulation({ seed: 7, nodes: 3, machine: () => new StackMachine() });
+  const simulation = new SimulatedCluster({ seed: 7, machine: stacksOnly, callLimitMs: 5000 });
   // Asked again: a leader that is no member any more gives leadership away by itself, and to whom it likes.
   const leadBy = (id: number): Promise<void> =>
     simulation.until(
@@ -21,14 +20,9 @@ t.test('a cut-off leader follows the next one, which its own last configuration 
   await leadBy(1);
   const one = simulation.node(1)!;
   const client = simulation.client();
-  let pushed = false;
-  void client.push('jobs', 0).then(() => (pushed = true));
-  await simulation.until('a push', () => pushed, 5000);
+  await simulation.settle(client.push('jobs', 0));
 
-  for (const other of [2, 3]) {
-    simulation.network.cut(1, other);
-    simulation.network.cut(other, 1);
-  }
+  simulation.isolate(1, [2, 3]);
   for (let i = 0; i < 12; i++) {
     client.push('jobs', i).catch(() => undefined);
     await simulation.run(8);
@@ -43,12 +37,8 @@ t.test('a cut-off leader follows the next one, which its own last configuration 
   await simulation.run(500);
   const next = simulation.leader!;
   t.not(next, one);
-  let done = false;
-  next.run(() => {
-    const members = [1, 2, 4].map(memberOf);
-    void next.raft!.reconfigure({ voters: [1, 2, 4], members }).then(() => (done = true));
-  });
-  await simulation.until('the change', () => done, 5000);
+  const target = { voters: [1, 2, 4], members: [1, 2, 4].map(memberOf) };
+  await simulation.settle(simulation.callAt(next, (raft) => raft.reconfigure(target)));
   await leadBy(4);
   const four = simulation.node(4)!;
   t.ok(four.core.configIndex < index, `entry ${four.core.configIndex} is in force, ${index} never was`);

@@ -1,20 +1,15 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Caller, type Answer } from '../../node/support/caller.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 t.test('a client whose log entry was replaced does not get the answer to the new entry', async (t) => {
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine() });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
+  const simulation = await SimulatedCluster.start({ machine: stacksOnly });
   const old = simulation.leader!;
   await simulation.run(100);
-  for (const { id } of simulation.nodes) {
-    simulation.network.cut(old.id, id);
-    simulation.network.cut(id, old.id);
-  }
+  simulation.isolate(old.id);
   /** Several entries; the requests of both clients have the same numbers. */
   const push = async (caller: Caller, stack: string): Promise<Promise<Answer>[]> => {
     const answers: Promise<Answer>[] = [];

@@ -1,12 +1,11 @@
 // @shares-process
 // AUTOPILOT_SEEDS=1000-2000 runs other seeds; a single one is traced.
 import t from '../../support/tap.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { AutopilotRun, simulatedSlot } from './support/autopilot-run.ts';
 import { spokenVersions } from '../../../protocol/constants.ts';
 import { sampledSeeds } from '../../support/sampled-seeds.ts';
+import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 const [first = 1, last = first] = (process.env['AUTOPILOT_SEEDS'] ?? '1-5').split('-').map(Number);
 
@@ -29,7 +28,7 @@ t.test(
 t.test('a replica joins although the leader that added it was lost with that entry', async (t) => {
   const list = [1, 2, 3].map((id) => memberOf(id).peerAddress);
   const options = { slot: simulatedSlot(list, list, true) };
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine(), options });
+  const simulation = new SimulatedCluster({ machine: stacksOnly, options });
   await simulation.run(1000);
   const leader = simulation.leader!;
   const fourth = simulation.add();
@@ -51,7 +50,7 @@ t.test('a replica joins although the leader that added it was lost with that ent
 async function replicas(voters: number, learners: number) {
   const list = Array.from({ length: voters }, (_, i) => memberOf(i + 1).peerAddress);
   const options = { slot: simulatedSlot(list, list, false) };
-  const simulation = new Simulation({ seed: 1, nodes: voters, machine: () => new StackMachine(), options });
+  const simulation = new SimulatedCluster({ nodes: voters, machine: stacksOnly, options });
   await simulation.run(1000);
   simulation.leader!.run(() => void simulation.leader!.raft!.transferLeadershipTo(1));
   for (let i = 0; i < learners; i++) simulation.add();

@@ -1,11 +1,10 @@
 // Whole nodes that keep nothing in memory from one command to the next.
 import assert from 'node:assert/strict';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { inspectSnapshots } from '../../../lib/log/snapshots/snapshot-files.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { cacheBytesOf } from '../../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
+import { SimulatedCluster, type SimulatedClusterOptions } from '../../support/cluster/simulated-cluster.ts';
 
 const SEED = 500_000_001;
 assert.equal(cacheBytesOf(SEED), 0);
@@ -24,16 +23,16 @@ export function damageAll({ storage }: SimNode, paths: readonly string[]): void 
 }
 
 export class PagedCluster {
-  readonly simulation: Simulation;
+  readonly simulation: SimulatedCluster;
   readonly #map;
   #count = 0;
 
   /** The numbers below this one have been removed. */
   #first = 0;
 
-  constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
+  constructor(nodes: number, more: SimulatedClusterOptions = {}) {
     const trace = process.env['TRACE'] === undefined ? undefined : console.log;
-    this.simulation = new Simulation({ seed: SEED, nodes, trace, machine: () => builtInMachine(), ...more });
+    this.simulation = new SimulatedCluster({ seed: SEED, nodes, trace, ...more });
     this.#map = this.simulation.client({ timeoutMs: 60_000 }).map('m');
   }
 

@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import type { PushOptions } from '../../../../lib/client/index.ts';
-import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
+import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
 
 const GAP_MS = 5;
 
@@ -13,9 +13,12 @@ async function start(t: Test, settings: { maxTaken?: number } = {}) {
   const options = { snapshotLogBytes: 1 << 30 };
   const machines = new Map<number, ReturnType<typeof builtInMachine>>();
   const machine = (id: number) => machines.set(id, builtInMachine()).get(id)!;
-  const simulation = new Simulation({ seed: 1, nodes: 1, machine, options });
-  Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.3, maxDiskMs: 0.5 });
-  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const simulation = await SimulatedCluster.start({
+    nodes: 1,
+    machine,
+    options,
+    conditions: { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.3, maxDiskMs: 0.5 },
+  });
   const { core, id } = simulation.leader!;
   const [producer, client] = [simulation.client().queue<number>('q'), simulation.client()];
   const own = client.queue<number>('q');

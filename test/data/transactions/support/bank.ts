@@ -1,10 +1,11 @@
-import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import type { Client, Transaction } from '../../../../lib/client/index.ts';
 import type { ReplicatedState } from '../../../../lib/machine/sessions/replicated-state.ts';
 import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
-import { clientAddressOf } from '../../../../lib/testing/cluster/sim-network.ts';
-import { Simulation, type SimulationOptions } from '../../../../lib/testing/cluster/simulation.ts';
 import type { ReadViews } from '../../../../lib/machine/read-views.ts';
+import {
+  SimulatedCluster,
+  type SimulatedClusterOptions,
+} from '../../../support/cluster/simulated-cluster.ts';
 
 const ACCOUNTS = 100;
 export const TOTAL: number = 100 * ACCOUNTS;
@@ -15,15 +16,15 @@ export const viewsOf = ({ raft }: SimNode): ReadViews | undefined =>
 
 /** Accounts on three simulated nodes, a writer and a report. */
 export class Bank {
-  readonly simulation: Simulation;
+  readonly simulation: SimulatedCluster;
   /** How often the function of the report has run. */
   runs = 0;
   writes = 0;
   #isWriting = false;
   #writer: Promise<void> = Promise.resolve();
 
-  constructor(more: Partial<SimulationOptions> = {}) {
-    this.simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine(), ...more });
+  constructor(more: SimulatedClusterOptions = {}) {
+    this.simulation = new SimulatedCluster(more);
   }
 
   async open(): Promise<this> {
@@ -37,7 +38,7 @@ export class Bank {
   }
 
   get follower(): SimNode {
-    return this.simulation.nodes.find((node) => node !== this.leader)!;
+    return this.simulation.followers[0]!;
   }
 
   get views(): number {
@@ -45,14 +46,11 @@ export class Bank {
   }
 
   clientOf({ id }: SimNode): Client {
-    return this.simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+    return this.simulation.clientAt(id);
   }
 
-  async done<T>(promise: Promise<T>): Promise<T> {
-    let isOver = false;
-    void promise.catch(String).then(() => (isOver = true));
-    await this.simulation.until('an answer', () => isOver, 60_000);
-    return promise;
+  done<T>(call: Promise<T>): Promise<T> {
+    return this.simulation.settle(call);
   }
 
   sleep(ms: number): Promise<void> {

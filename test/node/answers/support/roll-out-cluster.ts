@@ -4,22 +4,20 @@ import type { StateMachine } from '../../../../lib/machine/index.ts';
 import type { NodeOptions } from '../../../../lib/node/options/node-options.ts';
 import { clientAddressOf } from '../../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
-import type { CordwoodError } from '../../../../protocol/errors.ts';
+import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
 
 export type Code = () => StateMachine;
 
 /** Three simulated nodes, each of which can be started with other code. */
 export class Cluster {
-  readonly simulation: Simulation;
+  readonly simulation: SimulatedCluster;
   /** The last error with which each node has stopped, or has refused to start. */
   readonly errors: Map<SimNode, Error> = new Map();
   readonly #codes = new Map<number, Code>();
 
   constructor(code: Code, seed = 1, options: Partial<NodeOptions> = {}) {
-    this.simulation = new Simulation({
+    this.simulation = new SimulatedCluster({
       seed,
-      nodes: 3,
       options,
       machine: (id) => (this.#codes.get(id) ?? code)(),
       onDiverged: (id, error) => this.errors.set(this.simulation.node(id)!, error),
@@ -29,17 +27,11 @@ export class Cluster {
   /** Resolves to the leader, and then the others. */
   async roles(): Promise<[SimNode, SimNode, SimNode]> {
     await this.simulation.run(1000);
-    const { leader, nodes } = this.simulation;
-    return [leader!, ...nodes.filter((node) => node !== leader)] as never;
+    return [this.simulation.leader, ...this.simulation.followers] as never;
   }
 
-  async done<T>(call: Promise<T>): Promise<T | string> {
-    let isOver = false;
-    const ended = call
-      .catch((error: unknown) => (error as CordwoodError).code)
-      .finally(() => (isOver = true));
-    await this.simulation.until('an answer', () => isOver, 10_000);
-    return ended;
+  done<T>(call: Promise<T>): Promise<T | string> {
+    return this.simulation.resultOrCode(call, 10_000);
   }
 
   /** A follower through which a client has come learns of commits at once, and most stories need one that has not. */
@@ -56,7 +48,7 @@ export class Cluster {
   balances(query = 'balance'): Promise<unknown[] | string> {
     const ask = ({ id }: SimNode): Promise<unknown> =>
       this.simulation
-        .client({ addresses: [clientAddressOf(id)], preferLeader: false, timeoutMs: 1000 })
+        .clientAt(id, { timeoutMs: 1000 })
         .ask([query], { level: 'local' })
         .catch(() => 'none');
     return this.done(Promise.all(this.simulation.nodes.filter(({ up }) => up).map(ask)));
@@ -79,8 +71,7 @@ export class Cluster {
   /** Starts `node`, which at first cannot reach `other`. */
   async startApart(code: Code, node: SimNode, other: SimNode): Promise<void> {
     const { simulation } = this;
-    simulation.network.cut(node.id, other.id);
-    simulation.network.cut(other.id, node.id);
+    simulation.isolate(node.id, [other.id]);
     this.#codes.set(node.id, code);
     node.start();
     await simulation.run(300);
