@@ -28,9 +28,10 @@ jobs:
         with:
           node-version: 24
       - run: echo "TEST_NEW_NODE=$(command -v node)" >>"$GITHUB_ENV"
+      # The oldest supported version installs, builds and runs the quick tests.
       - uses: actions/setup-node@v5
         with:
-          node-version-file: .nvmrc
+          node-version: 20
       - run: >-
           sudo env "PATH=$PATH" "TEST_SHARD=$TEST_SHARD" "TEST_NEW_NODE=$TEST_NEW_NODE"
           "TEST_BROWSER=$(command -v google-chrome)" bash .ci/run
