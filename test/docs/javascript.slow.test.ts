@@ -228,6 +228,8 @@ const blocks = documents()
   .filter((file) => file !== 'docs/tools.md' && file !== 'docs/moving-from-redis.md')
   // Its programs need BullMQ and Redis: see `test/data/bullmq/documented.slow.test.ts`.
   .filter((file) => file !== 'docs/bullmq.md')
+  // Its example is a test of this repository: see `fixtures.slow.test.ts`.
+  .filter((file) => file !== 'docs/internals/testing.md')
   .flatMap((file) => fences(file))
   .filter(({ language }) => ['js', 'mjs', 'javascript', 'ts', 'typescript'].includes(language))
   // These run in terminals of their own: see `tutorial.slow.test.ts`.
