@@ -23,6 +23,9 @@ export interface Mistakes {
   restore(to: number, namespace: string, ...flags: string[]): Promise<CommandResult>;
 }
 
+/** On a busy host, any step can take long enough to report its progress. */
+const PROGRESS_LINE = /^(reading the backup: \d+ %|writing to the cluster: \d+ MiB)\n/gm;
+
 /** Starts a node with a continuous backup, on which to make mistakes and take them back. */
 export async function mistakes(t: Test): Promise<Mistakes> {
   const dir = testDir(t);
@@ -43,7 +46,10 @@ export async function mistakes(t: Test): Promise<Mistakes> {
   );
   const { address } = kept(await startServer({ node, listen: { port: 0 } }));
   await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
-  const cordwood: Mistakes['cordwood'] = (...args) => host.run(args, { CORDWOOD_ADDR: address });
+  const cordwood: Mistakes['cordwood'] = async (...args) => {
+    const result = await host.run(args, { CORDWOOD_ADDR: address });
+    return { ...result, stderr: result.stderr.replace(PROGRESS_LINE, '') };
+  };
   const json = async (...args: string[]): Promise<unknown> => {
     const { code, stdout, stderr } = await cordwood(...args, '--json');
     assert.equal(code, 0, stderr);
