@@ -42,6 +42,8 @@ const DELETED = [
   ...['test/server/ui/browser/mounted.slow.test.ts', 'test/cluster/usage/moving-from-redis.ts'],
   // They check the writes of every data type, and the plans of both kinds of queue.
   ...['test/client/calls/ignored-arguments.test.ts', 'test/restore/plan/plan-coverage.slow.test.ts'],
+  // It checks that a removed node ends the calls of every data type.
+  'test/node/members/removed-node.slow.test.ts',
   // It checks the handles of every data type.
   'test/client/handle-options.test.ts',
   // It checks that every kind of renewal overtakes a delayed write.
