@@ -66,6 +66,7 @@ await t.test('a node without a lasting disk', async (t) => {
         .put('last', acknowledged + 1)
         .then(() => acknowledged++);
   })().catch(() => undefined);
+  await until('the first write of the overlap', () => acknowledged > 0);
   const third = await start(t, `${dir}/3`, settings());
   t.equal(second.node.failure?.code, 'SUPERSEDED');
   await second.close();
