@@ -220,7 +220,8 @@ async function execute(answering: Answering, reserved: Reservation | null): Prom
       ? waitFor(request, asked)
       : runOperation(request.client, asked, request.call));
   } catch (error) {
-    if (source !== undefined) memory.pops.note(source, 0);
+    if (source !== undefined && CordwoodError.is(error) && error.code === 'NOT_FOUND')
+      memory.pops.note(source, 0);
     if (operation.conflictStatus === undefined || !CordwoodError.is(error) || error.code !== 'CONFLICT')
       throw error;
     return errorReply(operation.conflictStatus, error.code, error.message);

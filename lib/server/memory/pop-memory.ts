@@ -53,7 +53,7 @@ export class PopMemory {
     return pool.isFull ? pool.reserve(0) : null;
   }
 
-  /** Called with the size of each result, and with 0 if there is none. */
+  /** Called with the size of each result, and with 0 if the source is empty. A failure says nothing about the values. */
   note(source: string, bytes: number): void {
     if (this.#unknownResults > 0) this.#unknownResults--;
     const before = this.#expectedOf(source);

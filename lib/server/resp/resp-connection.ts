@@ -634,7 +634,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     const bytes = replyWeightOf(reply);
     const turn = command.source !== undefined ? started.reserved : null;
     if (command.source !== undefined) {
-      this.server.memory.pops.note(command.source, bytes);
+      if (!(reply instanceof Line)) this.server.memory.pops.note(command.source, bytes);
       started.reserved = null;
     }
     if (command.mayBeLarge === true) {

@@ -173,7 +173,9 @@ t.test('pops of large values wait while clients have yet to read many', async (t
 t.test('a pop that waits for memory is refused at its timeout, and at a stop', async (t) => {
   const impatient = await serveSmallNode(t, 100);
   holdPopped(impatient.memory, 's');
-  t.match(await new RespClient(impatient.port).say('LPOP s'), /^-BUSY .*\(not_applied\)$/);
+  const refusals = Array.from({ length: 50 }, () => new RespClient(impatient.port).say('LPOP s'));
+  t.ok((await Promise.all(refusals)).every((reply) => /^-BUSY .*\(not_applied\)$/.test(reply)));
+  t.ok(impatient.memory.pops.turn('s', false)?.isWaiting, 'refusals do not make the values count as small');
 
   const { node, server, port, client, memory } = await serveSmallNode(t);
   await client.push('s', 'a');
