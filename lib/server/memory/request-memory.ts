@@ -111,9 +111,11 @@ export class RequestMemory {
     if (!this.#pools.some(({ waiting: [oldest] }) => oldest !== undefined && oldest.sinceMs <= beforeMs))
       return [];
     const data = { waiting: this.waiting, unsentBytes: this.output.bytes };
-    const message =
-      `large requests wait for memory on this node (${data.waiting} now), ` +
-      `and clients have yet to read ${Math.round(data.unsentBytes / MIB)} MiB of responses`;
+    const cause =
+      data.unsentBytes < MIB
+        ? 'because more have arrived at once than its memory limit allows'
+        : `and clients have yet to read ${Math.round(data.unsentBytes / MIB)} MiB of responses`;
+    const message = `large requests wait for memory on this node (${data.waiting} now), ${cause}`;
     return [warning('clients', 'REQUESTS_WAIT', message, { data })];
   }
 
