@@ -12,6 +12,7 @@ import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
+import { collectGarbage } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
 import { encode, RespClient } from '../resp/support/resp-client.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
@@ -284,6 +285,25 @@ t.test('popped values close neither their binary connection nor any other', asyn
   t.equal(await idle.say('PING'), '+PONG');
   consumer.socket.resume();
   t.equal(String((await consumer.frame(6)).value).length, 3_000_000);
+});
+
+t.test('an idle HTTP connection does not keep the body of its last request', async (t) => {
+  const { port } = await serveOneNode(t, { limits });
+  const heldMib = (): number => {
+    collectGarbage();
+    collectGarbage();
+    return process.memoryUsage().arrayBuffers / MIB;
+  };
+  const before = heldMib();
+  const head = `POST /v1/stacks/s/push HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n`;
+  for (let n = 0; n < 40; n++) {
+    const client = new RespClient(port);
+    t.teardown(() => void client.socket.destroy());
+    client.socket.write(`${head}Content-Length: ${2 * MIB}\r\n\r\n${'{"value":1}'.padEnd(2 * MIB)}`);
+    await until('the reply', () => client.text.startsWith('HTTP/1.1 200'));
+  }
+  const moreMib = heldMib() - before;
+  t.ok(moreMib < 40, `40 bodies of 2 MiB have left ${Math.round(moreMib)} MiB`);
 });
 
 t.test('a node reports that it is at its limit of connections', async (t) => {

@@ -188,7 +188,7 @@ export class HttpConnection implements ListedConnection {
     const number = this.#latest?.complete === false ? this.#seen : this.#seen + 1;
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
-      const arrived = this.#seen > number || (this.#seen === number && this.#latest!.complete);
+      const arrived = this.#seen > number || (this.#seen === number && this.#latest?.complete !== false);
       if (!arrived) this.late(finalReply, bytes);
     }, requestTimeoutMs);
   }
@@ -202,6 +202,8 @@ export class HttpConnection implements ListedConnection {
   readonly #next = (): void => {
     this.unsent.holdsOnlyCopies = false;
     this.#unanswered.shift();
+    // A request refers to its body, which an idle connection would keep for as long as it is open.
+    if (this.#isIdle && this.#latest?.complete === true) this.#latest = null;
     this.#count();
     // The client has disconnected, or was told that this answer is the last one.
     if (!this.#socket.writable) this.#forget();
