@@ -241,7 +241,7 @@ export class PeerRegistry {
       this.evict({ code, message: this.#replacedMessage(why) });
       this.#rememberToKeepQuiet();
     } else if (code === 'NODE_REMOVED') {
-      this.evict({ code, message: removedMessage(this.#options.id) });
+      this.#evictAsRemoved();
     } else {
       this.#options.logger.warn({ peer, code }, `node ${peer} refuses this node's connection: ${message}`);
     }
@@ -352,7 +352,13 @@ export class PeerRegistry {
   #noticeRemoval(): void {
     const { id } = this.#options;
     if (isMember(this.config, id) || !this.#isRemoved(id)) return;
-    this.evict({ code: 'NODE_REMOVED', message: removedMessage(id) });
+    this.#evictAsRemoved();
+  }
+
+  #evictAsRemoved(): void {
+    const { id } = this.#options;
+    const isReplica = this.locator !== null;
+    this.evict({ code: 'NODE_REMOVED', message: isReplica ? removedReplicaMessage(id) : removedMessage(id) });
   }
 
   /**
@@ -460,7 +466,15 @@ function firstSentence(why: string): string {
   return `(${why.split('. ', 1)[0]})`;
 }
 
-/** Returns the message of a removed node about itself. */
+/** The advice for a removed replica, which sets its directory aside and obtains a new ID by itself. */
+export const RESTART_REPLICA = 'Restart this replica: it joins as a new node';
+
+/** Returns the message of a removed replica about itself. */
+export function removedReplicaMessage(id: NodeId): string {
+  return `the cluster has removed node ${id}, as it does after a long absence. ${RESTART_REPLICA}`;
+}
+
+/** Returns the message of a removed node with a fixed ID about itself. */
 function removedMessage(id: NodeId): string {
   return (
     `node ${id} was removed from the cluster and no longer participates. Stop it; to use the ` +

@@ -12,7 +12,7 @@ import { isChanging } from '../members/config-change.ts';
 import type { ReplicaSlot } from '../options/node-options.ts';
 import type { NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
 import { LastReplica } from './last-replica.ts';
-import { Locator, removedError } from './locator.ts';
+import { Locator } from './locator.ts';
 import { LEAST_VOTERS } from './next-changes.ts';
 import { LEAVE_LIMIT, Steering } from './steering.ts';
 import { UnusedDirectories } from './unused-directories.ts';
@@ -247,12 +247,10 @@ class Autopilot implements NodeService {
   }
 
   #look(): void {
-    const { failed, id, registry } = this.#deps;
+    const { failed, registry } = this.#deps;
     const evicted = registry.eviction;
     if (evicted !== null) {
-      failed(
-        evicted.code === 'NODE_REMOVED' ? removedError(id) : new CordwoodError(evicted.code, evicted.message),
-      );
+      failed(new CordwoodError(evicted.code, evicted.message));
       return;
     }
     this.#noteVoters();

@@ -8,7 +8,7 @@ import { ANNOUNCE_MS } from '../auto-id/joining-nodes.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { ReplicaSlot } from '../options/node-options.ts';
 import { ASK_TIMEOUT_MS } from '../peers/introduce.ts';
-import type { MemberLocator } from '../peers/peer-registry.ts';
+import { type MemberLocator, removedReplicaMessage } from '../peers/peer-registry.ts';
 import { isPlaceholder, knowsAt } from './member-addresses.ts';
 
 export type LocatorDeps = Pick<
@@ -141,7 +141,8 @@ export class Locator implements MemberLocator {
     const { clusterId, connected, failed, options, registry } = this.#deps;
     const { config, incarnation, nodeId, reached = [], stopped = [] } = answer;
     if (answer.clusterId !== clusterId || nodeId === 0) return;
-    if (config.retired?.includes(options.id) === true) failed(removedError(options.id));
+    if (config.retired?.includes(options.id) === true)
+      failed(new CordwoodError('NODE_REMOVED', removedReplicaMessage(options.id)));
     if (registry.objectionTo(nodeId, incarnation) === null) this.heardFrom(nodeId, address);
     for (const id of stopped) if (!connected.has(id)) this.noteStop(id);
     for (const other of reached) this.#hearsay.add(other);
@@ -159,11 +160,4 @@ export class Locator implements MemberLocator {
       this.#slot.isListed(peerAddress) || knowsAt(registry.config, options.id, options.peerAddress);
     return isTrusted ? peerAddress : null;
   }
-}
-
-export function removedError(id: NodeId): CordwoodError {
-  return new CordwoodError(
-    'NODE_REMOVED',
-    `the cluster has removed node ${id}, as it does after a long absence. Restart this replica: it joins as a new node`,
-  );
 }

@@ -1,4 +1,5 @@
 import { shellCommand } from '../../util/text.ts';
+import { RESTART_REPLICA } from '../peers/peer-registry.ts';
 
 /** A finding for which steps are needed. */
 export interface AdvisedFinding {
@@ -54,10 +55,14 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Start node ${node} with its old data directory.`,
     'If that directory is lost, remove the node and add the host under a new node ID.',
   ],
-  NODE_REMOVED: () => [
-    'Stop this node: it is no longer a member.',
-    'To reuse the host, add it to the cluster under a new node ID.',
-  ],
+  // A replica's message already names its only step.
+  NODE_REMOVED: ({ message }) =>
+    message.includes(RESTART_REPLICA)
+      ? []
+      : [
+          'Stop this node: it is no longer a member.',
+          'To reuse the host, add it to the cluster under a new node ID.',
+        ],
   PROCESS_STALLS: ({ node }) => [
     `Give the host of node ${node} more memory or CPU time.`,
     'Look for swapping and for virtual machines that are suspended.',

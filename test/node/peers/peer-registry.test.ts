@@ -1,6 +1,7 @@
 import t from '../../support/tap.ts';
 import type { Config, Member } from '../../../lib/core/types.ts';
-import { PeerRegistry, type PeerMemory } from '../../../lib/node/peers/peer-registry.ts';
+import { type MemberLocator, PeerRegistry, type PeerMemory } from '../../../lib/node/peers/peer-registry.ts';
+import { adviceFor } from '../../../lib/node/status/finding-advice.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { systemRuntime, type Runtime } from '../../../lib/util/runtime.ts';
 import type { PeerIntroduction } from '../../../protocol/peer/peer-handshake.ts';
@@ -235,6 +236,22 @@ t.test('until a removal is committed, it has no effect on the removed node', asy
   t.match(registry.judge(hello(3, 'x')), { code: 'NODE_REMOVED' });
   registry.turnedAway(2, 'NODE_REMOVED', 'node 1 was removed');
   t.match(registry.eviction, { code: 'NODE_REMOVED' });
+});
+
+t.test('a removed replica gets other advice than a node with a fixed ID', async (t) => {
+  const adviceOf = (locator: MemberLocator | null): string => {
+    const { registry } = make(configOf([1, 2, 3]));
+    registry.locator = locator;
+    registry.turnedAway(2, 'NODE_REMOVED', 'node 1 was removed');
+    const message = registry.removal!;
+    const { steps } = adviceFor({ code: 'NODE_REMOVED', message, node: 1, about: 1, addresses: [] });
+    return [message, ...steps].join(' ');
+  };
+  t.match(adviceOf(null), /Stop it.*--join Stop this node/);
+  t.equal(
+    adviceOf({ addressOf: () => null, heardFrom: () => undefined, isExcused: () => false }),
+    'the cluster has removed node 1, as it does after a long absence. Restart this replica: it joins as a new node',
+  );
 });
 
 t.test('a node whose number belongs to another directory ends its connections, once', async (t) => {

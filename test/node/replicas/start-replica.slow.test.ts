@@ -173,6 +173,26 @@ t.test('a replica that was removed meanwhile joins as a new node', async (t) => 
   t.ok(existsSync(path.join(replicas.dataDir, '2.removed', 'identity')), 'its old data is kept');
 });
 
+t.test('a replica that is removed while it runs advises only a restart', async (t) => {
+  const replicas = new Replicas(t, { cluster: (await list()).slice(0, 1), ...quick });
+  const warnings: string[] = [];
+  const ignore = (): void => undefined;
+  const keep = (fields: object, message: string): void =>
+    void warnings.push(`${message} ${(fields as { err?: Error }).err?.message ?? ''}`);
+  const logger = { debug: ignore, info: ignore, warn: keep, error: keep };
+  const voter = await replicas.start();
+  const learner = await replicas.start({ logger });
+  const failed = new Promise<Error>((resolve) => learner.onFailure(resolve));
+  await replicas.become([1], [2]);
+  t.equal(await count(learner), 1);
+  await voter.reconfigure({ voters: [1] });
+  const advice =
+    'the cluster has removed node 2, as it does after a long absence. Restart this replica: it joins as a new node';
+  t.match(await failed, { code: 'NODE_REMOVED', message: advice });
+  await until('a warning with that advice', () => warnings.some((text) => text.includes(advice)));
+  t.notMatch(warnings.join('\n'), /--join|Stop it|Stop this node|new node ID/);
+});
+
 t.test('replicas with directories of their own share a list; a learner moves', async (t) => {
   const replicas = new Replicas(t, { cluster: await list(), ...quick });
   const own = (i: number): Settings => ({ dataDir: path.join(replicas.dataDir, `own-${i}`) });
