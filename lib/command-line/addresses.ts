@@ -82,18 +82,23 @@ export function memberAddress(text: string): { id: number; peerAddress: string }
   return { id: Number(id), peerAddress: peerAddress(address, text) };
 }
 
-/** Chooses a client port for each node: the next port that is neither a peer port, nor a client port on the same host. */
+/**
+ * Chooses a client port for each node: the next port that is neither a peer port nor a client port. Nodes with the same peer
+ * port are on separate hosts, unless their addresses are loopback, and so get the same client port.
+ */
 export function clientPorts(peers: readonly string[]): number[] {
   const addresses = peers.map((peer) => parseAddress(peer));
-  const takenByHost = new Map<string, Set<number>>();
-  return addresses.map(({ host, port }) => {
-    const place = isLoopback(host) ? 'localhost' : host;
-    const taken = takenByHost.get(place) ?? new Set(addresses.map((address) => address.port));
-    takenByHost.set(place, taken);
+  const taken = new Set(addresses.map(({ port }) => port));
+  const byPeerPort = new Map<number, number>();
+  return addresses.map(({ host, port: peerPort }) => {
+    const shared = isLoopback(host) ? undefined : byPeerPort.get(peerPort);
+    if (shared !== undefined) return shared;
+    let port = peerPort;
     // After the last port, it continues with the first that any program may use.
     do port = port < 65_535 ? port + 1 : 1024;
     while (taken.has(port));
     taken.add(port);
+    byPeerPort.set(peerPort, port);
     return port;
   });
 }

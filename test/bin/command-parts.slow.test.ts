@@ -170,6 +170,7 @@ t.test('printed commands can be pasted into a shell', async (t) => {
 t.test('ports for clients follow those of the nodes', async (t) => {
   t.strictSame(clientPorts(['a:1', 'a:2', 'a:9', 'a:65535']), [3, 4, 10, 1024]);
   t.strictSame(clientPorts(['a:12379', 'b:12379', 'b:22379']), [12380, 12380, 22380], 'separate hosts');
+  t.strictSame(clientPorts(['a:7001', 'b:7002', 'c:7003']), [7004, 7005, 7006], 'perhaps one host');
   t.strictSame(clientPorts(['127.0.0.1:1', '127.0.0.2:1', 'localhost:1']), [2, 3, 4], 'names of this host');
 });
 
