@@ -185,7 +185,7 @@ function blocking(ms: number, take: (waitMs: number) => Command, replyTo: (value
     }
     return NO_LIST;
   };
-  return { ...take(1), run };
+  return { ...take(1), waitMs: Math.min(ms, MAX_ADMIN_WAIT_MS), run };
 }
 
 function nameIn(word: Word): string {

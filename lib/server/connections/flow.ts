@@ -222,7 +222,7 @@ export class Flow {
     const { expectedBytes, pendingBytes, memoryPerByte } = this.#connection;
     if (expectedBytes <= FREE_BYTES || this.has(Hold.ending | Hold.memory) || this.#socket.destroyed) return;
     this.#upload ??= new Upload(this.#server.memory.frames, () => this.#onStall());
-    const wait = this.#upload.growTo(memoryPerByte * pendingBytes, memoryPerByte * expectedBytes);
+    const wait = this.#upload.growTo(pendingBytes, expectedBytes, memoryPerByte);
     if (wait === null) return;
     this.hold(Hold.memory);
     void wait.then(() => this.release(Hold.memory));

@@ -3,6 +3,9 @@ import { MemoryPool, type Reservation } from './memory-pool.ts';
 
 /** A request or result up to this size never waits for memory: commands are small, and large ones must not keep them out. */
 export const FREE_BYTES: number = 64 << 10;
+/** Requests and results up to each of these sizes, such as values and pages, do not wait behind larger ones. */
+export const MAX_VALUE_BYTES: number = 256 << 10;
+export const MAX_PAGE_BYTES: number = 1280 << 10;
 /** A slower upload counts as stalled. Otherwise a few clients could keep all the memory by sending single bytes. */
 const MIN_BYTES_PER_MS = 1;
 
@@ -15,19 +18,36 @@ const MIN_BYTES_PER_MS = 1;
  */
 export class InputMemory {
   readonly wholes: MemoryPool;
+  readonly #values: MemoryPool;
+  readonly #pages: MemoryPool;
   readonly silenceMs: number;
   readonly #maxArrivedBytes: number;
   #arrivedBytes = 0;
 
-  /** @param silenceMs an upload that stalls for this long loses its memory if others wait */
-  constructor(maxBytes: number, silenceMs: number) {
+  /**
+   * @param silenceMs an upload that stalls for this long loses its memory if others wait
+   * @param extraBytes further memory for the smaller uploads, which otherwise wait in the same line as the largest
+   */
+  constructor(maxBytes: number, silenceMs: number, extraBytes: number = 0) {
     this.#maxArrivedBytes = maxBytes / 2;
     this.wholes = new MemoryPool(maxBytes / 2);
+    this.#values = extraBytes > 0 ? new MemoryPool(extraBytes / 2) : this.wholes;
+    this.#pages = extraBytes > 0 ? new MemoryPool(extraBytes / 2) : this.wholes;
     this.silenceMs = silenceMs;
   }
 
   get bytes(): number {
-    return this.#arrivedBytes + this.wholes.workBytes;
+    return this.pools.reduce((sum, { workBytes }) => sum + workBytes, this.#arrivedBytes);
+  }
+
+  get pools(): MemoryPool[] {
+    return this.#values === this.wholes ? [this.wholes] : [this.#values, this.#pages, this.wholes];
+  }
+
+  /** Returns the line in which a request of this size waits. */
+  poolOf(bytes: number): MemoryPool {
+    if (bytes <= MAX_VALUE_BYTES) return this.#values;
+    return bytes <= MAX_PAGE_BYTES ? this.#pages : this.wholes;
   }
 
   /** Counts bytes that have arrived, if they fit. A negative number gives them back. */
@@ -53,7 +73,7 @@ export class Upload {
     this.#stallCheck = setInterval(() => {
       const hasMoved = this.#bytes - this.#checkedBytes >= MIN_BYTES_PER_MS * memory.silenceMs;
       this.#checkedBytes = this.#bytes;
-      if (!hasMoved && !this.isWaiting && memory.wholes.waiting.size > 0) onStall();
+      if (!hasMoved && !this.isWaiting && memory.pools.some(({ waiting }) => waiting.size > 0)) onStall();
     }, memory.silenceMs).unref();
   }
 
@@ -66,16 +86,17 @@ export class Upload {
    * the promise resolves, which it also does if the upload is released.
    *
    * @param wholeBytes the size that the request can reach
+   * @param perByte the memory that it needs for each byte
    */
-  growTo(bytes: number, wholeBytes: number): Promise<void> | null {
+  growTo(bytes: number, wholeBytes: number, perByte: number = 1): Promise<void> | null {
     this.#bytes = bytes;
     if (this.#isReleased) return null;
     if (this.#whole !== null) return this.isWaiting ? this.#whole.settled() : null;
-    if (this.#memory.count(bytes - this.#countedBytes)) {
-      this.#countedBytes = bytes;
+    if (this.#memory.count(perByte * bytes - this.#countedBytes)) {
+      this.#countedBytes = perByte * bytes;
       return null;
     }
-    this.#whole = this.#memory.wholes.reserve(wholeBytes);
+    this.#whole = this.#memory.poolOf(wholeBytes).reserve(perByte * wholeBytes);
     const granted = this.#whole.settled().then(() => {
       this.#uncount();
       if (!this.#isReleased) this.#stallCheck.refresh();

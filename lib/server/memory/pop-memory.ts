@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
 import { setNewest } from '../../util/recently-used.ts';
-import { FREE_BYTES } from './input-memory.ts';
+import { MAX_VALUE_BYTES } from './input-memory.ts';
 import { KeptMemory, MemoryPool, type Reservation } from './memory-pool.ts';
 
 /** For its first results, a server expects values of about the largest size that a default node accepts. */
@@ -58,7 +58,7 @@ export class PopMemory {
     if (this.#unknownResults > 0) this.#unknownResults--;
     const before = this.#expectedOf(source);
     const expected = Math.max(bytes, Math.floor(DECAY * before));
-    if (expected > FREE_BYTES) setNewest(this.#expectedBytes, source, expected, MAX_SOURCES);
+    if (expected > MAX_VALUE_BYTES) setNewest(this.#expectedBytes, source, expected, MAX_SOURCES);
     else if (before > 0) this.#expectedBytes.delete(source);
   }
 

@@ -4,7 +4,7 @@ import { type Finding, warning } from '../../util/finding.ts';
 import { Conversions, type Steps } from '../conversions.ts';
 import { defaultLimits, type GivenLimits, resolveLimits } from '../limits.ts';
 import { Budget, OutputBudget } from './budget.ts';
-import { FREE_BYTES, InputMemory } from './input-memory.ts';
+import { FREE_BYTES, InputMemory, MAX_PAGE_BYTES, MAX_VALUE_BYTES } from './input-memory.ts';
 import { KeptMemory, MemoryPool, type Reservation } from './memory-pool.ts';
 import { PopMemory } from './pop-memory.ts';
 
@@ -15,8 +15,6 @@ const FULL_SIZE_BYTES = 4096 * MIB;
 const MEMORY_PER_BYTE = 8;
 /** The same if the reply contains the result unchanged. */
 const MEMORY_PER_COPIED_BYTE = 2;
-/** Results up to each of these sizes, such as values and pages, do not wait behind larger ones. */
-const [MAX_VALUE_BYTES, MAX_PAGE_BYTES] = [MIB / 4, 1.25 * MIB];
 /** The bounds for the buffers that a connection keeps between its requests. */
 const [MIN_IDLE_BYTES, MAX_IDLE_BYTES] = [16 << 10, 256 << 10];
 /** Shorter waits are part of any burst. */
@@ -71,13 +69,14 @@ export class RequestMemory {
     const inputBytes = share('maxTotalInputBytes');
     const outputBytes = (this.#outputBytes = share('maxTotalOutputBytes'));
     const workBytes = Math.min(outputBytes / 4, 128 * MIB);
-    // A lower limit that has been set is the size at which connections are closed, so uploads must be able to reach it.
-    const frameBytes = Math.max(inputBytes, scale * defaultLimits.maxTotalInputBytes);
-    this.frames = new InputMemory(frameBytes, limits.headersTimeoutMs);
-    this.bodies = new InputMemory(share('maxTotalBodyBytes'), limits.headersTimeoutMs);
-    this.readAhead = new FairShares(inputBytes / 8, inputBytes / 64);
-    // If the share is the whole limit, `output` closes the slowest readers, and nobody has to wait for them.
+    // If a share is the whole limit, a budget closes the slowest clients, and nobody has to wait for them.
+    const frameBytes = inputBytes < limits.maxTotalInputBytes ? inputBytes : Infinity;
     const keptBytes = outputBytes < limits.maxTotalOutputBytes ? outputBytes : Infinity;
+    const bodyBytes = share('maxTotalBodyBytes');
+    const extraBodyBytes = Math.min(bodyBytes, limits.maxTotalBodyBytes - bodyBytes);
+    this.frames = new InputMemory(frameBytes, limits.headersTimeoutMs, frameBytes / 2);
+    this.bodies = new InputMemory(bodyBytes, limits.headersTimeoutMs, extraBodyBytes);
+    this.readAhead = new FairShares(inputBytes / 8, inputBytes / 64);
     // Slow readers of large results cannot use up the memory for smaller ones.
     const kept = new KeptMemory();
     this.#values = new MemoryPool(workBytes, 2 * keptBytes, kept);
@@ -122,7 +121,7 @@ export class RequestMemory {
   get #pools(): MemoryPool[] {
     const { frames, bodies, joinedPages, pops } = this;
     const reads = [this.#values, this.#pages, this.#wholes];
-    return [frames.wholes, bodies.wholes, joinedPages, this.#onlyCopies, ...pops.pools, ...reads];
+    return [...frames.pools, ...bodies.pools, joinedPages, this.#onlyCopies, ...pops.pools, ...reads];
   }
 
   /**

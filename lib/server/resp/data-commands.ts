@@ -40,6 +40,8 @@ export interface Command {
   readonly source?: string | undefined;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
+  /** For how long it does so. */
+  readonly waitMs?: number | undefined;
   /** Whether it renews a lease, and so does not count for its caller's rate. */
   readonly renews?: boolean;
   /** A read may be run again, if there was no memory for its first result. So this must not consume the command's input. */
@@ -257,6 +259,7 @@ export class OperationCommand implements Command {
   readonly mayBeLarge: boolean;
   readonly source: string | undefined;
   readonly waits: boolean;
+  readonly waitMs: number | undefined;
   readonly renews: boolean;
   readonly request: OperationRequest;
   readonly #reply: RespReply | undefined;
@@ -268,6 +271,7 @@ export class OperationCommand implements Command {
     this.mayBeLarge = mayBeLarge;
     this.source = sourceOf(request);
     this.waits = this.way === 'alone' && right === 'write' && 'waitMs' in request.fields;
+    this.waitMs = this.waits ? (request.fields['waitMs'] as number) : undefined;
     this.renews = request.operation.renews === true;
     this.request = request;
     this.#reply = reply;

@@ -587,7 +587,8 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   async #runInTurn(started: Started, turn: Reservation): Promise<void> {
     const ending = (this.#turnWait = new AbortController());
     if (this.#noWaits !== null) ending.abort();
-    const mayRun = await awaitTurn(turn, this.socket, this.server.limits.commandTimeoutMs, ending.signal);
+    const maxMs = Math.max(this.server.limits.commandTimeoutMs, started.command.waitMs ?? 0);
+    const mayRun = await awaitTurn(turn, this.socket, maxMs, ending.signal);
     this.#turnWait = null;
     this.#refusesPops ||= !mayRun && this.socket.readableEnded;
     // The caller may have lost its permission in the meantime.

@@ -10,7 +10,7 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { type ServerLimits, startServer } from '../../../lib/server/index.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { collectGarbage } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
@@ -34,9 +34,9 @@ function useUp(memory: RequestMemory, keptMib: number): () => void {
 }
 
 /** Starts a server whose node has 512 MiB, and a client of it. */
-async function serveSmallNode(t: Test, commandTimeoutMs = limits.commandTimeoutMs) {
+async function serveSmallNode(t: Test, given: Partial<ServerLimits> = {}) {
   const node = Object.defineProperty(await startOneNode(t), 'memoryLimitBytes', { value: 512 * MIB });
-  const server = await startServer({ node, listen: { port: 0 }, limits: { commandTimeoutMs } });
+  const server = await startServer({ node, listen: { port: 0 }, limits: { ...limits, ...given } });
   t.teardown(() => server.close());
   const client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
   t.teardown(() => client.close());
@@ -172,11 +172,16 @@ t.test('pops of large values wait while clients have yet to read many', async (t
 });
 
 t.test('a pop that waits for memory is refused at its timeout, and at a stop', async (t) => {
-  const impatient = await serveSmallNode(t, 100);
-  holdPopped(impatient.memory, 's');
+  const impatient = await serveSmallNode(t, { commandTimeoutMs: 100 });
+  const release = holdPopped(impatient.memory, 's');
+  const blocking = new RespClient(impatient.port).say('BLPOP s 0');
+  await until('the blocking pop to wait', () => impatient.memory.waiting === 1);
   const refusals = Array.from({ length: 50 }, () => new RespClient(impatient.port).say('LPOP s'));
   t.ok((await Promise.all(refusals)).every((reply) => /^-BUSY .*\(not_applied\)$/.test(reply)));
   t.ok(impatient.memory.pops.turn('s', false)?.isWaiting, 'refusals do not make the values count as small');
+  release();
+  await impatient.client.push('s', 'a');
+  t.equal(await blocking, '*2 $1 s $1 a', 'a blocking pop has its own timeout');
 
   const { node, server, port, client, memory } = await serveSmallNode(t);
   await client.push('s', 'a');
@@ -222,30 +227,39 @@ t.test('a blocking pop whose client has left behind a large command takes nothin
   memory.frames.count(16 * MIB);
   memory.frames.wholes.reserve(16 * MIB);
   const { socket } = new RespClient(port);
-  socket.end(`BLPOP s 0\r\n${encode('LPUSH', 'other', 'x'.repeat(500_000)).toString().slice(0, -10)}`);
+  socket.end(`BLPOP s 0\r\n${encode('LPUSH', 'other', 'x'.repeat(2_000_000)).toString().slice(0, -10)}`);
   await once(socket, 'close');
   await client.push('s', 1);
   t.equal(await client.size('s'), 1);
 });
 
 t.test('large uploads are paused, and a stalled one gives way to them', async (t) => {
-  const { server, port } = await serveOneNode(t, { limits: { ...limits, headersTimeoutMs: 1000 } });
-  const { frames } = memoryOf(server);
-  frames.count(128 * MIB);
-  const taken = frames.wholes.reserve(127 * MIB);
+  const { port, client, memory } = await serveSmallNode(t, { headersTimeoutMs: 1000 });
+  const { frames, bodies } = memory;
+  frames.count(16 * MIB);
+  const taken = frames.wholes.reserve(11 * MIB);
   const stalled = new BinaryClient(port);
-  stalled.socket.write(pushFrame(1, 's', 'x'.repeat(500_000)).subarray(0, 100_000));
-  await until('its memory', () => frames.wholes.workBytes > 127 * MIB);
+  stalled.socket.write(pushFrame(1, 's', 'x'.repeat(2_000_000)).subarray(0, 100_000));
+  await until('its memory', () => frames.wholes.workBytes > 11 * MIB);
   const binary = new BinaryClient(port);
   t.teardown(() => binary.destroy());
-  binary.socket.write(pushFrame(1, 's', 'x'.repeat(2_000_000)));
+  binary.socket.write(pushFrame(1, 's', 'x'.repeat(3_000_000)));
   const resp = new RespClient(port).say(encode('push', '--json-value', 's', `"${'x'.repeat(2_000_000)}"`));
   await until('both to wait', () => frames.wholes.waiting.size === 2);
   t.equal(await new RespClient(port).say('push s small'), ':1');
+  for (const bytes of [100_000, 1_000_000]) await client.push('smaller', 'x'.repeat(bytes));
+  bodies.count(4 * MIB);
+  bodies.wholes.reserve(4 * MIB);
+  t.equal(
+    (await ask(port, '/sPush', { body: `smaller,${'x'.repeat(200_000)}` })).text,
+    '3\n',
+    'smaller ones pass',
+  );
   await stalled.closed;
   taken.release();
   t.strictSame([`:${String((await binary.frame(2)).value)}`, await resp].sort(), [':2', ':3']);
   t.equal(frames.wholes.workBytes, 0);
+  t.ok(new RequestMemory({}, 4096 * MIB).frames.count(1024 * MIB), 'at full size, no upload waits');
 });
 
 t.test('a connection with popped values is not closed for their size', async (t) => {
