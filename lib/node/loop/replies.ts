@@ -43,6 +43,8 @@ export interface Sink {
    * answers without asking, even if the sink is full. `isLocal` says that the query has the level at which watchers read.
    */
   admitsAnswer?(bytes: number, isLocal: boolean, answerAgain: () => void): boolean;
+  /** @internal Like `admitsAnswer`, for a subscriber's answer, which can be written only once and therefore asks first. */
+  reserveAnswer?(bytes: number, onReserved: () => void): boolean;
   /** Told of a run whose requests may be answered in different turns: some are refused at once, or it spans several entries. */
   answerTogether?(bytes: Uint8Array, start: number, end: number): void;
   /** Set if the sink was written to in this turn. This mark belongs to the node; other code must not set it. */

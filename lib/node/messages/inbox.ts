@@ -41,6 +41,8 @@ export class Inbox {
   bytes = 0;
   /** The `receive` request that waits for messages. */
   request: { readonly id: number; readonly dueMs: number } | null = null;
+  /** The memory for the next answer, if that is large. While it is awaited, answers have no messages. */
+  memory: 'none' | 'awaited' | 'reserved' = 'none';
   readonly #total: { bytes: number };
   readonly #messages = new Fifo<BufferedMessage>();
   /** The topics whose next event is the notice `missed`. */
@@ -54,6 +56,11 @@ export class Inbox {
 
   get hasEvents(): boolean {
     return this.#messages.length > 0 || this.#missed.size > 0;
+  }
+
+  /** The approximate size of the next answer. */
+  get answerBytes(): number {
+    return Math.max(this.#messages.first?.bytes.length ?? 0, Math.min(this.bytes, ANSWER_BYTES));
   }
 
   add(message: BufferedMessage): void {
@@ -93,6 +100,7 @@ export class Inbox {
     if (events > 0) this.#missed.clear();
     let allowed: SubscribedTopic | null = null;
     for (let next = this.#messages.first; next !== undefined; next = this.#messages.first) {
+      if (this.memory === 'awaited') break;
       if (events > 0 && out.position - frame + next.bytes.length > ANSWER_BYTES) break;
       const { topic, bytes } = this.#take();
       if (!this.topics.has(topic)) continue;
@@ -105,6 +113,7 @@ export class Inbox {
         onDenied(topic);
       }
     }
+    if (this.memory === 'reserved') this.memory = 'none';
     patchWideArrayHeader(out, header, events);
     endFrame(out, frame);
     sink.countWaiting?.(-1);

@@ -6,7 +6,7 @@ import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { FairShares } from '../../util/fair-shares.ts';
 import { Fifo } from '../../util/fifo.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { closeLargest, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { closeLargest, LARGE_ANSWER_BYTES, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { type BufferedMessage, Inbox, memoryOf, type SubscribedTopic } from './inbox.ts';
 
 /** The limit for one inbox, and for the messages that have not been distributed to inboxes yet. */
@@ -31,7 +31,10 @@ export interface SubscribersHost {
   touch(sink: Sink): void;
 }
 
-/** Distributes direct messages to the clients of this node. A slow client loses messages and delays no other. */
+/**
+ * Distributes direct messages to the clients of this node. A slow client loses messages. It delays the large messages of others
+ * only when the node has no memory for further copies.
+ */
 export class Subscribers {
   readonly #runtime: Runtime;
   readonly #host: SubscribersHost;
@@ -118,7 +121,9 @@ export class Subscribers {
     let [answers, bytes] = [0, 0];
     for (const inbox of this.#ready) {
       if (answers++ === ANSWERS_PER_TURN || bytes >= ANSWER_BYTES_PER_TURN) break;
-      bytes += this.#answer(inbox);
+      this.#reserve(inbox);
+      if (inbox.memory === 'awaited' && this.#runtime.now() < inbox.request!.dueMs) this.#ready.delete(inbox);
+      else bytes += this.#answer(inbox);
     }
     return this.#undistributed.length > 0 || this.#ready.size > 0;
   }
@@ -173,6 +178,17 @@ export class Subscribers {
     if (inbox.request === null) return;
     this.#ready.add(inbox);
     this.#host.deliverSoon();
+  }
+
+  /** Asks for the memory of a large answer. Until it is granted, the messages stay in the inboxes, which share their bytes. */
+  #reserve(inbox: Inbox): void {
+    if (inbox.memory !== 'none' || inbox.answerBytes <= LARGE_ANSWER_BYTES) return;
+    const onReserved = (): void => {
+      inbox.memory = 'reserved';
+      this.#markReady(inbox);
+    };
+    if (inbox.recipient.sink?.reserveAnswer?.(inbox.answerBytes, onReserved) === false)
+      inbox.memory = 'awaited';
   }
 
   /** Answers the waiting request of an inbox, if it has one, and returns the size of the answer. */

@@ -47,6 +47,8 @@ export class BinaryConnection extends Connection {
   #nextPositionMs = 0;
   /** Null until the first large answer. */
   #large: LargeAnswers | null = null;
+  /** The number of large answers in `out` that are known to be those of queries. */
+  #largeReads = 0;
 
   /** @param head has the whole preamble, unless the client did not send it in time */
   override start(head: Buffer): void {
@@ -79,11 +81,20 @@ export class BinaryConnection extends Connection {
 
   /** See `Sink.admitsAnswer`. */
   admitsAnswer(bytes: number, isLocal: boolean, answerAgain: () => void): boolean {
+    const isAdmitted = this.#admit(isLocal ? 'changes' : 'read', bytes, answerAgain);
+    if (isAdmitted) this.#largeReads++;
+    else this.#dropAnswer(bytes);
+    return isAdmitted;
+  }
+
+  /** See `Sink.reserveAnswer`. */
+  reserveAnswer(bytes: number, onReserved: () => void): boolean {
+    return this.#admit('changes', bytes, onReserved);
+  }
+
+  #admit(kind: 'changes' | 'read', bytes: number, onReserved: () => void): boolean {
     this.#large ??= new LargeAnswers(this.server.memory, this);
-    if (this.#large.admit({ kind: isLocal ? 'changes' : 'read', bytes, isCopy: true }, answerAgain))
-      return true;
-    this.#dropAnswer(bytes);
-    return false;
+    return this.#large.admit({ kind, bytes, isCopy: true }, onReserved);
   }
 
   /** The buffer has grown for the answer, and would keep that size while the connection waits. */
@@ -123,12 +134,12 @@ export class BinaryConnection extends Connection {
       encodePositions(frames, [state.termStart, { index: state.appliedIndex, timeMs: state.timeMs }]);
     }
     const { flow, intake } = this;
-    const reserved = this.#large?.take();
     if (flow.unsent.holdsOnlyCopies && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
-    // A large answer without a reservation is not that of a query, so it may be a popped value.
-    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > (reserved?.length ?? 0))
+    // Any other large answer may be a popped value. Reservations do not tell, because one can precede its answer.
+    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads)
       flow.unsent.holdsOnlyCopies = true;
-    flow.send(frames, reserved);
+    this.#largeReads = 0;
+    flow.send(frames, this.#large?.take());
     this.#large?.proceed();
   }
 

@@ -16,7 +16,7 @@ import {
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { encode } from '../../server/resp/support/resp-client.ts';
-import { pushFrame, topFrame } from '../../server/support/binary.ts';
+import { pushFrame, subscribeFrames, topFrame } from '../../server/support/binary.ts';
 import { encrypted } from '../../server/support/tls-server.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import type { TestNode } from '../../support/cluster/test-node.ts';
@@ -166,6 +166,14 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
     },
     change: (client) => client.map('m').put('key', record(MB)),
   },
+  'slow subscribers of a direct message of 4 MB': {
+    callers: 200,
+    answerBytes: 4 * MB,
+    reads: 'late',
+    protocols: ['binary'],
+    prepare: async () => ({ binary: subscribeFrames('news') }),
+    change: (client) => client.topic('news', { durable: false }).publish('x'.repeat(4 * MB)),
+  },
 };
 
 function startSmallNode(t: Test, hasTls: boolean): Promise<TestCluster> {
@@ -209,8 +217,11 @@ export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasT
     socket.write(request);
     if (crowd.reads === 'in turn') await answers.at(-1);
   }
-  if (crowd.reads === 'late' || crowd.change !== undefined) await untilSettled(node);
-  await crowd.change?.(client);
+  if (crowd.change !== undefined) {
+    await untilSettled(node);
+    await crowd.change(client);
+  }
+  if (crowd.reads === 'late') await untilSettled(node);
   t.equal((await fetch(`${node.url}/healthz`)).status, 200, 'the node is healthy meanwhile');
   t.equal(await client.push('other', 1), 1, 'a small request is served meanwhile');
   for (const socket of sockets) socket.resume();

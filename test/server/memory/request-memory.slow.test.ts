@@ -15,7 +15,7 @@ import { startOneNode } from '../../support/cluster/one-node.ts';
 import { collectGarbage } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
 import { encode, RespClient } from '../resp/support/resp-client.ts';
-import { BinaryClient, pushFrame } from '../support/binary.ts';
+import { BinaryClient, pushFrame, receiveFrame, subscribeFrames } from '../support/binary.ts';
 import { ask } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 
@@ -134,6 +134,43 @@ t.test('slow readers of large results delay neither smaller reads nor watchers',
   }
   for (const release of releases) release();
   t.ok((await wholes).every((got) => got === whole) && (await secondPage) === page);
+});
+
+t.test('large direct messages wait for memory, and keep their order', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  const topic = client.topic('news', { durable: false });
+  const events: unknown[] = [];
+  await topic.subscribe((message) => events.push(message), { onMissed: () => events.push('a gap') });
+  const release = useUp(memory, 128);
+  await topic.publish('small');
+  await until('the small message', () => events.length === 1);
+  const later = ['x'.repeat(200_000), 'between', 'y'.repeat(2_000_000), 'last'];
+  for (const message of later) await topic.publish(message);
+  t.strictSame([memory.waiting, events.length], [1, 1]);
+  release();
+  await until('the last message', () => events.at(-1) === 'last');
+  t.strictSame(events, ['small', ...later]);
+  useUp(memory, 127);
+  t.ok(
+    memory.reserve({ kind: 'changes', bytes: MIB, isCopy: true })!.isGranted,
+    'their memory is free again',
+  );
+});
+
+t.test('a request for direct messages is completed without those that wait for memory', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  const subscriber = new BinaryClient(port);
+  t.teardown(() => subscriber.destroy());
+  subscriber.socket.write(subscribeFrames('news'));
+  await subscriber.frame(2);
+  const release = useUp(memory, 128);
+  await client.topic('news', { durable: false }).publish('x'.repeat(200_000));
+  await until('the message to wait', () => memory.waiting === 1);
+  subscriber.socket.write(receiveFrame(3));
+  t.strictSame((await subscriber.frame(3)).value, []);
+  release();
+  const { requestId, body } = await subscriber.frame(4);
+  t.ok(requestId === 3 && body.length > 200_000, 'the next request receives it');
 });
 
 /** Acts as if clients had popped large values from a stack, and had yet to read them. Returns a function that ends that. */

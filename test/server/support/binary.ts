@@ -2,14 +2,16 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import {
+  beginFrame,
   encodeCommand,
   encodePreamble,
   encodeQuery,
+  endFrame,
   frameFlags,
   frameKind,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, ReadLevel } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
@@ -95,4 +97,18 @@ export function topFrame(requestId: number, name: string): Buffer {
   const out = new ByteWriter(64);
   encodeQuery(out, requestId, ReadLevel.linearizable, encodeValue([StackOp.top, name]));
   return out.take();
+}
+
+export function receiveFrame(requestId: number): Buffer {
+  const out = new ByteWriter(64);
+  endFrame(out, beginFrame(out, Kind.receive, 0, requestId));
+  return out.take();
+}
+
+/** Subscribes to the direct messages of a topic in request 1, and waits for them in request 2. */
+export function subscribeFrames(topic: string): Buffer {
+  const out = new ByteWriter(64);
+  const frame = beginFrame(out, Kind.subscribe, 0, 1);
+  endFrame(out.bytes(encodeValue([topic])), frame);
+  return Buffer.concat([out.take(), receiveFrame(2)]);
 }
