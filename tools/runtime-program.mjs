@@ -77,4 +77,23 @@ for (const life of [1, 2]) {
   await client.close();
   await Promise.all(nodes.map((node) => node.close()));
 }
+
+// Bun has another TLS library, which rejects some options that OpenSSL accepts. A server on Deno cannot accept TLS clients.
+if (!('Deno' in globalThis)) {
+  const secured = await RaftNode.start({
+    id: 1,
+    cluster: [await freeAddress()],
+    dataDir: path.join(data, 'secured'),
+    machine: new StackMachine(),
+  });
+  const server = await startServer({ node: secured, listen: { port: 0 }, tls: { certs: 'certs/node1' } });
+  const client = await Client.connect({
+    addresses: [`localhost:${server.port}`],
+    tls: { ca: 'certs/ca/ca.crt' },
+  });
+  assert.equal(await client.push('jobs', 'encrypted'), 1);
+  await client.close();
+  await server.close();
+  await secured.close();
+}
 console.log('everything is closed');

@@ -175,9 +175,9 @@ function clientContext(pems: ClientPems): ClientContext {
 
 /**
  * With TLS 1.2, a server can use its certificate only if the client offers that certificate's curve. Nodes accept only the
- * first two, which are the cheapest.
+ * first two, which are the cheapest. X448 is left out, because BoringSSL, which Bun uses, would reject the whole list.
  */
-const OFFERED_CURVES = 'X25519:prime256v1:secp384r1:secp521r1:X448';
+const OFFERED_CURVES = 'X25519:prime256v1:secp384r1:secp521r1';
 
 function makeContext({ ca, cert, key }: ClientPems): ClientContext {
   const own = cert === undefined || key === undefined ? null : readCertificates({ cert, key, ca });
