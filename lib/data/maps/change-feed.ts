@@ -7,6 +7,11 @@ import { type Change, MapChanges } from './map-changes.ts';
 /** How many batches a feed can find again. A watcher that is further behind reads its changes anew. */
 const RECENT_BATCHES = 64;
 const REVISIONS_PER_TURN = 64;
+/**
+ * Writers wait for a conversion only if it serves this many watchers. It may wait for the JSON thread to start, or for the work
+ * of other clients there, and a few watchers must not stop the node's writes for that long.
+ */
+const MANY_WATCHERS = 64;
 
 /** One error serves all watchers, because thousands can leave at once. */
 export const WATCH_ENDED: CordwoodError = new CordwoodError('ABORTED', 'the watch has ended');
@@ -187,7 +192,9 @@ export class ChangeFeed {
     const source = new MapChanges(client, map, prefix);
     source.position = from;
     const changes = await source.next(ending.signal);
-    const batch = { from, to: source.position, ...(await this.#fanOut.during(this.#convert(changes))) };
+    const converting = this.#convert(changes);
+    const converted = await (this.#watchers < MANY_WATCHERS ? converting : this.#fanOut.during(converting));
+    const batch = { from, to: source.position, ...converted };
     if (this.#recent.push({ from, to: batch.to, batch: new WeakRef(batch) }) > RECENT_BATCHES)
       this.#recent.shift();
     return batch;

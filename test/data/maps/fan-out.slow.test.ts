@@ -4,9 +4,11 @@ import { get, type IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
 import t, { type Test } from '../../support/tap.ts';
 import { opOf } from '../../../lib/bytes/msgpack-in-place.ts';
+import { ChangeFeed, type ChangeSyntax } from '../../../lib/data/maps/change-feed.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, type RaftNode, type StateMachine, wrapMachine } from '../../../lib/index.ts';
+import { FanOut } from '../../../lib/server/fan-out.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { steadyClock } from '../../support/steady-clock.ts';
@@ -145,6 +147,29 @@ t.test('a watcher that does not read delays neither the others nor the writer', 
   stalled.incoming.resume();
   await until('the stalled watcher is told', () => stalled.tail.includes('COMPACTED'));
   t.ok(prompt.bytes > 80 * 500_000);
+});
+
+t.test('a slow conversion for one watcher does not delay writes', async (t) => {
+  const { node, client } = await setUp(t);
+  const prices = client.map('prices');
+  const position = await prices.put('first', 0);
+  await prices.put('second', 0);
+  let finish: ((chunks: Uint8Array[]) => void) | undefined;
+  const syntax: ChangeSyntax = {
+    name: 'slow',
+    convert: () => new Promise((resolve) => (finish = resolve)),
+    progress: () => new Uint8Array(0),
+    pieceBytes: null,
+  };
+  const watched = { client, map: 'prices', prefix: '' };
+  const feed = ChangeFeed.follow(watched, syntax, FanOut.of(node), position, new AbortController().signal);
+  const first = feed.next();
+  await until('the conversion', () => finish !== undefined);
+  // A delayed write would take half of the election timeout.
+  for (let n = 0; n < 3; n++) await prices.put('large', 'x'.repeat(100_000), { timeoutMs: 25_000 });
+  finish!([Uint8Array.of(1)]);
+  t.strictSame((await first).value, Uint8Array.of(1));
+  await feed.return();
 });
 
 t.test('waiting queries are answered in slices, and a writer does not outrun them', async (t) => {
