@@ -169,15 +169,14 @@ t.test(
     patient.emit('connection', ended.accepted);
     t.match(await text(ended.dialled.end('GET / HTTP/1.1\r\nHost: a\r\n\r\n')), /late$/);
 
-    const strict = createHttpServer({
-      headersTimeout: 10,
-      requestTimeout: 10,
-      connectionsCheckingInterval: 10,
-    });
+    const strict = createHttpServer({ connectionsCheckingInterval: 10 });
     t.teardown(() => void strict.close());
     strict.emit('listening');
     strict.emit('connection', silent.accepted);
     silent.dialled.write('GET /');
+    // A socket that is closed with unread input resets its connection, and the client may then miss the reply.
+    await until('the request to be read', () => silent.accepted.bytesRead > 0);
+    strict.headersTimeout = strict.requestTimeout = 10;
     t.match(await text(silent.dialled), /^HTTP\/1.1 408/);
   },
 );
