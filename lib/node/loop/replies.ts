@@ -43,8 +43,8 @@ export interface Sink {
    * answers without asking, even if the sink is full. `isLocal` says that the query has the level at which watchers read.
    */
   admitsAnswer?(bytes: number, isLocal: boolean, answerAgain: () => void): boolean;
-  /** @internal Like `admitsAnswer`, for a subscriber's answer, which can be written only once and therefore asks first. */
-  reserveAnswer?(bytes: number, onReserved: () => void): boolean;
+  /** @internal Asks for the memory of an answer above `LARGE_ANSWER_BYTES` that can be written only once. */
+  reserveAnswer?(bytes: number): AnswerMemory;
   /** Told of a run whose requests may be answered in different turns: some are refused at once, or it spans several entries. */
   answerTogether?(bytes: Uint8Array, start: number, end: number): void;
   /** Set if the sink was written to in this turn. This mark belongs to the node; other code must not set it. */
@@ -55,6 +55,16 @@ export interface Sink {
   recipient?: { sink: Sink | null } | undefined;
   /** Closes the client's connection, because too many answers wait for it to read them. */
   cutOff?(why: string): void;
+}
+
+/** @internal The memory for one answer, or a place in the line for it. Its owner must call `use` or `release`. */
+export interface AnswerMemory {
+  isGranted(): boolean;
+  /** Resolves when the memory has been granted or released. */
+  settled(): Promise<void>;
+  /** Called when the answer has been written. The sink releases the memory once it has sent the answer. */
+  use(bytes: number): void;
+  release(): void;
 }
 
 /**

@@ -4,7 +4,7 @@ import { Kind, Status } from '../../../protocol/constants.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { patchWideArrayHeader, writeWideArrayHeader } from '../../bytes/msgpack-in-place.ts';
 import { Fifo } from '../../util/fifo.ts';
-import type { Recipient } from '../loop/replies.ts';
+import type { AnswerMemory, Recipient } from '../loop/replies.ts';
 
 /** An answer contains one message, or as many as fit into this size. */
 const ANSWER_BYTES = 512 << 10;
@@ -41,8 +41,11 @@ export class Inbox {
   bytes = 0;
   /** The `receive` request that waits for messages. */
   request: { readonly id: number; readonly dueMs: number } | null = null;
-  /** The memory for the next answer, if that is large. While it is awaited, answers have no messages. */
-  memory: 'none' | 'awaited' | 'reserved' = 'none';
+  /**
+   * The memory for the answer to `request`, if that is large. It ends with the request, so a client that has stopped asking keeps
+   * none. Until it is granted, an answer has no messages.
+   */
+  memory: AnswerMemory | null = null;
   readonly #total: { bytes: number };
   readonly #messages = new Fifo<BufferedMessage>();
   /** The topics whose next event is the notice `missed`. */
@@ -60,7 +63,8 @@ export class Inbox {
 
   /** The approximate size of the next answer. */
   get answerBytes(): number {
-    return Math.max(this.#messages.first?.bytes.length ?? 0, Math.min(this.bytes, ANSWER_BYTES));
+    const bytes = this.bytes - this.#messages.length * MESSAGE_OVERHEAD_BYTES;
+    return Math.max(this.#messages.first?.bytes.length ?? 0, Math.min(bytes, ANSWER_BYTES));
   }
 
   add(message: BufferedMessage): void {
@@ -87,9 +91,11 @@ export class Inbox {
    * that the client may no longer read.
    */
   answer(onDenied: (topic: SubscribedTopic) => void): number {
-    const { request } = this;
+    const { request, memory } = this;
     const { sink } = this.recipient;
-    this.request = null;
+    this.request = this.memory = null;
+    const hasMemory = sink !== null && memory?.isGranted() !== false;
+    if (!hasMemory) memory?.release();
     if (request === null || sink === null) return 0;
     const { out } = sink;
     const frame = beginFrame(out, Kind.response, Status.ok, request.id);
@@ -99,8 +105,7 @@ export class Inbox {
     for (const { name } of this.#missed) writeValue(out, [name, TopicNotice.missed]);
     if (events > 0) this.#missed.clear();
     let allowed: SubscribedTopic | null = null;
-    for (let next = this.#messages.first; next !== undefined; next = this.#messages.first) {
-      if (this.memory === 'awaited') break;
+    for (let next = this.#messages.first; hasMemory && next !== undefined; next = this.#messages.first) {
       if (events > 0 && out.position - frame + next.bytes.length > ANSWER_BYTES) break;
       const { topic, bytes } = this.#take();
       if (!this.topics.has(topic)) continue;
@@ -113,9 +118,9 @@ export class Inbox {
         onDenied(topic);
       }
     }
-    if (this.memory === 'reserved') this.memory = 'none';
     patchWideArrayHeader(out, header, events);
     endFrame(out, frame);
+    if (hasMemory) memory?.use(out.position - frame);
     sink.countWaiting?.(-1);
     return out.position - frame;
   }

@@ -121,9 +121,8 @@ export class Subscribers {
     let [answers, bytes] = [0, 0];
     for (const inbox of this.#ready) {
       if (answers++ === ANSWERS_PER_TURN || bytes >= ANSWER_BYTES_PER_TURN) break;
-      this.#reserve(inbox);
-      if (inbox.memory === 'awaited' && this.#runtime.now() < inbox.request!.dueMs) this.#ready.delete(inbox);
-      else bytes += this.#answer(inbox);
+      if (this.#hasMemory(inbox) || this.#runtime.now() >= inbox.request!.dueMs) bytes += this.#answer(inbox);
+      else this.#ready.delete(inbox);
     }
     return this.#undistributed.length > 0 || this.#ready.size > 0;
   }
@@ -181,14 +180,15 @@ export class Subscribers {
   }
 
   /** Asks for the memory of a large answer. Until it is granted, the messages stay in the inboxes, which share their bytes. */
-  #reserve(inbox: Inbox): void {
-    if (inbox.memory !== 'none' || inbox.answerBytes <= LARGE_ANSWER_BYTES) return;
-    const onReserved = (): void => {
-      inbox.memory = 'reserved';
-      this.#markReady(inbox);
-    };
-    if (inbox.recipient.sink?.reserveAnswer?.(inbox.answerBytes, onReserved) === false)
-      inbox.memory = 'awaited';
+  #hasMemory(inbox: Inbox): boolean {
+    if (inbox.memory !== null) return inbox.memory.isGranted();
+    const bytes = inbox.answerBytes;
+    const memory = bytes > LARGE_ANSWER_BYTES ? inbox.recipient.sink?.reserveAnswer?.(bytes) : undefined;
+    if (memory === undefined) return true;
+    inbox.memory = memory;
+    if (memory.isGranted()) return true;
+    void memory.settled().then(() => inbox.memory === memory && this.#markReady(inbox));
+    return false;
   }
 
   /** Answers the waiting request of an inbox, if it has one, and returns the size of the answer. */
@@ -218,6 +218,7 @@ export class Subscribers {
   #drop(inbox: Inbox): void {
     for (const topic of inbox.topics) this.#remove(inbox, topic);
     inbox.discard();
+    inbox.memory?.release();
     this.#inboxes.delete(inbox.recipient);
   }
 

@@ -18,6 +18,7 @@ import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
+import type { AnswerMemory } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
@@ -81,20 +82,19 @@ export class BinaryConnection extends Connection {
 
   /** See `Sink.admitsAnswer`. */
   admitsAnswer(bytes: number, isLocal: boolean, answerAgain: () => void): boolean {
-    const isAdmitted = this.#admit(isLocal ? 'changes' : 'read', bytes, answerAgain);
+    this.#large ??= new LargeAnswers(this.server.memory, this);
+    const isAdmitted = this.#large.admit(
+      { kind: isLocal ? 'changes' : 'read', bytes, isCopy: true },
+      answerAgain,
+    );
     if (isAdmitted) this.#largeReads++;
     else this.#dropAnswer(bytes);
     return isAdmitted;
   }
 
   /** See `Sink.reserveAnswer`. */
-  reserveAnswer(bytes: number, onReserved: () => void): boolean {
-    return this.#admit('changes', bytes, onReserved);
-  }
-
-  #admit(kind: 'changes' | 'read', bytes: number, onReserved: () => void): boolean {
-    this.#large ??= new LargeAnswers(this.server.memory, this);
-    return this.#large.admit({ kind, bytes, isCopy: true }, onReserved);
+  reserveAnswer(bytes: number): AnswerMemory {
+    return (this.#large ??= new LargeAnswers(this.server.memory, this)).reserve(bytes);
   }
 
   /** The buffer has grown for the answer, and would keep that size while the connection waits. */

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import type { AnswerMemory } from '../../node/loop/replies.ts';
 import type { MemoryPool, Reservation } from '../memory/memory-pool.ts';
 import type { RawResult, RequestMemory } from '../memory/request-memory.ts';
 import { type Flow, Hold } from './flow.ts';
@@ -45,13 +46,24 @@ export class LargeAnswers {
   admit(result: RawResult, answerAgain: () => void): boolean {
     const reservation = this.#memory.reserve(result)!;
     if (reservation.isGranted) {
-      this.#keep(reservation, result);
+      this.#keep(reservation, result.bytes);
       return true;
     }
     reservation.release();
     this.#dropped.add({ result, pool: reservation.pool, answerAgain });
     this.proceed();
     return false;
+  }
+
+  /** Asks for the memory of a subscriber's messages. */
+  reserve(bytes: number): AnswerMemory {
+    const reservation = this.#memory.reserve({ kind: 'changes', bytes, isCopy: true })!;
+    return {
+      isGranted: () => reservation.isGranted,
+      settled: () => reservation.settled(),
+      use: (written) => this.#keep(reservation, written),
+      release: reservation.release,
+    };
   }
 
   /** Returns the reservations that the next write must release. */
@@ -72,12 +84,12 @@ export class LargeAnswers {
     this.#awaited.set(pool, reservation);
     void reservation.settled().then(() => {
       this.#awaited.delete(pool);
-      if (!this.#isClosed) this.#keep(reservation, result);
+      if (!this.#isClosed) this.#keep(reservation, result.bytes);
       answerAgain();
     });
   }
 
-  #keep(reservation: Reservation, { bytes }: RawResult): void {
+  #keep(reservation: Reservation, bytes: number): void {
     reservation.keep(bytes);
     this.#reserved.push(reservation);
   }

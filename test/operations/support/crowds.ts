@@ -16,7 +16,7 @@ import {
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { encode } from '../../server/resp/support/resp-client.ts';
-import { pushFrame, subscribeFrames, topFrame } from '../../server/support/binary.ts';
+import { pushFrame, receiveFrame, subscribeFrames, topFrame } from '../../server/support/binary.ts';
 import { encrypted } from '../../server/support/tls-server.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import type { TestNode } from '../../support/cluster/test-node.ts';
@@ -48,6 +48,7 @@ export const SKIP: string | false = process.platform !== 'linux' && 'the residen
 
 const LIMIT_MIB = 512;
 const MB = 1_000_000;
+const NO_MESSAGES = Buffer.of(0xdd, 0, 0, 0, 0);
 const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
   Array.from({ length: count }, (_, n) => make(n));
 /** A value that every text protocol must convert to JSON. */
@@ -253,6 +254,9 @@ function answerOf(
     let bytes = 0;
     socket.on('close', () => resolve('the connection was closed'));
     socket.on('data', (chunk: Buffer) => {
+      // A request for direct messages is completed without them after some time.
+      if (protocol === 'binary' && bytes < 100 && chunk.subarray(-5).equals(NO_MESSAGES))
+        socket.write(receiveFrame(3));
       if (bytes === 0) {
         const text = chunk.toString('latin1', 0, 500);
         // A RESP pop has no timeout of its own, and its turn may come later than the default one.

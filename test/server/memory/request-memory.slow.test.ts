@@ -173,6 +173,34 @@ t.test('a request for direct messages is completed without those that wait for m
   t.ok(requestId === 3 && body.length > 200_000, 'the next request receives it');
 });
 
+t.test('a subscriber that has stopped asking for messages keeps no memory', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  const topic = client.topic('news', { durable: false });
+  const subscription = await topic.subscribe(() => undefined);
+  const release = useUp(memory, 128);
+  await topic.publish('x'.repeat(2_000_000));
+  await until('the message to wait', () => memory.waiting === 1);
+  await subscription.close();
+  await topic.publish('behind the request to unsubscribe');
+  t.equal(memory.waiting, 0);
+  release();
+});
+
+t.test('a burst of small direct messages does not wait for memory', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  const subscriber = new BinaryClient(port);
+  t.teardown(() => subscriber.destroy());
+  subscriber.socket.write(subscribeFrames('news'));
+  await subscriber.frame(2);
+  useUp(memory, 128);
+  const topic = client.topic('news', { durable: false });
+  await topic.publish('first');
+  await subscriber.frame(3);
+  await Promise.all(Array.from({ length: 500 }, (_, n) => topic.publish(n)));
+  subscriber.socket.write(receiveFrame(3));
+  t.equal(((await subscriber.frame(4)).value as unknown[]).length, 500);
+});
+
 /** Acts as if clients had popped large values from a stack, and had yet to read them. Returns a function that ends that. */
 function holdPopped({ pops }: RequestMemory, stack: string): () => void {
   for (let n = 0; n < 4; n++) pops.note(stack, 4 * MIB);
