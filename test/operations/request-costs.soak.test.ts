@@ -3,6 +3,8 @@ import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { checkCrowd, connectionKib, CROWDS, peakMibOf, PROTOCOLS, SKIP as skip } from './support/crowds.ts';
 
+t.setTimeout(1_800_000);
+
 for (const [name, crowd] of Object.entries(CROWDS))
   for (const protocol of crowd.protocols ?? PROTOCOLS)
     for (const hasTls of [false, true])
