@@ -170,7 +170,9 @@ class Audience {
     this.#cleanups.push(() => cluster[Symbol.asyncDispose]());
     const port = Number(cluster.addresses[0]!.split(':').at(-1));
     const connect = async (): Promise<Client> => {
-      const client = await Client.connect({ addresses: cluster.addresses, timeoutMs: DELIVERY_TIMEOUT_MS });
+      // All subscribers share this thread. While it is busy, they would take the node for stalled, reconnect, and miss messages.
+      const patience = { timeoutMs: DELIVERY_TIMEOUT_MS, stallMs: DELIVERY_TIMEOUT_MS };
+      const client = await Client.connect({ addresses: cluster.addresses, ...patience });
       this.#cleanups.push(() => client.close());
       return client;
     };
