@@ -99,11 +99,12 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
     reads: 'late',
     prepare: readersOf('x'.repeat(4 * MB)),
   },
-  'slow readers of 600 values of 15 kB': {
+  // More requests would exceed `maxWaitingRequests`, at which HTTP connections are closed.
+  'slow readers of 300 values of 30 kB': {
     callers: 100,
     answerBytes: 9 * MB,
     reads: 'late',
-    prepare: readersOf('x'.repeat(15_000), 600),
+    prepare: readersOf('x'.repeat(30_000), 300),
   },
   'readers of a record of 1 MB': { callers: 500, answerBytes: MB, prepare: readersOf(record(MB)) },
   'idle connections that have read 1 MB': {
