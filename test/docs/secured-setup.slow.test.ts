@@ -160,20 +160,40 @@ await step('install three hosts', async (t) => {
 const security = new Terminal();
 const [createUser, allowHost, restartForName] = codeOf('Log in') as [string, string, string];
 
+/** Runs a script that ends with `cordwood explain`, which must succeed once the nodes have found each other. */
+async function explain(code: string): Promise<void> {
+  // A node that has just restarted tells the others of its files a moment later.
+  await until('no node to report what the page says', async () => {
+    const report = await security.type(`${code} || true`);
+    return report.includes('3 of 3 voters answer') && !/without TLS|different --auth/.test(report);
+  });
+  await security.type(code);
+}
+
+/** Follows a block, but delays its `cordwood reload` until every node has found the files by itself and logged `lines`. */
+async function followWithLateReload({ code, name }: Fence, lines: readonly string[]): Promise<void> {
+  const reloadAt = code.search(/^cordwood reload$/m);
+  if (reloadAt < 0) throw new Error(`${name} has no cordwood reload`);
+  const count = (server: Server, line: string): number => services.logOf(server).split(line).length - 1;
+  const expected = FIRST.flatMap((server) =>
+    lines.map((line) => ({ server, line, before: count(server, line) })),
+  );
+  await security.type(code.slice(0, reloadAt));
+  for (const { server, line, before } of expected)
+    await until(`${server} to log "${line}" without a reload`, () => count(server, line) > before);
+  await security.type(code.slice(reloadAt));
+}
+
 await step('secure the cluster', async (t) => {
   // The dashboard's setting is added now, which saves a round of restarts.
   for (const server of FIRST) services.set(server, allowHost);
   const [termsBefore, plain] = [termsSeen(), anyClient()];
   for (const block of blocksOf('In ten minutes')) {
-    // A node that has just restarted tells the others of its files a moment later.
-    if (block.code.endsWith('cordwood explain'))
-      await until('no node to report what the page says', async () => {
-        const report = await security.type(`${block.code} || true`);
-        return report.includes('3 of 3 voters answer') && !/without TLS|different --auth/.test(report);
-      });
+    if (block.code.endsWith('cordwood explain')) await explain(block.code);
     else await security.follow([block]);
     if (block.language === 'js') await closeClients([plain]);
   }
+  await explain('cordwood explain');
   t.ok(termsSeen() - termsBefore <= services.stoppedLeaders, 'a term begins only when the leader restarts');
   t.match(await shell('curl -sS http://db1.example:12380/v1/stacks'), /requires TLS/);
   t.match(await hosts.run('desk', 'cordwood size woodpile --addr db1.example:12380 --ca certs/ca/ca.crt'), {
@@ -213,13 +233,17 @@ await step('change a token, the certificates and the CA, while a stranger tries 
   told.catch(() => undefined);
   await shell('cp -r certs/ca old-ca; cp app.token old.token');
 
-  await security.follow(blocksOf('Change a token'));
+  const [addToken, ...retireToken] = blocksOf('Change a token');
+  await followWithLateReload(addToken!, ['the --auth file has changed and was reloaded']);
+  await security.follow(retireToken);
   t.equal(await shell(`${curl('certs/ca', 'old', 'v1/stacks')} -o /dev/null -w '%{http_code}'`), '401');
   await security.follow(blocksOf('Client certificates'));
-  const renewed = (): number => services.log.split('the client port now uses the new certificate').length - 1;
-  const renewedBefore = renewed();
-  await security.follow(blocksOf('Renew certificates'));
-  await until('every node to use its new certificate', () => renewed() >= renewedBefore + FIRST.length);
+  const [renew, ...afterRenewal] = blocksOf('Renew certificates');
+  await followWithLateReload(renew!, [
+    'the client port now uses the new certificate',
+    'new connections with other nodes use the new certificate',
+  ]);
+  await security.follow(afterRenewal);
   await security.follow(blocksOf('Change the CA'));
   t.match(await hosts.run('desk', curl('old-ca', 'ops', 'metrics')), { code: 60 }, 'the old CA is retired');
 

@@ -1,8 +1,9 @@
-// @shares-process
+import { randomBytes } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import { Readable } from 'node:stream';
 import t from '../../support/tap.ts';
-import { BodyReservation } from '../../../lib/server/http/http-body.ts';
+import { type ArrivingRequest, BodyReservation, readBody } from '../../../lib/server/http/http-body.ts';
 import { InputMemory, Upload } from '../../../lib/server/memory/input-memory.ts';
 import fc from '../../support/fast-check.ts';
 import { until } from '../../support/until.ts';
@@ -19,7 +20,14 @@ function begin(memory: InputMemory, bytes: number, maxWaitMs = FOR_EVER_MS) {
     outgoing.destroyed = true;
     outgoing.emit('close');
   };
-  return { reserve: (more = bytes) => reservation.reserve(more), end };
+  /** Reads a body that has arrived in one piece, together with its end. */
+  const read = (body: Buffer): Promise<Uint8Array> => {
+    const incoming = Object.assign(new Readable({ read() {} }), req);
+    incoming.push(body);
+    incoming.push(null);
+    return readBody(incoming as unknown as ArrivingRequest, bytes, reservation);
+  };
+  return { reserve: (more = bytes) => reservation.reserve(more), read, end };
 }
 
 t.test('the limit is never exceeded, and every request gets its turn', async (t) => {
@@ -88,6 +96,23 @@ t.test('a body that grows after its client has gone takes no memory', async (t) 
   request.end();
   await t.rejects(Promise.resolve(request.reserve()), { code: 'CONNECTION_LOST' });
   t.equal(memory.bytes, 0);
+});
+
+t.test('a body whose last piece has waited for memory arrives whole and leaves no timer', async (t) => {
+  const timers = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length;
+  const before = timers();
+  const memory = new InputMemory(100 * KIB, FOR_EVER_MS);
+  const [first, second] = [begin(memory, 100 * KIB), begin(memory, 100 * KIB)];
+  const sent = randomBytes(100 * KIB);
+  t.equal(first.reserve(), null);
+  const body = second.read(sent);
+  await until('the piece to wait', () => memory.wholes.waiting.size === 1);
+  first.end();
+  t.ok(sent.equals(await body), 'the body is whole');
+  await new Promise(setImmediate);
+  second.end();
+  t.equal(memory.bytes, 0);
+  t.ok(timers() <= before, 'no timer is left');
 });
 
 t.test('only an incomplete upload that others wait for counts as stalled', async (t) => {

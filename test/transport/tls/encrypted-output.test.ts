@@ -1,4 +1,6 @@
 // @shares-process
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import type { Test } from 'tap';
@@ -11,6 +13,7 @@ import { Lane } from '../../../protocol/constants.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 import { until } from '../../support/until.ts';
 import { TestAuthority } from '../support/peer-certificates.ts';
+import { bothUp, frame, start } from '../support/transport-pair.ts';
 
 const UNIX = { skip: process.platform === 'win32' && 'Windows does not report the progress of a write' };
 const authority = new TestAuthority();
@@ -84,6 +87,39 @@ t.test('the stall timeout ends a long encrypted write only if no byte of it has 
   t.notOk(socket.destroyed, 'half of the stall timeout has passed');
   fireTimers();
   t.ok(socket.destroyed);
+});
+
+t.test("a transport ends a stalled encrypted lane with the system's timer", UNIX, async (t) => {
+  const tlsOf = (id: number) => authority.options(authority.node(id));
+  const one = await start(t, 1, { tls: tlsOf(1), limits: { stallTimeoutMs: 100 } });
+  const two = await start(t, 2, { tls: tlsOf(2) });
+  const relayed: Socket[] = [];
+  const relay = createServer((from) => {
+    const to = connect(two.transport.port, '127.0.0.1');
+    for (const end of [from, to]) relayed.push(end.on('error', () => {}));
+    from.pipe(to).pipe(from);
+  });
+  await once(relay.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => {
+    relay.close();
+    for (const end of relayed) end.destroy();
+  });
+  const peerAddress = `http://127.0.0.1:${(relay.address() as AddressInfo).port}`;
+  one.transport.setPeers([one.member, { ...two.member, peerAddress }]);
+  two.transport.setPeers([one.member, two.member]);
+  await bothUp([one, two]);
+  t.notOk(one.transport.isPlain(2));
+
+  // The connections stay open, but nothing reads them any more.
+  for (const end of relayed) end.unpipe().pause();
+  const large = frame('x'.repeat(1 << 20));
+  await until('the lane to go down', () => {
+    if (one.events.of('down').length > 0) return true;
+    while (one.transport.send(2, Lane.data, [large]));
+    one.transport.flush();
+    return false;
+  });
+  t.strictSame(one.events.of('down'), [{ what: 'down', peer: 2, lane: Lane.data }]);
 });
 
 t.test('a peer that stalls within a short frame is disconnected, also while frames are added', async (t) => {
