@@ -2,6 +2,7 @@ import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import type { Datum, Result } from '../../protocol/operations/operation.ts';
 import { LARGE_VALUE_BYTES, ListCursor, type ListSyntax, SLICE_BYTES } from '../operations/encoded-list.ts';
 import { contentStart } from '../operations/encoded-value.ts';
+import { discardBuffer } from '../util/discard-buffer.ts';
 import type { Steps } from './conversions.ts';
 import { writeJson } from './http/json/json-thread.ts';
 
@@ -9,6 +10,8 @@ import { writeJson } from './http/json/json-thread.ts';
 
 /** An allowance for each part of a result, so that a list of many small records is not taken for a small result. */
 const PART_BYTES = 16;
+/** JSON above this size has a buffer of its own, and freeing that at once costs little beside its conversion. */
+const DISCARDED_BYTES = 256 << 10;
 
 /** Returns the size of a result, as `Conversions` counts it. */
 export function weightOf(datum: Datum | undefined): number {
@@ -35,4 +38,6 @@ export function* largeValueSteps(out: ByteWriter, value: Uint8Array, syntax: Lis
   let content = value.subarray(start);
   if (start === 0) yield writeJson(value, '', '').then((json) => (content = json));
   yield* syntax.writeLarge(out, content) ?? [];
+  // As garbage, many such texts would leave holes in the allocator's memory, which stay resident.
+  if (start === 0 && content.length > DISCARDED_BYTES) discardBuffer(content.buffer as ArrayBuffer);
 }

@@ -1,9 +1,9 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { MessageChannel } from 'node:worker_threads';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { isOutOfFiles } from '../../log/disk/disk-error.ts';
+import { discardBuffer } from '../../util/discard-buffer.ts';
 import { containerUsedBytes, heapLimitBytes, processLimitBytes } from './memory-limits.ts';
 import { addMemoryShare, addNodes, exchangeHeldBytes, nodesOfAllThreads } from './memory-shares.ts';
 
@@ -108,7 +108,7 @@ export function processMemory(): ProcessMemory {
     ...(!isDedicated && {
       headroomBytes: () =>
         (CROWDED_SHARE * (lastLimitBytes ?? limitBytes()) - usedBytes()) / Math.max(1, nodesOfAllThreads()),
-      discard,
+      discard: discardBuffer,
     }),
     held,
     get nativeBytes() {
@@ -150,14 +150,6 @@ function held(): HeldMemory {
 
 function usedBytes(): number {
   return (lastUsedBytes = containerUsedBytes() ?? usage()?.rss ?? lastUsedBytes);
-}
-
-/** A message to a closed port is dropped, and its buffer freed, without a garbage collection. */
-function discard(buffer: ArrayBuffer): void {
-  const { port1, port2 } = new MessageChannel();
-  port2.close();
-  port1.postMessage(null, [buffer]);
-  port1.close();
 }
 
 function limitBytes(): number {

@@ -1,6 +1,7 @@
 import { type MessagePort, workerData } from 'node:worker_threads';
 import { jsonToMsgpack, type ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { msgpackToJson } from '../../../../protocol/msgpack/json-writer.ts';
+import { discardBuffer } from '../../../util/discard-buffer.ts';
 import { prepareThread } from '../../../util/preloads.ts';
 
 /*
@@ -61,9 +62,9 @@ function serve(port: MessagePort): void {
       const { bytes, ...more } = 'bytes' in result ? result : { bytes: result };
       const { buffer, byteOffset, length } = bytes;
       const answer = { id, view: new DataView(buffer, byteOffset, length), ...more };
-      // The input leaves too. This thread would otherwise gather as much garbage as the main one before it collects any.
-      const leaving = new Set([view.buffer, buffer].filter(({ byteLength }) => byteLength > LARGE_BYTES));
-      port.postMessage(answer, [...leaving] as ArrayBuffer[]);
+      port.postMessage(answer, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
+      // This thread would otherwise gather as much garbage as the main one before it collects any.
+      if (view.buffer.byteLength > LARGE_BYTES) discardBuffer(view.buffer as ArrayBuffer);
     } catch (error) {
       const { name, message } = error as Error;
       port.postMessage({ id, problem: { name, message } });
