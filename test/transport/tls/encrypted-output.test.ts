@@ -108,7 +108,7 @@ t.test("a transport ends a stalled encrypted lane with the system's timer", UNIX
   one.transport.setPeers([one.member, { ...two.member, peerAddress }]);
   two.transport.setPeers([one.member, two.member]);
   await bothUp([one, two]);
-  t.notOk(one.transport.isPlain(2));
+  t.equal(one.transport.isPlain?.(2), false);
 
   // The connections stay open, but nothing reads them any more.
   for (const end of relayed) end.unpipe().pause();
