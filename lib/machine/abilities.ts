@@ -79,6 +79,7 @@ export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const IS_DISPOSABLE: unique symbol = Symbol.for('cordwood.isDisposable');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
+export const TAKEN_BYTES: unique symbol = Symbol.for('cordwood.takenBytes');
 
 /**
  * What a command does to the size of the data. `lib/node/shortage/policy.ts` decides what follows while something is full.
@@ -119,6 +120,12 @@ export interface StorageAbilities {
 
   /** @internal Only for wrappers: whether their `makesRoom` knows nothing about this command. */
   [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;
+
+  /**
+   * @internal Estimates the size of the next value that a pop or take would hand out; 0 if there is none, and for other commands.
+   * It reads no further than `[op, name`, and must not change anything. The bytes may be anything.
+   */
+  [TAKEN_BYTES]?(bytes: Uint8Array, start: number, end: number): number;
 }
 
 export const DECODED_SIZE: unique symbol = Symbol.for('cordwood.decodedSize');

@@ -30,12 +30,22 @@ function mix(hash: number, byte: number): number {
 
 /** Returns the topic for the name in a command or query `[op, name, …]`; null if it has none. It reads no further. */
 export function topicOfName(bytes: Uint8Array, start: number, end: number, kind = 0): number | null {
+  const name = nameIn(bytes, start, end);
+  return name && topicOf(bytes, name.start, name.end, kind);
+}
+
+/** Returns where the name is in a command or query `[op, name, …]`; null if it has none. */
+export function nameIn(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): { bytes: Uint8Array; start: number; end: number } | null {
   if (opOf(bytes, start, end) < 0) return null;
   const nameAt = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
   const length = strLength(bytes, nameAt, end);
   if (length < 0 || length > MAX_NAME_BYTES) return null;
   const from = nameAt + headerBytes(bytes[nameAt]!);
-  return from + length > end ? null : topicOf(bytes, from, from + length, kind);
+  return from + length > end ? null : { bytes, start: from, end: from + length };
 }
 
 /** Returns what a topic of the namespace `scope` is to the node. */

@@ -1,9 +1,17 @@
 // The whole table of crowds, of which request-costs.slow.test.ts has a sample, and a load beyond the nodes' memory.
 import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
-import { checkCrowd, connectionKib, CROWDS, peakMibOf, PROTOCOLS, SKIP as skip } from './support/crowds.ts';
+import {
+  checkConsumers,
+  checkCrowd,
+  connectionKib,
+  CROWDS,
+  peakMibOf,
+  PROTOCOLS,
+  SKIP as skip,
+} from './support/crowds.ts';
 
-t.setTimeout(1_800_000);
+t.setTimeout(2_400_000);
 
 for (const [name, crowd] of Object.entries(CROWDS))
   for (const protocol of crowd.protocols ?? PROTOCOLS)
@@ -11,6 +19,9 @@ for (const [name, crowd] of Object.entries(CROWDS))
       t.test(`${crowd.callers} ${name}, ${protocol}${hasTls ? ', TLS' : ''}`, { skip }, (t) =>
         checkCrowd(t, crowd, protocol, hasTls),
       );
+
+for (const kind of ['stack', 'queue'] as const)
+  t.test(`200 clients of the library take 2 MB from a ${kind}`, { skip }, (t) => checkConsumers(t, kind));
 
 for (const protocol of PROTOCOLS)
   t.test(`an idle connection costs what docs/sizing.md says, ${protocol}`, { skip }, async (t) => {

@@ -19,7 +19,7 @@ import {
   REFUSALS_LEVEL,
   SESSION_GRACE_LEVEL,
 } from '../engine-levels.ts';
-import { SUPPLIES } from '../abilities.ts';
+import { SUPPLIES, TAKEN_BYTES } from '../abilities.ts';
 import { topicIn } from '../questions.ts';
 import { ask } from '../router.ts';
 import type { Effects } from '../effects.ts';
@@ -371,6 +371,16 @@ export class ReplicatedState {
       if (isBuiltIn(machine)) this.#throwUnlessOfPages(error);
       noteMistake(machine, 'stock', error);
       return null;
+    }
+  }
+
+  /** @internal See `TAKEN_BYTES`. */
+  takenBytes(bytes: Uint8Array, start: number, end: number): number {
+    try {
+      return this.#isBroken() ? 0 : (ask(this.machine, TAKEN_BYTES, bytes, start, end) ?? 0);
+    } catch (error) {
+      this.#throwUnlessOfPages(error);
+      return 0;
     }
   }
 

@@ -33,8 +33,10 @@ import { DeferredWrites } from './deferred-writes.ts';
 import type { Forwarder } from './forwarder.ts';
 import { HeldRivals } from './held-rivals.ts';
 import { HeldWrites } from './held-writes.ts';
+import { screenLargePops } from './large-pops.ts';
 import { MeasuredWrites, type MeasuringDeps } from './measured-writes.ts';
 import type { PendingReads } from './pending-reads.ts';
+import { toleratesRefusal } from './tolerates-refusal.ts';
 import type { Waiters } from './waiters.ts';
 
 const NO_LEADER = 'no leader is known';
@@ -154,12 +156,18 @@ export class Admission {
 
   /** Takes a run of write frames if this node leads, or passes it on. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { loop, replies, state } = this.#deps;
+    const { core, loop, replies, state } = this.#deps;
     if (state.engineLevel < ORDER_LEVEL && needsOrderLevel(bytes, start, end) && this.#lacksOrderLevel())
       replies.refuseRun(bytes, start, end, sink, Status.noLeader, NO_ORDER);
+    // Without a leader, the pops would keep their memory until their timeouts.
+    else if (sink.admitsPop !== undefined && core.leader !== 0 && !loop.stopped)
+      screenLargePops(this.#deps, bytes, start, end, sink, this.#submitScreened);
     else this.deferred.submit(bytes, start, end, sink);
     loop.wake();
   }
+
+  readonly #submitScreened: Submit = (bytes, start, end, sink) =>
+    this.deferred.submit(bytes, start, end, sink);
 
   /**
    * Whether the leader is known to be below `ORDER_LEVEL`. A client that has seen that level has then reached a deposed leader,
@@ -170,14 +178,6 @@ export class Admission {
     const { core, registry } = this.#deps;
     if (core.role === 'leader') return engineLevelIn(core.config.features) < ORDER_LEVEL;
     return core.leader !== 0 && !registry.supports(core.leader, engineFeature(ORDER_LEVEL));
-  }
-
-  /** Whether the write frame at `at` is known to be a command of a client whose pipeline a retried refusal cannot reorder. */
-  #toleratesRefusal(bytes: Uint8Array, at: number): boolean {
-    return (
-      declaresOrder(bytes, at) ||
-      (isCommandKind(frameKind(bytes, at)) && this.#deps.state.isOfOrderedSession(bytes, at))
-    );
   }
 
   #admit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
@@ -228,7 +228,7 @@ export class Admission {
     } else if (refusal !== null) this.#refuse(bytes, start, end, sink, refusal);
     else if (core.role === 'leader') this.measured.submit(bytes, start, end, sink);
     // That leader might stop before it answers, and the outcome would be unknown. Its successor is announced to the client.
-    else if (reports.of(core.leader)?.stopping === true && this.#toleratesRefusal(bytes, start))
+    else if (reports.of(core.leader)?.stopping === true && toleratesRefusal(this.#deps.state, bytes, start))
       replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader is stopping');
     else if (core.leader !== 0) {
       quiescence.end();
@@ -268,7 +268,7 @@ export class Admission {
   #canElect(bytes: Uint8Array, at: number): boolean {
     const { core, connected, options, reports } = this.#deps;
     const isLeaving = (id: NodeId): boolean =>
-      reports.of(id)?.stopping === true && this.#toleratesRefusal(bytes, at);
+      reports.of(id)?.stopping === true && toleratesRefusal(this.#deps.state, bytes, at);
     const isReached = (id: NodeId): boolean => id === options.id || (connected.has(id) && !isLeaving(id));
     return core.config.voters.length > 0 && canElect(core.config, isReached);
   }
@@ -306,7 +306,7 @@ export class Admission {
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;
-      if (uncommittable !== null && this.#toleratesRefusal(bytes, at)) return uncommittable;
+      if (uncommittable !== null && toleratesRefusal(state, bytes, at)) return uncommittable;
       // The retry of an executed pop must get its answer, even if the next value is lost.
       const isChecked = commandCheck !== null && !state.isRepeat(bytes, at);
       return (

@@ -18,13 +18,14 @@ import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { releaseBuffer } from '../../../protocol/spare-buffers.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
-import type { AnswerMemory } from '../../node/loop/replies.ts';
+import type { AnswerMemory, Sink } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
 import { LargeAnswers } from './large-answers.ts';
 import { Connection, FIRST_OUT_BYTES } from './connection.ts';
 import { Hold } from './flow.ts';
+import { PopTurn } from './pop-turn.ts';
 
 /** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
 const FREE_KINDS: ReadonlySet<number> = new Set([
@@ -50,6 +51,12 @@ export class BinaryConnection extends Connection {
   #large: LargeAnswers | null = null;
   /** The number of large answers in `out` that are known to be those of queries. */
   #largeReads = 0;
+  /** Null until the first pop of a large value. */
+  #popTurn: PopTurn | null = null;
+  /** A node of full size refuses no pops, so it need not look for them. */
+  readonly admitsPop: Sink['admitsPop'] = this.server.memory.isFullSize
+    ? undefined
+    : (...pop) => (this.#popTurn ??= this.#newPopTurn()).admits(...pop);
 
   /** @param head has the whole preamble, unless the client did not send it in time */
   override start(head: Buffer): void {
@@ -97,6 +104,12 @@ export class BinaryConnection extends Connection {
     return (this.#large ??= new LargeAnswers(this.server.memory, this)).reserve(bytes);
   }
 
+  #newPopTurn(): PopTurn {
+    const turn = new PopTurn(this.server.memory.pops);
+    this.socket.once('close', turn.end);
+    return turn;
+  }
+
   /** The buffer has grown for the answer, and would keep that size while the connection waits. */
   #dropAnswer(bytes: number): void {
     const { out } = this;
@@ -128,18 +141,22 @@ export class BinaryConnection extends Connection {
   }
 
   protected sendAnswers(frames: ByteWriter): void {
-    const state = this.intake.wantsPositions ? this.server.node.replica : undefined;
+    const { flow, intake } = this;
+    if (flow.unsent.holdsOnlyCopies && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
+    // Any other large answer may be a popped value. Reservations do not tell, because one can precede its answer.
+    let reserved = this.#large?.take();
+    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads) {
+      flow.unsent.holdsOnlyCopies = true;
+      (reserved ??= []).push(this.server.memory.pops.keep(frames.buffer.length));
+    }
+    this.#largeReads = 0;
+    this.#popTurn?.onAnswers(frames);
+    const state = intake.wantsPositions ? this.server.node.replica : undefined;
     if (state !== undefined && state.timeMs >= this.#nextPositionMs && this.auth?.needsLogin !== true) {
       this.#nextPositionMs = state.timeMs + POSITION_MS;
       encodePositions(frames, [state.termStart, { index: state.appliedIndex, timeMs: state.timeMs }]);
     }
-    const { flow, intake } = this;
-    if (flow.unsent.holdsOnlyCopies && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
-    // Any other large answer may be a popped value. Reservations do not tell, because one can precede its answer.
-    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads)
-      flow.unsent.holdsOnlyCopies = true;
-    this.#largeReads = 0;
-    flow.send(frames, this.#large?.take());
+    flow.send(frames, reserved);
     this.#large?.proceed();
   }
 

@@ -6,6 +6,7 @@ import type { Client } from '../../client/client.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../operations/run-options.ts';
 import type { ServerLimits } from '../limits.ts';
+import type { Scope } from '../../operations/scope.ts';
 import type { RequestMemory } from '../memory/request-memory.ts';
 import { type Form, formOf } from './content-types.ts';
 
@@ -20,6 +21,8 @@ export class Request {
   readonly incoming: IncomingMessage;
   /** Carries out what the request asks of the data, within the caller's scope. */
   client!: Client;
+  /** Null if the caller is not confined. */
+  scope: Scope | null = null;
   /** Reserves memory for a large result, and converts it into the reply. */
   memory!: RequestMemory;
   /** Closes when the reply has been sent, or never will be. */

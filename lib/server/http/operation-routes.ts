@@ -11,8 +11,8 @@ import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
 import type { Steps } from '../conversions.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
-import { awaitTurn, popRefusal, sourceOf } from '../memory/pop-memory.ts';
-import type { RawResult } from '../memory/request-memory.ts';
+import { awaitTurn, popRefusal, sourceOf, takenBytesOf } from '../memory/pop-memory.ts';
+import type { Claim, RawResult } from '../memory/request-memory.ts';
 import type { Form } from './content-types.ts';
 import { emptyReply, errorReply, type Reply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
@@ -165,7 +165,7 @@ export function decoded(segment: string): string {
 }
 
 /** A request whose result is due. */
-interface Answering {
+interface Answering extends Claim {
   readonly request: Request;
   readonly asked: OperationRequest;
   readonly form: Form;
@@ -187,8 +187,10 @@ export function answer(
   const turn =
     source === undefined || request.node.leader === null
       ? null
-      : request.memory.pops.turn(source, 'waitMs' in asked.fields);
-  return turn === null ? execute(answering, null) : popInTurn(answering, turn);
+      : request.memory.pops.turn(source, 'waitMs' in asked.fields, () =>
+          takenBytesOf(request.node, request.scope, asked),
+        );
+  return turn === null ? execute(answering) : popInTurn(answering, turn);
 }
 
 async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply> {
@@ -200,14 +202,13 @@ async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply
       closing.throwIfAborted();
       if (!mayRun || request.loss?.aborted === true) throw popRefusal();
     }
-    return await execute(answering, null);
+    return await execute(answering);
   } finally {
     turn.release();
   }
 }
 
-/** @param reserved the memory for the result, if an earlier attempt has waited for it */
-async function execute(answering: Answering, reserved: Reservation | null): Promise<Reply> {
+async function execute(answering: Answering): Promise<Reply> {
   const { request, asked, form, source } = answering;
   const { operation, fields } = asked;
   const { memory, outgoing } = request;
@@ -236,19 +237,15 @@ async function execute(answering: Answering, reserved: Reservation | null): Prom
   const raw = { kind: kindOf(asked), bytes, isCopy: copiedValue(asked, result, form) !== null };
   if (outgoing.destroyed && raw.kind === 'read')
     throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
-  // A reply that has closed would never release a reservation.
-  if (reserved === null && !outgoing.destroyed) {
-    reserved = memory.reserve(raw);
-    if (reserved !== null) outgoing.once('close', reserved.release);
-    // Nothing is awaited from here on, so that this function does not keep a dropped result.
-    if (reserved?.isWaiting === true) return readAgain(answering, reserved);
-  }
   const steps = (): Steps<Reply> => replySteps(asked, result, form);
-  return completed(
-    answering,
-    result,
-    await memory.convert(raw, reserved, steps, ({ body }) => body?.length ?? 0),
-  );
+  const converting = memory.convert(raw, answering, steps, ({ body }) => body?.length ?? 0);
+  const { reserved } = answering;
+  if (outgoing.destroyed) reserved?.release();
+  else if (reserved) outgoing.once('close', reserved.release);
+  // `readAgain` is not awaited, so that this function does not keep the dropped result.
+  return converting === null
+    ? readAgain(answering, reserved!)
+    : completed(answering, result, await converting);
 }
 
 function kindOf({ operation, fields }: OperationRequest): RawResult['kind'] {
@@ -260,7 +257,7 @@ async function readAgain(answering: Answering, reserved: Reservation): Promise<R
   const { outgoing, maxMemoryWaitMs } = answering.request;
   try {
     await waitForMemory(reserved.settled(), outgoing, maxMemoryWaitMs);
-    const reply = await execute(answering, reserved);
+    const reply = await execute(answering);
     // The new result may have been too small to use the reservation.
     reserved.keep(reply.body?.length ?? 0);
     return reply;

@@ -1,35 +1,38 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
+import type { Requests } from '../../node/api/requests.ts';
+import { LARGE_POP_BYTES, NO_MEMORY_FOR_POP } from '../../node/loop/replies.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
+import type { Scope } from '../../operations/scope.ts';
 import { setNewest } from '../../util/recently-used.ts';
-import { MAX_VALUE_BYTES } from './input-memory.ts';
 import { KeptMemory, MemoryPool, type Reservation } from './memory-pool.ts';
 
-/** For its first results, a server expects values of about the largest size that a default node accepts. */
-const [FIRST_RESULTS, FIRST_EXPECTED_BYTES] = [4, 4 << 20];
 /** The part of the expected size that remains after a smaller result. */
 const DECAY = 7 / 8;
 const MAX_SOURCES = 1024;
 /** A client that has closed its side may still read, as netcat does. After a wait this long, it may also have given up. */
 const PATIENCE_MS = 1000;
+/** How often a blocking pop that holds memory checks whether others have taken all large values. */
+const RECHECK_MS = 100;
 
 /**
  * Limits the popped values and taken jobs that a server holds for its clients. Such a result is the only copy, so it can
  * neither be dropped nor wait for other clients. Therefore the pop waits before it starts.
  *
- * The size of a value is known only after its pop. So each pop counts as large as the recent values of its source, which is
- * the name of a stack or queue. Pops of small values reserve nothing, and wait only at twice the limit. A wrong estimate,
- * as for equal names in two namespaces, changes only the time of a pop.
+ * The size of a value is known only after its pop. So each pop counts as large as the machine expects, or as the recent
+ * values of its source, which is the name of a stack or queue. Pops of small values reserve nothing, and wait only at twice
+ * the limit. A wrong estimate, as for equal names in two namespaces, changes only the time of a pop.
  */
 export class PopMemory {
   readonly #large: MemoryPool;
   readonly #others: MemoryPool;
   /** The sources whose recent values were large. */
   readonly #expectedBytes = new Map<string, number>();
-  #unknownResults = FIRST_RESULTS;
 
   constructor(maxBytes: number) {
     const kept = new KeptMemory();
@@ -44,21 +47,32 @@ export class PopMemory {
   /**
    * Returns null if a pop needs no turn. Otherwise the pop starts when this is granted, and releases it with its result.
    *
-   * @param waits whether it may wait for a value. It cannot keep others from starting for that long, so it reserves nothing.
+   * @param waits whether it may wait for a value. It cannot keep others from starting for that long, so it holds memory only
+   * while the source has large values.
+   * @param storedBytes see `takenBytesOf`
    */
-  turn(source: string, waits: boolean): Reservation | null {
-    const bytes = this.#expectedOf(source) || (this.#unknownResults > 0 ? FIRST_EXPECTED_BYTES : 0);
-    const pool = bytes > 0 ? this.#large : this.#others;
-    if (bytes > 0 && !waits) return pool.reserve(bytes);
+  turn(source: string, waits: boolean, storedBytes?: () => number): Reservation | null {
+    const stored = storedBytes?.() ?? 0;
+    const bytes = Math.max(stored, this.#expectedOf(source));
+    if ((waits ? stored : bytes) > LARGE_POP_BYTES) {
+      const turn = this.reserve(bytes);
+      if (waits) void shrinkWhenEmpty(turn, storedBytes!);
+      return turn;
+    }
+    const pool = bytes > LARGE_POP_BYTES ? this.#large : this.#others;
     return pool.isFull ? pool.reserve(0) : null;
+  }
+
+  /** Returns the turn of pops whose values are known to be large. */
+  reserve(bytes: number): Reservation {
+    return this.#large.reserve(bytes);
   }
 
   /** Called with the size of each result, and with 0 if the source is empty. A failure says nothing about the values. */
   note(source: string, bytes: number): void {
-    if (this.#unknownResults > 0) this.#unknownResults--;
     const before = this.#expectedOf(source);
     const expected = Math.max(bytes, Math.floor(DECAY * before));
-    if (expected > MAX_VALUE_BYTES) setNewest(this.#expectedBytes, source, expected, MAX_SOURCES);
+    if (expected > LARGE_POP_BYTES) setNewest(this.#expectedBytes, source, expected, MAX_SOURCES);
     else if (before > 0) this.#expectedBytes.delete(source);
   }
 
@@ -70,6 +84,24 @@ export class PopMemory {
   #expectedOf(source: string): number {
     return this.#expectedBytes.size === 0 ? 0 : (this.#expectedBytes.get(source) ?? 0);
   }
+}
+
+async function shrinkWhenEmpty(turn: Reservation, storedBytes: () => number): Promise<void> {
+  await turn.settled();
+  while (turn.isGranted && storedBytes() > LARGE_POP_BYTES)
+    await sleep(RECHECK_MS, undefined, { ref: false });
+  turn.keep(0);
+}
+
+/** Returns the size that the node's replica expects for the next value of a pop or take; 0 if it has none. */
+export function takenBytesOf(
+  node: Requests,
+  scope: Scope | null,
+  { operation, fields }: OperationRequest,
+): number {
+  const plain = encodeValue([operation.op, fields['name']]);
+  const command = scope === null ? plain : Buffer.concat([scope.prefix, plain]);
+  return node.replica?.takenBytes(command, 0, command.length) ?? 0;
 }
 
 /** Returns the source of a pop or take, and undefined for any other request. */
@@ -101,5 +133,5 @@ export async function awaitTurn(
 }
 
 export function popRefusal(): CordwoodError {
-  return new CordwoodError('BUSY', 'too many large values are being sent to other clients: retry later');
+  return new CordwoodError('BUSY', NO_MEMORY_FOR_POP);
 }

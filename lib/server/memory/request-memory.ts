@@ -34,6 +34,11 @@ export interface RawResult {
   readonly isCopy: boolean;
 }
 
+/** A request with a large result. It must release what is reserved here, when its reply has been sent or dropped. */
+export interface Claim {
+  reserved?: Reservation | null;
+}
+
 /**
  * Owns the memory of all requests of a server, in all protocols, from their first bytes until their replies have been sent.
  * Its size is a share of the node's memory limit. When it is used up, large requests are not read, and large reads wait.
@@ -53,6 +58,8 @@ export class RequestMemory {
   readonly input: Budget;
   readonly output: OutputBudget;
   readonly pops: PopMemory;
+  /** Whether the node has enough memory for the default limits. */
+  readonly isFullSize: boolean;
   /** The lines of reads, by the size of their results. */
   readonly #values: MemoryPool;
   readonly #pages: MemoryPool;
@@ -64,6 +71,7 @@ export class RequestMemory {
   constructor(given: GivenLimits = {}, nodeLimitBytes: number = Infinity) {
     const limits = resolveLimits(given);
     const scale = Math.min(1, nodeLimitBytes / FULL_SIZE_BYTES);
+    this.isFullSize = scale === 1;
     const share = (name: `maxTotal${'Input' | 'Body' | 'Output'}Bytes`): number =>
       given[name] ?? scale * limits[name];
     const inputBytes = share('maxTotalInputBytes');
@@ -138,17 +146,18 @@ export class RequestMemory {
   }
 
   /**
-   * Converts a result into its reply, in slices. A result that cannot be read again is kept while it waits for the
-   * conversions of its kind, and a closing server waits for it.
-   *
-   * @param reserved from `reserve`, and granted
+   * Reserves the memory for a reply, unless an earlier attempt has, and converts the result in slices. Returns null if a read
+   * must be repeated when `claim.reserved` has been granted. A result that cannot be read again is kept while it waits for
+   * the conversions of its kind, and a closing server waits for it.
    */
   convert<Reply>(
     result: RawResult,
-    reserved: Reservation | null,
+    claim: Claim,
     steps: () => Steps<Reply>,
     bytesOf: (reply: Reply) => number,
-  ): Promise<Reply> {
+  ): Promise<Reply> | null {
+    const reserved = (claim.reserved ??= this.reserve(result));
+    if (reserved?.isWaiting === true) return null;
     const { conversions } = this;
     const run = async (): Promise<Reply> => {
       const reply = await conversions.run(steps());

@@ -38,6 +38,8 @@ export interface Command {
   readonly mayBeLarge?: boolean;
   /** The name of the stack or queue, if the reply is the only copy of what it removes there. */
   readonly source?: string | undefined;
+  /** The operation that it runs first, if any. */
+  readonly request?: OperationRequest;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
   /** For how long it does so. */

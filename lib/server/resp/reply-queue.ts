@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { recordRequest } from '../audit/request-record.ts';
 import { type Flow, Hold } from '../connections/flow.ts';
 import type { Steps } from '../conversions.ts';
-import { FREE_BYTES, type Upload } from '../memory/input-memory.ts';
+import type { Upload } from '../memory/input-memory.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
 import type { RawResult, RequestMemory } from '../memory/request-memory.ts';
 import { type Command, type CommandCall, isBlockingRead } from './data-commands.ts';
@@ -70,16 +70,11 @@ export class ReplyQueue {
 
   /** Converts a result that is too large to be written at once. Returns null if it is a read that must be `postpone`d. */
   convert(started: Started, reply: RespReply, bytes: number): Promise<Converted> | null {
-    const memory = this.#memory;
     const raw = { kind: kindOf(started.command), bytes, isCopy: isCopy(reply) };
-    if (raw.kind !== 'read') started.reserved = memory.reserve(raw);
-    else if (bytes > FREE_BYTES && started.reserved === null) {
-      if (bytes <= MAX_PIPELINED_RESULT_BYTES || this.#isNext(started))
-        started.reserved = memory.reserve(raw);
-      if (started.reserved?.isGranted !== true) return null;
-    }
+    const runsAlone = raw.kind === 'read' && bytes > MAX_PIPELINED_RESULT_BYTES;
+    if (runsAlone && started.reserved === null && !this.#isNext(started)) return null;
     const steps = (): Steps<Converted> => conversionSteps(reply, bytes, started.version);
-    return memory.convert(raw, started.reserved ?? null, steps, ({ out }) => out.position);
+    return this.#memory.convert(raw, started, steps, ({ out }) => out.buffer.length);
   }
 
   /**

@@ -30,7 +30,7 @@ import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
 import type { Upload } from '../memory/input-memory.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
-import { awaitTurn, popRefusal } from '../memory/pop-memory.ts';
+import { awaitTurn, popRefusal, takenBytesOf } from '../memory/pop-memory.ts';
 import { CommandPace } from './command-pace.ts';
 import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
@@ -577,11 +577,17 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.#upload = null;
     // Without a leader, pops would wait for each other's timeouts.
     if (source !== undefined && this.server.node.leader !== null)
-      started.reserved = memory.pops.turn(source, waits === true);
+      started.reserved = memory.pops.turn(source, waits === true, this.#gaugeOf(command));
     const mustWait = started.reserved?.isWaiting === true;
     this.#expect(started, mustWait ? 'alone' : way, 1);
     if (mustWait) void this.#runInTurn(started, started.reserved!);
     else this.#run(started);
+  }
+
+  /** A pop joins others only while the results of this connection are small, so then it need not ask for the size. */
+  #gaugeOf({ request }: Command): (() => number) | undefined {
+    const { scope } = this.intake;
+    return this.#underWay > 0 ? undefined : () => takenBytesOf(this.server.node, scope, request!);
   }
 
   async #runInTurn(started: Started, turn: Reservation): Promise<void> {

@@ -142,7 +142,17 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
       return { HTTP: http('POST /v1/stacks/s/pop'), RESP: encode('LPOP', 's') };
     },
   },
-  // A node does not look into the writes of the binary protocol, so it cannot delay their pops.
+  'slow consumers that block for a record of 2 MB': {
+    callers: 200,
+    answerBytes: 2 * MB,
+    reads: 'late',
+    protocols: ['HTTP', 'RESP'],
+    async prepare(client) {
+      for (let n = 0; n < 200; n++) await client.push('s', record(2 * MB));
+      return { HTTP: http('POST /v1/stacks/s/pop?waitMs=60000'), RESP: encode('BLPOP', 's', '0') };
+    },
+  },
+  // A node refuses no pop outside an ordered session, because its retry could overtake later commands.
   'slow consumers that all pop 2 MB at once': {
     callers: 50,
     answerBytes: 2 * MB,
@@ -229,6 +239,26 @@ export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasT
   for (const socket of sockets) socket.resume();
   t.strictSame([...new Set(await Promise.all(answers))], ['OK'], 'every caller gets its answer');
   const peakMib = peakMibOf(node);
+  t.ok(peakMib <= LIMIT_MIB, `the node has used at most ${peakMib} MiB`);
+}
+
+/** Lets 200 clients of the library each take a value of 2 MB at the same moment, and checks the values and the node's memory. */
+export async function checkConsumers(t: Test, kind: 'stack' | 'queue'): Promise<void> {
+  const cluster = await startSmallNode(t, false);
+  const clients = await Promise.all(times(200, () => cluster.client({ timeoutMs: 120_000 })));
+  for (const [n, client] of clients.entries()) {
+    const value = { n, ...record(2 * MB) };
+    await (kind === 'stack' ? client.push('s', value) : client.queue('s').push(value));
+  }
+  const take = async (client: Client): Promise<unknown> =>
+    kind === 'stack' ? client.pop('s') : (await client.queue('s').take({ leaseMs: 600_000 }))!.value;
+  const numbers = await Promise.all(clients.map(async (client) => ((await take(client)) as { n: number }).n));
+  t.strictSame(
+    numbers.toSorted((a, b) => a - b),
+    [...clients.keys()],
+    'each value arrives once',
+  );
+  const peakMib = peakMibOf(cluster.nodes[0]!);
   t.ok(peakMib <= LIMIT_MIB, `the node has used at most ${peakMib} MiB`);
 }
 

@@ -1,27 +1,23 @@
 // What callers see when the memory of requests is short.
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
-import t, { type Test } from '../../support/tap.ts';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
-import type { ServerState } from '../../../lib/server/connections/server-state.ts';
 import type { Reservation } from '../../../lib/server/memory/memory-pool.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { type ServerLimits, startServer } from '../../../lib/server/index.ts';
-import { startOneNode } from '../../support/cluster/one-node.ts';
 import { collectGarbage } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
 import { encode, RespClient } from '../resp/support/resp-client.ts';
 import { BinaryClient, pushFrame, receiveFrame, subscribeFrames } from '../support/binary.ts';
 import { ask } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
+import { limits, memoryOf, serveSmallNode } from './support/small-node.ts';
 
 const MIB = 1 << 20;
-const limits = { commandTimeoutMs: 60_000 };
-const memoryOf = (server: unknown): RequestMemory => (server as ServerState).memory;
 
 const read = (memory: RequestMemory, bytes: number): Reservation =>
   memory.reserve({ kind: 'read', bytes, isCopy: false })!;
@@ -31,16 +27,6 @@ function useUp(memory: RequestMemory, keptMib: number): () => void {
   const reservation = read(memory, MIB);
   reservation.keep(keptMib * MIB);
   return reservation.release;
-}
-
-/** Starts a server whose node has 512 MiB, and a client of it. */
-async function serveSmallNode(t: Test, given: Partial<ServerLimits> = {}) {
-  const node = Object.defineProperty(await startOneNode(t), 'memoryLimitBytes', { value: 512 * MIB });
-  const server = await startServer({ node, listen: { port: 0 }, limits: { ...limits, ...given } });
-  t.teardown(() => server.close());
-  const client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
-  t.teardown(() => client.close());
-  return { node, server, port: server.port, client, memory: memoryOf(server) };
 }
 
 t.test('the memory is a share of the limit, unless an option sets it', async (t) => {
@@ -199,83 +185,6 @@ t.test('a burst of small direct messages does not wait for memory', async (t) =>
   await Promise.all(Array.from({ length: 500 }, (_, n) => topic.publish(n)));
   subscriber.socket.write(receiveFrame(3));
   t.equal(((await subscriber.frame(4)).value as unknown[]).length, 500);
-});
-
-/** Acts as if clients had popped large values from a stack, and had yet to read them. Returns a function that ends that. */
-function holdPopped({ pops }: RequestMemory, stack: string): () => void {
-  for (let n = 0; n < 4; n++) pops.note(stack, 4 * MIB);
-  return pops.keep(64 * MIB).release;
-}
-
-t.test('pops of large values wait while clients have yet to read many', async (t) => {
-  const { port, client, memory } = await serveSmallNode(t);
-  await client.pushMany('s', ['a', 'b', 'c', 'd', 'e']);
-  await client.push('h', 'x');
-  const release = holdPopped(memory, 's');
-  memory.pops.note('h', MIB);
-  const [left, leftHttp] = [new RespClient(port), new RespClient(port)];
-  left.socket.write('LPOP s\r\n'.repeat(3));
-  leftHttp.socket.write('POST /v1/stacks/s/pop HTTP/1.1\r\nHost: localhost\r\n\r\n');
-  await until('two pops to wait', () => memory.waiting === 2);
-  const leftMs = performance.now();
-  left.socket.destroy();
-  leftHttp.socket.destroy();
-  const resp = new RespClient(port).say('LPOP s', 'LPUSH s later');
-  await until('its place', () => memory.waiting === 3);
-  const http = ask(port, '/sPop', { body: 'h' });
-  await until('a long wait', () => memory.waiting === 4 && performance.now() - leftMs > 1100);
-  t.equal(
-    await new RespClient(port).say('LPUSH other x', 'LPOP other'),
-    ':1 $1 x',
-    'other stacks do not wait',
-  );
-  t.equal(await client.size('s'), 5);
-  release();
-  t.equal(await resp, '$1 e :5', 'the pipeline keeps its order');
-  t.equal((await http).text, 'x\n');
-  t.equal(await client.size('s'), 5, 'those who left have popped nothing');
-});
-
-t.test('a pop that waits for memory is refused at its timeout, and at a stop', async (t) => {
-  const impatient = await serveSmallNode(t, { commandTimeoutMs: 100 });
-  const release = holdPopped(impatient.memory, 's');
-  const blocking = new RespClient(impatient.port).say('BLPOP s 0');
-  await until('the blocking pop to wait', () => impatient.memory.waiting === 1);
-  const refusals = Array.from({ length: 50 }, () => new RespClient(impatient.port).say('LPOP s'));
-  t.ok((await Promise.all(refusals)).every((reply) => /^-BUSY .*\(not_applied\)$/.test(reply)));
-  t.ok(impatient.memory.pops.turn('s', false)?.isWaiting, 'refusals do not make the values count as small');
-  release();
-  await impatient.client.push('s', 'a');
-  t.equal(await blocking, '*2 $1 s $1 a', 'a blocking pop has its own timeout');
-
-  const { node, server, port, client, memory } = await serveSmallNode(t);
-  await client.push('s', 'a');
-  holdPopped(memory, 's');
-  const [resp, http] = [new RespClient(port).say('LPOP s'), ask(port, '/sPop', { body: 's' })];
-  await until('two pops to wait', () => memory.waiting === 2);
-  await server.close();
-  t.match(await resp, /^-BUSY .*\(not_applied\)/);
-  t.equal((await http).status, 503);
-  t.equal(await Client.local(node).size('s'), 1);
-});
-
-t.test('few pops start together while values are large, and all while they are small', async (t) => {
-  const { pops } = new RequestMemory({}, 512 * MIB);
-  const started = (stack: string, waits = false): number => {
-    const turns = Array.from({ length: 1000 }, () => pops.turn(stack, waits));
-    const count = turns.filter((turn) => turn?.isWaiting !== true).length;
-    for (const turn of turns.toReversed()) turn?.release();
-    return count;
-  };
-  t.equal(started('s'), 8, 'before any result');
-  for (let i = 0; i < 4; i++) pops.note('s', MIB);
-  t.strictSame([started('s'), started('other'), started('s', true)], [32, 1000, 1000]);
-  pops.keep(64 * MIB);
-  t.strictSame([started('s'), started('other'), started('s', true)], [0, 1000, 0]);
-  for (let i = 0; i < 32; i++) pops.note('s', 10);
-  t.equal(pops.turn('s', false), null);
-  pops.keep(64 * MIB);
-  t.equal(started('other'), 0);
 });
 
 t.test('a client may send a long pipeline before it reads any reply', async (t) => {

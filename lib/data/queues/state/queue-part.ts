@@ -20,6 +20,7 @@ import {
   OPEN_VIEW,
   type SpaceUse,
   SUPPLIES,
+  TAKEN_BYTES,
   TOPIC_OF,
   WORK,
   LOSS,
@@ -40,7 +41,7 @@ import type {
   TickMeta,
 } from '../../../machine/state-machine.ts';
 import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
-import { topicOfName } from '../../../machine/topics.ts';
+import { nameIn, topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
 import { maxIdleMsOf, type PastJob, pastJobOf } from './queries/past-job.ts';
@@ -259,6 +260,13 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     const command = this.#command;
     const op = command.command(bytes, start, end);
     return op === QueueOp.take || op === QueueOp.takeMany ? this.#queries.stock(op, command) : null;
+  }
+
+  /** @internal */
+  [TAKEN_BYTES](bytes: Uint8Array, start: number, end: number): number {
+    const op = opOf(bytes, start, end);
+    const name = op === QueueOp.take || op === QueueOp.takeMany ? nameIn(bytes, start, end) : null;
+    return name === null ? 0 : this.#queries.oldestWaitingBytes(name);
   }
 
   /** @internal */

@@ -30,6 +30,7 @@ import {
   GROWTH,
   OPEN_VIEW,
   type SpaceUse,
+  TAKEN_BYTES,
   TOPIC_OF,
   LOSS,
 } from '../../../machine/abilities.ts';
@@ -46,7 +47,7 @@ import type {
   Stock,
   MachineContext,
 } from '../../../machine/state-machine.ts';
-import { topicOfName, type Topics } from '../../../machine/topics.ts';
+import { nameIn, topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import { cutStacks, describeCut, objectionToCuts } from './cut-stack.ts';
 import { itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
@@ -348,6 +349,14 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     for (let i = 0; i < count && -growth <= MAX_RESULT_BYTES; i++)
       growth -= values?.next().value?.length ?? 0;
     return growth;
+  }
+
+  /** @internal Returns the average size, because that of the top value may be on disk. */
+  [TAKEN_BYTES](bytes: Uint8Array, start: number, end: number): number {
+    const op = opOf(bytes, start, end);
+    const name = mayWait(op) || op === StackOp.popMany ? nameIn(bytes, start, end) : null;
+    const stack = name && this.#table.find(bytes, name.start, name.end);
+    return stack && stack.size > 0 ? Math.ceil(stack.bytes / stack.size) : 0;
   }
 
   /** Takes constant time: slabs are shared, and a stack is captured only when it changes while the view is open. */

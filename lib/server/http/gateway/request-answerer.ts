@@ -158,7 +158,7 @@ export class RequestAnswerer {
   /** Gives a request the client of its caller's scope. Throws if it names a namespace that the caller may not choose. */
   #confine(request: Request, auth: AuthContext | null): void {
     const { scopes } = this.#server;
-    const scope = scopes.of(auth?.caller, request.namespace);
+    const scope = (request.scope = scopes.of(auth?.caller, request.namespace));
     request.client = this.#clients.of(scope);
     request.node = this.#server.node;
     if (scope !== null) request.ownClient = () => this.#clients.of(scopes.ofServer(scope));

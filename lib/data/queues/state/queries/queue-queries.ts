@@ -20,7 +20,7 @@ import { QueueRuns } from '../attempts/run-counts.ts';
 import { Group, Rule } from '../groups/group-cursor.ts';
 import { JobAnswers, versionOf } from './job-answers.ts';
 import type { JobCursor } from '../job-cursor.ts';
-import { JOB_IDS_END } from '../job-key.ts';
+import { JOB_IDS_END, type Text } from '../job-key.ts';
 import { JobSearch, mapsOf } from './job-search.ts';
 import type { JobMoves } from '../job-moves.ts';
 import type { JobStore } from '../job-store.ts';
@@ -144,6 +144,17 @@ export class QueueQueries {
     const stock = { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
     if (job.queue.get(Head.maxTaken) > 0) return { ...stock, isLimited: true };
     return inAdvance.number === 1 ? { ...stock, mayWaitLong: true } : stock;
+  }
+
+  /** Returns the size of the oldest waiting job, without reading its value; 0 if workers can take none now. */
+  oldestWaitingBytes(name: Text): number {
+    const [jobs, job] = [this.#jobs, this.#cursor];
+    if (!jobs.findQueue(job, name) || jobs.available(job) === 0) return 0;
+    job.key.id = job.queue.get(Head.first);
+    const plain = jobs.mapOf(State.waiting);
+    if (job.key.seekIn(plain)) return plain.entry.valueBytes;
+    job.key.id = 0;
+    return job.key.seekIn(jobs.ranked) ? jobs.ranked.entry.valueBytes : 0;
   }
 
   /** Returns how many jobs of a push workers could probably take at once. */
