@@ -24,8 +24,8 @@ import { REVOKED } from '../access/auth-context.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
 import { LargeAnswers } from './large-answers.ts';
 import { Connection, FIRST_OUT_BYTES } from './connection.ts';
+import { ConnectionPops } from './connection-pops.ts';
 import { Hold } from './flow.ts';
-import { PopTurn } from './pop-turn.ts';
 
 /** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
 const FREE_KINDS: ReadonlySet<number> = new Set([
@@ -52,11 +52,11 @@ export class BinaryConnection extends Connection {
   /** The number of large answers in `out` that are known to be those of queries. */
   #largeReads = 0;
   /** Null until the first pop of a large value. */
-  #popTurn: PopTurn | null = null;
+  #pops: ConnectionPops | null = null;
   /** A node of full size refuses no pops, so it need not look for them. */
   readonly admitsPop: Sink['admitsPop'] = this.server.memory.isFullSize
     ? undefined
-    : (...pop) => (this.#popTurn ??= this.#newPopTurn()).admits(...pop);
+    : (...pop) => (this.#pops ??= this.#newPops()).admits(...pop);
 
   /** @param head has the whole preamble, unless the client did not send it in time */
   override start(head: Buffer): void {
@@ -104,10 +104,10 @@ export class BinaryConnection extends Connection {
     return (this.#large ??= new LargeAnswers(this.server.memory, this)).reserve(bytes);
   }
 
-  #newPopTurn(): PopTurn {
-    const turn = new PopTurn(this.server.memory.pops);
-    this.socket.once('close', turn.end);
-    return turn;
+  #newPops(): ConnectionPops {
+    const pops = new ConnectionPops(this.server.memory.pops.ofLibrary);
+    this.socket.once('close', pops.release);
+    return pops;
   }
 
   /** The buffer has grown for the answer, and would keep that size while the connection waits. */
@@ -147,10 +147,10 @@ export class BinaryConnection extends Connection {
     let reserved = this.#large?.take();
     if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads) {
       flow.unsent.holdsOnlyCopies = true;
-      (reserved ??= []).push(this.server.memory.pops.keep(frames.buffer.length));
+      if (this.#pops !== null) (reserved ??= []).push(this.#pops.keep(frames));
     }
     this.#largeReads = 0;
-    this.#popTurn?.onAnswers(frames);
+    this.#pops?.onAnswers(frames);
     const state = intake.wantsPositions ? this.server.node.replica : undefined;
     if (state !== undefined && state.timeMs >= this.#nextPositionMs && this.auth?.needsLogin !== true) {
       this.#nextPositionMs = state.timeMs + POSITION_MS;

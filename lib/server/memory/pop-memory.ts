@@ -29,19 +29,25 @@ const RECHECK_MS = 100;
  * the limit. A wrong estimate, as for equal names in two namespaces, changes only the time of a pop.
  */
 export class PopMemory {
+  /**
+   * The pops of binary connections, which are refused while this is full. A refusal delays all writes of its client, so the
+   * limit is as high as the node can bear.
+   */
+  readonly ofLibrary: MemoryPool;
   readonly #large: MemoryPool;
   readonly #others: MemoryPool;
   /** The sources whose recent values were large. */
   readonly #expectedBytes = new Map<string, number>();
 
   constructor(maxBytes: number) {
+    this.ofLibrary = new MemoryPool(Infinity, 2 * maxBytes);
     const kept = new KeptMemory();
     this.#others = new MemoryPool(Infinity, 2 * maxBytes, kept);
     this.#large = new MemoryPool(maxBytes / 2, maxBytes, kept);
   }
 
   get pools(): MemoryPool[] {
-    return [this.#large, this.#others];
+    return [this.#large, this.#others, this.ofLibrary];
   }
 
   /**
@@ -55,17 +61,12 @@ export class PopMemory {
     const stored = storedBytes?.() ?? 0;
     const bytes = Math.max(stored, this.#expectedOf(source));
     if ((waits ? stored : bytes) > LARGE_POP_BYTES) {
-      const turn = this.reserve(bytes);
+      const turn = this.#large.reserve(bytes);
       if (waits) void shrinkWhenEmpty(turn, storedBytes!);
       return turn;
     }
     const pool = bytes > LARGE_POP_BYTES ? this.#large : this.#others;
     return pool.isFull ? pool.reserve(0) : null;
-  }
-
-  /** Returns the turn of pops whose values are known to be large. */
-  reserve(bytes: number): Reservation {
-    return this.#large.reserve(bytes);
   }
 
   /** Called with the size of each result, and with 0 if the source is empty. A failure says nothing about the values. */

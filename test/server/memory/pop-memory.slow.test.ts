@@ -14,6 +14,7 @@ import { serveSmallNode } from './support/small-node.ts';
 
 const MIB = 1 << 20;
 const large = (n: number): string => String(n).padEnd(300_000, '.');
+const fillLibraryShare = ({ pops }: RequestMemory): (() => void) => pops.ofLibrary.keep(128 * MIB).release;
 const isFree = ({ pops }: RequestMemory): boolean =>
   pops.pools.every((pool) => pool.workBytes + pool.waiting.size === 0);
 
@@ -94,7 +95,7 @@ t.test('few pops start together while values are large, and all while they are s
   t.equal(started('other'), 0);
 });
 
-t.test('the first pops of large values wait in all protocols, in the order of their arrival', async (t) => {
+t.test('the first pops of large values wait in all protocols', async (t) => {
   const { server, port, client, memory } = await serveSmallNode(t);
   const connect = async (namespace?: string): Promise<Client> => {
     const other = await Client.connect({ addresses: [server.address], timeoutMs: 60_000, namespace });
@@ -112,7 +113,7 @@ t.test('the first pops of large values wait in all protocols, in the order of th
   await client.queue('ranked').push(large(5), { priority: 1 });
   for (const n of [6, 7]) await tenant.push('t', large(n));
   await client.push('small', 'x');
-  const { release } = memory.pops.keep(64 * MIB);
+  const releases = [memory.pops.keep(64 * MIB).release, fillLibraryShare(memory)];
   const calls = [
     () => popper.pop('s'),
     () => new RespClient(port).say('LPOP s'),
@@ -138,52 +139,69 @@ t.test('the first pops of large values wait in all protocols, in the order of th
   }
   t.equal(await client.pop('small'), 'x', 'small values do not wait');
   t.strictSame([await client.size('s'), await tenant.size('t')], [4, 2]);
-  release();
+  for (const release of releases) release();
   const numbers = (await Promise.all(values)).map((value) => /(\d)\.{299999}/.exec(String(value))?.[1]);
   t.equal(numbers.toSorted().join(''), '01234567');
   await until('the memory to be free', () => isFree(memory));
 });
 
 t.test('a pop of the library that finds no memory does not run, and keeps the order of writes', async (t) => {
-  const { client, memory } = await serveSmallNode(t);
+  const { node, client, memory } = await serveSmallNode(t);
   for (let n = 0; n < 3; n++) await client.push('s', large(n));
   t.ok((await client.pop('s', { idempotencyKey: 'k' })) === large(2));
-  const { release } = memory.pops.keep(64 * MIB);
+  const release = fillLibraryShare(memory);
   t.ok((await client.pop('s', { idempotencyKey: 'k' })) === large(2), 'a repeat gets its value');
   await t.rejects(client.pop('s', { timeoutMs: 2000 }), { code: 'BUSY', outcome: 'not_applied' });
-  await until('its place to be given up', () => isFree(memory));
   const pipeline = Promise.all([
     client.push('s', large(3)),
     client.pop('s'),
     client.pop('s'),
     client.push('s', large(4)),
   ]);
-  await until('the refusal', () => memory.waiting === 1);
+  await until('the push', async () => (await Client.local(node).size('s')) === 3);
   release();
   const [size, first, second, lastSize] = await pipeline;
   t.strictSame([size, first === large(3), second === large(1), lastSize], [3, true, true, 2]);
 });
 
-t.test(
-  'a pop outside an ordered session is not refused, and its value counts until it is sent',
-  async (t) => {
-    const { port, client, memory } = await serveSmallNode(t);
-    const pops = new ByteWriter();
-    for (let id = 1; id <= 5; id++) {
-      await client.push('s', 'x'.repeat(3_000_000));
-      encodeCommand(pops, id, 0, 0, 0, encodeValue([StackOp.pop, 's']));
-    }
-    memory.pops.keep(63 * MIB);
-    memory.pops.reserve(32 * MIB);
-    const consumer = new BinaryClient(port);
-    t.teardown(() => consumer.destroy());
-    consumer.socket.pause().write(pops.take());
-    await until('the values to count', () => memory.pops.pools[0]!.isFull);
-    consumer.socket.resume();
-    t.equal(String((await consumer.frame(6)).value).length, 3_000_000);
-    await until('them to count no longer', () => !memory.pops.pools[0]!.isFull);
-  },
-);
+t.test('a client renews its leases while its pop is refused', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  await client.push('s', large(0));
+  await client.queue('q').push('job');
+  const job = (await client.queue('q').take())!;
+  const release = fillLibraryShare(memory);
+  const popped = client.pop('s');
+  await until('the refusal', () => memory.waiting === 1);
+  await client.size('s');
+  await job.extend();
+  t.equal(await client.size('s'), 1, 'the pop is still waiting');
+  release();
+  t.ok((await popped) === large(0));
+});
+
+t.test('popped values count until they have been sent, and only ordered pops are refused', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  const { ofLibrary } = memory.pops;
+  for (let n = 0; n < 2; n++) await client.push('s', 'x'.repeat(3_000_000));
+  const nearlyAll = ofLibrary.keep(127 * MIB);
+  const wasFull: boolean[] = [];
+  const keep = ofLibrary.keep.bind(ofLibrary);
+  ofLibrary.keep = (bytes) => {
+    const reservation = keep(bytes);
+    wasFull.push(ofLibrary.isFull);
+    return reservation;
+  };
+  await client.pop('s');
+  t.strictSame(wasFull, [true, true], 'first its estimate, and then the value');
+  await until('them to count no longer', () => !ofLibrary.isFull);
+  nearlyAll.keep(128 * MIB);
+  const pop = new ByteWriter();
+  encodeCommand(pop, 1, 0, 0, 0, encodeValue([StackOp.pop, 's']));
+  const consumer = new BinaryClient(port);
+  t.teardown(() => consumer.destroy());
+  consumer.socket.write(pop.take());
+  t.equal(String((await consumer.frame(2)).value).length, 3_000_000);
+});
 
 t.test('blocking pops that find the stack emptied by others keep no memory', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
