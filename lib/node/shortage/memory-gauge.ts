@@ -9,7 +9,7 @@ const MIB = 1 << 20;
 const UNSEEN_BYTES = 96 * MIB;
 /** What a full cache must leave free besides: the threads for snapshots and pages, and the allocator's free lists. */
 const BESIDE_CACHE_BYTES = 40 * MIB;
-/** What it leaves free for large requests: the thread that converts JSON, and the holes that their buffers leave. */
+/** What it leaves free for a burst of large requests, because the allocator keeps what a shrinking cache gives back. */
 const [REQUESTS_SHARE, MAX_REQUESTS_BYTES] = [1 / 8, 64 * MIB];
 /** What a cache leaves free for the uploads of a backup. Followers do so, too: they may lead before a cache could shrink. */
 const BACKUP_BYTES = 128 * MIB;
@@ -64,19 +64,23 @@ export function firstCacheBytes(
   maxMemoryBytes: number | null | undefined,
   hasBackup = false,
 ): number {
-  const { heap, buffers } = memory.atStart;
   const limitBytes = maxMemoryBytes ?? memory.limitBytes();
   return cacheBytesOf(
     memory,
     limitBytes,
-    UNSEEN_BYTES + heap + buffers + (hasBackup ? BACKUP_BYTES : 0),
+    idleBytesOf(memory) + (hasBackup ? BACKUP_BYTES : 0),
     mostCacheBytes(memory, limitBytes, maxMemoryBytes),
   );
 }
 
-function roomForCache(limitBytes: number, neededBytes: number): number {
-  const requestsBytes = Math.min(REQUESTS_SHARE * limitBytes, MAX_REQUESTS_BYTES);
-  return USABLE_BY_CACHE * limitBytes - neededBytes - BESIDE_CACHE_BYTES - requestsBytes;
+function idleBytesOf({ atStart }: ProcessMemory): number {
+  return UNSEEN_BYTES + atStart.heap + atStart.buffers;
+}
+
+function roomForCache(memory: ProcessMemory, limitBytes: number, neededBytes: number): number {
+  // `neededBytes` includes the requests in progress. Counting them twice would evict the cache during every burst.
+  const reserved = idleBytesOf(memory) + Math.min(REQUESTS_SHARE * limitBytes, MAX_REQUESTS_BYTES);
+  return USABLE_BY_CACHE * limitBytes - Math.max(neededBytes, reserved) - BESIDE_CACHE_BYTES;
 }
 
 /** A program that names a limit has said how much the node may take. */
@@ -100,7 +104,7 @@ function cacheBytesOf(
     memory.imposedCacheBytes ??
     Math.min(
       mostBytes,
-      Math.max(MIN_CACHE_BYTES, Math.floor(CACHE_SHARE * roomForCache(limitBytes, neededBytes))),
+      Math.max(MIN_CACHE_BYTES, Math.floor(CACHE_SHARE * roomForCache(memory, limitBytes, neededBytes))),
     )
   );
 }
@@ -264,7 +268,8 @@ export class MemoryGauge {
     const { pager } = this.#deps.state;
     const isCacheTooLarge =
       pager.budgetBytes > MIN_CACHE_BYTES &&
-      Math.min(pager.memoryBytes, pager.budgetBytes) >= roomForCache(this.#limit.bytes, neededBytes);
+      Math.min(pager.memoryBytes, pager.budgetBytes) >=
+        roomForCache(this.#memory, this.#limit.bytes, neededBytes);
     // Filling the memory may have used up the burst. Emptying it has one of its own, also after its last command:
     // many small ones use that up, too, and a snapshot may hold on to what they have removed.
     if (fill >= fullFrom)
@@ -272,7 +277,7 @@ export class MemoryGauge {
     // The smallest cache cannot give way, and V8 does not know the limit: it lets 60 MiB of garbage gather.
     const isCrowdedByGarbage =
       this.#memory.cacheShare === undefined &&
-      pager.memoryBytes >= roomForCache(this.#limit.bytes, neededBytes) &&
+      pager.memoryBytes >= roomForCache(this.#memory, this.#limit.bytes, neededBytes) &&
       neededBytes >= this.#collected.neededBytes + GARBAGE_BYTES;
     if (isCacheTooLarge || isCrowdedByGarbage) return this.mayCollect(nowMs);
     const mayDiffer = Math.abs(fill - this.#collected.fill) > 0.02 || nowMs - this.#collected.ms >= STALE_MS;

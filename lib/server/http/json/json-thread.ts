@@ -4,6 +4,7 @@ import { type MessagePort, Worker } from 'node:worker_threads';
 import { copyOf } from '../../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { checkWorkingDirectory } from '../../../log/working-directory.ts';
+import { countNativeBytes } from '../../../node/shortage/process-memory.ts';
 import { Preloads, type ThreadFlags } from '../../../util/preloads.ts';
 import { withPrivatePort } from '../../../util/private-port.ts';
 import { jsonProgram } from './json-program.ts';
@@ -16,6 +17,8 @@ import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAM
 
 /** A thread without work ends after this time. */
 const IDLE_MS = 10_000;
+/** The thread's heap, and the holes that the buffers of conversions leave in the allocator's memory. */
+const THREAD_BYTES = 32 << 20;
 
 type Conversions = typeof conversions;
 
@@ -121,6 +124,7 @@ class JsonThread {
     // 'exit' follows.
     this.#worker.on('error', (error) => (this.#error = error));
     this.#worker.on('exit', () => this.#end());
+    this.#worker.once('exit', countNativeBytes(THREAD_BYTES));
   }
 
   /** Resolves to null if the thread ends first. */
