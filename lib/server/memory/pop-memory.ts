@@ -29,10 +29,7 @@ const RECHECK_MS = 100;
  * the limit. A wrong estimate, as for equal names in two namespaces, changes only the time of a pop.
  */
 export class PopMemory {
-  /**
-   * The pops of binary connections, which are refused while this is full. A refusal delays all writes of its client, so the
-   * limit is as high as the node can bear.
-   */
+  /** The pops of binary connections. They are refused instead of held, so they could not compete with those that wait in line. */
   readonly ofLibrary: MemoryPool;
   readonly #large: MemoryPool;
   readonly #others: MemoryPool;
@@ -40,7 +37,7 @@ export class PopMemory {
   readonly #expectedBytes = new Map<string, number>();
 
   constructor(maxBytes: number) {
-    this.ofLibrary = new MemoryPool(Infinity, 2 * maxBytes);
+    this.ofLibrary = new MemoryPool(Infinity, maxBytes);
     const kept = new KeptMemory();
     this.#others = new MemoryPool(Infinity, 2 * maxBytes, kept);
     this.#large = new MemoryPool(maxBytes / 2, maxBytes, kept);

@@ -14,7 +14,7 @@ import { serveSmallNode } from './support/small-node.ts';
 
 const MIB = 1 << 20;
 const large = (n: number): string => String(n).padEnd(300_000, '.');
-const fillLibraryShare = ({ pops }: RequestMemory): (() => void) => pops.ofLibrary.keep(128 * MIB).release;
+const fillLibraryShare = ({ pops }: RequestMemory): (() => void) => pops.ofLibrary.keep(64 * MIB).release;
 const isFree = ({ pops }: RequestMemory): boolean =>
   pops.pools.every((pool) => pool.workBytes + pool.waiting.size === 0);
 
@@ -183,7 +183,7 @@ t.test('popped values count until they have been sent, and only ordered pops are
   const { port, client, memory } = await serveSmallNode(t);
   const { ofLibrary } = memory.pops;
   for (let n = 0; n < 2; n++) await client.push('s', 'x'.repeat(3_000_000));
-  const nearlyAll = ofLibrary.keep(127 * MIB);
+  const nearlyAll = ofLibrary.keep(63 * MIB);
   const wasFull: boolean[] = [];
   const keep = ofLibrary.keep.bind(ofLibrary);
   ofLibrary.keep = (bytes) => {
@@ -194,7 +194,7 @@ t.test('popped values count until they have been sent, and only ordered pops are
   await client.pop('s');
   t.strictSame(wasFull, [true, true], 'first its estimate, and then the value');
   await until('them to count no longer', () => !ofLibrary.isFull);
-  nearlyAll.keep(128 * MIB);
+  nearlyAll.keep(64 * MIB);
   const pop = new ByteWriter();
   encodeCommand(pop, 1, 0, 0, 0, encodeValue([StackOp.pop, 's']));
   const consumer = new BinaryClient(port);
