@@ -149,25 +149,37 @@ t.test(
   },
 );
 
-t.test('the cache gives way to native memory, which does not count as data', async (t) => {
-  const pager = { budgetBytes: 0, memoryBytes: 0, pinnedBytes: 0 };
-  const deps = {
-    state: { heapBytes: 0, unpagedBytes: 0, pager },
-    options: { runtime: { now: () => 0 }, maxMemoryBytes: 1024 * MIB },
-    log: { snapshots: { latest: null } },
-    services: { memoryBytes: () => 0 },
-  };
-  const held = { heap: 20 * MIB, buffers: 0 };
-  const own = { held: () => held, collect: () => undefined, headroomBytes: undefined };
-  const gauge = new MemoryGauge(deps as unknown as MemoryGaugeDeps, Object.assign(processMemory(), own));
-  const look = (): [cacheMib: number, fill: number] => {
-    gauge.read(1, false, 0);
-    const { fill } = gauge.collect(0);
-    return [Math.round(pager.budgetBytes / MIB), fill];
-  };
-  const [cacheMib, fill] = look();
-  const uncount = countNativeBytes(300 * MIB);
-  t.strictSame(look(), [cacheMib - 200, fill]);
-  uncount();
-  t.strictSame(look(), [cacheMib, fill]);
-});
+t.test(
+  'the cache gives way to requests and native memory beyond its reserve, and neither counts as data',
+  async (t) => {
+    const pager = { budgetBytes: 0, memoryBytes: 0, pinnedBytes: 0 };
+    const deps = {
+      state: { heapBytes: 0, unpagedBytes: 0, pager },
+      options: { runtime: { now: () => 0 }, maxMemoryBytes: 1024 * MIB },
+      log: { snapshots: { latest: null } },
+      services: { memoryBytes: () => 0 },
+    };
+    const held = { heap: 20 * MIB, buffers: 0 };
+    const own = {
+      atStart: { ...held },
+      held: () => ({ ...held }),
+      collect: () => undefined,
+      headroomBytes: undefined,
+    };
+    const gauge = new MemoryGauge(deps as unknown as MemoryGaugeDeps, Object.assign(processMemory(), own));
+    const look = (): [cacheMib: number, fill: number] => {
+      gauge.read(1, false, 0);
+      const { fill } = gauge.collect(0);
+      return [Math.round(pager.budgetBytes / MIB), fill];
+    };
+    const [cacheMib, fill] = look();
+    const uncount = countNativeBytes((64 + 300) * MIB);
+    t.strictSame(look(), [cacheMib - 200, fill]);
+    uncount();
+    t.strictSame(look(), [cacheMib, fill]);
+    held.buffers = 64 * MIB;
+    t.strictSame(look(), [cacheMib, fill], 'requests first use up the reserve');
+    held.buffers += 30 * MIB;
+    t.strictSame(look(), [cacheMib - 20, fill]);
+  },
+);
