@@ -36,7 +36,10 @@ export class Retries {
   #carrier: NodeConnection | null = null;
   /** An ordered command has returned, or its session has ended, and no ordered command has been sent since. */
   #mustRewind = false;
-  /** A command that had overtaken others may have returned behind them. Its open number could keep the session full. */
+  /**
+   * A command that had overtaken others may have returned behind them, and its open number could keep the session full. Or a
+   * command was refused as `busy`, which for a large pop can last longer than a lease whose renewal is queued behind it.
+   */
   #hasOvertaker = false;
 
   constructor(deps: RetryDeps, fail: (call: Call, error: CordwoodError) => void) {
@@ -94,6 +97,7 @@ export class Retries {
   /** Sends a call again, after the backoff for `status`. */
   afterBackoff(call: Call, status: number): void {
     this.#requeue(call);
+    this.#hasOvertaker ||= status === Status.busy && call.route.numbered;
     if (!call.settled) this.backOff(call, status);
     this.#deps.sender.flushSoon();
   }
