@@ -1,20 +1,14 @@
 // What consumers of large values see when the memory for popped values is short.
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
-import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeCommand } from '../../../protocol/client/client-codec.ts';
-import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { RespClient } from '../resp/support/resp-client.ts';
-import { BinaryClient } from '../support/binary.ts';
 import { ask } from '../support/http.ts';
 import { serveSmallNode } from './support/small-node.ts';
 
 const MIB = 1 << 20;
 const large = (n: number): string => String(n).padEnd(300_000, '.');
-const fillLibraryShare = ({ pops }: RequestMemory): (() => void) => pops.ofLibrary.keep(64 * MIB).release;
 const isFree = ({ pops }: RequestMemory): boolean =>
   pops.pools.every((pool) => pool.workBytes + pool.waiting.size === 0);
 
@@ -95,112 +89,39 @@ t.test('few pops start together while values are large, and all while they are s
   t.equal(started('other'), 0);
 });
 
-t.test('the first pops of large values wait in all protocols', async (t) => {
+t.test('the first pops of large values wait over HTTP and RESP, but not in the library', async (t) => {
   const { server, port, client, memory } = await serveSmallNode(t);
-  const connect = async (namespace?: string): Promise<Client> => {
-    const other = await Client.connect({ addresses: [server.address], timeoutMs: 60_000, namespace });
-    t.teardown(() => other.close());
-    return other;
-  };
-  const [popper, worker, ranked, tenant] = [
-    await connect(),
-    await connect(),
-    await connect(),
-    await connect('a'),
-  ];
-  for (let n = 0; n < 4; n++) await client.push('s', large(n));
-  await client.queue('q').push(large(4));
-  await client.queue('ranked').push(large(5), { priority: 1 });
-  for (const n of [6, 7]) await tenant.push('t', large(n));
+  const tenant = await Client.connect({ addresses: [server.address], timeoutMs: 60_000, namespace: 'a' });
+  t.teardown(() => tenant.close());
+  for (let n = 0; n < 3; n++) await client.push('s', large(n));
+  await client.queue('q').push(large(3));
+  await client.queue('ranked').push(large(4), { priority: 1 });
+  await tenant.push('t', large(5));
   await client.push('small', 'x');
-  const releases = [memory.pops.keep(64 * MIB).release, fillLibraryShare(memory)];
+  const { release } = memory.pops.keep(64 * MIB);
+  const post = (path: string): Promise<string> =>
+    ask(port, path, { method: 'POST' }).then(({ text }) => text);
   const calls = [
-    () => popper.pop('s'),
     () => new RespClient(port).say('LPOP s'),
     () => new RespClient(port).say('BLPOP s 0'),
-    () => ask(port, '/v1/stacks/s/pop?waitMs=60000', { method: 'POST' }).then(({ text }) => text),
-    () =>
-      worker
-        .queue('q')
-        .take()
-        .then((job) => job!.value),
-    () =>
-      ranked
-        .queue('ranked')
-        .take()
-        .then((job) => job!.value),
-    () => tenant.pop('t'),
-    () => ask(port, '/v1/stacks/t/pop?namespace=a', { method: 'POST' }).then(({ text }) => text),
+    () => post('/v1/stacks/s/pop?waitMs=60000'),
+    () => new RespClient(port).say('queue take q'),
+    () => new RespClient(port).say('queue take ranked'),
+    () => post('/v1/stacks/t/pop?namespace=a'),
   ];
   const values = [];
   for (const call of calls) {
     values.push(call());
     await until(`${values.length} pops to wait`, () => memory.waiting === values.length);
   }
-  t.equal(await client.pop('small'), 'x', 'small values do not wait');
-  t.strictSame([await client.size('s'), await tenant.size('t')], [4, 2]);
-  for (const release of releases) release();
+  t.equal(await new RespClient(port).say('LPOP small'), '$1 x', 'small values do not wait');
+  await client.push('s', large(6));
+  t.ok((await client.pop('s')) === large(6), 'the library does not wait');
+  t.strictSame([await client.size('s'), await tenant.size('t')], [3, 1]);
+  release();
   const numbers = (await Promise.all(values)).map((value) => /(\d)\.{299999}/.exec(String(value))?.[1]);
-  t.equal(numbers.toSorted().join(''), '01234567');
+  t.equal(numbers.toSorted().join(''), '012345');
   await until('the memory to be free', () => isFree(memory));
-});
-
-t.test('a pop of the library that finds no memory does not run, and keeps the order of writes', async (t) => {
-  const { node, client, memory } = await serveSmallNode(t);
-  for (let n = 0; n < 3; n++) await client.push('s', large(n));
-  t.ok((await client.pop('s', { idempotencyKey: 'k' })) === large(2));
-  const release = fillLibraryShare(memory);
-  t.ok((await client.pop('s', { idempotencyKey: 'k' })) === large(2), 'a repeat gets its value');
-  await t.rejects(client.pop('s', { timeoutMs: 2000 }), { code: 'BUSY', outcome: 'not_applied' });
-  const pipeline = Promise.all([
-    client.push('s', large(3)),
-    client.pop('s'),
-    client.pop('s'),
-    client.push('s', large(4)),
-  ]);
-  await until('the push', async () => (await Client.local(node).size('s')) === 3);
-  release();
-  const [size, first, second, lastSize] = await pipeline;
-  t.strictSame([size, first === large(3), second === large(1), lastSize], [3, true, true, 2]);
-});
-
-t.test('a client renews its leases while its pop is refused', async (t) => {
-  const { client, memory } = await serveSmallNode(t);
-  await client.push('s', large(0));
-  await client.queue('q').push('job');
-  const job = (await client.queue('q').take())!;
-  const release = fillLibraryShare(memory);
-  const popped = client.pop('s');
-  await until('the refusal', () => memory.waiting === 1);
-  await client.size('s');
-  await job.extend();
-  t.equal(await client.size('s'), 1, 'the pop is still waiting');
-  release();
-  t.ok((await popped) === large(0));
-});
-
-t.test('popped values count until they have been sent, and only ordered pops are refused', async (t) => {
-  const { port, client, memory } = await serveSmallNode(t);
-  const { ofLibrary } = memory.pops;
-  for (let n = 0; n < 2; n++) await client.push('s', 'x'.repeat(3_000_000));
-  const nearlyAll = ofLibrary.keep(63 * MIB);
-  const wasFull: boolean[] = [];
-  const keep = ofLibrary.keep.bind(ofLibrary);
-  ofLibrary.keep = (bytes) => {
-    const reservation = keep(bytes);
-    wasFull.push(ofLibrary.isFull);
-    return reservation;
-  };
-  await client.pop('s');
-  t.strictSame(wasFull, [true, true], 'first its estimate, and then the value');
-  await until('them to count no longer', () => !ofLibrary.isFull);
-  nearlyAll.keep(64 * MIB);
-  const pop = new ByteWriter();
-  encodeCommand(pop, 1, 0, 0, 0, encodeValue([StackOp.pop, 's']));
-  const consumer = new BinaryClient(port);
-  t.teardown(() => consumer.destroy());
-  consumer.socket.write(pop.take());
-  t.equal(String((await consumer.frame(2)).value).length, 3_000_000);
 });
 
 t.test('blocking pops that find the stack emptied by others keep no memory', async (t) => {
