@@ -19,7 +19,7 @@ export const RECOMMENDED = `
   RunCallOptions RunRetryOptions RunCommandOptions RunState RunSummary RunInfo RunDetails RunFailure StepInfo StepContext StepOptions StepError EventOptions ChildOptions RaceWinner
   ReplicatedMap MapEntry MapEvent MapInfo MapPage MapListOptions PutOptions DeleteOptions WatchOptions KeepOptions
   KeptEntry Lock HeldLock Election AcquireOptions LockHolder LockInfo LockState LockWaiter
-  Counter AddOptions CounterInfo ExpiringCount Stack StackInfo StackBound StackPushOptions StackRangeOptions Merged MergedCounter MergedMap MergedSet MergedInfo
+  Counter AddOptions CounterInfo ExpiringCount Stack StackInfo StackBound StackPushOptions StackRangeOptions StackWorkOptions StackHandlerContext Merged MergedCounter MergedMap MergedSet MergedInfo
   Cache CacheOptions RateLimiter RateLimit Allowance Topic TopicOptions SubscribeOptions Subscription
   builtInMachine BuiltInMachineOptions defineMachine CollectionMachineDefinition collection Collection EntryRange
   ReadonlyCollection CommandError CommandMeta MachineClient

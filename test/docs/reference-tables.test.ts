@@ -122,6 +122,10 @@ const limitsInCode = (): Record<string, number> => ({
   'Redis clients: words in a command': constant('lib/server/resp/resp-parser.ts', 'MAX_WORDS'),
   'Redis clients: inline command': constant('lib/server/resp/resp-parser.ts', 'MAX_LINE_BYTES'),
   'stacks: name': constant('lib/data/stacks/operations.ts', 'MAX_STACK_NAME_BYTES'),
+  'stacks: name of a stack with a worker': constant(
+    'lib/data/stacks/worker-names.ts',
+    'MAX_WORKED_NAME_BYTES',
+  ),
   'stacks: stacks (default)': constant('lib/data/stacks/state/stack-machine.ts', 'maxStacks'),
   'stacks: values returned by one `popMany`': constant('lib/data/stacks/operations.ts', 'MAX_RESULT_BYTES'),
   'maps: name': constant('lib/data/maps/operations.ts', 'MAX_MAP_NAME_BYTES'),

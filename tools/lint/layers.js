@@ -47,7 +47,7 @@ const TYPE_NEEDS = new Map([
   ['maps', ['locks', 'transactions']],
   ['counters', ['transactions']],
   ['queues', ['transactions']],
-  ['stacks', ['transactions']],
+  ['stacks', ['locks', 'transactions']],
   ['workflows', ['maps', 'queues', 'transactions']],
   ['web', ['counters', 'maps']],
 ]);

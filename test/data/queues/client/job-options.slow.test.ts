@@ -3,7 +3,8 @@
 import { once } from 'node:events';
 import t from '../../../support/tap.ts';
 import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
-import { describeFailure, reasonOf } from '../../../../lib/data/queues/client/failure.ts';
+import { describeFailure } from '../../../../lib/util/describe-failure.ts';
+import { reasonOf } from '../../../../lib/data/queues/client/failure.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';

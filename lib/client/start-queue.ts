@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
-import { inEmptyContext } from '../../../../util/empty-context.ts';
-import { type Runtime, soon } from '../../../../util/runtime.ts';
+import { inEmptyContext } from '../util/empty-context.ts';
+import { type Runtime, soon } from '../util/runtime.ts';
 
 /**
  * Further handlers start in the next turn of the event loop. By then the acks of these have left, so the cluster works while

@@ -1,9 +1,9 @@
 // @shares-process
 import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import t from '../../../support/tap.ts';
-import { StartQueue } from '../../../../lib/data/queues/client/worker/start-queue.ts';
-import { systemRuntime } from '../../../../lib/util/runtime.ts';
+import t from '../support/tap.ts';
+import { StartQueue } from '../../lib/client/start-queue.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
 
 t.test('quick handlers seldom cost a turn of the event loop, and slow ones always get one', async (t) => {
   let nowMs = 0;

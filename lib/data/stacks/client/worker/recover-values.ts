@@ -1,0 +1,44 @@
+import { parseTakenName, type TakenName } from '../../worker-names.ts';
+import type { WorkerRequests } from './worker-requests.ts';
+
+/** The answer to each move contains its value, which may be large. */
+const MOVES_AT_ONCE = 16;
+
+/** What a worker knew about its own stacks before it listed them. */
+export interface OwnStacks {
+  readonly workerId: string;
+  readonly lastSerial: number;
+  readonly inProgress: ReadonlySet<string>;
+}
+
+/**
+ * Moves the values that nobody works on back to `stack`: those of workers whose lock is free, and the caller's own that are not in
+ * progress, which a late take or a restore has left. A wrong guess repeats a value, and cannot lose it.
+ */
+export async function recoverValues(
+  requests: WorkerRequests,
+  stack: string,
+  own: OwnStacks,
+  signal: AbortSignal,
+): Promise<void> {
+  let found: (TakenName & { readonly name: string; readonly size: number })[] = [];
+  for await (const { name, size } of requests.takenStacks(signal)) {
+    const parts = parseTakenName(name);
+    if (parts?.stack !== stack || own.inProgress.has(name)) continue;
+    const { workerId, serial } = parts;
+    if (workerId !== own.workerId || serial <= own.lastSerial)
+      found.push({ stack, workerId, serial, name, size });
+  }
+  // The locks are read after the stacks. In the other order, a worker that starts between the two reads would seem dead.
+  if (found.some(({ workerId }) => workerId !== own.workerId)) {
+    const live = await requests.liveWorkers(signal);
+    found = found.filter(({ workerId }) => workerId === own.workerId || !live.has(workerId));
+  }
+  // The value that was taken first was on top, and returns there.
+  found.sort((one, other) => other.serial - one.serial);
+  const moves: Promise<void>[] = [];
+  for (const { name, size } of found)
+    for (let left = Math.max(1, size); left > 0 && !signal.aborted; left--)
+      if (moves.push(requests.moveOut(name, stack)) === MOVES_AT_ONCE) await Promise.all(moves.splice(0));
+  await Promise.all(moves);
+}

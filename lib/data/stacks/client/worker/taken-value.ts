@@ -1,0 +1,51 @@
+import type { StackHandlerContext } from './work-options.ts';
+import type { WorkerLease } from './worker-lease.ts';
+
+/** One of a worker's stacks, from the sending of its take until the cluster has confirmed that the stack is gone. */
+export class TakenValue<Value> {
+  readonly lease: WorkerLease;
+  readonly name: string;
+  /** `leaving`: the value is being deleted or moved, and nothing that its handler does later has an effect. */
+  stage: 'taking' | 'running' | 'leaving' = 'taking';
+  value: Value | undefined = undefined;
+  /** Why the handler was told to stop; undefined if it was not. */
+  stopReason: unknown = undefined;
+  /** Created when the handler asks for its signal, because that takes longer than everything else that a value needs. */
+  #controller: AbortController | null = null;
+
+  constructor(lease: WorkerLease) {
+    this.lease = lease;
+    this.name = lease.nextName();
+  }
+
+  /** Whether the handler has asked for its signal. */
+  get isWatched(): boolean {
+    return this.#controller !== null;
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.stopReason !== undefined) this.#controller.abort(this.stopReason);
+    return this.#controller.signal;
+  }
+
+  /** Has no effect unless the handler is running. */
+  interrupt(reason: unknown): void {
+    if (this.stage !== 'running') return;
+    this.stopReason ??= reason;
+    this.#controller?.abort(this.stopReason);
+  }
+}
+
+/** Shows a handler only its signal. */
+export class HandlerContext implements StackHandlerContext {
+  readonly #taken: StackHandlerContext;
+
+  constructor(taken: StackHandlerContext) {
+    this.#taken = taken;
+  }
+
+  get signal(): AbortSignal {
+    return this.#taken.signal;
+  }
+}

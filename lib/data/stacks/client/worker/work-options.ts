@@ -1,0 +1,95 @@
+import { badArgument } from '../../../../../protocol/errors.ts';
+import { refuseGeneratorFunction } from '../../../../client/generator-functions.ts';
+import { CLOSE_GRACE_MS } from '../../../../client/shutdown.ts';
+import {
+  callback,
+  checkOptions,
+  MAX_TIMER_MS,
+  type Rules,
+  signal,
+  wholeNumber,
+} from '../../../../util/check-options.ts';
+import { describeFailure } from '../../../../util/describe-failure.ts';
+import { inOwnContext } from '../../../../util/own-context.ts';
+import { MIN_TTL_MS } from '../../../locks/client/lock.ts';
+import { DEFAULT_LEASE_MS, MAX_LEASE_MS } from '../../../locks/operations.ts';
+import { WorkerNames } from '../../worker-names.ts';
+
+/** The second argument of a handler of `stack.work`. */
+export interface StackHandlerContext {
+  /**
+   * Aborts when the worker has lost its lease, or when its client closes and the grace period is nearly over. The value then
+   * returns to the stack, whether the handler returns or throws.
+   */
+  readonly signal: AbortSignal;
+}
+
+/** Options of `stack.work`. */
+export interface StackWorkOptions<Value = unknown> {
+  /** Maximum number of handlers that run at a time. Default 1. */
+  readonly concurrency?: number | undefined;
+  /**
+   * Lease duration: how long the values of a dead worker stay taken. A live worker renews its lease, so a handler may run for
+   * longer. At least 100 ms. Default 30 s.
+   */
+  readonly leaseMs?: number | undefined;
+  /** Stops taking values. Values that were already taken are finished. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * How long `close` of the client or its node waits for running handlers before it moves their values back. Their signals
+   * abort when a fifth of this period remains, and a handler that uses its signal then gets the full period again.
+   * Default 3 s.
+   */
+  readonly closeGraceMs?: number | undefined;
+  /**
+   * Called with the error of a handler, after its value has moved to `NAME/failed`. `value` is undefined if it could not be
+   * decoded. If the callback throws, `work` rejects with that error. Default: a warning of the process.
+   */
+  readonly onError?: ((error: unknown, value: Value | undefined) => void) | undefined;
+}
+
+/** @internal The checked arguments of `stack.work`, with their defaults. */
+export interface WorkSettings<Value> {
+  readonly names: WorkerNames;
+  readonly handler: (value: Value, context: StackHandlerContext) => unknown;
+  readonly concurrency: number;
+  readonly leaseMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly closeGraceMs: number;
+  readonly onError: (error: unknown, value: Value | undefined) => void;
+}
+
+const RULES: Rules<StackWorkOptions> = {
+  concurrency: wholeNumber(1),
+  leaseMs: wholeNumber(MIN_TTL_MS, MAX_LEASE_MS),
+  signal,
+  closeGraceMs: wholeNumber(0, MAX_TIMER_MS),
+  onError: callback,
+};
+
+/** @internal */
+export function workSettings<Value>(
+  name: string,
+  handler: WorkSettings<Value>['handler'],
+  options: StackWorkOptions<Value>,
+): WorkSettings<Value> {
+  // Otherwise every value would move to the failed ones.
+  if (typeof handler !== 'function') throw badArgument(new TypeError('the handler must be a function'));
+  refuseGeneratorFunction('the handler', handler);
+  checkOptions(options, RULES);
+  const names = new WorkerNames(name);
+  const warn = (error: unknown): void =>
+    process.emitWarning(`a value was moved to ${JSON.stringify(names.failed)}: ${describeFailure(error)}`, {
+      code: 'CORDWOOD_VALUE_FAILED',
+      detail: 'Pass an onError callback to work() to handle these errors yourself.',
+    });
+  return {
+    names,
+    handler,
+    concurrency: options.concurrency ?? 1,
+    leaseMs: options.leaseMs ?? DEFAULT_LEASE_MS,
+    signal: options.signal,
+    closeGraceMs: options.closeGraceMs ?? CLOSE_GRACE_MS,
+    onError: inOwnContext(options.onError ?? warn),
+  };
+}

@@ -1,0 +1,65 @@
+import { randomBytes } from 'node:crypto';
+import { badArgument } from '../../../protocol/errors.ts';
+import { type Runtime, systemRuntime } from '../../util/runtime.ts';
+
+/*
+ * The names that the workers of a stack use. Workers of different versions recover each other's values by these names, so
+ * their form can never change.
+ */
+
+const ID_BYTES = 12;
+/** No common generator of IDs has this form, so a stack that a program has named is not mistaken for a worker's. */
+const ID_PREFIX = 'w-';
+const TAKEN_NAME = /^(.+)\/taken\/(w-[0-9a-f]{24})\/(0|[1-9]\d{0,15})$/s;
+
+/** With `/workers/` and an ID, this gives the longest name of a lock. */
+export const MAX_WORKED_NAME_BYTES = 220;
+
+/** The parts of `NAME/taken/ID/SERIAL`. */
+export interface TakenName {
+  readonly stack: string;
+  readonly workerId: string;
+  readonly serial: number;
+}
+
+/** Returns null unless `name` has exactly the form of a stack on which a worker keeps a value. */
+export function parseTakenName(name: string): TakenName | null {
+  const parts = TAKEN_NAME.exec(name);
+  return parts && { stack: parts[1]!, workerId: parts[2]!, serial: Number(parts[3]) };
+}
+
+/**
+ * Two workers with one ID would delete each other's values. `Math.random` repeats itself in processes that have the same seed, so
+ * only a simulation uses the numbers of its runtime.
+ */
+export function newWorkerId(runtime: Runtime): string {
+  if (runtime === systemRuntime) return ID_PREFIX + randomBytes(ID_BYTES).toString('hex');
+  const words = Array.from({ length: ID_BYTES / 4 }, () => runtime.random().toString(16).padStart(8, '0'));
+  return ID_PREFIX + words.join('');
+}
+
+/** The names that belong to the workers of one stack. */
+export class WorkerNames {
+  readonly stack: string;
+  readonly failed: string;
+  readonly takenPrefix: string;
+  readonly lockPrefix: string;
+
+  /** @throws TypeError, RangeError `BAD_OPTION` if no lock can be named after the stack */
+  constructor(stack: string) {
+    if (typeof stack !== 'string' || stack === '')
+      throw badArgument(new TypeError('the name of a stack must be a string that is not empty'));
+    const bytes = Buffer.byteLength(stack);
+    if (bytes > MAX_WORKED_NAME_BYTES || stack.includes('\0'))
+      throw badArgument(
+        new RangeError(
+          `a worker names its lock after its stack, so the stack's name must have at most ${MAX_WORKED_NAME_BYTES} bytes ` +
+            `(it has ${bytes}) and no zero byte: give the stack a shorter name with client.rename()`,
+        ),
+      );
+    this.stack = stack;
+    this.failed = `${stack}/failed`;
+    this.takenPrefix = `${stack}/taken/`;
+    this.lockPrefix = `${stack}/workers/`;
+  }
+}
