@@ -40,7 +40,7 @@ export const clusterBugs: readonly Bug[] = [
   {
     name: 'entries are not replayed where a later block of the segment is damaged, and nobody is told',
     seenIn: 'etcd #5230; NATS 2.12.1 (Jepsen)',
-    file: 'log/engine/open-log-files',
+    file: 'log/engine/directory-verdict',
     change: [['recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes)', 'null']],
     options: DAMAGE,
     within: 200,
