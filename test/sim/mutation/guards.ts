@@ -52,7 +52,8 @@ export function instrumented(source: string, guards: readonly Guard[], first: nu
 }
 
 function neutralOf(node: ts.Node): boolean | null {
-  if (!ts.isExpression(node)) return null;
+  // In `...(condition && { field })`, the object is a value, and never false.
+  if (!ts.isExpression(node) || ts.isObjectLiteralExpression(node)) return null;
   const { parent } = node;
   if (ts.isBinaryExpression(parent) && isLogical(parent)) return parent.operatorToken.kind === AND;
   if (ts.isIfStatement(parent)) return !leaves(parent.thenStatement);

@@ -1,4 +1,10 @@
-import { admissionSurvivors, coreSurvivors, recoverySurvivors, type Survivors } from './survivors.ts';
+import {
+  admissionSurvivors,
+  coreSurvivors,
+  openingSurvivors,
+  recoverySurvivors,
+  type Survivors,
+} from './survivors.ts';
 
 /** Code that `npm run mutate` covers. Paths are files or folders, relative to the package. */
 export interface Subject {
@@ -24,5 +30,14 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
     sources: ['lib/log/recovery'],
     tests: ['test/log/recovery/rules', 'test/log/recovery/vote-file.test.ts'],
     survivors: recoverySurvivors,
+  },
+  opening: {
+    sources: [
+      'lib/log/engine/open-log-files.ts',
+      'lib/log/engine/directory-survey.ts',
+      'lib/log/engine/directory-verdict.ts',
+    ],
+    tests: ['test/log/engine/open-log-files.test.ts'],
+    survivors: openingSurvivors,
   },
 };
