@@ -197,6 +197,8 @@ export interface ReadRequest {
   readonly kind: 'readRequest';
   readonly term: Term;
   readonly token: number;
+  /** An earlier request has had no answer, so its connection may be stalled. Only for the sender's driver: it is not encoded. */
+  readonly isRepeat?: true;
 }
 
 export interface ReadResponse {

@@ -25,7 +25,7 @@ export interface LinkStatus {
   readonly isAnswer: boolean;
   readonly data: LaneStatus;
   readonly bulk: LaneStatus;
-  /** How often the sender's data lane has paused recently, as it does when a packet is lost. */
+  /** How often the sender has recently seen the data or control lane pause, as they do when a packet is lost. */
   readonly pauses: number;
   /** Requests that the receiver has forwarded may be waiting for a slow transfer, which is advancing. */
   readonly isTransferring: boolean;

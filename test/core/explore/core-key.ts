@@ -30,6 +30,7 @@ export function coreKeyIn({ events, hasNarrowWindow }: Scope): (state: CoreState
     ...(has('read') ? [] : FOR_READS),
   ]);
   return (state) => {
+    const ageOf = (ms: number): string => (ms >= state.nowMs ? '+' : '-');
     const textOf = (value: unknown): string => {
       if (typeof value !== 'object' || value === null) return String(value);
       if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
@@ -46,7 +47,9 @@ export function coreKeyIn({ events, hasNarrowWindow }: Scope): (state: CoreState
         if (ignored.has(name)) continue;
         const field = (value as Record<string, unknown>)[name];
         // The clock stands still, or jumps beyond all timeouts. So a time is either long past or not.
-        if (name.endsWith('Ms')) text += (field as number) >= state.nowMs ? '+' : '-';
+        if (name.endsWith('Ms')) text += ageOf(field as number);
+        else if (name === 'askedReads')
+          text += textOf([...state.askedReads].map(([token, ms]) => token + ageOf(ms)));
         else text += `${name === 'ticket' ? state.nextTicket - (field as number) : textOf(field)},`;
       }
       return `${text}}`;

@@ -72,11 +72,10 @@ export const readCases: readonly DutyCase[] = [
       await rig.heartbeat(3).run();
       assert.equal(second.status, Status.noLeader);
     },
-    async 'a read is repeated or refused if its connection is replaced'() {
+    async 'a read is repeated if its answer is late, and refused if its connection is lost'() {
       const rig = await Rig.following(LOG, 4);
       const answer = rig.top();
-      await rig.run();
-      rig.events.onRedialled!(2, Lane.control);
+      await rig.run(TIMEOUT_MS / 4);
       await rig.heartbeat(1, 4).run();
       assert.equal(rig.messages('readRequest').length, 2);
       rig.events.onDown(2, Lane.control);

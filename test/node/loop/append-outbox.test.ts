@@ -15,7 +15,7 @@ const record = (index: number): Uint8Array =>
 
 const healthy = {
   core: { progressOf: () => undefined },
-  links: { of: () => undefined },
+  links: { of: () => undefined, needsDataLane: () => false },
   onAppendSent: () => undefined,
   applier: { applied: 0 },
   failed: (error: Error): void => {

@@ -46,11 +46,14 @@ function receiving() {
   let installed = 0;
   const received = (): Promise<boolean> => Promise.resolve(++installed > 0);
   const disk = new MemoryDisk();
-  const core = { term: 3, commitIndex: 0, snapshotTraffic: () => undefined };
+  const leader = { signsOfLife: 0, hasResigned: false };
+  const core = { term: 3, commitIndex: 0, snapshotTraffic: () => leader.signsOfLife++ };
+  const links = { hasResigned: () => leader.hasResigned };
   const receiver = new SnapshotReceiver(
     {
       ...withoutFaults(),
       core,
+      links,
       log: openLog(disk),
       runtime: { now: () => 0 },
       space: { known: false },
@@ -77,7 +80,7 @@ function receiving() {
     await settle();
     return acks.at(-1)!;
   };
-  return { acks, begin, chunk, disk, lane, receiver, installed: () => installed };
+  return { acks, begin, chunk, disk, lane, leader, receiver, installed: () => installed };
 }
 
 t.test('content that does not match the announced snapshot is not installed', async (t) => {
@@ -103,6 +106,15 @@ t.test('the last ack is repeated only while the bytes of an incomplete frame arr
   lane.bytes += 100;
   receiver.heardBulk(LEADER);
   t.strictSame(sweep(), [], 'a frame of another kind is no progress');
+});
+
+t.test('a late chunk does not revive a leader that has resigned', async (t) => {
+  const { begin, chunk, leader } = receiving();
+  await begin(await digestOf(CONTENT));
+  t.equal(leader.signsOfLife, 1);
+  leader.hasResigned = true;
+  await chunk(0, CONTENT.subarray(0, 400));
+  t.equal(leader.signsOfLife, 1);
 });
 
 t.test('repeated chunks and chunks in the wrong order do no harm', async (t) => {
