@@ -25,6 +25,8 @@ export interface Waiter {
   readonly endings: readonly AbortSignal[];
   /** Returns the client for giving back what was taken, if the caller's own might not be allowed to. */
   readonly ownClient?: (() => Client) | undefined;
+  /** The time that the request has already waited for memory. It counts towards the next wait, and is then reset. */
+  waitedMs?: number;
 }
 
 /**
@@ -37,8 +39,14 @@ export async function runWhileConnected(
   client: Client,
   request: OperationRequest,
   call: RunOptions,
-  { socket, endings, ownClient }: Waiter,
+  waiter: Waiter,
 ): Promise<Result | null> {
+  const { socket, endings, ownClient, waitedMs = 0 } = waiter;
+  if (waitedMs > 0) {
+    const waitMs = Math.max(1, Math.ceil((request.fields['waitMs'] as number) - waitedMs));
+    request = { ...request, fields: { ...request.fields, waitMs } };
+    waiter.waitedMs = 0;
+  }
   const over = new AbortController();
   // Without a reason, each abort would create a DOMException, and thousands of callers can leave at once.
   const end = (): void => over.abort(CALLER_LEFT);

@@ -47,10 +47,7 @@ export interface ServerLimits {
    */
   readonly maxUnansweredRequests: number;
 
-  /**
-   * The server stops reading requests from a connection that has this many bytes of unsent replies. It stops earlier while
-   * all connections together exceed their share of the node's memory. Default 8 MiB.
-   */
+  /** The server stops reading requests from a connection that has this many bytes of unsent replies. Default 8 MiB. */
   readonly pauseOutputBytes: number;
   /**
    * A connection that accepts none of its unsent replies for this long is closed. Kernel buffers hold megabytes and

@@ -83,6 +83,7 @@ export class Flow {
   #holdsInput = false;
   #holdsOutput = false;
   #holds = 0;
+  #isBehind = false;
   /** All holds since the last call of `resetHeldBack`. */
   #pastHolds = 0;
   /** Input that waits to be served. Later input is added to it. */
@@ -114,6 +115,7 @@ export class Flow {
     readShared(socket, (chunk) => this.#onData(chunk), READ_BYTES);
     socket.on('drain', () => {
       this.#weighOutput();
+      this.#setBehind(false);
       this.release(Hold.output);
     });
     socket.on('end', () => {
@@ -142,8 +144,21 @@ export class Flow {
   count(requests: number): void {
     this.#unanswered += requests;
     if (this.#unanswered === 0) this.#servedBytes = 0;
-    // The requests of a client that does not read its answers are no work for the node, and must not delay others.
-    if (!this.has(Hold.output)) this.#server.turns.count(requests);
+    if (!this.#isBehind) this.#server.turns.count(requests);
+  }
+
+  /**
+   * Whether the client should read its answers before it gets large ones. A shortage of memory sets this early, but never
+   * stops the reading: clients that write a whole pipeline before they read would all wait for each other's memory.
+   */
+  get isBehind(): boolean {
+    return this.#isBehind;
+  }
+
+  /** The requests of a client that does not read its answers are no work for the node, and must not delay others. */
+  #setBehind(isBehind: boolean): void {
+    if (isBehind !== this.#isBehind) this.#server.turns.count((isBehind ? -1 : 1) * this.#unanswered);
+    this.#isBehind = isBehind;
   }
 
   has(reason: number): boolean {
@@ -156,7 +171,6 @@ export class Flow {
     this.#holds |= reason;
     this.#pastHolds |= reason;
     this.#wasHeld ||= reason !== Hold.slice;
-    if (reason === Hold.output) this.#server.turns.count(-this.#unanswered);
     if (reason !== Hold.ending) return;
     this.#waiting = null;
     this.takeUpload()?.release();
@@ -165,7 +179,6 @@ export class Flow {
   release(reason: number): void {
     if (!this.has(reason)) return;
     this.#holds &= ~reason;
-    if (reason === Hold.output) this.#server.turns.count(this.#unanswered);
     this.#resume();
   }
 
@@ -206,10 +219,11 @@ export class Flow {
     const { limits, memory } = this.#server;
     const bytes = this.unsent.weigh();
     this.#holdsOutput = bytes > 0;
+    const isPaused = bytes > limits.pauseOutputBytes;
+    if (isPaused || (memory.isShort && this.#socket.writableNeedDrain)) this.#setBehind(true);
     if (bytes > limits.maxOutputBytes && !this.unsent.holdsOnlyCopies)
       this.#connection.cutOff('the client does not read its responses as fast as it sends requests');
-    else if (bytes > limits.pauseOutputBytes || (memory.isShort && this.#socket.writableNeedDrain))
-      this.hold(Hold.output);
+    else if (isPaused) this.hold(Hold.output);
   }
 
   /** Counts the input that the connection holds, and stops reading if there is no memory for the rest of a large request. */

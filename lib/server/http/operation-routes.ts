@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Datum, Operation, Operations, Result } from '../../../protocol/operations/operation.ts';
@@ -172,6 +173,8 @@ interface Answering extends Claim {
   readonly after: Refinement['after'];
   /** See `sourceOf`. */
   readonly source: string | undefined;
+  /** See `Waiter`. */
+  waitedMs: number;
 }
 
 /** Executes a request, and replies in the form that it asks for, or in the `usual` one. */
@@ -182,7 +185,7 @@ export function answer(
   after?: Refinement['after'],
 ): Promise<Reply> {
   const source = sourceOf(asked);
-  const answering = { request, asked, form: formOf(request, asked, usual), after, source };
+  const answering = { request, asked, form: formOf(request, asked, usual), after, source, waitedMs: 0 };
   // Without a leader, pops would wait for each other's timeouts.
   const turn =
     source === undefined || request.node.leader === null
@@ -201,6 +204,7 @@ async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply
       const mayRun = await awaitTurn(turn, incoming.socket, request.maxMemoryWaitMs, closing);
       closing.throwIfAborted();
       if (!mayRun || request.loss?.aborted === true) throw popRefusal();
+      answering.waitedMs = performance.now() - turn.sinceMs;
     }
     return await execute(answering);
   } finally {
@@ -218,7 +222,7 @@ async function execute(answering: Answering): Promise<Reply> {
   let result: Result | null;
   try {
     result = await ('waitMs' in fields
-      ? waitFor(request, asked)
+      ? waitFor(answering)
       : runOperation(request.client, asked, request.call));
   } catch (error) {
     if (source !== undefined && CordwoodError.is(error) && error.code === 'NOT_FOUND')
@@ -234,7 +238,7 @@ async function execute(answering: Answering): Promise<Reply> {
     const reply = replyNow(asked, result, form);
     return completed(answering, result, reply instanceof Promise ? await reply : reply);
   }
-  const raw = { kind: kindOf(asked), bytes, isCopy: copiedValue(asked, result, form) !== null };
+  const raw = { kind: kindOf(answering), bytes, isCopy: copiedValue(asked, result, form) !== null };
   if (outgoing.destroyed && raw.kind === 'read')
     throw new CordwoodError('CONNECTION_LOST', 'the client disconnected');
   const steps = (): Steps<Reply> => replySteps(asked, result, form);
@@ -248,8 +252,8 @@ async function execute(answering: Answering): Promise<Reply> {
     : completed(answering, result, await converting);
 }
 
-function kindOf({ operation, fields }: OperationRequest): RawResult['kind'] {
-  if (operation.removes !== undefined) return 'removed';
+function kindOf({ asked: { operation, fields }, source }: Answering): RawResult['kind'] {
+  if (source !== undefined) return 'removed';
   return operation.right === 'read' && !('waitMs' in fields) ? 'read' : 'final';
 }
 
@@ -274,11 +278,12 @@ function completed({ request, after }: Answering, result: Result, reply: Reply):
 }
 
 /** A client that has hung up takes nothing. */
-async function waitFor(request: Request, asked: OperationRequest): Promise<Result | null> {
+async function waitFor({ request, asked, waitedMs }: Answering): Promise<Result | null> {
   const waitMs = Math.min(asked.fields['waitMs'] as number, request.maxWaitMs);
   const waiting = { ...asked, fields: { ...asked.fields, waitMs } };
   const { client, ownClient, incoming, call, closing, loss } = request;
-  const waiter = { socket: incoming.socket, endings: loss === null ? [closing] : [closing, loss], ownClient };
+  const endings = loss === null ? [closing] : [closing, loss];
+  const waiter = { socket: incoming.socket, endings, ownClient, waitedMs };
   const result = await runWhileConnected(client, waiting, call, waiter).catch((error: unknown) => {
     if (error !== CALLER_LEFT) throw error;
     return null;

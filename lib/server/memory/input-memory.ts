@@ -12,9 +12,9 @@ const MIN_BYTES_PER_MS = 1;
 /**
  * The memory for large requests, from their first bytes until their reply.
  *
- * Half of it is taken as the bytes arrive, so a client that only announces a request takes none from others. Uploads that
- * each have a part of that half could all wait forever for the rest. So an upload that finds it full waits for its whole
- * size in the other half.
+ * Half of it is taken as the bytes arrive, so a client that only announces a request takes none from others. That half grows
+ * while the node has memory to spare. Uploads that each have a part of it could all wait forever for the rest. So an upload
+ * that finds it full waits for its whole size in the other half.
  */
 export class InputMemory {
   readonly wholes: MemoryPool;
@@ -22,13 +22,21 @@ export class InputMemory {
   readonly #pages: MemoryPool;
   readonly silenceMs: number;
   readonly #maxArrivedBytes: number;
+  readonly #spareBytes: () => number;
   #arrivedBytes = 0;
 
   /**
    * @param silenceMs an upload that stalls for this long loses its memory if others wait
    * @param extraBytes further memory for the smaller uploads, which otherwise wait in the same line as the largest
+   * @param spareBytes returns how many bytes may have arrived, if that is more than half of `maxBytes`
    */
-  constructor(maxBytes: number, silenceMs: number, extraBytes: number = 0) {
+  constructor(
+    maxBytes: number,
+    silenceMs: number,
+    extraBytes: number = 0,
+    spareBytes: () => number = () => 0,
+  ) {
+    this.#spareBytes = spareBytes;
     this.#maxArrivedBytes = maxBytes / 2;
     this.wholes = new MemoryPool(maxBytes / 2);
     this.#values = extraBytes > 0 ? new MemoryPool(extraBytes / 2) : this.wholes;
@@ -52,8 +60,9 @@ export class InputMemory {
 
   /** Counts bytes that have arrived, if they fit. A negative number gives them back. */
   count(bytes: number): boolean {
-    if (bytes > 0 && this.#arrivedBytes + bytes > this.#maxArrivedBytes) return false;
-    this.#arrivedBytes += bytes;
+    const total = this.#arrivedBytes + bytes;
+    if (bytes > 0 && total > this.#maxArrivedBytes && total > this.#spareBytes()) return false;
+    this.#arrivedBytes = total;
     return true;
   }
 }

@@ -33,6 +33,10 @@ export class MemoryPool {
     return this.#workBytes;
   }
 
+  get isEmpty(): boolean {
+    return this.#workBytes + this.#kept.bytes + this.#waiting.size === 0;
+  }
+
   /** Whether requests wait until clients have read earlier replies. */
   get isFull(): boolean {
     return this.#kept.bytes >= this.#maxKeptBytes;
@@ -59,6 +63,13 @@ export class MemoryPool {
     return reservation;
   }
 
+  /** Ends the wait of a reservation, whether or not it fits. */
+  grantNow(reservation: Reservation): void {
+    if (!this.#waiting.delete(reservation)) return;
+    this.#workBytes += reservation.wantedBytes;
+    reservation.grant();
+  }
+
   /** Called by a reservation whose size changes, or that no longer waits. */
   update(reservation: Reservation, moreWorkBytes: number, moreKeptBytes: number): void {
     this.#waiting.delete(reservation);
@@ -71,9 +82,7 @@ export class MemoryPool {
     for (const next of this.#waiting) {
       const fits = this.#workBytes === 0 || this.#workBytes + next.wantedBytes <= this.#maxWorkBytes;
       if (!fits || this.isFull) return;
-      this.#waiting.delete(next);
-      this.#workBytes += next.wantedBytes;
-      next.grant();
+      this.grantNow(next);
     }
   }
 }

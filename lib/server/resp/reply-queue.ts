@@ -8,7 +8,7 @@ import type { RawResult, RequestMemory } from '../memory/request-memory.ts';
 import { type Command, type CommandCall, isBlockingRead } from './data-commands.ts';
 import { conversionSteps, Converted, isCopy, type RespReply, writeReply } from './reply.ts';
 
-/** Commands with larger results run one at a time, so that a pipeline proceeds only as fast as its client reads. */
+/** Reads with larger results run one at a time, so that a pipeline proceeds only as fast as its client reads. */
 export const MAX_PIPELINED_RESULT_BYTES: number = 256 << 10;
 /** A larger reply is sent from the buffer in which it was converted. */
 const MAX_COPIED_REPLY_BYTES = 64 << 10;
@@ -66,6 +66,11 @@ export class ReplyQueue {
   /** Called when the connection has closed. */
   releaseAll(): void {
     for (const { reserved } of this.#due) reserved?.release();
+  }
+
+  /** Lets the commands run that wait for the memory of their replies. */
+  endWaits(): void {
+    for (const { reserved } of this.#due) if (reserved?.isWaiting === true) reserved.pool.grantNow(reserved);
   }
 
   /** Converts a result that is too large to be written at once. Returns null if it is a read that must be `postpone`d. */

@@ -1,5 +1,6 @@
 // What consumers of large values see when the memory for popped values is short.
 import t from '../../support/tap.ts';
+import { RequestWriter } from '../../../lib/client/dispatch/request-writer.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { until } from '../../support/until.ts';
@@ -54,14 +55,16 @@ t.test('a pop that waits for memory is refused at its timeout, and at a stop', a
   await until('the blocking pop to wait', () => impatient.memory.waiting === 1);
   const refusals = Array.from({ length: 50 }, () => new RespClient(impatient.port).say('LPOP s'));
   t.ok((await Promise.all(refusals)).every((reply) => /^-BUSY .*\(not_applied\)$/.test(reply)));
-  t.ok(impatient.memory.pops.turn('s', false)?.isWaiting, 'refusals do not make the values count as small');
+  const next = impatient.memory.pops.turn('s', false);
+  t.ok(next?.isWaiting, 'refusals do not make the values count as small');
+  next?.release();
   release();
   await impatient.client.push('s', 'a');
   t.equal(await blocking, '*2 $1 s $1 a', 'a blocking pop has its own timeout');
 
   const { node, server, port, client, memory } = await serveSmallNode(t);
   await client.push('s', 'a');
-  holdPopped(memory, 's');
+  t.teardown(holdPopped(memory, 's'));
   const [resp, http] = [new RespClient(port).say('LPOP s'), ask(port, '/sPop', { body: 's' })];
   await until('two pops to wait', () => memory.waiting === 2);
   await server.close();
@@ -122,6 +125,47 @@ t.test('the first pops of large values wait over HTTP and RESP, but not in the l
   const numbers = (await Promise.all(values)).map((value) => /(\d)\.{299999}/.exec(String(value))?.[1]);
   t.equal(numbers.toSorted().join(''), '012345');
   await until('the memory to be free', () => isFree(memory));
+});
+
+t.test('moves of large values wait like pops, and move each value once', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  for (let n = 0; n < 4; n++) await client.push('s', large(n));
+  await client.stack('s').move('s');
+  const { release } = memory.pops.keep(64 * MIB);
+  const post = (query: string): Promise<string> =>
+    ask(port, `/v1/stacks/s/move?to=taken${query}`, { method: 'POST' }).then(({ text }) => text);
+  const moves = Promise.all([
+    new RespClient(port).say('LMOVE s taken LEFT LEFT'),
+    new RespClient(port).say('BLMOVE s taken LEFT LEFT 0'),
+    post(''),
+    post('&waitMs=60000'),
+  ]);
+  await until('all to wait', async () => memory.waiting === 4 || (await client.size('s').catch(() => 0)) < 4);
+  t.equal(memory.waiting, 4);
+  release();
+  const numbers = (await moves).map((value) => /(\d)\.{299999}/.exec(value)?.[1]);
+  t.equal(numbers.toSorted().join(''), '0123');
+  t.equal(await client.size('taken'), 4);
+});
+
+t.test('the wait for memory counts towards the wait for a value', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  await client.create('s');
+  const release = holdPopped(memory, 's');
+  const polls = Promise.all([
+    new RespClient(port).say('BLPOP s 0.2'),
+    ask(port, '/v1/stacks/s/pop?waitMs=200', { method: 'POST' }).then(({ status }) => status),
+  ]);
+  await until('both to wait', () => memory.waiting === 2);
+  const sinceMs = performance.now();
+  await until('their time to pass', () => performance.now() - sinceMs > 200);
+  const commands = t.capture(RequestWriter.prototype, 'write', Reflect.get(RequestWriter.prototype, 'write'));
+  release();
+  t.strictSame(await polls, ['*-1', 204]);
+  t.strictSame(
+    commands.args().map(([options]) => options?.waitMs),
+    [1, 1],
+  );
 });
 
 t.test('blocking pops that find the stack emptied by others keep no memory', async (t) => {

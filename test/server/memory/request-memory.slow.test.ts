@@ -1,8 +1,9 @@
 // What callers see when the memory of requests is short.
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
-import t from '../../support/tap.ts';
+import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
+import type { InputMemory } from '../../../lib/server/memory/input-memory.ts';
 import type { Reservation } from '../../../lib/server/memory/memory-pool.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
@@ -13,9 +14,10 @@ import { collectGarbage } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
 import { encode, RespClient } from '../resp/support/resp-client.ts';
 import { BinaryClient, pushFrame, receiveFrame, subscribeFrames } from '../support/binary.ts';
+import { memoryOf } from '../support/close-server.ts';
 import { ask } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
-import { limits, memoryOf, serveSmallNode } from './support/small-node.ts';
+import { limits, serveSmallNode, setResidentMib } from './support/small-node.ts';
 
 const MIB = 1 << 20;
 
@@ -27,6 +29,12 @@ function useUp(memory: RequestMemory, keptMib: number): () => void {
   const reservation = read(memory, MIB);
   reservation.keep(keptMib * MIB);
   return reservation.release;
+}
+
+/** Counts bytes as slow uploads do, until the test ends. */
+function arrive(t: Test, memory: InputMemory, mib: number): void {
+  if (!memory.count(mib * MIB)) throw new Error(`${mib} MiB do not fit`);
+  t.teardown(() => void memory.count(-mib * MIB));
 }
 
 t.test('the memory is a share of the limit, unless an option sets it', async (t) => {
@@ -92,7 +100,9 @@ t.test('large reads of all protocols wait, and nothing waits behind them', async
   t.ok(binary === value && http.text === `${value}\n` && resp === `$200000 ${value}`);
   t.match((await change).value, { key: 'key' });
   t.strictSame(memory.findings, []);
-  t.ok(read(memory, MIB).isGranted);
+  const next = read(memory, MIB);
+  t.ok(next.isGranted);
+  next.release();
 });
 
 t.test('slow readers of large results delay neither smaller reads nor watchers', async (t) => {
@@ -136,11 +146,10 @@ t.test('large direct messages wait for memory, and keep their order', async (t) 
   release();
   await until('the last message', () => events.at(-1) === 'last');
   t.strictSame(events, ['small', ...later]);
-  useUp(memory, 127);
-  t.ok(
-    memory.reserve({ kind: 'changes', bytes: MIB, isCopy: true })!.isGranted,
-    'their memory is free again',
-  );
+  t.teardown(useUp(memory, 127));
+  const next = memory.reserve({ kind: 'changes', bytes: MIB, isCopy: true })!;
+  t.ok(next.isGranted, 'their memory is free again');
+  next.release();
 });
 
 t.test('a request for direct messages is completed without those that wait for memory', async (t) => {
@@ -178,7 +187,7 @@ t.test('a burst of small direct messages does not wait for memory', async (t) =>
   t.teardown(() => subscriber.destroy());
   subscriber.socket.write(subscribeFrames('news'));
   await subscriber.frame(2);
-  useUp(memory, 128);
+  t.teardown(useUp(memory, 128));
   const topic = client.topic('news', { durable: false });
   await topic.publish('first');
   await subscriber.frame(3);
@@ -198,8 +207,9 @@ t.test('a client may send a long pipeline before it reads any reply', async (t) 
 
 t.test('a blocking pop whose client has left behind a large command takes nothing', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  memory.frames.count(16 * MIB);
-  memory.frames.wholes.reserve(16 * MIB);
+  setResidentMib(t, 512);
+  arrive(t, memory.frames, 16);
+  t.teardown(memory.frames.wholes.reserve(16 * MIB).release);
   const { socket } = new RespClient(port);
   socket.end(`BLPOP s 0\r\n${encode('LPUSH', 'other', 'x'.repeat(2_000_000)).toString().slice(0, -10)}`);
   await once(socket, 'close');
@@ -210,7 +220,8 @@ t.test('a blocking pop whose client has left behind a large command takes nothin
 t.test('large uploads are paused, and a stalled one gives way to them', async (t) => {
   const { port, client, memory } = await serveSmallNode(t, { headersTimeoutMs: 1000 });
   const { frames, bodies } = memory;
-  frames.count(16 * MIB);
+  setResidentMib(t, 512);
+  arrive(t, frames, 16);
   const taken = frames.wholes.reserve(11 * MIB);
   const stalled = new BinaryClient(port);
   stalled.socket.write(pushFrame(1, 's', 'x'.repeat(2_000_000)).subarray(0, 100_000));
@@ -222,8 +233,8 @@ t.test('large uploads are paused, and a stalled one gives way to them', async (t
   await until('both to wait', () => frames.wholes.waiting.size === 2);
   t.equal(await new RespClient(port).say('push s small'), ':1');
   for (const bytes of [100_000, 1_000_000]) await client.push('smaller', 'x'.repeat(bytes));
-  bodies.count(4 * MIB);
-  bodies.wholes.reserve(4 * MIB);
+  arrive(t, bodies, 4);
+  t.teardown(bodies.wholes.reserve(4 * MIB).release);
   t.equal(
     (await ask(port, '/sPush', { body: `smaller,${'x'.repeat(200_000)}` })).text,
     '3\n',
@@ -234,6 +245,43 @@ t.test('large uploads are paused, and a stalled one gives way to them', async (t
   t.strictSame([`:${String((await binary.frame(2)).value)}`, await resp].sort(), [':2', ':3']);
   t.equal(frames.wholes.workBytes, 0);
   t.ok(new RequestMemory({}, 4096 * MIB).frames.count(1024 * MIB), 'at full size, no upload waits');
+});
+
+t.test('uploads take up to half of the free memory before any waits', async (t) => {
+  const arrivedMib = (t: Test, residentMib: number, given = {}): number[] => {
+    setResidentMib(t, residentMib);
+    const { frames, bodies } = new RequestMemory(given, 512 * MIB);
+    return [frames, bodies].map((memory) => {
+      let mib = 0;
+      while (mib < 1000 && memory.count(MIB)) mib++;
+      return mib;
+    });
+  };
+  t.test('an empty node', async (t) => t.strictSame(arrivedMib(t, 128), [192, 32]));
+  t.test('a full cache', async (t) => t.strictSame(arrivedMib(t, 460), [26, 26]));
+  t.test('no free memory', async (t) => t.strictSame(arrivedMib(t, 600), [16, 4]));
+  t.test('an option', async (t) => t.equal(arrivedMib(t, 128, { maxTotalBodyBytes: 4 * MIB })[1], 2));
+  t.test('before the last resort closes connections', async (t) => {
+    setResidentMib(t, 128);
+    const { frames, input } = new RequestMemory({}, 2048 * MIB);
+    t.ok(frames.count(300 * MIB));
+    input.add(200 * MIB);
+    t.notOk(frames.count(MIB));
+  });
+});
+
+t.test('slow uploads do not delay a push while the node has ample memory', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t, { headersTimeoutMs: 600_000 });
+  setResidentMib(t, 220);
+  const frame = pushFrame(1, 'photos', 'x'.repeat(1_000_000));
+  for (let n = 0; n < 20; n++) {
+    const slow = new BinaryClient(port);
+    t.teardown(() => slow.destroy());
+    slow.socket.write(frame.subarray(0, 900_000));
+  }
+  await until('the uploads', () => memory.input.bytes >= 20 * 900_000 || memory.waiting > 0);
+  t.equal(memory.waiting, 0);
+  t.equal(await client.push('reports', 'x'.repeat(300_000)), 1);
 });
 
 t.test('a connection with popped values is not closed for their size', async (t) => {

@@ -1,6 +1,7 @@
 import type { Test } from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import type { Server, ServerLimits, ServerOptions } from '../../../lib/server/index.ts';
+import { closeServer } from './close-server.ts';
 import { FakeNode } from './fake-node.ts';
 
 /** A server, closed with the test, and the node behind it. */
@@ -16,6 +17,6 @@ export async function openServer(
     limits: { closeGraceMs: 500, ...limits },
     ...options,
   });
-  t.teardown(() => server.close());
+  t.teardown(() => closeServer(server));
   return { node, server, port: server.port };
 }

@@ -1,13 +1,17 @@
 import { Client } from '../../../../lib/client/index.ts';
-import type { ServerState } from '../../../../lib/server/connections/server-state.ts';
 import type { RaftNode } from '../../../../lib/node/node.ts';
 import { type Server, type ServerLimits, startServer } from '../../../../lib/server/index.ts';
 import type { RequestMemory } from '../../../../lib/server/memory/request-memory.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 import type { Test } from '../../../support/tap.ts';
+import { closeServer, memoryOf } from '../../support/close-server.ts';
 
 export const limits: Partial<ServerLimits> = { commandTimeoutMs: 60_000 };
-export const memoryOf = (server: unknown): RequestMemory => (server as ServerState).memory;
+
+/** Lets the process seem to have this size until the test ends. */
+export function setResidentMib(t: Test, mib: number): void {
+  t.intercept(process.memoryUsage, 'rss', { value: () => mib << 20 });
+}
 
 /** Starts a server whose node has 512 MiB, and a client of it. */
 export async function serveSmallNode(
@@ -16,7 +20,7 @@ export async function serveSmallNode(
 ): Promise<{ node: RaftNode; server: Server; port: number; client: Client; memory: RequestMemory }> {
   const node = Object.defineProperty(await startOneNode(t), 'memoryLimitBytes', { value: 512 << 20 });
   const server = await startServer({ node, listen: { port: 0 }, limits: { ...limits, ...given } });
-  t.teardown(() => server.close());
+  t.teardown(() => closeServer(server));
   const client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
   t.teardown(() => client.close());
   return { node, server, port: server.port, client, memory: memoryOf(server) };

@@ -1,0 +1,100 @@
+// A shortage of memory must not stop a pipeline, whenever its client reads.
+import t, { type Test } from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import type { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
+import { until } from '../../support/until.ts';
+import { encode, RespClient } from '../resp/support/resp-client.ts';
+import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
+import { closeServer } from '../support/close-server.ts';
+import { HoldingNode } from '../support/holding-node.ts';
+import { limits, serveSmallNode } from './support/small-node.ts';
+
+const MIB = 1 << 20;
+const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
+  Array.from({ length: count }, (_, n) => make(n));
+const valueOf = (n: number, bytes: number): string => `<${n}>`.padEnd(bytes, '.');
+
+/** Acts as if other clients held all the memory for replies, and never read. */
+function holdReplies(t: Test, memory: RequestMemory): void {
+  const ofReads = memory.reserve({ kind: 'read', bytes: MIB, isCopy: true })!;
+  ofReads.keep(128 * MIB);
+  t.teardown(ofReads.release);
+  t.teardown(memory.pops.keep(128 * MIB).release);
+  memory.output.add(256 * MIB);
+  t.teardown(() => memory.output.add(-256 * MIB));
+}
+
+// The replies stay below `pauseOutputBytes`.
+for (const [command, count, bytes] of [
+  ['LPOP in', 8, 1_000_000],
+  ['LMOVE in taken LEFT LEFT', 8, 1_000_000],
+  ['LPOP in', 250, 30_000],
+  ['LINDEX in 0', 8, 1_000_000],
+  ['LINDEX in 0', 250, 30_000],
+] as const)
+  t.test(`${count} × ${command} of ${bytes} bytes and pushes, all written before any read`, async (t) => {
+    const { port, client, memory } = await serveSmallNode(t);
+    await Promise.all(times(count, (n) => client.push('in', valueOf(n, bytes))));
+    await client.stack('in').move('in');
+    await client.create('out');
+    holdReplies(t, memory);
+    const redis = new RespClient(port);
+    t.teardown(() => void redis.socket.destroy());
+    const pushes = times(8, (n) => encode('LPUSH', 'out', valueOf(n, 1_000_000)));
+    redis.socket.pause();
+    const replies = redis.say(...times(count, () => command), ...pushes);
+    await until('the pushes', async () => (await client.size('out')) === 8);
+    redis.socket.resume();
+    t.strictSame(
+      (await replies).match(/<\d+>/g),
+      times(count, (n) => `<${count - 1 - (command.startsWith('LINDEX') ? 0 : n)}>`),
+      'the client has received each value',
+    );
+  });
+
+t.test('the writes of a client that is behind with its reads do not wait for other clients', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  await client.push('in', valueOf(0, 30_000));
+  await client.create('out');
+  holdReplies(t, memory);
+  const slow = new BinaryClient(port);
+  t.teardown(() => slow.destroy());
+  slow.socket.pause();
+  let id = 0;
+  await until('unsent replies', () => {
+    if (memory.output.bytes > 256 * MIB + 100_000) return true;
+    slow.socket.write(Buffer.concat(times(8, () => topFrame(++id, 'in'))));
+    return false;
+  });
+  slow.socket.write(Buffer.concat(times(300, () => topFrame(++id, 'in'))));
+  for (const size of [1, 2, 3]) {
+    slow.socket.write(pushFrame(++id, 'out', size));
+    await until('the push', async () => (await client.size('out')) === size);
+  }
+  t.ok(memory.output.bytes < 260 * MIB, 'its reads wait meanwhile');
+  slow.socket.resume();
+  await slow.frame(1 + id);
+});
+
+t.test('as many pipelined pops start together as fit into `pauseOutputBytes`', async (t) => {
+  const holding = await HoldingNode.start(t);
+  const server = await startServer({
+    node: holding.node,
+    listen: { port: 0 },
+    limits: { ...limits, pauseOutputBytes: 3_100_000 },
+  });
+  t.teardown(() => closeServer(server));
+  await using local = Client.local(holding.real, { timeoutMs: 60_000 });
+  await Promise.all(times(25, (n) => local.push('in', valueOf(n, 300_000))));
+  const redis = new RespClient(server.port);
+  await redis.say('LPUSH session 1');
+  holding.hold();
+  const replies = redis.say(...times(25, () => 'LPOP in'));
+  await holding.untilHeld(10);
+  holding.release();
+  t.strictSame(
+    (await replies).match(/<\d+>/g),
+    times(25, (n) => `<${24 - n}>`),
+  );
+});
