@@ -54,4 +54,4 @@ for (const [name, protocol, hasTls] of [
   ['slow readers of 10 MB', 'RESP', false],
   ['idle connections that have read 1 MB', 'binary', true],
 ] as const)
-  t.test(`${name}, ${protocol}`, { skip: SKIP }, (t) => checkCrowd(t, CROWDS[name]!, protocol, hasTls));
+  t.test(`${name}, ${protocol}`, { skip: SKIP }, (t) => checkCrowd(t, CROWDS[name]!, protocol, { hasTls }));

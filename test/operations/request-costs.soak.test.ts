@@ -17,8 +17,14 @@ for (const [name, crowd] of Object.entries(CROWDS))
   for (const protocol of crowd.protocols ?? PROTOCOLS)
     for (const hasTls of [false, true])
       t.test(`${crowd.callers} ${name}, ${protocol}${hasTls ? ', TLS' : ''}`, { skip }, (t) =>
-        checkCrowd(t, crowd, protocol, hasTls),
+        checkCrowd(t, crowd, protocol, { hasTls }),
       );
+
+for (const [name, crowd] of Object.entries(CROWDS))
+  if ((crowd.protocols ?? PROTOCOLS).includes('RESP'))
+    t.test(`${crowd.callers} ${name}, RESP, written before it is read`, { skip }, (t) =>
+      checkCrowd(t, crowd, 'RESP', { writesFirst: true }),
+    );
 
 for (const kind of ['stack', 'queue'] as const)
   t.test(`200 clients of the library take 2 MB from a ${kind}`, { skip }, (t) => checkConsumers(t, kind));

@@ -26,6 +26,7 @@ import {
   nodeCertificate,
   writeCertificates,
 } from '../../transport/certificates/support/certificate-files.ts';
+import { startBystander } from './bystander.ts';
 
 export const PROTOCOLS = ['binary', 'HTTP', 'RESP'] as const;
 export type Protocol = (typeof PROTOCOLS)[number];
@@ -42,6 +43,16 @@ export interface Crowd {
   readonly reads?: 'late' | 'in turn';
   /** Causes the answers to requests that wait for a change. */
   change?(client: Client): Promise<unknown>;
+  /** Set if each caller takes one of the values of `pushNumbered`. */
+  readonly consumes?: boolean;
+  /** Set if the node does not delay these callers, so that the operator must allow for them. */
+  readonly isUnbounded?: boolean;
+}
+
+export interface CrowdOptions {
+  readonly hasTls?: boolean;
+  /** Whether each RESP caller sends pushes behind its request, and reads nothing until it has written them all. */
+  readonly writesFirst?: boolean;
 }
 
 export const SKIP: string | false = process.platform !== 'linux' && 'the resident memory is read from /proc';
@@ -53,6 +64,32 @@ const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
   Array.from({ length: count }, (_, n) => make(n));
 /** A value that every text protocol must convert to JSON. */
 const record = (bytes: number): object => ({ text: 'x'.repeat(bytes) });
+
+/** The formula of docs/sizing.md for callers that the node does not delay. */
+const allowedMib = (callers: number, bytesEach: number): number =>
+  LIMIT_MIB + Math.round((2 * callers * bytesEach) / 2 ** 20);
+
+async function pushNumbered(client: Client, count: number): Promise<void> {
+  for (let n = 0; n < count; n++) await client.push('s', { id: `<${n}>`, ...record(2 * MB) });
+}
+
+/** Returns 200 slow consumers of a record of 2 MB. If they are `woken`, the values arrive after their requests. */
+function consumers(HTTP: Buffer, RESP: Buffer, { woken = false } = {}): Crowd {
+  const callers = 200;
+  const fill = (client: Client): Promise<void> => pushNumbered(client, callers);
+  return {
+    callers,
+    answerBytes: 2 * MB,
+    reads: 'late',
+    protocols: ['HTTP', 'RESP'],
+    consumes: true,
+    async prepare(client) {
+      if (!woken) await fill(client);
+      return { HTTP, RESP };
+    },
+    ...(woken && { change: fill, isUnbounded: true }),
+  };
+}
 
 function http(line: string, body = ''): Buffer {
   const headers = `Host: localhost\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`;
@@ -77,6 +114,12 @@ function readersOf(value: unknown, count = 1): Crowd['prepare'] {
     };
   };
 }
+
+const BLOCKING_POPS = [http('POST /v1/stacks/s/pop?waitMs=60000'), encode('BLPOP', 's', '0')] as const;
+const BLOCKING_MOVES = [
+  http('POST /v1/stacks/s/move?to=taken&waitMs=60000'),
+  encode('BLMOVE', 's', 'taken', 'LEFT', 'LEFT', '0'),
+] as const;
 
 export const CROWDS: Readonly<Record<string, Crowd>> = {
   'slow readers of 10 MB': {
@@ -132,34 +175,20 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
       };
     },
   },
-  'slow consumers of a record of 2 MB': {
-    callers: 200,
-    answerBytes: 2 * MB,
-    reads: 'late',
-    protocols: ['HTTP', 'RESP'],
-    async prepare(client) {
-      for (let n = 0; n < 200; n++) await client.push('s', record(2 * MB));
-      return { HTTP: http('POST /v1/stacks/s/pop'), RESP: encode('LPOP', 's') };
-    },
-  },
-  'slow consumers that block for a record of 2 MB': {
-    callers: 200,
-    answerBytes: 2 * MB,
-    reads: 'late',
-    protocols: ['HTTP', 'RESP'],
-    async prepare(client) {
-      for (let n = 0; n < 200; n++) await client.push('s', record(2 * MB));
-      return { HTTP: http('POST /v1/stacks/s/pop?waitMs=60000'), RESP: encode('BLPOP', 's', '0') };
-    },
-  },
-  // A node refuses no pop outside an ordered session, because its retry could overtake later commands.
+  'slow consumers of a record of 2 MB': consumers(http('POST /v1/stacks/s/pop'), encode('LPOP', 's')),
+  'slow consumers that block for a record of 2 MB': consumers(...BLOCKING_POPS),
+  'slow consumers that move a record of 2 MB': consumers(...BLOCKING_MOVES),
+  'slow consumers that are woken for a record of 2 MB': consumers(...BLOCKING_POPS, { woken: true }),
+  'slow consumers that are woken to move a record of 2 MB': consumers(...BLOCKING_MOVES, { woken: true }),
   'slow consumers that all pop 2 MB at once': {
-    callers: 50,
+    callers: 200,
     answerBytes: 2 * MB,
     reads: 'late',
     protocols: ['binary'],
+    consumes: true,
+    isUnbounded: true,
     async prepare(client) {
-      for (let n = 0; n < 50; n++) await client.push('s', record(2 * MB));
+      await pushNumbered(client, 200);
       const pop = new ByteWriter();
       encodeCommand(pop, 1, 0, 0, 0, encodeValue([StackOp.pop, 's']));
       return { binary: pop.take() };
@@ -213,7 +242,12 @@ export async function connectionKib(t: Test, protocol: Protocol, hasTls: boolean
 }
 
 /** Starts a node, sends it a crowd, and checks its answers and its memory. */
-export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasTls: boolean): Promise<void> {
+export async function checkCrowd(
+  t: Test,
+  crowd: Crowd,
+  protocol: Protocol,
+  { hasTls = false, writesFirst = false }: CrowdOptions = {},
+): Promise<void> {
   const cluster = await startSmallNode(t, hasTls);
   const node = cluster.nodes[0]!;
   const client = await cluster.client({ timeoutMs: 120_000 });
@@ -222,11 +256,16 @@ export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasT
   t.teardown(() => sockets.forEach((socket) => socket.destroy()));
   for (let n = 0; n < crowd.callers; n++) sockets.push(await open(node.clientPort, protocol, hasTls));
 
+  const bystander = await startBystander(t, await cluster.client());
+
   const answers: Promise<string>[] = [];
+  const ledger: string[] = [];
+  const pushes = Buffer.concat(times(writesFirst ? 4 : 0, () => encode('LPUSH', 'out', 'x'.repeat(32_000))));
+  const pipeline = Buffer.concat([request, pushes]);
   for (const socket of sockets) {
-    answers.push(answerOf(socket, protocol, crowd.answerBytes, request));
-    if (crowd.reads === 'late') socket.pause();
-    socket.write(request);
+    answers.push(answerOf(socket, protocol, crowd.answerBytes, writesFirst ? null : request, ledger));
+    if (crowd.reads === 'late' || writesFirst) socket.pause();
+    socket.write(pipeline, () => void (crowd.reads === 'late' || socket.resume()));
     if (crowd.reads === 'in turn') await answers.at(-1);
   }
   if (crowd.change !== undefined) {
@@ -236,30 +275,43 @@ export async function checkCrowd(t: Test, crowd: Crowd, protocol: Protocol, hasT
   if (crowd.reads === 'late') await untilSettled(node);
   t.equal((await fetch(`${node.url}/healthz`)).status, 200, 'the node is healthy meanwhile');
   t.equal(await client.push('other', 1), 1, 'a small request is served meanwhile');
+  await bystander.nextRound();
   for (const socket of sockets) socket.resume();
   t.strictSame([...new Set(await Promise.all(answers))], ['OK'], 'every caller gets its answer');
+  if (crowd.consumes === true) checkLedger(t, ledger, crowd.callers);
+  if (writesFirst)
+    await until('the pushes', async () => (await client.size('out').catch(() => 0)) === 4 * crowd.callers);
+  await bystander.check();
+  const isUnbounded = crowd.isUnbounded === true || writesFirst;
+  const bytesEach = Math.max(crowd.answerBytes, pushes.length);
+  checkPeak(t, node, isUnbounded ? allowedMib(crowd.callers, bytesEach) : LIMIT_MIB);
+}
+
+function checkLedger(t: Test, ledger: readonly string[], count: number): void {
+  t.strictSame(ledger.toSorted(), times(count, (n) => `<${n}>`).toSorted(), 'each value arrives once');
+}
+
+function checkPeak(t: Test, node: TestNode, maxMib: number): void {
   const peakMib = peakMibOf(node);
-  t.ok(peakMib <= LIMIT_MIB, `the node has used at most ${peakMib} MiB`);
+  t.ok(peakMib <= maxMib, `the node has used at most ${peakMib} of ${maxMib} MiB`);
 }
 
 /** Lets 200 clients of the library each take a value of 2 MB at the same moment, and checks the values and the node's memory. */
 export async function checkConsumers(t: Test, kind: 'stack' | 'queue'): Promise<void> {
   const cluster = await startSmallNode(t, false);
   const clients = await Promise.all(times(200, () => cluster.client({ timeoutMs: 120_000 })));
-  for (const [n, client] of clients.entries()) {
-    const value = { n, ...record(2 * MB) };
-    await (kind === 'stack' ? client.push('s', value) : client.queue('s').push(value));
-  }
+  const [producer] = clients as [Client];
+  if (kind === 'stack') await pushNumbered(producer, 200);
+  else for (let n = 0; n < 200; n++) await producer.queue('s').push({ id: `<${n}>`, ...record(2 * MB) });
+  const bystander = await startBystander(t, await cluster.client());
   const take = async (client: Client): Promise<unknown> =>
     kind === 'stack' ? client.pop('s') : (await client.queue('s').take({ leaseMs: 600_000 }))!.value;
-  const numbers = await Promise.all(clients.map(async (client) => ((await take(client)) as { n: number }).n));
-  t.strictSame(
-    numbers.toSorted((a, b) => a - b),
-    [...clients.keys()],
-    'each value arrives once',
+  const ledger = await Promise.all(
+    clients.map(async (client) => ((await take(client)) as { id: string }).id),
   );
-  const peakMib = peakMibOf(cluster.nodes[0]!);
-  t.ok(peakMib <= LIMIT_MIB, `the node has used at most ${peakMib} MiB`);
+  checkLedger(t, ledger, 200);
+  await bystander.check();
+  checkPeak(t, cluster.nodes[0]!, allowedMib(200, 2 * MB));
 }
 
 export function peakMibOf({ pid }: TestNode): number {
@@ -274,15 +326,20 @@ async function open(port: number, protocol: Protocol, hasTls: boolean): Promise<
   return socket;
 }
 
-/** Resolves to `OK`, or to what went wrong. */
+/**
+ * Resolves to `OK`, or to what went wrong. Adds the ID of a value from `pushNumbered` to `ledger`.
+ *
+ * @param retry is sent again if a RESP pop is refused
+ */
 function answerOf(
   socket: Socket,
   protocol: Protocol,
   wantedBytes: number,
-  request: Uint8Array,
+  retry: Uint8Array | null,
+  ledger: string[],
 ): Promise<string> {
   return new Promise((resolve) => {
-    let bytes = 0;
+    let [bytes, head] = [0, ''];
     socket.on('close', () => resolve('the connection was closed'));
     socket.on('data', (chunk: Buffer) => {
       // A request for direct messages is completed without them after some time.
@@ -291,13 +348,17 @@ function answerOf(
       if (bytes === 0) {
         const text = chunk.toString('latin1', 0, 500);
         // A RESP pop has no timeout of its own, and its turn may come later than the default one.
-        if (/^-BUSY too many large values/.test(text)) return void socket.write(request);
+        if (retry !== null && /^-BUSY too many large values/.test(text)) return void socket.write(retry);
         const isOk =
           protocol === 'binary' ? frameFlags(chunk, 0) === Status.ok : /^([$*:]|HTTP\S+ 200)/.test(text);
         if (!isOk) resolve(text);
       }
+      if (bytes < 1000) head += chunk.toString('latin1', 0, 1000);
+      if (bytes < wantedBytes && bytes + chunk.length >= wantedBytes) {
+        ledger.push(...(/<\d+>/.exec(head) ?? []));
+        resolve('OK');
+      }
       bytes += chunk.length;
-      if (bytes >= wantedBytes) resolve('OK');
     });
   });
 }
