@@ -17,6 +17,7 @@ import type { Claim, RawResult } from '../memory/request-memory.ts';
 import type { Form } from './content-types.ts';
 import { emptyReply, errorReply, type Reply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
+import { proxyPrefix } from './proxy-prefix.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
 import { copiedValue, replyNow, replySteps, replyWeightOf } from './result-reply.ts';
@@ -299,15 +300,12 @@ function formOf(request: Request, { view }: OperationRequest, usual: Form): Form
   throw malformed('format must be json or text');
 }
 
-/** A path of plain segments. Anything else could end the link, or lead to another host. */
-const PROXY_PREFIX = /^((?:\/[\w.~%-]+)+)\/?$/;
-
 /** The link is not relative, because programs append it to the node's address. */
 function linkAfter(next: Datum, { incoming, segments, query, namespace }: Request): string {
   const more = new URLSearchParams(query);
   if (namespace !== undefined) more.set('namespace', namespace);
   more.set('after', typeof next === 'string' ? next : JSON.stringify(next));
-  const prefix = PROXY_PREFIX.exec(String(incoming.headers['x-forwarded-prefix']))?.[1] ?? '';
+  const prefix = proxyPrefix(incoming);
   // A client may send characters unencoded that would end the link.
   return `${prefix}/${segments.map((segment) => encodeURIComponent(decoded(segment))).join('/')}?${more.toString()}`;
 }

@@ -17,6 +17,7 @@ import {
 import { isPlain, plainBody } from '../http-content.ts';
 import { Request } from '../http-request.ts';
 import { METHODS, type Route, titleOf } from '../http-routes.ts';
+import { targetBelowPrefix } from '../proxy-prefix.ts';
 import { recordAdminReply } from '../../audit/audit-events.ts';
 import { NOT_RECORDED } from '../../audit/audit-log.ts';
 import type { Exchange, HttpConnection } from './http-connection.ts';
@@ -59,7 +60,7 @@ export class RequestAnswerer {
     const { incoming, outgoing } = exchange;
     const { httpTotals, log, places } = this.#server;
     normalize(incoming);
-    const route = this.#findRoute(incoming);
+    const route = this.#routeOf(incoming);
     let reply: Reply;
     try {
       reply = await this.#replyTo(exchange, route);
@@ -105,6 +106,16 @@ export class RequestAnswerer {
 
   #endWaits(): void {
     this.#closing.abort(new CordwoodError('SHUTTING_DOWN', 'this node is stopping'));
+  }
+
+  /** Finds the route, and removes a repeated proxy prefix from the request, so that all later steps see the plain path. */
+  #routeOf(incoming: IncomingMessage): Route | Reply {
+    const route = this.#findRoute(incoming);
+    const plain = targetBelowPrefix(incoming);
+    // Behind the prefix `/v1/stacks`, `/v1/stacks/v1/top` still means the stack named `v1`.
+    if (plain === null || (!('status' in route) && route.path.startsWith('/v1/'))) return route;
+    incoming.url = plain;
+    return this.#findRoute(incoming);
   }
 
   /** All steps of a request, in order. An error that is thrown here becomes the reply, and the body is not read. */
