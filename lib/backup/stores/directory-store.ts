@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
+import { inheritOwnerInBackground, writesAsOwner } from '../../log/disk/ownership.ts';
 import type { BackupPage, BackupStore } from './backup-store.ts';
 import { type FileCalls, inPool } from './file-calls.ts';
 
@@ -22,6 +23,7 @@ export class DirectoryStore implements BackupStore {
   /** Of the file system on which the mark was last seen. */
   #device: number | null = null;
   #isSwept = false;
+  #lastFolder: Promise<unknown> = Promise.resolve();
 
   /**
    * `needsMark`: a directory that was not prepared for a backup is unavailable, and not empty. `noteFile` remembers where the
@@ -89,6 +91,7 @@ export class DirectoryStore implements BackupStore {
     const file = this.#noteFile;
     if (file === undefined || this.#device === (await deviceOf(path.dirname(file), this.#fs))) return;
     await this.#fs('writeFile', file, await this.#note());
+    await inheritOwnerInBackground(file, this.#fs);
   }
 
   async #isOnAnotherVolume(): Promise<boolean> {
@@ -126,22 +129,31 @@ export class DirectoryStore implements BackupStore {
     const file = path.join(this.#root, name);
     const unfinished = path.join(this.#root, UNFINISHED, randomBytes(12).toString('hex'));
     await this.#checkMark();
-    await makeFolder(path.dirname(unfinished), this.#fs);
+    await this.#makeFolder(path.dirname(unfinished));
     if (!this.#isSwept) await this.#sweep();
     try {
       const handle = await this.#fs('open', unfinished, 'wx', 0o600);
       try {
+        await inheritOwnerInBackground(unfinished, this.#fs);
         await this.#fs('writeFile', handle, bytes);
         await this.#fs('fdatasync', handle);
       } finally {
         await this.#fs('close', handle);
       }
-      await makeFolder(path.dirname(file), this.#fs);
+      await this.#makeFolder(path.dirname(file));
       await this.#fs(publish, unfinished, file);
       await syncFolder(path.dirname(file), this.#fs);
     } finally {
       await this.#fs('rm', unfinished, { force: true });
     }
+  }
+
+  /** Under root, one at a time: whatever is created in a folder that does not have its owner yet would stay with root. */
+  #makeFolder(folder: string): Promise<void> {
+    if (!writesAsOwner()) return makeFolder(folder, this.#fs);
+    const making = this.#lastFolder.then(() => makeFolder(folder, this.#fs));
+    this.#lastFolder = making.catch(() => undefined);
+    return making;
   }
 
   async #sweep(): Promise<void> {
@@ -168,8 +180,11 @@ async function makeFolder(folder: string, fs: FileCalls): Promise<void> {
   if (first === undefined) return;
   // On Windows, `first` has the prefix of long paths.
   const top = path.toNamespacedPath(first);
-  for (let made = folder; path.toNamespacedPath(made).length >= top.length; made = path.dirname(made))
-    await syncFolder(path.dirname(made), fs);
+  const made: string[] = [];
+  for (let each = folder; path.toNamespacedPath(each).length >= top.length; each = path.dirname(each))
+    made.push(each);
+  for (const each of made.toReversed()) await inheritOwnerInBackground(each, fs);
+  for (const each of made) await syncFolder(path.dirname(each), fs);
 }
 
 async function syncFolder(folder: string, fs: FileCalls): Promise<void> {

@@ -15,10 +15,14 @@ interface Results {
 }
 type Name =
   | keyof Results
+  | 'access'
   | 'close'
   | 'fdatasync'
+  | 'fstat'
   | 'fsync'
+  | 'lchown'
   | 'link'
+  | 'lstat'
   | 'rename'
   | 'rm'
   | 'rmdir'

@@ -1,4 +1,5 @@
 import { type FileHandle, open, stat } from 'node:fs/promises';
+import { inheritOwnerInBackground } from '../../log/disk/ownership.ts';
 import { renameWhenUnshared } from '../../log/disk/sharing.ts';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
@@ -264,8 +265,10 @@ class AuditFile {
       await this.close();
       if (isInPlace) await this.#setAside();
     }
-    this.#file = await open(this.#path, 'a', 0o600);
-    return [this.#file, (await this.#file.stat()).size];
+    const file = (this.#file = await open(this.#path, 'a', 0o600));
+    const { size } = await file.stat();
+    if (size === 0) await inheritOwnerInBackground(this.#path);
+    return [file, size];
   }
 
   async #setAside(): Promise<void> {

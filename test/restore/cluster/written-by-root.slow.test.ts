@@ -1,7 +1,11 @@
 // Commands that root runs on the data of a service user.
 import { chmodSync, chownSync, copyFileSync, lchownSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
+import { setEnvironmentData } from 'node:worker_threads';
 import t from '../../support/tap.ts';
 import { Client, collection, defineMachine, RaftNode } from '../../../lib/index.ts';
+import { DirectoryStore } from '../../../lib/backup/stores/directory-store.ts';
+import { writeAsOwner } from '../../../lib/log/disk/ownership.ts';
+import { AuditLog } from '../../../lib/server/audit/audit-log.ts';
 import { freePortRange, freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -13,6 +17,8 @@ const SERVICE = 65_534;
 const base = testDir(t);
 const [port, peerPort] = await freePorts(2);
 const cluster = `127.0.0.1:${peerPort}`;
+/** The first test writes it. */
+const continuous = `${base}/state/backups/continuous`;
 
 /** Only root can read it. */
 const backup = `${base}/stacks.backup`;
@@ -52,7 +58,8 @@ t.test('restore, start and recover write as the owner of the directory above', {
   check('restore into an empty directory of root');
 
   const args = ['start', ...place, '--port', `${port}`, '--data', `${state}/new/node`];
-  const node = start(process.execPath, [PROGRAM, ...args, '--backup-to', `${base}/continuous`]);
+  const files = ['--backup-to', continuous, '--audit', `${state}/audit.log`];
+  const node = start(process.execPath, [PROGRAM, ...args, ...files]);
   t.teardown(() => node.child.kill('SIGKILL') && node.finished);
   await until('the node is ready', () =>
     fetch(`http://127.0.0.1:${port}/readyz`).then(
@@ -62,11 +69,12 @@ t.test('restore, start and recover write as the owner of the directory above', {
   );
   await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: PATIENCE_MS });
   await client.push('woodpile', 'birch');
-  await until('the backup', async () => (await run(['inspect', `${base}/continuous`])).code === 0);
+  await until('the backup', async () => (await run(['inspect', continuous])).code === 0);
   await client.close();
   node.child.kill('SIGTERM');
   const { stdout, stderr } = await node.finished;
-  check('start');
+  check('start, with its audit log and its backup');
+  t.ok(readdirSync(state).includes('audit.log'));
   t.match(stdout + stderr, `runs as root, and gives the files in its data directory to user ${SERVICE}`);
 
   await succeeds(
@@ -79,8 +87,8 @@ t.test('restore, start and recover write as the owner of the directory above', {
     '--yes',
   );
   check('recover');
-  await succeeds('restore', `${base}/continuous`, '--voters', '2', '--data', `${state}/new-replicas`);
-  await succeeds('restore', `${base}/continuous`, '--voters', '2', '--data', `${state}/new-replicas`);
+  await succeeds('restore', continuous, '--voters', '2', '--data', `${state}/new-replicas`);
+  await succeeds('restore', continuous, '--voters', '2', '--data', `${state}/new-replicas`);
   check('restore of replicas, which moves the old slots aside');
 });
 
@@ -120,6 +128,32 @@ t.test('so does settle', { skip }, async (t) => {
   t.strictSame(ownersBelow(state), [`${SERVICE}:${SERVICE}`]);
 });
 
+t.test('so do concurrent writes to a backup, and the rotation of the audit log', { skip }, async (t) => {
+  writeAsOwner();
+  t.teardown(() => setEnvironmentData('cordwood.writesAsOwner', false));
+  const [service, root] = [directoryOf(SERVICE, 'outputs'), directoryOf(0, 'outputs-of-root')];
+  for (const state of [service, root]) {
+    const store = new DirectoryStore(`${state}/a/backup`);
+    await Promise.all(
+      Array.from({ length: 20 }, (_, n) => store.put(`histories/${n % 3}/${n}/x`, Buffer.of(n))),
+    );
+    const audit = new AuditLog({
+      path: `${state}/audit`,
+      node: 1,
+      writes: false,
+      strict: false,
+      maxFileBytes: 1,
+    });
+    await until('the rotation', () => {
+      audit.record({ actor: null, action: 'start', outcome: 'ok' });
+      return readdirSync(state).includes('audit.1');
+    });
+    await audit.close();
+  }
+  t.strictSame(ownersBelow(service), [`${SERVICE}:${SERVICE}`]);
+  t.strictSame(ownersBelow(root), ['0:0']);
+});
+
 t.test("below root's own directory, the files stay root's", { skip }, async (t) => {
   mkdirSync(`${directoryOf(SERVICE, 'home')}/of-root`);
   await succeeds('restore', backup, '--cluster', cluster, '--data', `${base}/home/of-root/data`);
@@ -138,7 +172,7 @@ t.test(
       id: 1,
       cluster: [cluster],
       dataDir: `${state}/node`,
-      backupTo: { url: `${base}/continuous`, waitForRestore: true },
+      backupTo: { url: continuous, waitForRestore: true },
       joinSignal: stop.signal,
       logger: { debug() {}, info() {}, warn, error: warn },
     });
