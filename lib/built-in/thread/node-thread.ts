@@ -12,6 +12,7 @@ import { LeaderTasks } from '../../node/members/leader-tasks.ts';
 import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
+import { shareHeapFlags } from '../../node/shortage/memory-limits.ts';
 import { Preloads, type ThreadFlags } from '../../util/preloads.ts';
 import { withPrivatePort } from '../../util/private-port.ts';
 import { systemRuntime } from '../../util/runtime.ts';
@@ -70,6 +71,7 @@ export class NodeThread {
   ) {
     const { port1, port2 } = new MessageChannel();
     const bell = new Int32Array(new SharedArrayBuffer(4));
+    shareHeapFlags();
     const memory = lendMemoryShare();
     const data: Omit<NodeThreadData, 'port'> = { blocking: { port: port2, bell }, memory: memory.share };
     let worker: Worker;

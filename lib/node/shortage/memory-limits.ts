@@ -7,6 +7,8 @@ import { attempt } from '../../log/disk/disk-error.ts';
 
 const MIB = 1 << 20;
 const CGROUPS = '/sys/fs/cgroup';
+/** A key of the environment data, which threads inherit. */
+const FLAGS = 'cordwood.processFlags';
 
 type Read = (path: string) => string | null;
 
@@ -75,11 +77,22 @@ function tightestCgroup(read: Read): { readonly limitBytes: number; readonly fil
 /** Returns the size of the old generation at which V8 aborts this thread. */
 export function heapLimitBytes(): number {
   const totalBytes = getHeapStatistics().heap_size_limit || Infinity;
-  const flags = [process.env['NODE_OPTIONS'] ?? '', ...process.execArgv].join(' ');
-  // Only the worker threads of Node have this limit.
-  const ofWorker = (threads as Partial<typeof threads>).resourceLimits?.maxOldGenerationSizeMb ?? Infinity;
+  const flags = processFlags();
   const oldBytes = oldGenerationBytes(totalBytes, flags, Number.parseInt(process.versions.v8, 10));
+  // Only the worker threads of Node have this limit. V8's flag overrides it, although Node still reports it.
+  if (/-max[-_]old[-_]space[-_]size(?:[-_]percentage)?[= ]"?[1-9]/.test(flags)) return oldBytes;
+  const ofWorker = (threads as Partial<typeof threads>).resourceLimits?.maxOldGenerationSizeMb ?? Infinity;
   return Math.min(oldBytes, ofWorker * MIB);
+}
+
+/** Tells `heapLimitBytes` in new threads about V8's flags, which apply to a thread even if its command line lacks them. */
+export function shareHeapFlags(): void {
+  threads.setEnvironmentData(FLAGS, processFlags());
+}
+
+function processFlags(): string {
+  const shared = (threads as Partial<typeof threads>).getEnvironmentData?.(FLAGS) as string | undefined;
+  return shared ?? [process.env['NODE_OPTIONS'] ?? '', ...process.execArgv].join(' ');
 }
 
 /**

@@ -44,3 +44,38 @@ t.test('a thread that dies is a failure of its node, which can start again', asy
     /^2 MEMORY_FULL CLOSED null .*--max-old-space-size/,
   ]);
 });
+
+/** Prints the heap limit in the node's thread. */
+const REPORT = `
+import { workerData } from 'node:worker_threads';
+import { writeSync } from 'node:fs';
+import { heapLimitBytes } from ${JSON.stringify(moduleUrl('lib/node/shortage/memory-limits.ts'))};
+if (workerData?.blocking) writeSync(1, heapLimitBytes() / 2 ** 20 + '\\n');`;
+
+t.test("a raised --max-old-space-size is the heap limit of a node's thread", async (t) => {
+  const directory = testDir(t);
+  const write = (name: string, text: string): string => {
+    writeFileSync(path.join(directory, name), text);
+    return path.join(directory, name);
+  };
+  const report = ['--import', pathToFileURL(write('report.mjs', REPORT)).href];
+  // This fails in a thread, which then starts again with a command line that lacks V8's flags.
+  const failing = ['--require', write('failing.cjs', "process.chdir('.');")];
+  const program = write(
+    'program.mjs',
+    `import { RaftNode } from ${JSON.stringify(moduleUrl('lib/index.ts'))};
+    const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: process.argv[2], thread: true });
+    await node.close();`,
+  );
+  for (const preloads of [report, [...report, ...failing]]) {
+    const data = path.join(directory, `data${preloads.length}`);
+    const { code, stdout, stderr } = await run(process.execPath, [
+      '--max-old-space-size=8192',
+      ...preloads,
+      program,
+      data,
+    ]);
+    t.equal(code, 0, stderr);
+    t.equal(stdout.trimEnd().split('\n').at(-1), '8192');
+  }
+});
