@@ -158,6 +158,11 @@ t.test('a handle shows the progress of one long write, also below TLS', UNIX, as
   }
 });
 
+t.test('the handle of a TLS socket tells whether it is still connected', async (t) => {
+  const { accepted } = await tlsPair(t);
+  t.equal((handleOf(accepted) as { getpeername(out: object): number }).getpeername({}), 0);
+});
+
 t.test(
   'an HTTP server that never listens answers half-closed connections, and times requests out',
   async (t) => {

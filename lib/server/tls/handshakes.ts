@@ -5,7 +5,7 @@ import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { networkOf } from '../../../protocol/address.ts';
 import { countNativeBytes } from '../../node/shortage/process-memory.ts';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
-import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
+import { closeWhenReset, readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import { inputDeadline } from '../rounds.ts';
 import { remoteOf } from '../proxies.ts';
@@ -149,6 +149,7 @@ export class Handshakes {
         // The deadline may have passed in this turn.
         if (!this.#end(handshake)) return;
         writeInPieces(socket);
+        closeWhenReset(socket);
         socket.once('close', countNativeBytes(CONNECTION_BYTES));
         handshake.onSecure(socket, waitedMs);
       },

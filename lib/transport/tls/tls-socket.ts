@@ -40,6 +40,21 @@ export function skipChainConversion(socket: TLSSocket): void {
   socket.getPeerCertificate = (): DetailedPeerCertificate => ({}) as DetailedPeerCertificate;
 }
 
+/**
+ * Closes a TLS socket whose input ends because its connection was reset. If the reset meets the last write of the handshake,
+ * Node reports no error: the input ends as if the client still waited for its answers, and no later write ever completes.
+ */
+export function closeWhenReset(socket: Socket): void {
+  socket.once('end', () => {
+    // `remoteAddress` would not do, because Node remembers it.
+    const { _handle: handle } = socket as {
+      readonly _handle?: { getpeername?(out: object): unknown } | null;
+    };
+    const status = handle?.getpeername?.({});
+    if (typeof status === 'number' && status < 0) socket.destroy();
+  });
+}
+
 type Done = (error?: Error | null) => void;
 interface Chunk {
   readonly chunk: Buffer | string;
