@@ -31,6 +31,9 @@ const TLS_HANDSHAKE_MS = 5000;
  */
 const MAX_DOUBLINGS = 3;
 
+/** How many look-ups Node.js runs at a time, with its default thread pool. */
+const LOOK_UP_THREADS = 2;
+
 /** How many silent IP addresses a client remembers. */
 const MAX_SILENT_IPS = 64;
 
@@ -52,7 +55,7 @@ export interface DialState {
  * - The active node is silent, is stopping, or has not reached a leader for a while: other nodes are tried in the same
  *   way.
  * - Spare addresses (see `AddressBook`) take part only when every primary address has failed. A spare host name also waits
- *   until no look-up is pending.
+ *   for the look-ups of other names that the cluster has announced.
  * - A host name with several IP addresses, whose node is silent for a second, is dialled again at its next IP address.
  */
 export class Dialler {
@@ -185,14 +188,17 @@ export class Dialler {
 
   /**
    * Node.js runs only two look-ups at a time, and cannot cancel one. Behind a port forward, the members' internal names may take
-   * seconds to fail, and the look-up of the primary name would wait behind them.
+   * seconds to fail, and the look-up of the program's name would wait behind them. So if the program has given a name, a spare
+   * name leaves a thread to it. The program's names delay no spare name, because they may be the ones that are dead.
    *
    * Until a spare has its turn, names that do not resolve wait too. Otherwise the look-ups of dead primary names could overlap
    * indefinitely.
    */
   #dialWithSpares(spares: readonly string[], now: number): number {
-    const pending = this.#pendingLookUps();
-    const names = pending.length > 0 ? spares.filter(isName) : [];
+    const given = this.#settings.addresses;
+    const pending = this.#pendingLookUps().filter(({ address }) => !given.includes(address));
+    const threads = LOOK_UP_THREADS - (given.some(isName) ? 1 : 0);
+    const names = pending.length >= threads ? spares.filter(isName) : [];
     const awaitsTurn = names.length > 0 && !pending.some(({ address }) => names.includes(address));
     const wakeAt = this.#dialExcept(awaitsTurn ? [...names, ...this.#unresolved] : names, now);
     // No event reports the end of a look-up.

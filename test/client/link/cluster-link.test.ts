@@ -287,6 +287,105 @@ t.test('primary names that do not resolve leave a spare name its turn', async (t
   t.ok(dialled(setup).includes('service-new:1'));
 });
 
+const [ONE, TWO, THREE, FOUR] = ['service-1:1', 'service-2:1', 'service-3:1', 'service-4:1'];
+/**
+ * The program has the addresses in `given`, and loses the leader, whose name is `ONE`. Only the addresses in `works` lead
+ * to a node afterwards, from `fromMs` on. The names in `slow` take 10 s to fail.
+ */
+const FAILOVERS = {
+  "the program's name is dead": { given: [ONE], slow: [ONE], works: [TWO, THREE, FOUR] },
+  "the program's name is dead, and only one member is left": { given: [ONE], slow: [ONE], works: [FOUR] },
+  "one of the program's names is dead, and one refuses": { given: [ONE, TWO], slow: [ONE], works: [FOUR] },
+  "the program has an IP address, and the leader's name is dead": {
+    given: ['10.0.0.1:1'],
+    slow: [ONE],
+    works: [FOUR],
+  },
+  'the program has an IP address, and a spare name is dead': {
+    given: ['10.0.0.1:1'],
+    slow: [TWO],
+    works: [FOUR],
+  },
+  'a port forward returns, and no announced name resolves': {
+    given: ['service-forward:1'],
+    slow: [ONE, TWO, THREE, FOUR],
+    works: ['service-forward:1'],
+    fromMs: 3000,
+  },
+  'a port forward returns, and no spare name resolves': {
+    given: ['service-forward:1'],
+    slow: [TWO, THREE, FOUR],
+    works: ['service-forward:1'],
+    fromMs: 3000,
+  },
+  'a port forward at an IP address returns': {
+    given: ['127.0.0.1:1'],
+    slow: [ONE, TWO, THREE, FOUR],
+    works: ['127.0.0.1:1'],
+    fromMs: 3000,
+  },
+  // The dead names occupy both threads, so the spare name can only have its turn after them.
+  "all of the program's names are dead": {
+    given: [ONE, TWO, THREE],
+    slow: [ONE, TWO, THREE],
+    works: [FOUR],
+    withinMs: 12_000,
+  },
+};
+
+for (const [name, row] of Object.entries(FAILOVERS))
+  for (const event of ['closes', 'falls silent'])
+    t.test(`failover with slow look-ups: ${name}; the connection ${event}`, async (t) => {
+      const {
+        given,
+        slow,
+        works,
+        fromMs = 0,
+        withinMs = 2500,
+      } = { fromMs: undefined, withinMs: undefined, ...row };
+      const setup = setUp(t, ...given);
+      const { link, dials, runtime } = setup;
+      const first = dials[0]!;
+      const members = membersAt(ONE, TWO, THREE, FOUR);
+      first.reach('10.0.0.1', 1);
+      first.welcome(1, { id: 1, address: given.includes(ONE) ? first.address : ONE }, 'one', members);
+      link.active!.proven = true;
+      link.book.worked(first.address);
+      runtime.advance(1000);
+      if (event === 'closes') first.fail();
+      else {
+        link.active!.ping();
+        link.active!.quietSince = runtime.now();
+      }
+      // Node.js runs two look-ups at a time, in the order of the calls, and also completes those of closed channels.
+      const endsAtMs = new Map<FakeChannel, number>();
+      const ended = new Set([first]);
+      let ms = 0;
+      for (
+        ;
+        ms < 30_000 &&
+        !works.includes(
+          link.active?.stalled === false && link.active.channel !== first ? link.active.address : '',
+        );
+        ms += 10
+      ) {
+        for (const dial of dials.filter(({ lookingUp }) => lookingUp).slice(0, 2)) {
+          if (!endsAtMs.has(dial)) endsAtMs.set(dial, ms + (slow.includes(dial.address) ? 10_000 : 0));
+          if (ms < endsAtMs.get(dial)!) continue;
+          if (slow.includes(dial.address)) dial.lookingUp = false;
+          else dial.reach('10.0.0.2', 1);
+        }
+        for (const dial of dials.filter((each) => !each.lookingUp && !ended.has(each))) {
+          ended.add(dial);
+          if (dial.isClosed) continue;
+          if (works.includes(dial.address) && ms >= fromMs) dial.welcome(4, { id: 4, address: dial.address });
+          else dial.fail();
+        }
+        await pass(setup, 10);
+      }
+      t.ok(ms <= fromMs + withinMs, `connected after ${ms} ms of virtual time`);
+    });
+
 t.test('with preferLeader: false, other members are never dialled', async (t) => {
   const setup = withSpares(t, { preferLeader: false });
   setup.dials[0]!.fail();
