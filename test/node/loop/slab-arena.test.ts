@@ -42,16 +42,43 @@ t.test('entries that are replaced during their write keep their bytes until it i
   t.end();
 });
 
-t.test('a record larger than a slab gets its own slab, which is not kept', (t) => {
+t.test('records of every size reuse slabs, and large slabs are released when they are idle', (t) => {
   const arena = new SlabArena(SLAB_BYTES);
-  const large = arena.reserve(10 * SLAB_BYTES);
-  t.ok(large.bytes.length >= 10 * SLAB_BYTES);
+  const pass = (bytes: number): ReturnType<SlabArena['reserve']> => {
+    const slab = arena.reserve(bytes);
+    if (slab.bytes.length - slab.used < bytes) t.fail(`no room for ${bytes} bytes`);
+    slab.used += bytes;
+    slab.live++;
+    arena.release(slab);
+    arena.drained(0, 0);
+    return slab;
+  };
+  const sizes = Array.from({ length: 31 * SLAB_BYTES }, (_, n) => SLAB_BYTES + 1 + n);
+  const slabs = new Set(sizes.map(pass));
+  t.ok(slabs.size <= 10, `${slabs.size} slabs for five size classes`);
+  const largest = (): Set<unknown> => new Set([pass(32 * SLAB_BYTES), pass(32 * SLAB_BYTES)]);
+  for (let i = 0; i < 3; i++) {
+    arena.trim();
+    t.equal(inBoth(largest(), slabs), 2, 'slabs in use are kept');
+  }
+  t.equal(pass(SLAB_BYTES).bytes.length, SLAB_BYTES, 'small records do not keep a large slab in use');
+  arena.trim();
+  arena.trim();
+  t.equal(inBoth(new Set(sizes.map(pass)), slabs), 0);
+  t.end();
+});
+
+t.test('a large slab also waits until nobody can be reading from it', (t) => {
+  const arena = new SlabArena(SLAB_BYTES);
+  const large = arena.reserve(4 * SLAB_BYTES);
   large.used = large.bytes.length;
-  large.live++;
+  arena.writing(1);
   fill(arena);
-  arena.release(large);
   arena.drained(0, 0);
-  for (let i = 0; i < 4; i++) t.not(fill(arena), large);
+  t.not(arena.reserve(4 * SLAB_BYTES), large);
+  arena.reserve(4 * SLAB_BYTES).used = 4 * SLAB_BYTES;
+  arena.drained(1, 0);
+  t.equal(arena.reserve(4 * SLAB_BYTES), large);
   t.end();
 });
 
