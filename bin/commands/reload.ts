@@ -8,7 +8,7 @@ import { connectOptions } from '../../lib/command-line/connect-options.ts';
 import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
 import { withOwnCommand } from '../../lib/command-line/own-command.ts';
-import { printLine } from '../../lib/command-line/print.ts';
+import { isoTime, printLine } from '../../lib/command-line/print.ts';
 
 export function register(program: Command): void {
   const reload = program
@@ -65,8 +65,10 @@ function print({ address, answer, problem }: Reloaded): void {
   if (answer === null)
     printLine(`${where} has not reloaded its certificates or --auth file: ${oneLine(problem)}`);
   else if (answer.files.length === 0) printLine(`${where} has no certificates and no --auth file`);
-  for (const { files, changed, fault, warnings = [] } of answer?.files ?? []) {
-    const result = changed ? 'the new ones are in use' : 'unchanged, the files are in use';
+  for (const { files, changed, fault, loadedAt, warnings = [] } of answer?.files ?? []) {
+    // A node also loads changed files automatically, so they are often unchanged just after a renewal.
+    const since = typeof loadedAt === 'number' ? ` (loaded at ${isoTime(loadedAt)})` : '';
+    const result = changed ? 'the new ones are in use' : `unchanged, the files are in use${since}`;
     const text = fault === null ? result : `the old ones stay in use: ${oneLine(withOwnCommand(fault))}`;
     printLine(`${where} ${NAMES[files]}: ${text}`);
     for (const warning of warnings) process.stderr.write(`warning: ${where}: ${oneLine(warning)}\n`);

@@ -33,7 +33,7 @@ t.test('certificates for a cluster and its clients need no openssl', async (t) =
   });
 
   t.equal((await cert('renew', dir)).code, 0);
-  t.strictSame(await store.reload(), { changed: true, fault: null });
+  t.hasStrict(await store.reload(), { changed: true, fault: null });
   t.match(store.current.names, {
     cluster: 'shop',
     nodeId: 3,

@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { readFileSync } from 'node:fs';
 import t from '../support/tap.ts';
@@ -29,10 +32,19 @@ t.test('cordwood reload prints the result for each kind of file', async (t) => {
   const reload = (secret: string, ...more: string[]): ReturnType<CommandHost['run']> =>
     host.run(['reload', '--addr', server.address, '--timeout', '60000', ...more], { CORDWOOD_TOKEN: secret });
 
-  t.match(await reload(token), {
-    code: 0,
-    stdout: /certificates for clients: .*in use\n.* identities: .*in use\n$/,
-  });
+  const timesIn = async (): Promise<number[]> => {
+    const { code, stdout } = await reload(token);
+    t.equal(code, 0);
+    t.match(stdout, /certificates for clients: unchanged, .*\n.* identities: unchanged, .*\n$/);
+    return [...stdout.matchAll(/in use \(loaded at (.*)\)/g)].map(([, time]) => Date.parse(time!));
+  };
+  const [, ofIdentities] = await timesIn();
+  const renewedAt = Date.now();
+  writeCertificates(certs, nodeCertificate());
+  await server.reload();
+  const after = await timesIn();
+  t.ok(after[0]! >= renewedAt && ofIdentities! <= renewedAt, 'it shows that the node has loaded the renewal');
+  t.equal(after[1], ofIdentities);
   writeCertificates(certs, { ...nodeCertificate(), key: '' });
   t.match(await reload(token), {
     code: 1,
@@ -45,7 +57,7 @@ t.test('cordwood reload prints the result for each kind of file', async (t) => {
         address: server.address,
         files: [
           { files: 'certificates', fault: /empty/ },
-          { files: 'identities', fault: null },
+          { files: 'identities', changed: false, fault: null, loadedAt: ofIdentities },
         ],
       },
     ],
@@ -63,4 +75,17 @@ t.test('cordwood reload prints the result for each kind of file', async (t) => {
     lines.find((line) => 'action' in line && line.action === 'admin.reload'),
     { name: 'ops', outcome: 'ok' },
   );
+});
+
+t.test('a node of 0.11.0 does not say when it loaded its files', async (t) => {
+  const host = new CommandHost();
+  const answer = JSON.stringify({ files: [{ files: 'identities', changed: false, fault: null }] });
+  const old = createServer((_, response) =>
+    response.setHeader('content-type', 'application/json').end(answer),
+  );
+  t.teardown(() => Promise.all([host.close(), once(old.close(), 'close')]));
+  await once(old.listen(0, '127.0.0.1'), 'listening');
+  const address = `127.0.0.1:${(old.address() as AddressInfo).port}`;
+  const { code, stdout } = await host.run(['reload', '--addr', address, '--timeout', '60000']);
+  t.strictSame([code, stdout], [0, `${address} identities: unchanged, the files are in use\n`]);
 });

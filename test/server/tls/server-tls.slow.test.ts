@@ -15,6 +15,8 @@ import {
   nodeCertificate,
   writeCertificates,
 } from '../../transport/certificates/support/certificate-files.ts';
+import { issueWithOpenssl, lacksOpenssl } from '../../transport/certificates/support/openssl.ts';
+import { AuthFile } from '../access/support/auth-file.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { ask, raw } from '../support/http.ts';
 import { encrypted, openTlsServer, sayEncrypted } from '../support/tls-server.ts';
@@ -210,7 +212,7 @@ t.test('new clients get a new certificate, and old ones stay connected', async (
   await client.frame(1);
   const renewed = nodeCertificate();
   writeCertificates(certs, renewed);
-  t.strictSame(await server.reload(), [{ files: 'certificates', changed: true, fault: null }]);
+  t.hasStrict(await server.reload(), [{ files: 'certificates', changed: true, fault: null }]);
   const after = await encrypted(port);
   const serialOf = (socket: typeof after): string => socket.getPeerCertificate().serialNumber;
   t.not(serialOf(after), serialOf(before));
@@ -253,3 +255,31 @@ t.test('a client can prove its identity with a certificate', async (t) => {
   t.equal(await statusFor(userOf('other')), 401, 'of another cluster');
   t.equal(await statusFor(userOf('test', createAuthority('stranger', 3650))), 401, 'of a strange authority');
 });
+
+t.test(
+  'TLS 1.2 accepts the certificate of a client with a larger curve',
+  { skip: lacksOpenssl },
+  async (t) => {
+    const auth = new AuthFile(t);
+    auth.add('app', ['read']);
+    auth.write();
+    const { port } = await openTlsServer(t, { cluster: 'c' }, { auth: auth.path });
+    const [dir, names] = [testDir(t), ['subjectAltName=URI:cordwood://c/user/app']];
+    for (const curve of ['P-384', 'P-521']) {
+      const { certificate: cert, key } = issueWithOpenssl(dir, 'app', authority, names, curve);
+      const socket = connectTls({
+        port,
+        host: '127.0.0.1',
+        ca: authority.certificate,
+        cert,
+        key,
+        maxVersion: 'TLSv1.2',
+      });
+      await once(socket, 'secureConnect');
+      t.match(socket.getEphemeralKeyInfo(), { name: 'X25519' }, 'the cheapest curve is still chosen');
+      socket.write(GET('/v1/stacks'));
+      t.match(String((await once(socket, 'data'))[0]), /^HTTP\/1\.1 200 /, curve);
+      socket.destroy();
+    }
+  },
+);

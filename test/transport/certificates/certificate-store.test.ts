@@ -39,7 +39,7 @@ t.test('a directory written by Kubernetes or `cordwood cert` can be used', async
 
   const second = nodeCertificate();
   writeCertificates(certs, second);
-  t.strictSame(await store.reload(), { changed: true, fault: null });
+  t.hasStrict(await store.reload(), { changed: true, fault: null });
   t.equal(store.current.cert, second.certificate);
 });
 
@@ -89,7 +89,7 @@ t.test('contents can be given in place of files', async (t) => {
   const { certificate: cert, key } = first;
   const store = await open(t, { cert, key: Buffer.from(key), ca: authority.certificate });
   t.equal(store.current.names.nodeId, 1);
-  t.strictSame(await store.reload(), { changed: false, fault: null });
+  t.hasStrict(await store.reload(), { changed: false, fault: null });
   await t.rejects(open(t, { cert }), { code: 'BAD_OPTION', message: /must be given together/ });
   await t.rejects(open(t, {}), { code: 'BAD_OPTION' });
 });
@@ -139,7 +139,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
     t.equal(store.filesFault, outcome.fault);
     t.equal(store.current.cert, first.certificate);
     writeCertificates(certs, first);
-    t.strictSame(await store.reload(), { changed: false, fault: null });
+    t.hasStrict(await store.reload(), { changed: false, fault: null });
   }
 });
 
@@ -164,7 +164,7 @@ t.test('a node starts with an expired certificate, and loads a new one later', a
   const store = await open(t, { certs });
   t.match(dateFault(store.current), /^expired on /);
   writeCertificates(certs, first);
-  t.strictSame(await store.reload(), { changed: true, fault: null });
+  t.hasStrict(await store.reload(), { changed: true, fault: null });
   t.equal(dateFault(store.current), null);
 });
 
