@@ -11,12 +11,12 @@ import { JOB_BYTES, type JobStore } from './job-store.ts';
 import { FULL, refuse } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { Head, State } from './queue-head.ts';
-import { MALFORMED_ORIGINAL, readOriginal } from './attempts/original-job.ts';
+import { MALFORMED_ORIGINAL, type OriginalJob, readOriginal } from './attempts/original-job.ts';
 import { JobRestorer } from './job-restorer.ts';
 
 const NO_REASON = new Uint8Array(0);
 
-/** Carries out `push` and `pushMany`. */
+/** Applies `push` and `pushMany`. */
 export class PushCommands {
   readonly #jobs: JobStore;
   readonly #moves: JobMoves;
@@ -40,7 +40,7 @@ export class PushCommands {
   ): number {
     const jobs = this.#jobs;
     const moves = this.#moves;
-    const { maxRuns, runAtMs } = command;
+    const { runAtMs } = command;
     const isOne = op === QueueOp.push;
     const value = isOne ? command.value : command.values;
     const count = isOne ? 1 : value.number;
@@ -67,47 +67,67 @@ export class PushCommands {
       return refuse(out, Status.limit, `the queue has reached its limit of ${queue.get(Head.maxJobs)} jobs`);
     original &&= sameId > 0 ? undefined : { ...original, id: this.#restorer.chooseId(job, original, nowMs) };
     writeUint(out, original?.id ?? (isNew ? moves.lastId + 1 : sameId));
-    const isFailed = isOne && command.failedTries.isGiven;
-    if (isDebounced && !isFailed) jobs.formerKeys.supersede(job.key.queue, command.key);
+    if (isDebounced && !command.failedTries.isGiven) jobs.formerKeys.supersede(job.key.queue, command.key);
     let firstPushMs: number | null = null;
     if (isOne && command.maxWaitMs.isGiven) {
       firstPushMs = (isNew ? null : job.record.get(Note.firstPushMs)) ?? nowMs;
       delayMs = Math.max(0, Math.min(delayMs, firstPushMs + command.maxWaitMs.number - nowMs));
     }
-    const hasNotes = firstPushMs !== null || command.maxBackoffMs.isGiven || command.jitterPercent.isGiven;
     if (sameId > 0) {
-      if (isDebounced) moves.supersedeRunning(job);
-      this.#debounce(job, command, bytes, nowMs, delayMs);
-      if (maxRuns.isGiven) jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
-      if (hasNotes) noteOptions(job, command, firstPushMs);
+      this.#debounce(job, command, bytes, nowMs, delayMs, firstPushMs);
       return Status.ok;
     }
     this.#readOptions(job, command, count);
-    for (let at = value.start, i = 0; i < count; i++) {
-      const next = count === 1 ? value.end : msgpackEnd(bytes, at, value.end, Limits.maxValueDepth);
-      if (original === undefined) moves.push(job, nowMs, delayMs, isHeld ? null : key, bytes, at, next);
-      else
-        this.#restorer.add(job, original, nowMs, delayMs, isHeld ? null : key, {
-          bytes,
-          start: at,
-          end: next,
-        });
-      if (hasNotes) noteOptions(job, command, firstPushMs);
-      if (maxRuns.isGiven) jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
+    this.#add(job, command, isOne, bytes, original, isHeld ? null : key, nowMs, delayMs, firstPushMs);
+    if (isOne) this.#markAdded(job, command, original, isHeld, nowMs);
+    return Status.ok;
+  }
+
+  /** Adds a job for each value, with the options that `#readOptions` has read. */
+  #add(
+    job: JobCursor,
+    command: QueueCommand,
+    isOne: boolean,
+    bytes: Uint8Array,
+    original: OriginalJob | undefined,
+    key: QueueCommand['key'] | null,
+    nowMs: number,
+    delayMs: number,
+    firstPushMs: number | null,
+  ): void {
+    const { start, end } = isOne ? command.value : command.values;
+    const count = isOne ? 1 : command.values.number;
+    const { maxRuns } = command;
+    const isNoted = hasNotes(command, firstPushMs);
+    for (let at = start, i = 0; i < count; i++) {
+      const next = count === 1 ? end : msgpackEnd(bytes, at, end, Limits.maxValueDepth);
+      if (original === undefined) this.#moves.push(job, nowMs, delayMs, key, bytes, at, next);
+      else this.#restorer.add(job, original, nowMs, delayMs, key, { bytes, start: at, end: next });
+      if (isNoted) noteOptions(job, command, firstPushMs);
+      if (maxRuns.isGiven) this.#jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
       at = next;
     }
-    if (isOne && command.dueMs.isGiven) job.editRecord().set(Note.dueMs, command.dueMs.number);
-    if (isHeld) moves.markRetried(job, nowMs, command.key.text);
-    if (isFailed)
-      moves.markFailed(
+  }
+
+  /** Gives the job of a single `push` the state that the command asks for. `isHeld`: another job still has its key. */
+  #markAdded(
+    job: JobCursor,
+    command: QueueCommand,
+    original: OriginalJob | undefined,
+    isHeld: boolean,
+    nowMs: number,
+  ): void {
+    if (command.dueMs.isGiven) job.editRecord().set(Note.dueMs, command.dueMs.number);
+    if (isHeld) this.#moves.markRetried(job, nowMs, command.key.text);
+    if (command.failedTries.isGiven)
+      this.#moves.markFailed(
         job,
         original === undefined ? nowMs : this.#restorer.failedMsOf(job, original, nowMs),
         command.failedTries.number,
         command.reason.isGiven ? command.reason.text : NO_REASON,
-        isDebounced,
+        command.debounce.number === 1,
       );
-    if (original?.isReported === true) jobs.notices.remove(job.key);
-    return Status.ok;
+    if (original?.isReported === true) this.#jobs.notices.remove(job.key);
   }
 
   /** Answers a push with the job that has its key. If the push asks for the result, that job now keeps it. */
@@ -123,7 +143,15 @@ export class PushCommands {
   }
 
   /** Replaces the job that was read, or adds its successor. Any push does that for a job that `isEnding`. */
-  #debounce(job: JobCursor, command: QueueCommand, bytes: Uint8Array, nowMs: number, delayMs: number): void {
+  #debounce(
+    job: JobCursor,
+    command: QueueCommand,
+    bytes: Uint8Array,
+    nowMs: number,
+    delayMs: number,
+    firstPushMs: number | null,
+  ): void {
+    if (command.debounce.number === 1) this.#moves.supersedeRunning(job);
     const { extras } = job;
     const { keepResultMs } = extras;
     const runningId = this.#moves.vacate(job);
@@ -135,6 +163,8 @@ export class PushCommands {
     }
     const { start, end } = command.value;
     this.#moves.replace(job, runningId, nowMs, delayMs, command.key, { bytes, start, end });
+    if (command.maxRuns.isGiven) this.#jobs.runCounts.set(job, JobRuns.maxRuns, command.maxRuns.number);
+    if (hasNotes(command, firstPushMs)) noteOptions(job, command, firstPushMs);
   }
 
   /** Makes the options of a push the extras of the `count` jobs that are added next. */
@@ -159,6 +189,10 @@ export class PushCommands {
     extras.group = row.key.id;
     row.countJobs(count);
   }
+}
+
+function hasNotes({ jitterPercent, maxBackoffMs }: QueueCommand, firstPushMs: number | null): boolean {
+  return firstPushMs !== null || maxBackoffMs.isGiven || jitterPercent.isGiven;
 }
 
 /** Gives the job that was just added those options for which its extras have no place. */
