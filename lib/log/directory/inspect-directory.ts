@@ -19,10 +19,10 @@ import {
 import { attempt, isOutOfFiles } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
-import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
+import { findLog, type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import { offsetOfDamage } from '../pages/named-pages.ts';
 import { describeForeignPages, ageMarkPath, readAgeMark } from '../recovery/age-mark.ts';
-import { checkAge } from '../recovery/mixed-files.ts';
+import { checkAge, type FoundFiles } from '../recovery/mixed-files.ts';
 import { hasDamagedParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import type { LogDamage, LogEnding } from '../log-store.ts';
 import { LogRemains } from '../repair/log-remains.ts';
@@ -165,14 +165,8 @@ function inspectFiles(
   // One flipped bit makes the last block look like a torn write.
   const damage = log ?? remains?.files.corrections[0] ?? remains?.doubtfulEnd ?? null;
   if (damage !== null) problems.push(damage);
-  const mark = attempt(() => readAgeMark(disk, ageMarkPath(path, isJournal)));
-  const mixedUp =
-    mark !== null && mark.owner !== owner && !isJournal
-      ? { file: ageMarkPath(path), offset: 0, reason: describeForeignPages(path) }
-      : checkAge(
-          { path, snapshots: { latest, unreadable }, votes, mark, isJournal, lastSeen: remains?.lastSeen },
-          recovered,
-        );
+  const files = { path, snapshots: { latest, unreadable }, votes, isJournal, lastSeen: remains?.lastSeen };
+  const mixedUp = checkAgeMark(disk, owner, files, recovered);
   if (mixedUp !== null) problems.push(mixedUp);
   const ending = damage === null ? null : remains!.ending;
   const base = latest?.meta ?? { index: 0, term: 0 };
@@ -182,13 +176,7 @@ function inspectFiles(
       ...covered,
       reason: `${covered.reason} (a snapshot covers it, so the node removes the file at the next start)`,
     });
-  for (const { path: file, reason } of unreadable) {
-    if (log?.file !== file) problems.push({ file, offset: 0, reason });
-  }
-  for (const { file, snapshot, isMended = false } of snapshots)
-    if (snapshot !== null) problems.push(...harmlessDamageOf(disk, file, isMended));
-  for (const { path: file, reason } of snapshots.flatMap(({ damagedPages }) => damagedPages))
-    problems.push({ file, offset: offsetOfDamage(reason), reason });
+  problems.push(...snapshotProblems(disk, snapshots, log));
   const doubt = votes === '' ? null : (doubtIn(votes, `${path}/${VOTE_FILE}`) ?? rottenCopy(disk, votes));
   if (doubt !== null) problems.push(doubt);
   return {
@@ -206,6 +194,36 @@ function inspectFiles(
     snapshots,
     config: newestConfig(recovered.configs.at(-1) ?? null, latest?.meta ?? null),
   };
+}
+
+/** Reports an age mark that belongs to another node, or that is newer than the other files. */
+function checkAgeMark(
+  disk: Disk,
+  owner: number,
+  files: Omit<FoundFiles, 'mark'>,
+  log: RecoveredLog,
+): LogDamage | null {
+  const { isJournal, path } = files;
+  const mark = attempt(() => readAgeMark(disk, ageMarkPath(path, isJournal)));
+  return mark !== null && mark.owner !== owner && !isJournal
+    ? { file: ageMarkPath(path), offset: 0, reason: describeForeignPages(path) }
+    : checkAge({ ...files, mark }, log);
+}
+
+/** Returns the damage in snapshots, their parity and their page files. The file that `reported` names is not listed again. */
+function snapshotProblems(
+  disk: Disk,
+  snapshots: readonly SnapshotReport[],
+  reported: LogDamage | null,
+): LogDamage[] {
+  const problems: LogDamage[] = [];
+  for (const { path: file, reason } of summarize(snapshots).unreadable)
+    if (reported?.file !== file) problems.push({ file, offset: 0, reason });
+  for (const { file, snapshot, isMended = false } of snapshots)
+    if (snapshot !== null) problems.push(...harmlessDamageOf(disk, file, isMended));
+  for (const { path: file, reason } of snapshots.flatMap(({ damagedPages }) => damagedPages))
+    problems.push({ file, offset: offsetOfDamage(reason), reason });
+  return problems;
 }
 
 /**
