@@ -30,9 +30,7 @@ export async function* viewChunks(
   isBehind = false,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const { electionTimeoutMs, heartbeatMs, logger, runtime } = options;
-  const reader = pager.files && new ViewReader(pager.files);
-  if (reader && isBehind) reader.givesUp = 'corrupt';
-  if (reader) reader.current = (page) => successorOf(pager, page) ?? page;
+  const reader = readerFor(pager, isBehind);
   let chunks: Iterator<Uint8Array> | undefined;
   let waiting = { address: 0, sinceMs: 0 };
   let hasLookedAround = false;
@@ -75,10 +73,8 @@ export async function* viewChunks(
         // Nobody repairs a state that has been replaced. It is only worth waiting to hear that the page is lost.
         const isAbandoned =
           isCorrupt && pool.isRetired && !pager.bad.isSearching && !successorOf(pager, obstacle.page);
-        if (runtime.now() - waiting.sinceMs > (isAbandoned ? REWIND : PATIENCE) * electionTimeoutMs) {
-          if (reader!.givesUp !== 'corrupt') throw new UnreadablePage(reader!.current(obstacle.page));
-          reader!.givesUp = 'unreadable';
-        }
+        if (runtime.now() - waiting.sinceMs > (isAbandoned ? REWIND : PATIENCE) * electionTimeoutMs)
+          giveUp(reader!, obstacle.page);
         await pause(runtime, heartbeatMs);
         reader!.obstacle = null;
       }
@@ -89,6 +85,21 @@ export async function* viewChunks(
   } finally {
     chunks?.return?.();
   }
+}
+
+/** Returns null if the state has no page files. */
+function readerFor(pager: Pager, isBehind: boolean): ViewReader | null {
+  if (pager.files === null) return null;
+  const reader = new ViewReader(pager.files);
+  if (isBehind) reader.givesUp = 'corrupt';
+  reader.current = (page) => successorOf(pager, page) ?? page;
+  return reader;
+}
+
+/** Ends the wait for a page. A reader that already leaves gaps for corrupt pages now leaves them for unreadable ones too. */
+function giveUp(reader: ViewReader, page: BadPage): void {
+  if (reader.givesUp !== 'corrupt') throw new UnreadablePage(reader.current(page));
+  reader.givesUp = 'unreadable';
 }
 
 /** A repair may begin with a rewind, which replaces the state of the view. Returns the same record as a bad page of the new one. */
