@@ -203,6 +203,7 @@ export class ModelNode {
     this.#finishTurn();
   }
 
+  // oxlint-disable-next-line complexity -- It has one short case for each input, which a split would only scatter.
   #apply(input: Input): unknown {
     const { core } = this;
     switch (input.kind) {
