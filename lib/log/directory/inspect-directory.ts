@@ -176,7 +176,8 @@ function inspectFiles(
       ...covered,
       reason: `${covered.reason} (a snapshot covers it, so the node removes the file at the next start)`,
     });
-  problems.push(...snapshotProblems(disk, snapshots, log));
+  // A snapshot can have more damaged page files than a call can have arguments.
+  for (const problem of snapshotProblems(disk, snapshots, log)) problems.push(problem);
   const doubt = votes === '' ? null : (doubtIn(votes, `${path}/${VOTE_FILE}`) ?? rottenCopy(disk, votes));
   if (doubt !== null) problems.push(doubt);
   return {
