@@ -51,9 +51,10 @@ interface LogDecision {
   readonly doubtfulPages: 'keep' | 'delete';
 }
 
-/** Nothing is deleted beside a damaged log: the file that looks useless may be the one that an operator or a repair needs. */
+/** The verdict deletes nothing beside a damaged log: an operator or a repair may need the file that looks useless. */
 const KEEP_ALL = { badSnapshots: 'keep', doubtfulPages: 'keep' } as const;
 
+/** `whyNotAlone` comes first: a node without peers refuses to start in several of these cases, such as the first. */
 const LOG_CASES: Cases<LogDecision> = [
   // A repair would restore the end of the old log, which would then look whole without the later entries.
   { when: { isOutdated: true }, decision: { log: 'replace', ...KEEP_ALL } },

@@ -159,6 +159,15 @@ class Directory {
     return this;
   }
 
+  /** Once the engine has rewritten the last block, its segment cannot be read any more. */
+  failOnceOpened(): this {
+    this.disk.onCall = ({ operation, path }) => {
+      if (operation === 'datasync') this.fail('read', nameOf(path));
+      return undefined;
+    };
+    return this;
+  }
+
   #pathsOf(...names: string[]): string[] {
     return this.disk
       .files()
@@ -547,6 +556,27 @@ const ROWS: [state: string, arrange: (d: Directory) => unknown, outcome: string]
         .keeping(['vote'], () => d.log(31, 'killed'))
         .rot(31),
     'log 1-30',
+  ],
+  [
+    'a flipped bit, and a snapshot that is not needed',
+    (d) => d.log().snapshot(20).destroy('snapshot', 'parity').rot(25, 1),
+    'log 1-30; repaired segment 7; deletes snapshot 20, parity 20',
+  ],
+  [
+    'a torn last block that can be read only once, and a snapshot that is not needed',
+    (d) =>
+      d
+        .log(29, 'killed')
+        .run((engine) => {
+          engine.write([writeOf(1, [entry(30, 2, 1)])]);
+          engine.sync();
+          engine.write([writeOf(2, [entry(31, 2, 1, 100)])]);
+        }, 'killed')
+        .rot(31)
+        .snapshot(20)
+        .destroy('snapshot', 'parity')
+        .failOnceOpened(),
+    'log 1-30; deletes snapshot 20, parity 20',
   ],
   [
     'a large last block that is torn or has a flipped bit',
