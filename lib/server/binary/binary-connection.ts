@@ -23,8 +23,8 @@ import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
 import { LargeAnswers } from './large-answers.ts';
-import { Connection, FIRST_OUT_BYTES } from './connection.ts';
-import { Hold } from './flow.ts';
+import { Connection, FIRST_OUT_BYTES } from '../connections/connection.ts';
+import { Hold } from '../connections/flow.ts';
 
 /** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
 const FREE_KINDS: ReadonlySet<number> = new Set([

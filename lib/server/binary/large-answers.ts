@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import type { AnswerMemory } from '../../node/loop/replies.ts';
 import type { MemoryPool, Reservation } from '../memory/memory-pool.ts';
 import type { RawResult, RequestMemory } from '../memory/request-memory.ts';
-import type { Flow } from './flow.ts';
+import type { Flow } from '../connections/flow.ts';
 
 /** With this many dropped answers, all further queries of the connection wait. Each would be answered only to be dropped. */
 const MAX_DROPPED = 1024;
