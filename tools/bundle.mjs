@@ -173,6 +173,6 @@ export async function embedPrograms(directory) {
     const program = await programText(serving(at(`lib/log/thread/${name}-worker.js`)));
     embed(program, at(`lib/log/thread/${name}-program.js`), `${name}Program`);
   }
-  const json = await programText('', { input: at('lib/server/http/json/json-worker.js') });
-  embed(json, at('lib/server/http/json/json-program.js'), 'jsonProgram');
+  const json = await programText('', { input: at('lib/server/conversions/json-worker.js') });
+  embed(json, at('lib/server/conversions/json-program.js'), 'jsonProgram');
 }

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
 import type { Client } from '../../client/client.ts';
-import type { FanOut } from '../../server/fan-out.ts';
+import type { FanOut } from '../../server/conversions/fan-out.ts';
 import { type Change, MapChanges } from './map-changes.ts';
 
 /** How many batches a feed can find again. A watcher that is further behind reads its changes anew. */

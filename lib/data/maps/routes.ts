@@ -7,7 +7,7 @@ import type { Client } from '../../client/client.ts';
 import { ChangeFeed, type ChangeSyntax, WATCH_ENDED, type Watched } from './change-feed.ts';
 import { MapChanges, typeOf } from './map-changes.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import { FanOut } from '../../server/fan-out.ts';
+import { FanOut } from '../../server/conversions/fan-out.ts';
 import type { Reply } from '../../server/http/http-reply.ts';
 import type { Request } from '../../server/http/http-request.ts';
 import { decoded, operationRoutes } from '../../server/http/operation-routes.ts';

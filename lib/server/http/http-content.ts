@@ -3,7 +3,7 @@ import * as zlib from 'node:zlib';
 import type { Transform } from 'node:stream';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { markedUtf16 } from '../../bytes/marked-text.ts';
-import { toUtf8 } from './json/json-thread.ts';
+import { toUtf8 } from '../conversions/json-thread.ts';
 import type { BodyReservation } from './http-body.ts';
 import { BYTES, JSON_TYPE } from './content-types.ts';
 import { errorReply, RefusedRequest } from './http-reply.ts';

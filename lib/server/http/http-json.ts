@@ -2,7 +2,7 @@ import { Limits } from '../../../protocol/constants.ts';
 import { bigEndian, msgpackEnd, skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
-import { readJson, toUtf8 } from './json/json-thread.ts';
+import { readJson, toUtf8 } from '../conversions/json-thread.ts';
 import { MAX_STEPS_DEPTH, shallowValue } from '../../operations/encoded-steps.ts';
 import { malformed } from '../../operations/operation-request.ts';
 

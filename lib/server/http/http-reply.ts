@@ -2,7 +2,7 @@ import { Buffer } from 'node:buffer';
 import { STATUS_CODES, type ServerResponse } from 'node:http';
 import { SMALL_BYTES } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type ErrorCode, type Outcome } from '../../../protocol/errors.ts';
-import { writeJson } from './json/json-thread.ts';
+import { writeJson } from '../conversions/json-thread.ts';
 import { scalarOf } from '../../operations/encoded-value.ts';
 import { BYTES, type Form, JSON_TYPE, TEXT } from './content-types.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';

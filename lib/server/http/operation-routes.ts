@@ -10,7 +10,7 @@ import {
 } from '../../operations/operation-request.ts';
 import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-operation.ts';
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
-import type { Steps } from '../conversions.ts';
+import type { Steps } from '../conversions/conversions.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
 import { awaitTurn, popRefusal, sourceOf, takenBytesOf } from '../memory/pop-memory.ts';
 import type { Claim, RawResult } from '../memory/request-memory.ts';

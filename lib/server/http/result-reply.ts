@@ -21,12 +21,12 @@ import {
   shownOf,
   textLines,
 } from '../../operations/show-result.ts';
-import { largeValueSteps, listSteps, weightOf } from '../conversion-steps.ts';
-import type { Steps } from '../conversions.ts';
+import { largeValueSteps, listSteps, weightOf } from '../conversions/conversion-steps.ts';
+import type { Steps } from '../conversions/conversions.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
 import { type Form, JSON_TYPE, TEXT } from './content-types.ts';
 import { type Reply, valueReply } from './http-reply.ts';
-import { writeJson } from './json/json-thread.ts';
+import { writeJson } from '../conversions/json-thread.ts';
 
 /* Converts the result of an operation into an HTTP reply. */
 

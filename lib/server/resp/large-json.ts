@@ -2,8 +2,8 @@ import { setImmediate } from 'node:timers/promises';
 import { Limits } from '../../../protocol/constants.ts';
 import type { Word } from '../../operations/line-words.ts';
 import { withJsonConverter } from '../../operations/operation-request.ts';
-import { readJson } from '../http/json/json-thread.ts';
-import { LARGE_BYTES } from '../http/json/json-worker.ts';
+import { readJson } from '../conversions/json-thread.ts';
+import { LARGE_BYTES } from '../conversions/json-worker.ts';
 
 /** Stands for every JSON text while the other words are checked. An empty array suits every type of field. */
 const PLACEHOLDER = Uint8Array.of(0x90);

@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { recordRequest } from '../audit/request-record.ts';
 import { type Flow, Hold } from '../connections/flow.ts';
-import type { Steps } from '../conversions.ts';
+import type { Steps } from '../conversions/conversions.ts';
 import type { Upload } from '../memory/input-memory.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
 import type { RawResult, RequestMemory } from '../memory/request-memory.ts';

@@ -14,8 +14,8 @@ import {
 } from '../../operations/encoded-list.ts';
 import { contentStart, valueBytes } from '../../operations/encoded-value.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';
-import { largeValueSteps, listSteps, weightOf } from '../conversion-steps.ts';
-import type { Steps } from '../conversions.ts';
+import { largeValueSteps, listSteps, weightOf } from '../conversions/conversion-steps.ts';
+import type { Steps } from '../conversions/conversions.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
 
 /** A reply of one line, with its first character: `+OK`, `-ERR …`. */

@@ -8,7 +8,7 @@ import { ChangeFeed, type ChangeSyntax } from '../../../lib/data/maps/change-fee
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, type RaftNode, type StateMachine, wrapMachine } from '../../../lib/index.ts';
-import { FanOut } from '../../../lib/server/fan-out.ts';
+import { FanOut } from '../../../lib/server/conversions/fan-out.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { steadyClock } from '../../support/steady-clock.ts';

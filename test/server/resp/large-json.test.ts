@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
-import { waitingJsonBytes } from '../../../lib/server/http/json/json-thread.ts';
+import { waitingJsonBytes } from '../../../lib/server/conversions/json-thread.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { oneLine } from '../../../lib/util/text.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';

@@ -1,8 +1,8 @@
 import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import type { Requests } from '../node/api/requests.ts';
-import { Fifo } from '../util/fifo.ts';
+import type { Requests } from '../../node/api/requests.ts';
+import { Fifo } from '../../util/fifo.ts';
 
 /** How long all streams together write in one iteration of the event loop. */
 const TURN_MS = 5;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { realpathSync } from 'node:fs';
-import t from '../../../support/tap.ts';
-import { readJson } from '../../../../lib/server/http/json/json-thread.ts';
+import t from '../../support/tap.ts';
+import { readJson } from '../../../lib/server/conversions/json-thread.ts';
 
 t.test('a thread that could not start is started for the next large text', async (t) => {
   const text = Buffer.from(`[${'1,'.repeat(100_000)}1]`);

@@ -1,14 +1,14 @@
 // Large replies: they are converted in slices, wait for memory, keep their order, and survive a stop.
-import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { ListCursor } from '../../lib/operations/encoded-list.ts';
-import type { ServerState } from '../../lib/server/connections/server-state.ts';
-import { Conversions, type Steps } from '../../lib/server/conversions.ts';
-import { until } from '../support/until.ts';
-import { encode, RespClient } from './resp/support/resp-client.ts';
-import { ask } from './support/http.ts';
-import { serveOneNode } from './support/serve-one-node.ts';
+import t from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { ListCursor } from '../../../lib/operations/encoded-list.ts';
+import type { ServerState } from '../../../lib/server/connections/server-state.ts';
+import { Conversions, type Steps } from '../../../lib/server/conversions/conversions.ts';
+import { until } from '../../support/until.ts';
+import { encode, RespClient } from '../resp/support/resp-client.ts';
+import { ask } from '../support/http.ts';
+import { serveOneNode } from '../support/serve-one-node.ts';
 
 const limits = { commandTimeoutMs: 60_000 };
 const times = <Item>(count: number, make: (n: number) => Item): Item[] =>

@@ -1,10 +1,15 @@
-import type { ByteWriter } from '../../protocol/byte-writer.ts';
-import type { Datum, Result } from '../../protocol/operations/operation.ts';
-import { LARGE_VALUE_BYTES, ListCursor, type ListSyntax, SLICE_BYTES } from '../operations/encoded-list.ts';
-import { contentStart } from '../operations/encoded-value.ts';
-import { discardBuffer } from '../util/discard-buffer.ts';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import type { Datum, Result } from '../../../protocol/operations/operation.ts';
+import {
+  LARGE_VALUE_BYTES,
+  ListCursor,
+  type ListSyntax,
+  SLICE_BYTES,
+} from '../../operations/encoded-list.ts';
+import { contentStart } from '../../operations/encoded-value.ts';
+import { discardBuffer } from '../../util/discard-buffer.ts';
 import type { Steps } from './conversions.ts';
-import { writeJson } from './http/json/json-thread.ts';
+import { writeJson } from './json-thread.ts';
 
 /* The parts of a conversion that all syntaxes share. `Conversions` runs them. */
 

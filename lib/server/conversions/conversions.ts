@@ -1,8 +1,8 @@
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { SLICE_BYTES } from '../operations/encoded-list.ts';
-import { Fifo } from '../util/fifo.ts';
+import { SLICE_BYTES } from '../../operations/encoded-list.ts';
+import { Fifo } from '../../util/fifo.ts';
 
 /** Small results are converted at once until they add up to this size in one iteration of the event loop. */
 const IMMEDIATE_BYTES = 128 << 10;

@@ -1,12 +1,12 @@
 import { extname } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type MessagePort, Worker } from 'node:worker_threads';
-import { copyOf } from '../../../../protocol/byte-writer.ts';
-import type { ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
-import { checkWorkingDirectory } from '../../../log/working-directory.ts';
-import { countNativeBytes } from '../../../node/shortage/process-memory.ts';
-import { Preloads, type ThreadFlags } from '../../../util/preloads.ts';
-import { withPrivatePort } from '../../../util/private-port.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
+import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
+import { checkWorkingDirectory } from '../../log/working-directory.ts';
+import { countNativeBytes } from '../../node/shortage/process-memory.ts';
+import { Preloads, type ThreadFlags } from '../../util/preloads.ts';
+import { withPrivatePort } from '../../util/private-port.ts';
 import { jsonProgram } from './json-program.ts';
 import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
 

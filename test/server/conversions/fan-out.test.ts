@@ -1,6 +1,6 @@
 // @shares-process
-import t from '../support/tap.ts';
-import { FanOut } from '../../lib/server/fan-out.ts';
+import t from '../../support/tap.ts';
+import { FanOut } from '../../../lib/server/conversions/fan-out.ts';
 
 t.test(
   'streams write in order, the event loop runs in between, and the node is told meanwhile',

@@ -1,10 +1,10 @@
 // @shares-process
 import assert from 'node:assert/strict';
-import t from '../../../support/tap.ts';
-import { encodeJsonText } from '../../../../protocol/msgpack/json-reader.ts';
-import { jsonOf } from '../../../../lib/operations/encoded-value.ts';
-import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import fc, { anyCharacter } from '../../../support/fast-check.ts';
+import t from '../../support/tap.ts';
+import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
+import { jsonOf } from '../../../lib/operations/encoded-value.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import fc, { anyCharacter } from '../../support/fast-check.ts';
 
 const encode = (text: string): Uint8Array => encodeJsonText(Buffer.from(text));
 

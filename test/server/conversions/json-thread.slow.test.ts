@@ -1,15 +1,15 @@
 import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import t from '../../../support/tap.ts';
+import t from '../../support/tap.ts';
 import {
   readJson,
   toUtf8,
   waitingJsonBytes,
   writeJson,
-} from '../../../../lib/server/http/json/json-thread.ts';
-import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { modulePath } from '../../../support/module-path.ts';
+} from '../../../lib/server/conversions/json-thread.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { modulePath } from '../../support/module-path.ts';
 
 const MAX_DEPTH = 64;
 

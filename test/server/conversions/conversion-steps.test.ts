@@ -1,18 +1,18 @@
 // @shares-process
 // The one-pass converters against a reference that makes an object of each value.
 import { encode, ExtData } from '@msgpack/msgpack';
-import t from '../support/tap.ts';
-import { Stacks } from '../../lib/data/stacks/operations.ts';
-import { PushRun } from '../../lib/data/stacks/push-run.ts';
-import type { Client } from '../../lib/client/client.ts';
-import { AS_BYTES, writeRequest } from '../../lib/machine/shared/operation-codec.ts';
+import t from '../../support/tap.ts';
+import { Stacks } from '../../../lib/data/stacks/operations.ts';
+import { PushRun } from '../../../lib/data/stacks/push-run.ts';
+import type { Client } from '../../../lib/client/client.ts';
+import { AS_BYTES, writeRequest } from '../../../lib/machine/shared/operation-codec.ts';
 import {
   convertList,
   joinLists,
   JSON_LINES,
   PLAIN_LINES,
   RAW_LINES,
-} from '../../lib/operations/encoded-list.ts';
+} from '../../../lib/operations/encoded-list.ts';
 import {
   arrayOf,
   jsonOf,
@@ -20,17 +20,17 @@ import {
   textValues,
   utf8Of,
   valueBytes,
-} from '../../lib/operations/encoded-value.ts';
-import { requestOf } from '../../lib/operations/operation-request.ts';
-import { Conversions } from '../../lib/server/conversions.ts';
-import * as http from '../../lib/server/http/result-reply.ts';
-import { replySteps, type RespReply, ValueList, writeReply } from '../../lib/server/resp/reply.ts';
-import { RespParser } from '../../lib/server/resp/resp-parser.ts';
-import { oneLine } from '../../lib/util/text.ts';
-import { ByteWriter } from '../../protocol/byte-writer.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import fc, { anyCharacter } from '../support/fast-check.ts';
-import { encode as command } from './resp/support/resp-client.ts';
+} from '../../../lib/operations/encoded-value.ts';
+import { requestOf } from '../../../lib/operations/operation-request.ts';
+import { Conversions } from '../../../lib/server/conversions/conversions.ts';
+import * as http from '../../../lib/server/http/result-reply.ts';
+import { replySteps, type RespReply, ValueList, writeReply } from '../../../lib/server/resp/reply.ts';
+import { RespParser } from '../../../lib/server/resp/resp-parser.ts';
+import { oneLine } from '../../../lib/util/text.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import fc, { anyCharacter } from '../../support/fast-check.ts';
+import { encode as command } from '../resp/support/resp-client.ts';
 
 const conversions = new Conversions();
 const bytesOf = (...parts: (string | Uint8Array)[]): Buffer =>

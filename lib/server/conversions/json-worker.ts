@@ -1,8 +1,8 @@
 import { type MessagePort, workerData } from 'node:worker_threads';
-import { jsonToMsgpack, type ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
-import { msgpackToJson } from '../../../../protocol/msgpack/json-writer.ts';
-import { discardBuffer } from '../../../util/discard-buffer.ts';
-import { prepareThread } from '../../../util/preloads.ts';
+import { jsonToMsgpack, type ReadJson } from '../../../protocol/msgpack/json-reader.ts';
+import { msgpackToJson } from '../../../protocol/msgpack/json-writer.ts';
+import { discardBuffer } from '../../util/discard-buffer.ts';
+import { prepareThread } from '../../util/preloads.ts';
 
 /*
  * The program of the thread that converts large texts. `json-thread.ts` starts it, and calls the same functions itself
