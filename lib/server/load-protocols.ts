@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import type { DataType } from '../operations/data-type.ts';
-import type { HttpExtension } from './http/data-routes.ts';
+import type { HttpExtension } from './routes/data-routes.ts';
 import { loadOnce } from './load-once.ts';
 import type { RespExtension } from './resp/data-commands.ts';
 import type { PageFile } from './ui/page-files.ts';
@@ -16,14 +16,14 @@ export interface ExtensionImports {
 export type ProtocolImports = ReadonlyMap<DataType, ExtensionImports>;
 
 type Extensions<Extension> = ReadonlyMap<DataType, Extension>;
-type Gateway = typeof import('./http/gateway/http-gateway.ts');
+type Gateway = typeof import('./http/http-gateway.ts');
 type Resp = typeof import('./shared-clients.ts') &
   typeof import('./resp/data-commands.ts') &
   typeof import('./resp/resp-connection.ts');
 
-const loadDataRoutes = loadOnce(() => import('./http/data-routes.ts'));
+const loadDataRoutes = loadOnce(() => import('./routes/data-routes.ts'));
 const loadPage = loadOnce(() => import('./ui/page-files.ts'));
-const loadGateway = loadOnce(() => import('./http/gateway/http-gateway.ts'));
+const loadGateway = loadOnce(() => import('./http/http-gateway.ts'));
 const loadSharedClients = loadOnce(() => import('./shared-clients.ts'));
 const loadDataCommands = loadOnce(() => import('./resp/data-commands.ts'));
 const loadRespConnection = loadOnce(() => import('./resp/resp-connection.ts'));

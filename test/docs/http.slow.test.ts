@@ -1,11 +1,11 @@
 // docs/http.md names every request that a node answers.
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
-import { adminRoutes, backupRoute } from '../../lib/server/http/gateway/admin-routes.ts';
-import { nodeRoutes } from '../../lib/server/http/gateway/node-routes.ts';
+import { adminRoutes, backupRoute } from '../../lib/server/http/admin-routes.ts';
+import { nodeRoutes } from '../../lib/server/http/node-routes.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { dataRoutes } from '../../lib/server/http/data-routes.ts';
-import { shownPath } from '../../lib/server/http/http-routes.ts';
+import { dataRoutes } from '../../lib/server/routes/data-routes.ts';
+import { shownPath } from '../../lib/server/routes/http-routes.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { readDocument } from './support/fences.ts';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';

@@ -1,8 +1,8 @@
 // Modules that are loaded after the start may meet a passing error of the disk.
 import Module from 'node:module';
 import t from '../support/tap.ts';
-import { loadWebSockets } from '../../lib/server/http/gateway/live-stream.ts';
-import { loadPrometheus } from '../../lib/server/http/gateway/node-routes.ts';
+import { loadWebSockets } from '../../lib/server/http/live-stream.ts';
+import { loadPrometheus } from '../../lib/server/http/node-routes.ts';
 
 for (const [load, file] of [
   [loadPrometheus, 'tdigest'],

@@ -3,13 +3,13 @@ import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
 import { malformed } from '../../operations/operation-request.ts';
-import { jsonReply } from '../../server/http/http-reply.ts';
-import type { Request } from '../../server/http/http-request.ts';
-import type { Route } from '../../server/http/http-routes.ts';
-import { decoded } from '../../server/http/operation-routes.ts';
+import { jsonReply } from '../../server/routes/http-reply.ts';
+import type { Request } from '../../server/routes/http-request.ts';
+import type { Route } from '../../server/routes/http-routes.ts';
+import { decoded } from '../../server/routes/operation-routes.ts';
 import type { JobPage, JobRow, ShownJob } from './shown-jobs.ts';
 import { BULL_OP, List, LISTS, type StoredJob } from './state/calls.ts';
-import { refuseStray } from '../../server/http/request-fields.ts';
+import { refuseStray } from '../../server/routes/request-fields.ts';
 
 const STATES: readonly string[] = LISTS.slice(0, List.schedulers);
 const MAX_ROWS = 100;

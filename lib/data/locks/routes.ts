@@ -1,5 +1,5 @@
-import type { Route } from '../../server/http/http-routes.ts';
-import { operationRoutes } from '../../server/http/operation-routes.ts';
+import type { Route } from '../../server/routes/http-routes.ts';
+import { operationRoutes } from '../../server/routes/operation-routes.ts';
 import { Locks } from './operations.ts';
 
 export function routes(): Route[] {

@@ -8,13 +8,13 @@ import { ChangeFeed, type ChangeSyntax, WATCH_ENDED, type Watched } from './chan
 import { MapChanges, typeOf } from './map-changes.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { FanOut } from '../../server/conversions/fan-out.ts';
-import type { Reply } from '../../server/http/http-reply.ts';
-import type { Request } from '../../server/http/http-request.ts';
-import { decoded, operationRoutes } from '../../server/http/operation-routes.ts';
-import { jsonBytes } from '../../server/http/result-reply.ts';
-import { refuseStray } from '../../server/http/request-fields.ts';
-import type { Route } from '../../server/http/http-routes.ts';
-import type { LiveMessages } from '../../server/http/data-routes.ts';
+import type { Reply } from '../../server/routes/http-reply.ts';
+import type { Request } from '../../server/routes/http-request.ts';
+import { decoded, operationRoutes } from '../../server/routes/operation-routes.ts';
+import { jsonBytes } from '../../server/routes/result-reply.ts';
+import { refuseStray } from '../../server/routes/request-fields.ts';
+import type { Route } from '../../server/routes/http-routes.ts';
+import type { LiveMessages } from '../../server/routes/data-routes.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';
 
 /** Maps over HTTP. The `ETag` of an entry is its revision. */

@@ -5,10 +5,10 @@ import type { Operation, View } from '../../../protocol/operations/operation.ts'
 import { MAX_STACK_NAME_BYTES, Stacks } from './operations.ts';
 import { textValue, utf8Of } from '../../operations/encoded-value.ts';
 import { malformed, requestOf, viewWith } from '../../operations/operation-request.ts';
-import type { Request } from '../../server/http/http-request.ts';
-import type { Route } from '../../server/http/http-routes.ts';
-import { answer, operationRoutes, type Refinement } from '../../server/http/operation-routes.ts';
-import { type GivenFields, RequestFields } from '../../server/http/request-fields.ts';
+import type { Request } from '../../server/routes/http-request.ts';
+import type { Route } from '../../server/routes/http-routes.ts';
+import { answer, operationRoutes, type Refinement } from '../../server/routes/operation-routes.ts';
+import { type GivenFields, RequestFields } from '../../server/routes/request-fields.ts';
 
 /** A million small values fit into one answer of the cluster, but writing them as JSON would take the node 0.2 s. */
 const MAX_POPPED = 100_000;

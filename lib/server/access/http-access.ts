@@ -3,12 +3,12 @@ import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Right } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
+import { errorReply, failureReply, type Reply } from '../routes/http-reply.ts';
 import { sessionSecret } from './browser-sessions.ts';
 import type { Caller } from './caller.ts';
 import { type AuthContext, recordFailedLogin, refusalOf, UNKNOWN_TOKEN } from './auth-context.ts';
 import type { RateLimits } from './rate-limits.ts';
-import { type Route, titleOf } from '../http/http-routes.ts';
+import { type Route, titleOf } from '../routes/http-routes.ts';
 
 /**
  * Identifies the caller of one HTTP request and decides whether it may make the request. Returns the reply that refuses

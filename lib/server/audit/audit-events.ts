@@ -3,7 +3,7 @@ import { decodeErrorBody, frameFlags } from '../../../protocol/client/client-cod
 import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Sink } from '../../node/loop/replies.ts';
-import type { Reply } from '../http/http-reply.ts';
+import type { Reply } from '../routes/http-reply.ts';
 import type { AuditActor, AuditEvent, AuditLog } from './audit-log.ts';
 
 /** The answer to an admin request. */

@@ -1,7 +1,7 @@
 import { IncomingMessage, type ServerResponse } from 'node:http';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { FREE_BYTES, type InputMemory, Upload } from '../memory/input-memory.ts';
-import { waitForMemory } from './wait-for-memory.ts';
+import { waitForMemory } from '../routes/wait-for-memory.ts';
 
 const NO_BODY = Buffer.alloc(0);
 

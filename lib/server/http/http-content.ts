@@ -5,8 +5,8 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { markedUtf16 } from '../../bytes/marked-text.ts';
 import { toUtf8 } from '../conversions/json-thread.ts';
 import type { BodyReservation } from './http-body.ts';
-import { BYTES, JSON_TYPE } from './content-types.ts';
-import { errorReply, RefusedRequest } from './http-reply.ts';
+import { BYTES, JSON_TYPE } from '../routes/content-types.ts';
+import { errorReply, RefusedRequest } from '../routes/http-reply.ts';
 
 /** With more nested content codings, a few bytes could keep a processor busy for long. */
 const MAX_CODINGS = 3;

@@ -3,7 +3,7 @@ import type { Requests } from '../../node/api/requests.ts';
 import type { ServedClients } from '../../node/telemetry/recorder.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import type { Access } from '../access/access.ts';
-import type { Route } from '../http/http-routes.ts';
+import type { Route } from '../routes/http-routes.ts';
 
 /** The numbers that the server counts. */
 export interface ServerCounts {

@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { errorReply, type Reply } from '../http/http-reply.ts';
-import type { Request } from '../http/http-request.ts';
-import type { Route } from '../http/http-routes.ts';
+import { errorReply, type Reply } from '../routes/http-reply.ts';
+import type { Request } from '../routes/http-request.ts';
+import type { Route } from '../routes/http-routes.ts';
 import type { PageFile } from './page-files.ts';
 
 /** The path of the dashboard. */

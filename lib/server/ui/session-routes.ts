@@ -5,10 +5,10 @@ import { rightsOf } from '../access/caller.ts';
 import { refuseLogin } from '../access/http-access.ts';
 import type { AuthContext } from '../access/auth-context.ts';
 import { sessionCookie, sessionSecret } from '../access/browser-sessions.ts';
-import { JsonFields } from '../http/http-json.ts';
-import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
-import type { Request } from '../http/http-request.ts';
-import type { Route } from '../http/http-routes.ts';
+import { JsonFields } from '../routes/http-json.ts';
+import { errorReply, jsonReply, type Reply } from '../routes/http-reply.ts';
+import type { Request } from '../routes/http-request.ts';
+import type { Route } from '../routes/http-routes.ts';
 
 type AuthOf = (incoming: IncomingMessage) => AuthContext | undefined;
 

@@ -13,7 +13,7 @@ import { parseField, requestOf } from '../../../lib/operations/operation-request
 import { rolesOf } from '../../../lib/operations/permissions.ts';
 import { runWhole, sendOperation } from '../../../lib/operations/run-operation.ts';
 import { jsonText } from '../../../lib/operations/show-result.ts';
-import { addressesOf } from '../../../lib/server/http/operation-routes.ts';
+import { addressesOf } from '../../../lib/server/routes/operation-routes.ts';
 import type { Field } from '../../../protocol/operations/fields.ts';
 import type { Operation } from '../../../protocol/operations/operation.ts';
 import { CALL } from '../../operations/support/type-samples.ts';

@@ -1,6 +1,6 @@
-import { addressesOf, type HttpAddress } from '../../../lib/server/http/operation-routes.ts';
-import { shownPath } from '../../../lib/server/http/http-routes.ts';
-import { jsonName } from '../../../lib/server/http/request-fields.ts';
+import { addressesOf, type HttpAddress } from '../../../lib/server/routes/operation-routes.ts';
+import { shownPath } from '../../../lib/server/routes/http-routes.ts';
+import { jsonName } from '../../../lib/server/routes/request-fields.ts';
 import { viewOf } from '../../../lib/operations/operation-request.ts';
 import {
   type Field,

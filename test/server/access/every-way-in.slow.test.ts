@@ -18,7 +18,7 @@ import { until } from '../../support/until.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { BinaryClient } from '../support/binary.ts';
 import { ask, errorOf } from '../support/http.ts';
-import { addressesOf } from '../../../lib/server/http/operation-routes.ts';
+import { addressesOf } from '../../../lib/server/routes/operation-routes.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { AuthFile } from './support/auth-file.ts';
 

@@ -23,7 +23,7 @@ import {
 } from '../../../lib/operations/encoded-value.ts';
 import { requestOf } from '../../../lib/operations/operation-request.ts';
 import { Conversions } from '../../../lib/server/conversions/conversions.ts';
-import * as http from '../../../lib/server/http/result-reply.ts';
+import * as http from '../../../lib/server/routes/result-reply.ts';
 import { replySteps, type RespReply, ValueList, writeReply } from '../../../lib/server/resp/reply.ts';
 import { RespParser } from '../../../lib/server/resp/resp-parser.ts';
 import { oneLine } from '../../../lib/util/text.ts';

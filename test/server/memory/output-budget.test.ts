@@ -8,7 +8,7 @@ import { Client } from '../../../lib/client/index.ts';
 import { OutputBudget } from '../../../lib/server/memory/budget.ts';
 import { ServerState } from '../../../lib/server/connections/server-state.ts';
 import { ServerLog } from '../../../lib/server/server-log.ts';
-import { HttpGateway } from '../../../lib/server/http/gateway/http-gateway.ts';
+import { HttpGateway } from '../../../lib/server/http/http-gateway.ts';
 import { type Server, type ServerLimits, startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';

@@ -1,15 +1,11 @@
 // @shares-process
 import type { IncomingHttpHeaders } from 'node:http';
-import t from '../../../support/tap.ts';
-import {
-  defencePolicy,
-  refusalOf,
-  unknownHostName,
-} from '../../../../lib/server/http/gateway/http-defence.ts';
-import { formOf } from '../../../../lib/server/http/content-types.ts';
-import { startServer } from '../../../../lib/server/index.ts';
-import { FakeNode } from '../../support/fake-node.ts';
-import { ask, errorOf, raw } from '../../support/http.ts';
+import t from '../../support/tap.ts';
+import { defencePolicy, refusalOf, unknownHostName } from '../../../lib/server/http/http-defence.ts';
+import { formOf } from '../../../lib/server/routes/content-types.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { FakeNode } from '../support/fake-node.ts';
+import { ask, errorOf, raw } from '../support/http.ts';
 
 const local = defencePolicy('127.0.0.1', ['node1.internal']);
 const open = defencePolicy('0.0.0.0', ['stacks.example']);

@@ -1,6 +1,6 @@
 // @shares-process
-import t from '../../../support/tap.ts';
-import { WatcherPlaces } from '../../../../lib/server/http/gateway/watcher-places.ts';
+import t from '../../support/tap.ts';
+import { WatcherPlaces } from '../../../lib/server/http/watcher-places.ts';
 
 function takeAll(places: WatcherPlaces, owner: string, isAdminDashboard = false): (() => void)[] {
   const taken: (() => void)[] = [];

@@ -1,8 +1,8 @@
 // @shares-process
 // Replies to requests whose bodies are not read to their end.
 import { connect } from 'node:net';
-import t from '../../../support/tap.ts';
-import { openServer } from '../../support/open-server.ts';
+import t from '../../support/tap.ts';
+import { openServer } from '../support/open-server.ts';
 
 const CHUNK = Buffer.from(`10000\r\n${'x'.repeat(0x10000)}\r\n`);
 

@@ -1,19 +1,19 @@
 import { get } from 'node:http';
-import { isLoopback, parseAddress } from '../../../../protocol/address.ts';
+import { isLoopback, parseAddress } from '../../../protocol/address.ts';
 import {
   logPath,
   type LogQuery,
   type LogReport,
   missingLog,
   type NodeLog,
-} from '../../../../protocol/client/log-report.ts';
-import { DecodedMap } from '../../../../protocol/msgpack/msgpack.ts';
-import { malformed } from '../../../operations/operation-request.ts';
-import { dial } from '../../../transport/sockets.ts';
-import type { ServerState } from '../../connections/server-state.ts';
-import { errorReply, jsonReply } from '../http-reply.ts';
-import type { Route } from '../http-routes.ts';
-import { refuseStray } from '../request-fields.ts';
+} from '../../../protocol/client/log-report.ts';
+import { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
+import { malformed } from '../../operations/operation-request.ts';
+import { dial } from '../../transport/sockets.ts';
+import type { ServerState } from '../connections/server-state.ts';
+import { errorReply, jsonReply } from '../routes/http-reply.ts';
+import type { Route } from '../routes/http-routes.ts';
+import { refuseStray } from '../routes/request-fields.ts';
 
 const PARAMETERS = ['node', 'from', 'limit'];
 const CLIENT_PORT_TIMEOUT_MS = 1_500;

@@ -1,10 +1,10 @@
 // @shares-process
-import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
-import { startServer } from '../../../../lib/server/index.ts';
-import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
-import { until } from '../../../support/until.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import t from '../../support/tap.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { until } from '../../support/until.ts';
+import { FakeNode } from '../support/fake-node.ts';
 
 /** Samples by name and labels; throws at a line that is none. */
 function parse(text: string): Map<string, number> {

@@ -1,11 +1,11 @@
 import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
-import type { ServerState } from '../../connections/server-state.ts';
-import { dataRoutes, type HttpExtension, isServed } from '../data-routes.ts';
-import { OverviewFeed, overviewRoutes } from '../../overview/overview-feed.ts';
-import type { PageFile } from '../../ui/page-files.ts';
-import { pageFileRoutes } from '../../ui/page-routes.ts';
-import { sessionRoutes } from '../../ui/session-routes.ts';
+import type { ServerState } from '../connections/server-state.ts';
+import { dataRoutes, type HttpExtension, isServed } from '../routes/data-routes.ts';
+import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
+import type { PageFile } from '../ui/page-files.ts';
+import { pageFileRoutes } from '../ui/page-routes.ts';
+import { sessionRoutes } from '../ui/session-routes.ts';
 import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
 import { connectionOf, HttpConnection } from './http-connection.ts';
 import { defencePolicy, unknownHostName } from './http-defence.ts';
@@ -14,9 +14,9 @@ import { LIVE_ROUTE, LiveStream, loadWebSockets } from './live-stream.ts';
 import { logRoute } from './log-route.ts';
 import { loadPrometheus, metricsRoute, nodeRoutes } from './node-routes.ts';
 import { RequestAnswerer } from './request-answerer.ts';
-import { holdingsOf } from '../../../node/api/requests.ts';
-import type { DataType } from '../../../operations/data-type.ts';
-import { SharedClients } from '../../shared-clients.ts';
+import { holdingsOf } from '../../node/api/requests.ts';
+import type { DataType } from '../../operations/data-type.ts';
+import { SharedClients } from '../shared-clients.ts';
 
 /** Loads the modules that only some requests need. Each of them blocks the node for a while, so a `pause` follows it. */
 export async function loadRest(pause?: () => Promise<void>): Promise<void> {

@@ -3,13 +3,13 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
-import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
-import type { Server } from '../../../../lib/server/index.ts';
-import type { Backup } from '../../../../lib/node/api/backup.ts';
-import { CordwoodError } from '../../../../protocol/errors.ts';
-import { until } from '../../../support/until.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import t from '../../support/tap.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import type { Server } from '../../../lib/server/index.ts';
+import type { Backup } from '../../../lib/node/api/backup.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { until } from '../../support/until.ts';
+import { FakeNode } from '../support/fake-node.ts';
 
 /** A node whose backups are what a test makes them. */
 class BackupNode extends FakeNode {

@@ -1,9 +1,9 @@
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
-import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
-import { FakeNode } from '../../support/fake-node.ts';
-import { ask } from '../../support/http.ts';
+import t from '../../support/tap.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { FakeNode } from '../support/fake-node.ts';
+import { ask } from '../support/http.ts';
 
 t.test('HTTP is served later if its files could not be read at first', async (t) => {
   const { readFile } = files;

@@ -1,14 +1,14 @@
-import type { CallOptions, ChangeCallOptions, MemberPlace } from '../../../client/core-exports.ts';
-import type { ClusterAdmin } from '../../../client/cluster-admin.ts';
-import type { ReloadOutcome } from '../../server-options.ts';
-import { type Check, flagOf, integerOf, JsonFields, textOf } from '../http-json.ts';
-import { BYTES, contentTypeOf, JSON_TYPE } from '../content-types.ts';
-import { errorReply, jsonReply } from '../http-reply.ts';
-import { hasTimeout, type Request } from '../http-request.ts';
-import type { Route } from '../http-routes.ts';
-import { refuseStray } from '../request-fields.ts';
-import { malformed } from '../../../operations/operation-request.ts';
-import type { Requests } from '../../../node/api/requests.ts';
+import type { CallOptions, ChangeCallOptions, MemberPlace } from '../../client/core-exports.ts';
+import type { ClusterAdmin } from '../../client/cluster-admin.ts';
+import type { ReloadOutcome } from '../server-options.ts';
+import { type Check, flagOf, integerOf, JsonFields, textOf } from '../routes/http-json.ts';
+import { BYTES, contentTypeOf, JSON_TYPE } from '../routes/content-types.ts';
+import { errorReply, jsonReply } from '../routes/http-reply.ts';
+import { hasTimeout, type Request } from '../routes/http-request.ts';
+import type { Route } from '../routes/http-routes.ts';
+import { refuseStray } from '../routes/request-fields.ts';
+import { malformed } from '../../operations/operation-request.ts';
+import type { Requests } from '../../node/api/requests.ts';
 
 /** How long a change is tried if the request sets no timeout. A new node may need long to catch up. */
 const CHANGE_TIMEOUT_MS = 50_000;

@@ -1,10 +1,10 @@
 import fs from 'node:fs';
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
-import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
-import { ask } from '../../support/http.ts';
-import { startOnFiles } from '../../../support/cluster/one-node.ts';
+import t from '../../support/tap.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { ask } from '../support/http.ts';
+import { startOnFiles } from '../../support/cluster/one-node.ts';
 
 t.test('a server needs no file of the package once it has started', async (t) => {
   const node = await startOnFiles(t);

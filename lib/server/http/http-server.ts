@@ -1,8 +1,8 @@
 import { createServer, type Server, type ServerResponse } from 'node:http';
-import { errorReply, type Reply } from '../http-reply.ts';
-import { ArrivingRequest } from '../http-body.ts';
-import { METHODS } from '../http-routes.ts';
-import type { ServerLimits } from '../../limits.ts';
+import { errorReply, type Reply } from '../routes/http-reply.ts';
+import { ArrivingRequest } from './http-body.ts';
+import { METHODS } from '../routes/http-routes.ts';
+import type { ServerLimits } from '../limits.ts';
 import { connectionOf } from './http-connection.ts';
 import { isLiveStream } from './live-stream.ts';
 

@@ -1,17 +1,17 @@
 import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
-import type { Requests } from '../../../node/api/requests.ts';
-import { UNCONFIRMED, type Unready, unreadyByStatus } from '../../../node/status/readiness.ts';
-import { TEXT } from '../content-types.ts';
-import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../http-reply.ts';
-import { type Route, shownPath } from '../http-routes.ts';
-import { toPage, wantsPage } from '../../ui/page-routes.ts';
-import { loadOnce, requireAhead } from '../../load-once.ts';
-import { describeServer, describeMachine, describeNode } from '../../metrics/describe-metrics.ts';
-import type { ServerCounts } from '../../metrics/server-counts.ts';
-import type { DataType } from '../../../operations/data-type.ts';
-import { describeWork } from '../../metrics/describe-work.ts';
-import { workMonitorOf } from '../../../work-health/work-monitor.ts';
+import type { Requests } from '../../node/api/requests.ts';
+import { UNCONFIRMED, type Unready, unreadyByStatus } from '../../node/status/readiness.ts';
+import { TEXT } from '../routes/content-types.ts';
+import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../routes/http-reply.ts';
+import { type Route, shownPath } from '../routes/http-routes.ts';
+import { toPage, wantsPage } from '../ui/page-routes.ts';
+import { loadOnce, requireAhead } from '../load-once.ts';
+import { describeServer, describeMachine, describeNode } from '../metrics/describe-metrics.ts';
+import type { ServerCounts } from '../metrics/server-counts.ts';
+import type { DataType } from '../../operations/data-type.ts';
+import { describeWork } from '../metrics/describe-work.ts';
+import { workMonitorOf } from '../../work-health/work-monitor.ts';
 
 interface HelpForData {
   readonly routes: readonly Route[];
@@ -155,12 +155,12 @@ function filled(items: readonly string[]): string[] {
   return lines;
 }
 
-export const loadPrometheus: () => Promise<typeof import('../../metrics/prometheus-text.ts')> = loadOnce(
+export const loadPrometheus: () => Promise<typeof import('../metrics/prometheus-text.ts')> = loadOnce(
   async () => {
     loadHalfOfPromClient();
     await setImmediate();
     requireAhead('prom-client');
-    return import('../../metrics/prometheus-text.ts');
+    return import('../metrics/prometheus-text.ts');
   },
 );
 

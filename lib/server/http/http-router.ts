@@ -1,8 +1,8 @@
 import type { IncomingMessage } from 'node:http';
 import { TrieRouter } from 'hono/router/trie-router';
-import { errorReply, type Reply } from '../http-reply.ts';
-import { toOriginForm } from '../http-request.ts';
-import { METHODS, type Route, shownPath } from '../http-routes.ts';
+import { errorReply, type Reply } from '../routes/http-reply.ts';
+import { toOriginForm } from '../routes/http-request.ts';
+import { METHODS, type Route, shownPath } from '../routes/http-routes.ts';
 
 /** Stands for every method that a path has no route for. */
 const ALL = 'ALL';

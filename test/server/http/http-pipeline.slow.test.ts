@@ -2,14 +2,14 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
-import t from '../../../support/tap.ts';
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
-import { startServer } from '../../../../lib/server/index.ts';
-import type { Server, ServerLimits } from '../../../../lib/server/index.ts';
-import { until } from '../../../support/until.ts';
-import { FakeNode } from '../../support/fake-node.ts';
-import { ask, raw } from '../../support/http.ts';
-import { openServer } from '../../support/open-server.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import type { Server, ServerLimits } from '../../../lib/server/index.ts';
+import { until } from '../../support/until.ts';
+import { FakeNode } from '../support/fake-node.ts';
+import { ask, raw } from '../support/http.ts';
+import { openServer } from '../support/open-server.ts';
 
 /** A node that holds every request until `work` is called, behind a gateway that has its session. */
 async function open(

@@ -3,14 +3,14 @@ import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { isEncrypted } from '../../../transport/tls/tls-acceptor.ts';
-import { type AuthContext, LAST_ANSWERS_MS } from '../../access/auth-context.ts';
-import type { UnsentOutput } from '../../memory/budget.ts';
-import type { ServerState } from '../../connections/server-state.ts';
-import type { ArrivingRequest } from '../http-body.ts';
-import { rawReply, type Reply } from '../http-reply.ts';
-import { listedCaller, type ListedCaller, type ListedConnection } from '../../overview/client-table.ts';
-import { clientOf, remoteOf } from '../../proxies.ts';
+import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
+import { type AuthContext, LAST_ANSWERS_MS } from '../access/auth-context.ts';
+import type { UnsentOutput } from '../memory/budget.ts';
+import type { ServerState } from '../connections/server-state.ts';
+import type { ArrivingRequest } from './http-body.ts';
+import { rawReply, type Reply } from '../routes/http-reply.ts';
+import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
+import { clientOf, remoteOf } from '../proxies.ts';
 
 /** At this many unanswered requests, a connection is no longer read from. */
 const MAX_UNANSWERED = 16;

@@ -1,8 +1,8 @@
 // @shares-process
-import t from '../../../support/tap.ts';
-import type { ChangeCallOptions, ClusterAdmin } from '../../../../lib/client/index.ts';
-import { adminRoutes } from '../../../../lib/server/http/gateway/admin-routes.ts';
-import type { Request } from '../../../../lib/server/http/http-request.ts';
+import t from '../../support/tap.ts';
+import type { ChangeCallOptions, ClusterAdmin } from '../../../lib/client/index.ts';
+import { adminRoutes } from '../../../lib/server/http/admin-routes.ts';
+import type { Request } from '../../../lib/server/routes/http-request.ts';
 
 interface Asked {
   readonly what: string;

@@ -1,4 +1,4 @@
-import { FairShares } from '../../../util/fair-shares.ts';
+import { FairShares } from '../../util/fair-shares.ts';
 
 /** Maximum number of watchers at a time. Beyond it, only apps that have fewer than the second number get further ones. */
 const [MAX_WATCHERS, FEW_WATCHERS] = [256, 32];

@@ -3,11 +3,11 @@
 import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
-import t from '../../../support/tap.ts';
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
-import { until } from '../../../support/until.ts';
-import { ask, errorOf, raw } from '../../support/http.ts';
-import { openServer } from '../../support/open-server.ts';
+import { until } from '../../support/until.ts';
+import { ask, errorOf, raw } from '../support/http.ts';
+import { openServer } from '../support/open-server.ts';
 
 const JUNK = Object.fromEntries(Array.from({ length: 150 }, (_, i) => [`x-junk-${i}`, String(i)]));
 const CONNECT = 'CONNECT example.org:443 HTTP/1.1\r\nHost: example.org:443\r\n\r\n';
