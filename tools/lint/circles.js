@@ -12,8 +12,6 @@ import path from 'node:path';
 
 const ROOTS = ['bin', 'lib', 'protocol'];
 const CORE = path.join('lib', 'core') + path.sep;
-/** Its own files lie below the server's other folders, and its `gateway` above them. */
-const HTTP = path.join('lib', 'server', 'http') + path.sep;
 /** How long the tree is taken to be as it was read: an editor lints for hours, while files change. */
 const MAX_AGE_MS = 10_000;
 
@@ -94,7 +92,7 @@ function inCore(...files) {
 /** The folder below its layer that a file is in, such as `lib/node/loop`. A file directly in its layer stands for itself. */
 function folderOf(file) {
   const parts = file.split(path.sep);
-  const depth = file.startsWith(HTTP) && parts.length > 4 ? 4 : parts[0] === 'lib' ? 3 : 2;
+  const depth = parts[0] === 'lib' ? 3 : 2;
   return parts.slice(0, depth).join(path.sep);
 }
 

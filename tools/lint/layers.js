@@ -7,6 +7,7 @@
  * - lib/core imports nothing outside lib/core, not even Node's own modules. protocol may import only types from it.
  * - The folders in `PURE` import no package, and of Node's own modules only those in `PURE_MODULES`.
  * - Only the layers in `ANY_PACKAGE` may use other packages than `LIBRARY_PACKAGES`.
+ * - Within lib/server, imports go down `SERVER_LAYERS`. So no protocol knows another, and what they share knows none.
  * - A data type imports from another one only if `TYPE_NEEDS` says so. The others can be deleted with their folders.
  * - The driver has every component of a node. One that knew it could reach all others, so each gets what it uses instead:
  *   in lib, only the files in `KNOW_THE_DRIVER` import it.
@@ -39,6 +40,22 @@ const LAYERS = [
   'bin',
 ];
 const RANK = new Map(LAYERS.map((layer, rank) => [layer, rank]));
+
+/** The folders and files of lib/server, from the bottom. Its other loose files are helpers below all of these. */
+const SERVER_LAYERS = [
+  ['conversions', 'tls'],
+  ['memory'],
+  ['routes'],
+  ['audit'],
+  ['access'],
+  ['metrics', 'overview', 'ui'],
+  ['server-options.ts'],
+  ['connections'],
+  ['arrivals'],
+  ['binary', 'http', 'resp'],
+  ['load-protocols.ts'],
+  ['server.ts'],
+];
 
 const ENGINE = 'lib/engine.ts';
 const ENTRY_POINT =
@@ -96,6 +113,7 @@ function checkLayer(file, imported, typeOnly) {
   if (from === 'entry') return to === 'bin' ? 'an entry point must not import bin' : undefined;
   if (to === 'entry')
     return RANK.get(from) > RANK.get('lib/built-in') ? undefined : `${from} must not import an entry point`;
+  if (from === to && from === 'lib/server') return checkServer(file, imported);
   if (from === to) return from === 'lib/data' ? checkDataTypes(file, imported) : undefined;
   if (from === 'lib/core') return 'lib/core imports nothing outside lib/core';
   if (RANK.get(to) > RANK.get(from)) return `${from} must not import ${to}: imports go down the layers only`;
@@ -104,6 +122,15 @@ function checkLayer(file, imported, typeOnly) {
   if (from === 'protocol' && to === 'lib/core' && !typeOnly)
     return 'protocol imports only types from lib/core';
   return undefined;
+}
+
+function checkServer(file, imported) {
+  const [from, to] = [file, imported].map((name) => name.split('/')[2]);
+  const rankOf = (name) => SERVER_LAYERS.findIndex((layer) => layer.includes(name));
+  const unknown = [from, to].find((name) => !name.endsWith('.ts') && rankOf(name) < 0);
+  if (unknown !== undefined) return `'lib/server/${unknown}' has no layer: name it in tools/lint/layers.js`;
+  if (from === to || rankOf(to) < 0 || rankOf(to) < rankOf(from)) return undefined;
+  return `in lib/server, ${from} must not import ${to}: imports go down the layers only`;
 }
 
 function checkDataTypes(file, imported) {
