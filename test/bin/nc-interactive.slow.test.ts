@@ -144,6 +144,15 @@ t.test('completion and help', async (t) => {
       .split('\n')
       .every((line) => line.length <= 100),
   );
+  for (const lines of [helpOn('', true).split('\n'), helpOn('', false).split(' | ')])
+    t.equal(
+      lines
+        .slice(0, 14)
+        .map((line) => /\w+/.exec(line)![0])
+        .join(' '),
+      'push pop top size list create exists range move trim clear rename drop put',
+      "the stack's commands come first",
+    );
   t.match(helpOn('pop', true), /^pop NAME\n.*--wait/s);
   t.match(helpOn('map put', true), /^ +--key +the same as --idempotency-key$/m);
   t.notMatch(helpOn('map put', true), /^ +--\S+$/m, 'every option has a description');

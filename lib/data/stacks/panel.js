@@ -1,9 +1,11 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
-import { closeView, openDialog } from '../../server/ui/page/dialog.js';
+import { closeView, openDialog, updateDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, counted, indented, jsonTokens } from '../../server/ui/page/format.js';
-import { valueOf, valueView } from '../../server/ui/page/names/names.js';
+import { valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
+import { stackPath } from '../../server/ui/page/stacks/stack-calls.js';
+import { clearStackForm, stackForm } from '../../server/ui/page/stacks/stack-form.js';
 import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -26,14 +28,10 @@ const PAGE = 20;
 /**
  * @param {Sized} stack
  * @param {readonly string[]} rights
- * @param {(gone: null) => void} onNews
+ * @param {(stack: Sized | null) => void} onNews
  */
 function openStack({ name, size }, rights, onNews) {
-  /** @type {string | null} */
-  let value = null;
-  const show = async () => {
-    value = await topOf(name).catch(messageOf);
-  };
+  clearStackForm();
   /** @type {Page | null} */
   let page = null;
   /**
@@ -46,6 +44,7 @@ function openStack({ name, size }, rights, onNews) {
     attempt(async () => {
       try {
         page = await pageOf(name, start, after);
+        clearStackForm();
         fault = null;
       } catch (error) {
         if (page === null) throw error;
@@ -63,17 +62,21 @@ function openStack({ name, size }, rights, onNews) {
       next !== null && button('Next page', () => turnTo(start + values.length, next)),
     ),
   ];
-  const topView = () => [
-    value !== null && valueView(value),
-    buttons(
-      value === null && button('Show the top value', () => attempt(show)),
-      button('Show all values', () => turnTo(0)),
-    ),
-  ];
+  const onWrite = async () => {
+    // The result of the write already says if the cluster is unavailable, or the stack is gone.
+    /** @type {Sized | null} */
+    const stack = await ask(stackPath(name)).catch(() => null);
+    if (stack === null) return;
+    size = stack.size;
+    page = null;
+    onNews(stack);
+    updateDialog();
+  };
   /** @type {ReturnType<typeof openDialog>} */
   const attempt = openDialog(name, () => [
     h('p', null, counted(page?.size ?? size, 'value')),
-    page === null ? topView() : pageView(page),
+    stackForm('dialog-stack', { name, onWrite }),
+    page === null ? buttons(button('Show all values', () => turnTo(0))) : pageView(page),
     closeView(
       rights.includes('write') &&
         removeButton('Drop this stack …', {
@@ -82,7 +85,7 @@ function openStack({ name, size }, rights, onNews) {
           expected: name,
           label: 'Type the name of the stack to continue',
           action: 'Drop the stack',
-          path: pathOf(name),
+          path: stackPath(name),
           done: 'The stack was dropped.',
           onDone: () => onNews(null),
         }),
@@ -99,9 +102,9 @@ function openStack({ name, size }, rights, onNews) {
 async function pageOf(name, start, after) {
   const query = new URLSearchParams({ after, limit: String(PAGE) });
   /** @type {string} */
-  const answer = await ask(`${pathOf(name)}/range?${query}`, { read: asText });
+  const answer = await ask(`${stackPath(name)}/range?${query}`, { read: asText });
   const { size, next } = JSON.parse(answer);
-  return { start, size, next, values: valuesIn(answer).map(indented) };
+  return { start, size, next, values: valuesIn(answer).map((json) => indented(json)) };
 }
 
 /**
@@ -122,16 +125,4 @@ function valuesIn(answer) {
     }
   }
   return list === '' ? [] : [...values, list.slice(from)];
-}
-
-/** @param {string} name */
-async function topOf(name) {
-  /** @type {string | undefined} */
-  const answer = await ask(`${pathOf(name)}/top`, { read: asText });
-  return answer === undefined ? 'The stack is empty.' : valueOf(answer);
-}
-
-/** @param {string} name */
-function pathOf(name) {
-  return `v1/stacks/${encodeURIComponent(name)}`;
 }

@@ -10,14 +10,19 @@ import { pause } from '../../support/until.ts';
 import { TestBrowser } from './support/browser.ts';
 import { isolateLeader } from './support/isolated-leader.ts';
 
-const WIDTH = 1_100;
+const WIDTH = 1_200;
 const endings: (() => unknown)[] = [];
 const cluster = await TestCluster.open({ nodes: 5, proxied: true });
 try {
   const browser = await TestBrowser.start({ teardown: (action) => endings.push(action) });
   if (browser === null) throw new Error('there is no browser');
   const isolated = await isolateLeader(cluster);
-  const page = await browser.open(`${isolated.url}/ui/#raft`, { viewport: { width: WIDTH, height: 1_400 } });
+  const connected = cluster.nodes.find((node) => node !== isolated)!;
+  const page = await browser.open(`${connected.url}/ui/#raft`, { viewport: { width: WIDTH, height: 1_400 } });
+  await page.getByLabel('Stack name').fill('1');
+  await page.getByLabel('Text to push').fill('50');
+  await page.getByRole('button', { name: 'Push' }).click();
+  await page.getByText('The stack now has').waitFor();
   await pause(3_000);
   const top = (await page.locator('#page h1').boundingBox())!.y - 8;
   const bottom = (await page.locator('.raft-columns').boundingBox())!.y - 8;

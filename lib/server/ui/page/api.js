@@ -22,11 +22,14 @@ export const asText = (/** @type {string} */ text) => text;
  * something in front.
  *
  * @param {string} path such as `v1/members`
- * @param {{ method?: string, body?: object, timeoutMs?: number, read?: (text: string) => unknown }} [options]
+ * @param {{ method?: string, body?: object, idempotencyKey?: string, timeoutMs?: number, read?: (text: string) => unknown }} [options]
  * @returns {Promise<any>} undefined if the answer is empty
  * @throws {Refused}
  */
-export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read = JSON.parse } = {}) {
+export async function ask(
+  path,
+  { method = 'GET', body, idempotencyKey, timeoutMs = 10_000, read = JSON.parse } = {},
+) {
   // Browsers resolve these even if they are escaped: discarding `queues/./failed` would drop the queue named "failed".
   if (/\/\.\.?(\/|$)/.test(path.split('?')[0] ?? ''))
     throw new Refused(
@@ -45,7 +48,11 @@ export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read
       credentials: 'same-origin',
       cache: 'no-store',
       signal: AbortSignal.timeout(timeoutMs),
-      headers: { accept: 'application/json', ...(body && { 'content-type': 'application/json' }) },
+      headers: {
+        accept: 'application/json',
+        ...(body && { 'content-type': 'application/json' }),
+        ...(idempotencyKey !== undefined && { 'idempotency-key': idempotencyKey }),
+      },
       ...(body && { body: JSON.stringify(body) }),
     });
     text = await answer.text();
@@ -56,7 +63,7 @@ export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read
     throw new Refused('Your session has expired.', 401, 'UNAUTHORIZED', false);
   if (answer.ok) return text === '' ? undefined : read(text);
   const { code, message, outcome } = errorOf(text);
-  throw new Refused(message, answer.status, code, method !== 'GET' && outcome === 'unknown');
+  throw new Refused(message, answer.status, code, method !== 'GET' && outcome !== 'not_applied');
 }
 
 /** @param {string} text */

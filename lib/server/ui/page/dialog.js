@@ -44,7 +44,7 @@ export function openEnd(title, text) {
 }
 
 /** Updates the content of the dialog. */
-function updateDialog() {
+export function updateDialog() {
   if (shown !== null) render(element, shown());
 }
 

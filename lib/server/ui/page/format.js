@@ -103,8 +103,9 @@ const MAX_INDENTS = 20;
  * Indents the beginning of a JSON text. It is not parsed, because a number may have more digits than JavaScript keeps.
  *
  * @param {string} json without white space
+ * @param {number} [maxShown] the number of characters after which the text is cut
  */
-export function indented(json) {
+export function indented(json, maxShown = MAX_SHOWN) {
   let depth = 0;
   const line = () => `\n${'  '.repeat(Math.max(0, Math.min(depth, MAX_INDENTS)))}`;
   const text = json.slice(0, MAX_SHOWN).replace(/"[^"\\]*(?:\\.[^"\\]*)*"?|\{\}|\[\]|[[\]{},:]/g, (token) => {
@@ -113,6 +114,7 @@ export function indented(json) {
     else if (token !== ',') return token === ':' ? ': ' : token;
     return token + line();
   });
-  const more = json.length - MAX_SHOWN;
-  return more <= 0 ? text : `${text} … and ${count(more)} more characters`;
+  const shown = text + json.slice(MAX_SHOWN, maxShown);
+  const more = json.length - maxShown;
+  return more <= 0 ? shown : `${shown} … and ${count(more)} more characters`;
 }

@@ -36,12 +36,12 @@ export function openPage({ title, link, parent }, view) {
   if (isFollowing) history.replaceState(null, '', link);
   else history.pushState(null, '', link);
   render(element);
-  update();
+  updatePage();
   element.querySelector('h1')?.focus();
   scrollTo(0, 0);
   return async (action) => {
     fault = await action().then(() => null, messageOf);
-    update();
+    updatePage();
   };
 }
 
@@ -60,7 +60,7 @@ export function followAddress(open) {
   } finally {
     isFollowing = false;
   }
-  update();
+  updatePage();
 }
 
 /**
@@ -77,7 +77,8 @@ export function pageLink(path, { name, namespace }, query = {}) {
   return `#${path}/${encodeURIComponent(name)}${search && '?'}${search}`;
 }
 
-function update() {
+/** Updates the content of the page. */
+export function updatePage() {
   render(element, shown?.());
   element.hidden = shown === null;
 }

@@ -85,7 +85,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await found.click();
     t.equal(await found.count(), 1);
     t.equal(await page.getByLabel('Value').count(), 0, 'no value is shown by itself');
-    await button('Show the top value').click();
+    await button('Top').click();
     t.equal(await page.getByLabel('Value').textContent(), '"<script>alert(2)</script>"');
     await client.pushMany(name, [['a,"]', 1], ...Array(20).keys()]);
     await button('Show all values').click();

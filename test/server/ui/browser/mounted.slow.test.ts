@@ -49,6 +49,7 @@ t.test('a plain server, for a node in a thread', async (t) => {
   for (const [status, method, url, headers] of [
     [403, 'PUT', `${writing}/v1/maps/m/k`],
     [403, 'POST', `${writing}/v1/queues/q/jobs`],
+    [403, 'POST', `${writing}/v1/stacks/s/push`],
     [403, 'GET', `${writing}/v1/maps/m/k`, { 'sec-fetch-site': 'cross-site' }],
     [404, 'GET', `${writing}/v1/maps/m/k`, { 'cordwood-namespace': 'shop' }],
     [412, 'DELETE', `${writing}/v1/maps/m/k`, { 'if-match': `"${revision + 1}"` }],
@@ -76,6 +77,7 @@ t.test(
     );
     await until('all to fail', async () => (await queue.getFailedCount()) === 3);
     await worker.close();
+    await connection.push('pile', 'oak');
     let user = 'ann';
     const login: express.Handler = (request, reply, next) =>
       request.headers['x-user'] === user ? next() : reply.sendStatus(401);
@@ -110,6 +112,14 @@ t.test(
     await page.getByText('removeOnComplete').waitFor();
     await page.getByRole('link', { name: 'Overview' }).click();
     await page.getByRole('heading', { name: 'Nodes' }).waitFor();
+    await page.getByRole('list', { name: 'Stacks' }).getByRole('button', { name: 'pile' }).click();
+    t.match(
+      await page.getByRole('form', { name: 'Stack' }).textContent(),
+      /^TopA dashboard .* cannot push or pop/,
+    );
+    await page.getByRole('button', { name: 'Top', exact: true }).click();
+    t.equal(await page.getByRole('dialog').getByLabel('Value').textContent(), '"oak"');
+    await page.keyboard.press('Escape');
     await queue.close();
     t.strictSame(browser!.faults, []);
 

@@ -217,7 +217,7 @@ t.test("no button of a stack's dialog is clipped on a narrow screen", { skip }, 
     const [inner, outer] = [button, button.closest('.buttons') ?? button].map((one) => one.getBoundingClientRect());
     return inner.left < outer.left - 1 || inner.right > outer.right + 1;
   }).map((button) => button.textContent)`;
-  await dialog.getByRole('button', { name: 'Show the top value' }).waitFor();
+  await dialog.getByRole('button', { name: 'Top' }).waitFor();
   t.strictSame(await page.evaluate(clipped), []);
   await dialog.getByRole('button', { name: 'Show all values' }).click();
   await dialog.getByRole('button', { name: 'Next page' }).waitFor();

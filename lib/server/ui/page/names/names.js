@@ -130,14 +130,15 @@ function nullIfDenied(error) {
  *
  * @param {string} answer such as `{"value":…}`
  * @param {string} end the text that follows the value
+ * @param {number} [maxShown] as for `indented`
  */
-export function valueOf(answer, end = '}') {
+export function valueOf(answer, end = '}', maxShown) {
   const name = '"value":';
   // Inside a string, quotation marks are preceded by a backslash, so this finds the field itself.
-  return indented(answer.slice(answer.indexOf(name) + name.length, answer.lastIndexOf(end)));
+  return indented(answer.slice(answer.indexOf(name) + name.length, answer.lastIndexOf(end)), maxShown);
 }
 
 /** @param {string} value */
-export function valueView(value) {
-  return h('pre', { tabindex: '0', 'aria-label': 'Value' }, value);
+export function valueView(value, label = 'Value') {
+  return h('pre', { tabindex: '0', 'aria-label': label }, value);
 }

@@ -2,6 +2,8 @@ import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
 import { pageOf } from '../nodes.js';
 import { openPage } from '../page.js';
+import { panels } from '../panels.js';
+import { clearStackForm, stackForm } from '../stacks/stack-form.js';
 import { button, faultView } from '../widgets.js';
 import { guideView, summaryView, timelineView } from './explanations.js';
 import { legendView, logGridView, logsIn, SHOWN_ENTRIES } from './log-grid.js';
@@ -56,25 +58,39 @@ export function openRaftPage(session) {
   let isFrozen = false;
   let isPolling = false;
 
-  const run = openPage(place, () => {
-    return h(
+  clearStackForm();
+  const hasStacks = panels.some(({ path }) => path === 'stacks');
+  const logsView = () => [
+    h(
+      'div',
+      { class: 'title' },
+      h('h2', { id: 'raft-logs' }, 'Logs'),
+      legendView(),
+      button(isFrozen ? 'Resume updates' : 'Freeze view', toggleFrozen),
+    ),
+    logGridView(shown),
+  ];
+  // The form keeps its place among the elements, so that an update takes neither its focus nor its text.
+  const run = openPage(place, () =>
+    h(
       'div',
       { id: 'raft' },
-      faultView(fault),
-      shown.length > 0 && [
-        fault === null ? summaryView(shown) : session.isMounted !== true && otherPagesView(shown),
-        h(
-          'div',
-          { class: 'title' },
-          h('h2', { id: 'raft-logs' }, 'Logs'),
-          legendView(),
-          button(isFrozen ? 'Resume updates' : 'Freeze view', toggleFrozen),
-        ),
-        logGridView(shown),
-        h('div', { class: 'raft-columns' }, timelineView(shown), guideView()),
-      ],
-    );
-  });
+      h(
+        'div',
+        null,
+        faultView(fault),
+        shown.length > 0 &&
+          (fault === null ? summaryView(shown) : session.isMounted !== true && otherPagesView(shown)),
+      ),
+      h(
+        'div',
+        { class: 'raft-live' },
+        h('div', null, shown.length > 0 && logsView()),
+        hasStacks && h('aside', null, h('h2', null, 'Stack'), stackForm('raft-stack')),
+      ),
+      shown.length > 0 && h('div', { class: 'raft-columns' }, timelineView(shown), guideView()),
+    ),
+  );
   const redraw = () => void run(() => Promise.resolve());
 
   function toggleFrozen() {
