@@ -20,21 +20,29 @@ export async function runReadmeReplicas(t: Test, cwd: string): Promise<void> {
   t.teardown(() => killAll(replicas));
   const output = (): string => replicas.map((one) => one.stdout()).join('');
   const errors = (): string => replicas.map((one) => one.stderr()).join('');
-  const mails = (): number => output().split('mails ann.').length - 1;
+  const lines = (replica: Running): string[] => replica.stdout().split('\n').slice(0, -1);
 
   await until(
-    () => `a mail: ${errors()}`,
-    () => mails() > 0,
+    () => `each replica to finish a value: ${errors()}`,
+    () => replicas.every((one) => one.stdout().includes(' finishes ')),
   );
-  await until('each replica to pop', () => replicas.every((one) => one.stdout().startsWith('birch\n')));
-  // One that works, so that its next job must go to another.
-  const busy = replicas.findIndex((one) => one.stdout().includes('mails ann.'));
+  // The kill follows a new "takes", so it interrupts a handler.
+  const busy = 0;
+  const before = lines(replicas[busy]!).length;
+  await until('the replica to take another value', () => {
+    const now = lines(replicas[busy]!);
+    return now.length > before && now.at(-1)!.includes(' takes ');
+  });
   await killAll([replicas[busy]!]);
-  const before = mails();
-  await until('two more from the others', () => mails() >= before + 2);
-  const [, line] = replicas[busy]!.stdout().split('\n');
+  const last = lines(replicas[busy]!).at(-1)!;
+  t.match(last, / takes /, 'the replica died with an unfinished value');
+  const [name, value] = last.split(' takes ');
+  await until(
+    () => `another replica to finish ${value}: ${output()}${errors()}`,
+    () => replicas.slice(1).some((one) => one.stdout().includes(` finishes ${value}\n`)),
+  );
   replicas[busy] = run();
-  await until('the same replica to work again', () => replicas[busy]!.stdout().includes(line!));
+  await until('the same replica to work again', () => replicas[busy]!.stdout().includes(`${name} takes `));
   replicas[busy].child.kill('SIGTERM');
   t.equal((await replicas[busy].finished).code, 0, 'SIGTERM closes a replica');
   // On a busy host, a start may take long enough to be reported, by that replica or by one that waits for it.
