@@ -55,9 +55,13 @@ t.test('examples work in a clone, unless their page says to install the command'
 });
 
 t.test('tarballs and images are named with this version', async (t) => {
-  const deploy = ['Dockerfile', 'compose.yaml', 'kubernetes/kustomization.yaml'].map(
-    (file) => `deploy/${file}`,
-  );
+  const deploy = [
+    'Dockerfile',
+    'compose.yaml',
+    'kubernetes/kustomization.yaml',
+    'dapr/compose.yaml',
+    'dapr/deployment.yaml',
+  ].map((file) => `deploy/${file}`);
   for (const file of [...documents(), ...deploy])
     for (const [named, version] of readDocument(file).matchAll(/(?:cordwood[:-]|newTag: )(\d+\.\d+\.\d+)/g))
       t.equal(version, VERSION, `${file}: ${named}`);

@@ -1,4 +1,4 @@
-// The resources in docs/dapr.md are what Dapr, Compose and Kubernetes understand.
+// The resources in docs/dapr.md and deploy/dapr are what Dapr, Compose and Kubernetes understand.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from '../support/tap.ts';
@@ -56,7 +56,7 @@ t.test('the resources of Dapr', async (t) => {
 });
 
 t.test('compose', async (t) => {
-  const added = parse(yaml.find(({ code }) => code.startsWith('services:'))!.code) as Compose;
+  const added = parse(readDocument('deploy/dapr/compose.yaml')) as Compose;
   t.strictSame(composeFaults(added), []);
   checkCommand(t, added.services['shop-component']!.command!);
   const nodes = parse(readFileSync(path.join(root, 'deploy/compose.yaml'), 'utf8'), {
@@ -67,7 +67,7 @@ t.test('compose', async (t) => {
 });
 
 t.test('kubernetes', async (t) => {
-  const text = yaml.find(({ code }) => code.includes('kind: Deployment'))!.code;
+  const text = readDocument('deploy/dapr/deployment.yaml');
   const deployment = parse(text) as Deployment;
   t.strictSame(misfits([typed(deployment)]), []);
   const { metadata, spec } = deployment.spec.template;

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
 import { parseAllDocuments } from 'yaml';
-import { fences, readDocument } from './support/fences.ts';
+import { readDocument } from './support/fences.ts';
 
 interface Workload {
   readonly spec: { readonly template: { readonly spec: { readonly containers: readonly object[] } } };
@@ -11,7 +11,7 @@ t.test('example pods have the settings that the restricted Pod Security Standard
   for (const manifest of [
     readDocument('examples/replicas/deployment.yaml'),
     readDocument('examples/replicas/statefulset.yaml'),
-    fences('docs/dapr.md').find(({ code }) => code.includes('kind: Deployment'))!.code,
+    readDocument('deploy/dapr/deployment.yaml'),
   ]) {
     const pod = (parseAllDocuments(manifest).at(-1)!.toJS() as Workload).spec.template.spec;
     t.hasStrict(pod, { securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } } });

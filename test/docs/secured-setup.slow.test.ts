@@ -15,7 +15,11 @@ import { Services } from './support/services.ts';
 import { askAsStranger, checkNothingTold } from './support/stranger.ts';
 
 const FIRST: readonly Server[] = ['db1', 'db2', 'db3'];
+/** The hosts after a replacement. A restore gives db4 the ID 3. */
+const LAST: readonly Server[] = ['db1', 'db2', 'db4'];
 const BACKUP = '/mnt/cordwood-backup';
+/** A shell ends a command at an `&` that is not quoted. */
+const BACKUP_URL = `file://${BACKUP}/this&that`;
 const PLAIN_CLIENT = `const client = await Client.connect({ addresses: ${JSON.stringify(FIRST.map((server) => `${server}.example:12380`))} });`;
 
 function skip(why: string): never {
@@ -54,7 +58,7 @@ async function shell(script: string, host: Host = 'desk'): Promise<string> {
   return stdout;
 }
 
-/** The terminal of somebody who follows one page. It keeps that page's variables, and has no others. */
+/** The terminal of somebody who follows one page. It keeps that page's variables and functions, and has no others. */
 class Terminal {
   static #count = 0;
   readonly #state = `.terminal-${++Terminal.#count}`;
@@ -62,14 +66,14 @@ class Terminal {
   type(code: string): Promise<string> {
     return shell(`if [ -e ${this.#state} ]; then . ./${this.#state}; fi
 ${code}
-{ export -p; umask -p; } > ${this.#state}`);
+{ export -p; declare -f; declare -p nodes 2> /dev/null || true; umask -p; } > ${this.#state}`);
   }
 
-  /** Follows blocks in their order. Settings go to each of the first three hosts, and a program becomes a client. */
-  async follow(blocks: readonly Fence[]): Promise<void> {
+  /** Follows blocks in their order. Settings go to each of the servers, and a program becomes a client. */
+  async follow(blocks: readonly Fence[], servers = FIRST): Promise<void> {
     for (const { language, code, name } of blocks)
       if (language === 'sh') await this.type(code);
-      else if (language === 'ini') for (const server of FIRST) services.set(server, code);
+      else if (language === 'ini') for (const server of servers) services.set(server, code);
       else if (language === 'js') await startClient(code);
       else throw new Error(`this test does not know what a reader does with ${name}`);
   }
@@ -147,9 +151,10 @@ async function step(name: string, body: (t: Test) => Promise<void>): Promise<voi
 const [installation, settings, enable] = codeOf('systemd') as [string, string, string];
 
 await step('install three hosts', async (t) => {
+  await shell(`install -d -m 1777 '${new URL(BACKUP_URL).pathname}'`);
   for (const server of FIRST) {
     await shell(installation, server);
-    services.set(server, settings.replace(/s3:.*/, BACKUP));
+    services.set(server, settings.replace(/s3:[^'\n]*/, BACKUP_URL));
     await shell(enable, server);
   }
   await allReady();
@@ -259,6 +264,12 @@ await step('change a token, the certificates and the CA, while a stranger tries 
   );
 });
 
+/** Edits `nodes.sh` as the pages ask after a change of the members, and loads it again. */
+async function listNodes(nodes: string): Promise<void> {
+  const addresses = nodes.replaceAll(/\d+:(\S+)/g, '$1:12380').replaceAll(' ', ',');
+  await security.type(`sed -i '1s/(.*)/(${nodes})/; 2s/=.*/=${addresses}/' nodes.sh; . ./nodes.sh`);
+}
+
 const ADD = 'Add or replace a host';
 const [list, certify, join, replace] = codeOf(ADD) as [string, string, string, string];
 
@@ -269,10 +280,14 @@ await step('replace a dead host', async (t) => {
   const terminal = new Terminal();
   for (const code of [certify, join, replace]) await terminal.type(code);
   t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '4 voter db4']);
+  const session = await shell(curl('certs/ca', 'ops', 'ui/session').replace('db1', 'db4'));
+  t.match(JSON.parse(session), { login: 'done' });
+  t.notMatch(session, 'unknownHost', 'the dashboard accepts the name of the new host');
 });
 
+const forNode5 = (code: string): string => code.replaceAll('db4', 'db3').replaceAll(/(?<=node| )4\b/g, '5');
+
 await step('add a host that has lost its data, and whose certificate has another ID', async (t) => {
-  const forNode5 = (code: string): string => code.replaceAll('db4', 'db3').replaceAll(/(?<=node| )4\b/g, '5');
   await shell('rm -r /var/lib/cordwood/auto', 'db3');
   const terminal = new Terminal();
   await terminal.type(/^export .*/.exec(certify)![0]);
@@ -282,10 +297,19 @@ await step('add a host that has lost its data, and whose certificate has another
   t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '4 voter db4', '5 voter db3']);
 });
 
+await step('renew the certificate of a host whose number is not its ID', async (t) => {
+  const onDb3 = (): Promise<string> => shell('cat /etc/cordwood/tls.crt', 'db3');
+  const before = await onDb3();
+  await listNodes('1:db1.example 2:db2.example 4:db4.example 5:db3.example');
+  await security.follow(blocksOf('Renew certificates'));
+  t.not(await onDb3(), before);
+  t.equal(await onDb3(), await shell('cat certs/node5/tls.crt'));
+});
+
 await step('remove a host', async (t) => {
-  await new Terminal().follow(blocksOf('Remove a host'));
-  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '5 voter db3']);
-  t.strictSame(services.running, FIRST);
+  await new Terminal().type(forNode5(codeOf('Remove a host')[0]!));
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '4 voter db4']);
+  t.strictSame(services.running, LAST);
 });
 
 await step('restore the backup as root', async (t) => {
@@ -298,21 +322,22 @@ await step('restore the backup as root', async (t) => {
   await until('the backup', () =>
     objects().some((name) => Number(/(?:log|bases)\b.*\b(\d{16})-/.exec(name)?.[1]) >= commitIndex),
   );
-  for (const server of FIRST) await services.stop(server, 'SIGKILL');
+  for (const server of LAST) await services.stop(server, 'SIGKILL');
   for (const client of clients) await client.kill();
   ledgers.clear();
   // One host still has its old data, one is down, and on one the service waits for the restore.
-  for (const server of ['db1', 'db3'] as const) await shell('rm -r /var/lib/cordwood/auto', server);
+  for (const server of ['db1', 'db4'] as const) await shell('rm -r /var/lib/cordwood/auto', server);
   services.start('db1');
   await until('the node to wait', () => services.logOf('db1').includes('cordwood restore'));
 
-  await new Terminal().follow(blocksOf('Restore on separate hosts'));
+  await new Terminal().follow(blocksOf('Restore on separate hosts'), LAST);
+  await listNodes(/^nodes=\((.*)\)/.exec(codeOf('Restore on separate hosts')[0]!)![1]!);
   await allReady();
   for (const client of clients) await startClient(codeOfClient.get(client)!);
-  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '3 voter db3']);
-  for (const server of FIRST)
+  t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '3 voter db4']);
+  for (const server of LAST)
     t.equal(
-      await shell(`find /var/lib/cordwood ${BACKUP}/* -ignore_readdir_race ! -user cordwood`, server),
+      await shell(`find /var/lib/cordwood ${BACKUP}/*/* -ignore_readdir_race ! -user cordwood`, server),
       '',
     );
   for (const [i, { name, load }] of clients.entries()) {
@@ -324,7 +349,7 @@ await step('restore the backup as root', async (t) => {
 
 await step('run node 1 in a program', async (t) => {
   const [code] = codeOf('Embedded nodes');
-  const program = `${code!.replace("'app-data'", "'/var/lib/cordwood/auto'")}
+  const program = `${code!.replace('db3', 'db4').replace("'app-data'", "'/var/lib/cordwood/auto'")}
     process.on('SIGTERM', () => node.resign().then(() => server.close()).then(() => node.close()));`;
   fs.writeFileSync(hosts.pathOf('/mnt/app.mjs'), program);
   fs.chmodSync(hosts.pathOf('/mnt/app.mjs'), 0o644);

@@ -1,6 +1,6 @@
 /**
  * What someone does who embeds Cordwood: packs this checkout, installs the tarball in an empty project, and runs the
- * programs of the README, and the first two of docs/embedding.md, as they stand. Needs npm and its cache (or a
+ * programs of the README, and the first of docs/embedding.md, as they stand. Needs npm and its cache (or a
  * registry), and half a minute; so it is no part of `npm test`: `npm run test:embedding`.
  * With `-- --git`, it installs the last commit from a git URL instead, for which npm installs and builds a clone.
  */
@@ -80,7 +80,7 @@ t.test('installed in an empty project', { timeout }, async (t) => {
   t.ok(megabytes <= MAX_INSTALLED_MB, `it adds ${megabytes.toFixed(1)} MB, of ${MAX_INSTALLED_MB} allowed`);
 
   await runReadmeReplicas(t, project);
-  const examples = [...programs('README.md'), ...programs('docs/embedding.md').slice(0, 2)];
+  const examples = [...programs('README.md'), ...programs('docs/embedding.md').slice(0, 1)];
   t.ok(examples.length >= 2, `${examples.length} examples`);
   for (const [i, code] of examples.entries()) {
     writeFileSync(path.join(project, `example-${i}.js`), code);

@@ -95,9 +95,11 @@ export class Services {
     const file = this.#hosts.pathOf('/etc/systemd/system/cordwood@.service', server);
     const lines = assignments(readFileSync(file, 'utf8').replaceAll('%i', 'auto'));
     const unit = Object.fromEntries(lines);
+    const settings = assignments(readFileSync(this.#hosts.pathOf(unit['EnvironmentFile']!, server), 'utf8'));
     const env = Object.fromEntries([
       ...lines.flatMap(([name, value]) => (name === 'Environment' ? assignments(value) : [])),
-      ...assignments(readFileSync(this.#hosts.pathOf(unit['EnvironmentFile']!, server), 'utf8')),
+      // systemd removes the quotes around a value.
+      ...settings.map(([name, value]) => [name, value.replace(/^'(.*)'$/, '$1')]),
     ]);
     const user = unit['User']!;
     const script = `

@@ -40,6 +40,10 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
     `docs/export.md: redis-cli -p 6379 --json LRANGE recent 0 -1 | jq -c 'reverse[] | {type: "stack", name: "recent", value: .}' > recent.jsonl`,
     'needs Redis: test/restore/export/other-formats',
   ],
+  [
+    'docs/export.md: python3 csv_to_map.py customers < customers.csv > customers.jsonl && npx cordwood import customers.jsonl',
+    'needs the script above it: test/restore/export/other-formats',
+  ],
   ...[
     'map clear orders',
     'inspect "$BACKUP"',
@@ -148,10 +152,6 @@ export async function runBlock(
   for (const command of commands) {
     if (runsNode(command)) {
       nodes.push(await startNode(t, place, await ports.replaceIn(command.text)));
-      if (commands.some(({ text }) => text.includes('member replace')))
-        await until('the leader to know the replacement', async () =>
-          (await place.shell('cordwood members')).stdout.includes('\twaiting\t'),
-        );
       continue;
     }
     const isCurl = command.text.startsWith('curl ');

@@ -25,9 +25,25 @@ t.test('a Redis list keeps its order', { skip: !hasRedis && 'needs redis-server'
   t.strictSame([await to.lpop('recent'), await from.lpop('recent')], ['newest', 'newest']);
 });
 
-t.test('a CSV file keeps its quoted fields', async (t) => {
-  t.match(await place.shell(recipe('DictReader')), { code: 0 });
-  t.strictSame(await client.map('customers').get('7'), { id: '7', name: 'Lee, Ann' });
+t.test('the recipe for CSV', async (t) => {
+  const load = (map: string, content: string) => {
+    writeFileSync(path.join(place.dir, `${map}.csv`), content);
+    return place.shell(recipe('python3 csv_to_map').replaceAll('customers', map));
+  };
+  writeFileSync(path.join(place.dir, 'csv_to_map.py'), recipe('import csv'));
+  for (const [map, content, id, name] of [
+    ['commas', 'id,name\n7,"Lee, Ann"\n8,"a\n\nb"\n', 'id', 'name'],
+    ['semicolons', '\ufeff\r\nname, first;ID\r\nLee, Ann;7\r\n;\r\n"a\n\nb";8\r\n', 'ID', 'name, first'],
+    ['tabs', 'Id\tname\n\n7\tLee, Ann\n  \n8\t"a\n\nb"', 'Id', 'name'],
+  ] as const) {
+    t.match(await load(map, content), { code: 0 }, map);
+    t.equal(await client.map(map).count(), 2);
+    t.strictSame(await client.map(map).get('7'), { [id]: '7', [name]: 'Lee, Ann' });
+    t.strictSame(await client.map(map).get('8'), { [id]: '8', [name]: 'a\n\nb' });
+  }
+  t.match(await load('refused', 'key,name\n7,Ann\n'), { code: 1, stderr: /no column id/ });
+  t.match(await load('refused', 'id,name\n6,Bob\n7,Lee, Ann\n'), { code: 1, stderr: /2 fields.*Lee/ });
+  t.equal(await client.map('refused').count(), 0);
 });
 
 const ROWS = [
