@@ -353,6 +353,9 @@ function answerOf(
           protocol === 'binary' ? frameFlags(chunk, 0) === Status.ok : /^([$*:]|HTTP\S+ 200)/.test(text);
         if (!isOk) resolve(text);
       }
+      // An error in the middle of a pipeline would leave the caller short of its bytes forever.
+      const errorAt = protocol === 'RESP' ? chunk.indexOf('\r\n-') : -1;
+      if (errorAt >= 0) resolve(chunk.toString('latin1', errorAt + 2, errorAt + 200));
       if (bytes < 1000) head += chunk.toString('latin1', 0, 1000);
       if (bytes < wantedBytes && bytes + chunk.length >= wantedBytes) {
         ledger.push(...(/<\d+>/.exec(head) ?? []));
