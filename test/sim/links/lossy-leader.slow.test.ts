@@ -5,6 +5,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { LaneHold } from './lane-hold.ts';
 import { LinkRun } from './link-run.ts';
+import { WRONG_MTU } from './outages.ts';
 
 /** Returns a function that makes one read at `node`, and resolves to its latency. */
 async function readerAt(run: LinkRun, node: SimNode): Promise<() => Promise<number>> {
@@ -33,6 +34,13 @@ async function untilResignation(run: LinkRun, onResign = (): void => undefined):
   run.pushLarge(leader);
   await simulation.until('the leader resigns', () => leader.core.role !== 'leader', 5000);
   return holds;
+}
+
+/** Makes a write, and ends the holds after `ms`. */
+async function pauseFor(run: LinkRun, ms: number, holds: readonly LaneHold[]): Promise<void> {
+  run.pushLarge(run.leader);
+  await run.simulation.run(ms);
+  for (const hold of holds) hold.end();
 }
 
 function hasSuccessor({ followers }: LinkRun): boolean {
@@ -169,12 +177,28 @@ for (const restarts of [false, true])
 
 t.test('one long pause of its data connections deposes a leader', async (t) => {
   const run = await LinkRun.start({ seed: 1, nodes: 3 });
-  const holds = holdFromLeader(run, Lane.data);
-  run.pushLarge(run.leader);
   // That is too short for a stall.
-  await run.simulation.run(1150);
-  for (const hold of holds) hold.end();
+  await pauseFor(run, 1150, holdFromLeader(run, Lane.data));
   await run.simulation.run(2000);
+  t.ok(hasSuccessor(run));
+});
+
+t.test('one short pause of the control connections is not counted at both ends', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const holds = holdFromLeader(run, Lane.control);
+  run.simulation.events.after(800, () => holds.forEach((hold) => hold.end()));
+  await run.serve(run.followers[0]!, 4000);
+  t.equal(run.elections, 0);
+});
+
+t.test('the bytes that collect during a long pause do not excuse it', async (t) => {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const { followers, leader, simulation } = run;
+  const holds = followers.map((follower) => new LaneHold(follower, leader, Lane.control));
+  for (let ms = 850; ms < 6000; ms += 850)
+    simulation.events.after(ms, () => holds.forEach((hold) => hold.release()));
+  for (let ms = 0; ms < 6000; ms += 100) simulation.events.after(ms, () => run.pushLarge(leader, 6000));
+  await simulation.run(6000);
   t.ok(hasSuccessor(run));
 });
 
@@ -182,10 +206,7 @@ t.test('one short pause starts a survey, but no election', async (t) => {
   const run = await LinkRun.start({ seed: 1, nodes: 3 });
   const [first, second] = run.followers as [SimNode, SimNode];
   await run.simulation.run(1000);
-  const holds = holdFromLeader(run, Lane.data);
-  run.pushLarge(run.leader);
-  await run.simulation.run(500);
-  for (const hold of holds) hold.end();
+  await pauseFor(run, 500, holdFromLeader(run, Lane.data));
   t.equal(run.sentBytes(first, second, Lane.bulk), 0);
   await run.serve(first, 5000);
   t.ok(run.sentBytes(first, second, Lane.bulk) > 0, 'the followers have tested their link');
@@ -203,6 +224,35 @@ t.test('a transfer that holds up the control connections does not depose the lea
     await run.serve(followers[0]!, 2000);
   }
   t.equal(run.elections, 0);
+});
+
+/** Lets the link between the followers pause once in a survey, and then carry more than a dozen marks. */
+async function afterPauseBetweenFollowers(): Promise<LinkRun> {
+  const run = await LinkRun.start({ seed: 1, nodes: 3 });
+  const [first, second] = run.followers as [SimNode, SimNode];
+  await pauseFor(run, 500, [new LaneHold(run.leader, first, Lane.data)]);
+  await pauseFor(run, 600, [new LaneHold(first, second, Lane.data)]);
+  await run.serve(first, 4000);
+  return run;
+}
+
+t.test('a link that has paused recently does not pass the survey by a run of luck', async (t) => {
+  const run = await afterPauseBetweenFollowers();
+  await pauseFor(run, 1150, holdFromLeader(run, Lane.data));
+  await run.simulation.run(2000);
+  t.equal(run.elections, 0);
+  await run.simulation.run(3000);
+  await pauseFor(run, 1150, holdFromLeader(run, Lane.data));
+  await run.simulation.run(2000);
+  t.ok(hasSuccessor(run), 'the pause is forgotten after ten election timeouts');
+});
+
+t.test('a link that has paused recently is good enough if those of the leader have failed', async (t) => {
+  const run = await afterPauseBetweenFollowers();
+  run.surround([run.leader], WRONG_MTU);
+  run.pushLarge(run.leader);
+  await run.simulation.run(4000);
+  t.ok(hasSuccessor(run));
 });
 
 t.test('a lossy follower causes no election', async (t) => {
