@@ -37,6 +37,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'pushes and pops of objects, beside Redis with JSON',
     short: '--conc=8 --secs=0.1 --rounds=1 --heat=0',
   },
+  workers: {
+    program: 'workers',
+    measures: '`stack.work`, beside Redis with `LMOVE` and `LREM`',
+    short: '--conc=8 --secs=0.1 --rounds=1 --heat=0',
+  },
   embedded: {
     program: 'embedded',
     measures: 'calls inside the leader, beside Raft in C and in Go',

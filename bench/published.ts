@@ -15,6 +15,7 @@ const FAULTS_BUT_LOSS = Object.keys(FAULTS).filter((name) => name !== 'loss');
 const COMPARISONS: Readonly<Record<string, string>> = {
   stacks: `${VALKEYS} --loads=1x1,16x1,1000x1`,
   objects: 'objects',
+  workers: 'workers',
   'large-values': `${VALKEYS} --loads=16x1 --values=262144`,
   tls: `${SECURED} --loads=1x1,16x1,1000x1`,
   'tls-2kb': `${SECURED} --loads=1000x1 --values=2000`,

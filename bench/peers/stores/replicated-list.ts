@@ -25,6 +25,16 @@ export class ReplicatedList implements ListClient {
     return this.#write((pipeline) => pipeline.lpush(key, value));
   }
 
+  /** Moves the first value of `from` to the beginning of `to`. */
+  lmove(from: string, to: string): Promise<string | null> {
+    return this.#write((pipeline) => pipeline.lmove(from, to, 'LEFT', 'LEFT'));
+  }
+
+  /** Removes the first occurrence of a value. */
+  lrem(key: string, value: string): Promise<number> {
+    return this.#write((pipeline) => pipeline.lrem(key, 1, value));
+  }
+
   lpop(key: string): Promise<string | null> {
     return this.#write((pipeline) => pipeline.lpop(key));
   }

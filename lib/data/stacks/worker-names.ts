@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { badArgument } from '../../../protocol/errors.ts';
 import { type Runtime, systemRuntime } from '../../util/runtime.ts';
+import { WORKER_ID_PATTERN } from '../locks/worker-lock.ts';
 
 /*
  * The names that the workers of a stack use. Workers of different versions recover each other's values by these names, so
@@ -8,9 +9,8 @@ import { type Runtime, systemRuntime } from '../../util/runtime.ts';
  */
 
 const ID_BYTES = 12;
-/** No common generator of IDs has this form, so a stack that a program has named is not mistaken for a worker's. */
 const ID_PREFIX = 'w-';
-const TAKEN_NAME = /^(.+)\/taken\/(w-[0-9a-f]{24})\/(0|[1-9]\d{0,15})$/s;
+const TAKEN_NAME = new RegExp(`^(.+)/taken/(${WORKER_ID_PATTERN})/(0|[1-9]\\d{0,15})$`, 's');
 
 /** With `/workers/` and an ID, this gives the longest name of a lock. */
 export const MAX_WORKED_NAME_BYTES = 220;

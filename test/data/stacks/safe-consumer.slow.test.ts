@@ -1,9 +1,14 @@
 // @shares-process
-// The consumer that moves each value to its own stack loses none. `stacks.workload.ts` crosses it with the other events.
+// Neither `stack.work` nor a consumer that moves each value to its own stack loses one. `stacks.workload.ts` crosses them
+// with the other events.
+import type { Test } from 'tap';
 import t from '../../support/tap.ts';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { consumeOne } from './support/safe-consumer.ts';
+import { contentsOf, intercepted, kill } from './support/workers.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { expectWarnings } from '../../support/expect-warnings.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 const VALUES = Array.from({ length: 40 }, (_, n) => `v${n}`);
@@ -14,7 +19,8 @@ function ordersOf<T>(items: readonly T[]): T[][] {
   return items.flatMap((first, at) => ordersOf(items.toSpliced(at, 1)).map((rest) => [first, ...rest]));
 }
 
-t.test('three nodes and their consumers stop or die in every order, also during a partition', async (t) => {
+async function stopInEveryOrder(t: Test, isWorker: boolean): Promise<void> {
+  expectWarnings(t, 'CORDWOOD_WORKER_LEASE_LOST');
   let unknown = 0;
   for (const [seed, order] of ordersOf([1, 2, 3, 'consumers'] as const).entries()) {
     const simulation = new SimulatedCluster({ seed });
@@ -22,22 +28,31 @@ t.test('three nodes and their consumers stop or die in every order, also during 
     await simulation.settle(auditor.pushMany('work', VALUES));
     let moves = 0;
     const done = new Set<string>();
-    /** Resolves to the function that ends the consumers. Their timeout is so short that many calls run after it. */
+    /** Returns the function that ends the consumers. Their timeout is so short that many calls run after it. */
     const startConsumers = (timeoutMs: number) => {
-      const client: Client = simulation.client({ timeoutMs: 1000 });
+      const client: Client = simulation.client({ timeoutMs: isWorker ? timeoutMs : 1000 });
       let isOver = false;
-      const loops = PREFIXES.map(async (own) => {
+      const note = (error: unknown): void => {
+        if (!CordwoodError.is(error)) throw error;
+        if (error.outcome === 'unknown') unknown++;
+      };
+      const loop = async (own: string): Promise<void> => {
         const move = () => client.stack<string>('work').move(own + ++moves, { waitMs: 50, timeoutMs });
-        while (!isOver)
-          await consumeOne(client, own, move, (value) => done.add(value)).catch((error: unknown) => {
-            if (!CordwoodError.is(error)) throw error;
-            if (error.outcome === 'unknown') unknown++;
-          });
+        while (!isOver) await consumeOne(client, own, move, (value) => done.add(value)).catch(note);
+      };
+      const stack = intercepted<string>(client, 'work', ([op, name], send) => {
+        if (op === StackOp.move && name === 'work') moves++;
+        const sent = send();
+        sent.catch(note);
+        return sent;
       });
+      const work = () =>
+        stack.work((value) => done.add(value), { concurrency: 1 + (seed % 3), leaseMs: 2000 }).catch(note);
+      const loops = PREFIXES.map(isWorker ? work : loop);
       return (isKilled: boolean) => {
         isOver = true;
         client.warnsOfDropped = false;
-        if (isKilled) client.end(new CordwoodError('CLOSED', 'the consumers were killed'));
+        if (isKilled) kill(client);
         return Promise.all([client.close(), ...loops]);
       };
     };
@@ -74,15 +89,14 @@ t.test('three nodes and their consumers stop or die in every order, also during 
     const endSuccessors = startConsumers(1000);
     await simulation.run(1000);
     await simulation.until('all work is done', () => done.size === VALUES.length, 30_000);
-    await simulation.run(1000);
+    await simulation.run(isWorker ? 4000 : 1000);
     await simulation.settle(endSuccessors(false));
-    const left: unknown[] = [];
-    await simulation.settle(
-      (async () => {
-        for await (const stack of auditor.stacks()) left.push(stack);
-      })(),
-    );
-    t.strictSame(left, [{ name: 'work', size: 0 }], `order ${order.join(', ')}`);
+    t.strictSame(await simulation.settle(contentsOf(auditor)), { work: [] }, `order ${order.join(', ')}`);
   }
   t.ok(unknown > 0, `${unknown} calls had an unknown outcome`);
-});
+}
+
+for (const kind of ['consumers', 'workers'])
+  t.test(`three nodes and their ${kind} stop or die in every order, also during a partition`, (t) =>
+    stopInEveryOrder(t, kind === 'workers'),
+  );

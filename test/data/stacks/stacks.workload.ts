@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import {
@@ -15,6 +16,7 @@ import { Ledger } from '../../sim/pairs/ledger.ts';
 import { type Program, unless } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 import { consumeOne } from './support/safe-consumer.ts';
+import { contentsOf } from './support/workers.ts';
 
 const push = (value: string): Request<unknown> => ({
   client: (client, options) => client.push('s', value, options),
@@ -151,6 +153,65 @@ const moving = (name: ApiName): Workload => ({
   },
 });
 
+/** Workers with pipelined pushes, large values, and slow or failing handlers. No event excuses a loss, or a stack or lock that remains. */
+const working: Workload = {
+  name: 'stacks: workers',
+  since: '0.7.0',
+  canEmbed: true,
+  create() {
+    const ledger = new Ledger();
+    const isRotten = (item: string): boolean => item.endsWith('7');
+    const work = (program: Program, client: Client, signal: AbortSignal): Promise<void> =>
+      client.stack<string>('s').work(
+        async (value, context) => {
+          const item = value.trimEnd();
+          if (isRotten(item)) throw new Error('rotten');
+          const ms = pick(program.rng, [0, 0, 20, 1500]);
+          if (ms > 0) await sleep(ms);
+          // Only this counts as success, so a value that is deleted after an abort is lost.
+          if (!context.signal.aborted) ledger.receive(program, item, mayRepeat(program));
+        },
+        { concurrency: pick(program.rng, [1, 4, 30]), signal, onError: () => program.progress() },
+      );
+    const mayRepeat = ({ costs }: Program): boolean =>
+      costs.endsLeases === true || costs.killsPrograms === true;
+    return {
+      async main(program) {
+        const client = await program.connect();
+        await untilUpgraded(program, client);
+        const fill = () =>
+          ledger.send(program, (item) => client.push('s', item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))));
+        await Promise.all([
+          work(program, client, program.stopping),
+          program.repeat(() => Promise.all([fill(), fill(), fill()])),
+        ]);
+      },
+      async verify(program) {
+        const client = await program.connect();
+        const stopping = new AbortController();
+        const worker = work(program, client, stopping.signal);
+        const isDone = async (): Promise<boolean> => {
+          let [values, locks] = [0, 0];
+          for await (const { name, size } of client.stacks()) if (name !== 's/failed') values += size;
+          for await (const _ of client.locks()) locks++;
+          return values === 0 && locks === 1;
+        };
+        while (!(await isDone())) await sleep(2000);
+        stopping.abort();
+        await worker;
+        const { 's/failed': failed = [], ...others } = await contentsOf(client);
+        assert.deepEqual(others, { s: [] });
+        for (const item of (failed as string[]).map((value) => value.trimEnd())) {
+          assert.ok(isRotten(item), `${item} has not failed`);
+          ledger.receive(program, item);
+        }
+        ledger.check();
+        await Promise.all([client.drop('s'), client.drop('s/failed')]);
+      },
+    };
+  },
+};
+
 /** Each program keeps an undo history of its own, and compares it with arrays. The values fill several slabs. */
 const history: Workload = {
   name: 'stacks: a bounded history',
@@ -204,5 +265,6 @@ const history: Workload = {
 export const workloads: readonly Workload[] = [
   ...apiNames.flatMap((name) => [waiting(name), keyed(name), moving(name)]),
   ...rawApiNames.map(hangingUp),
+  working,
   history,
 ];

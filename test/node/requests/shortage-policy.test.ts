@@ -16,6 +16,9 @@ import { CLASSIFY, type SpaceUse } from '../../../lib/machine/abilities.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { MIN_FREE_BYTES, NodeCluster } from '../../support/cluster/node-cluster.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
+import { intercepted } from '../../data/stacks/support/workers.ts';
+import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { setFree } from '../support/disk-faults.ts';
 
 const KINDS = {
@@ -43,6 +46,7 @@ for (const [kind, refusal] of Object.entries(KINDS))
     await before.counter('c').add(1);
     await before.map('m').put('a', text(200));
     await before.push('s', text(300));
+    await before.pushMany('backlog', [1, 2, 3, 4, 5]);
     if (kind === 'memory') ram.fill();
     if (kind === 'disk') setFree(cluster, 1, MIN_FREE_BYTES - 1);
     await until('a refusal', () =>
@@ -107,6 +111,16 @@ for (const [kind, refusal] of Object.entries(KINDS))
       await t.rejects(push(1, 'k'), full, 'so is the next after a cancelled one');
     });
 
+    t.test("a stack's worker starts, and drains its stack", async (t) => {
+      const stopping = new AbortController();
+      const handle = (value: unknown): void => {
+        if (value === 1) stopping.abort();
+        if (value === 3) throw new Error('rotten');
+      };
+      await client.stack('backlog').work(handle, { signal: stopping.signal, onError: () => undefined });
+      t.strictSame([await client.size('backlog'), await client.stack('backlog/failed').range()], [0, [3]]);
+    });
+
     t.test('an app can start, also with a queue that is new', async (t) => {
       for (const name of ['q', 'fresh']) {
         await t.resolves(client.queue(name).set({ maxTries: 3 }));
@@ -164,6 +178,23 @@ t.test('the margin and the reserve decide as the table says', async (t) => {
     'frees offsets replaces supports',
     'what is removed refills the reserve',
   );
+});
+
+t.test("all commands of a stack's worker pass the narrow margin of a disk, unlike other locks", async (t) => {
+  const node = await startOneNode(t);
+  await using client = Client.local(node);
+  await client.pushMany('s', ['fails', 'succeeds']);
+  const usesOf = new Set<SpaceUse | null>();
+  const useOf = (command: unknown[]): SpaceUse | null => {
+    const bytes = encodeValue(command);
+    return spaceUseOf(node.state.machine, bytes, 0, bytes.length);
+  };
+  const stack = intercepted(client, 's', (command, send) => (usesOf.add(useOf(command)), send()));
+  const stopping = new AbortController();
+  const handle = (value: unknown) => (value === 'fails' ? Promise.reject(new Error()) : undefined);
+  await stack.work(handle, { signal: stopping.signal, onError: () => stopping.abort() });
+  t.strictSame([...usesOf].sort(), ['frees', 'offsets']);
+  t.equal(useOf([LockOp.acquire, 's/workers/ann', 'ann', 1000]), 'supports');
 });
 
 t.test("a wrapper's makesRoom wins over what the parts say", async (t) => {

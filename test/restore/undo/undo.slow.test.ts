@@ -399,6 +399,22 @@ await t.test('the latest trims are listed with the command that restores the sta
   t.strictSame([await client.popMany('s-restored', 9), await stack.popMany(9)], [[3, 2, 1], [3]]);
 });
 
+await t.test(
+  "the values that a worker has finished are not listed, but a user's deletions are",
+  async (t) => {
+    const client = clientOf('worked');
+    const stopping = new AbortController();
+    await client.pushMany('s', numbers(20));
+    await client.stack('s').work((n) => n === 0 && stopping.abort(), { signal: stopping.signal });
+    t.strictSame(await deletions('worked'), []);
+    const taken = client.stack(`s/taken/w-${'0'.repeat(24)}/1`);
+    await taken.push(1);
+    await taken.trim(1);
+    await taken.drop();
+    t.equal((await deletions('worked')).length, 2);
+  },
+);
+
 // Each command runs the whole history of the backup, so the tests with thousands of entries come last.
 
 await t.test('an undo that has not seen all pieces can be completed', async (t) => {

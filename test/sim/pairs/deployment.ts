@@ -138,6 +138,8 @@ export class Deployment {
       if (options?.code === 'CORDWOOD_CALLS_DROPPED' && this.#stopped.size > 0) return;
       // A cache reports that its budget waits for the upgrade to be finalized.
       if (options?.code === 'CORDWOOD_CACHE_BUDGET' && String(warning).includes('cordwood activate')) return;
+      // A stack's worker reports a full cluster or a lost lease. Its workload checks what follows from them.
+      if (options?.code?.startsWith('CORDWOOD_WORKER_') === true) return;
       // That is how a cache says that it works on without storing.
       if (options?.code !== 'CORDWOOD_CACHE_FULL') fail(new Error(String(warning)));
     };

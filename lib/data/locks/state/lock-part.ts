@@ -8,6 +8,7 @@ import {
   MAX_LOCK_VALUE_BYTES,
   MAX_WAITING_LEASE_MS,
 } from '../operations.ts';
+import { isWorkerLock } from '../worker-lock.ts';
 import {
   writeArrayHeader,
   writeBool,
@@ -178,8 +179,12 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   /** @internal */
   [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
     if (this.makesRoom(bytes, start, end)) return 'frees';
+    if (opOf(bytes, start, end) !== LockOp.acquire) return 'adds';
+    // A stack's worker must be able to start on a nearly full disk, and acquires one lock in its life.
+    const isValid = this.#reader.command(bytes, start, end) >= 0;
+    if (isValid && isWorkerLock(this.#reader.slot('name').text.toString())) return 'offsets';
     // An app may need a lock to start, or to work off a job, and the claim ends by itself.
-    return opOf(bytes, start, end) === LockOp.acquire ? 'supports' : 'adds';
+    return 'supports';
   }
 
   /** @internal */

@@ -110,6 +110,8 @@ export class StackMachine extends LeveledMachine implements StateMachine {
    * whom it has woken is still to come, and let the next one wait.
    */
   readonly #otherTakes = new Map<string, number>();
+  /** Only the takes from these can matter to a waiting client. A worker's own stacks are never among them. */
+  readonly #stocked = new WeakSet<SlabStack>();
   /** Number of commands applied since the start, by op. */
   readonly #applied = new Float64Array(MAX_OP + 1);
   #topics: Topics | null = null;
@@ -270,6 +272,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     if (!mayWait(this.#reader.command(bytes, start, end))) return null;
     const stack = this.#find(this.#name);
+    if (stack !== undefined) this.#stocked.add(stack);
     const name = this.#name.text.toString();
     const taken = (stack?.taken ?? 0) + (this.#otherTakes.get(name) ?? 0);
     return { ready: stack?.size ?? 0, taken, sourceName: name };
@@ -324,10 +327,8 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     // A plain push, which need not be parsed.
     if (bytes[start] === 0x93 && opOf(bytes, start, end) !== StackOp.move) return 'adds';
     const op = this.#reader.command(bytes, start, end);
-    if (op === StackOp.create || op === StackOp.move)
-      return this.#find(op === StackOp.move ? this.#reader.slot('to') : this.#name) === undefined
-        ? 'supports'
-        : 'replaces';
+    if (op === StackOp.move) return this.#spaceUseOfMove();
+    if (op === StackOp.create) return this.#find(this.#name) === undefined ? 'supports' : 'replaces';
     if (op !== StackOp.push && op !== StackOp.pushMany) return 'adds';
     const values = this.#reader.slot(op === StackOp.push ? 'value' : 'values');
     return this.#trimmedBytes(op) > values.end - values.start ? 'offsets' : 'adds';
@@ -383,6 +384,13 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   #find({ bytes, start, end }: Slot): SlabStack | undefined {
     return this.#table.find(bytes, start, end);
+  }
+
+  /** A consumer moves each value to a new stack, which it then deletes with the value, or empties with `dropsEmpty`. */
+  #spaceUseOfMove(): SpaceUse {
+    const dropsEmpty = this.#reader.slot('dropsEmpty').number === 1;
+    if (dropsEmpty && (this.#find(this.#name)?.size ?? 0) <= 1) return 'frees';
+    return this.#find(this.#reader.slot('to')) === undefined ? 'offsets' : 'replaces';
   }
 
   /** Estimates how much the command that was just read removes from the bottom, by the average size of the values. */
@@ -541,7 +549,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** Passes on the status of a removal, after dropping the stack if it is empty and the command asks for that. */
   #dropIfEmpty(stack: SlabStack, status: number): number {
     if (stack.size > 0 || this.#reader.slot('dropsEmpty').number === 0) return status;
-    this.#countOtherTakes(stack.taken);
+    if (this.#stocked.has(stack)) this.#countOtherTakes(stack.taken);
     this.#table.drop(stack);
     return status;
   }

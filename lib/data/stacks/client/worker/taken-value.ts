@@ -8,7 +8,7 @@ export class TakenValue<Value> {
   /** `leaving`: the value is being deleted or moved, and nothing that its handler does later has an effect. */
   stage: 'taking' | 'running' | 'leaving' = 'taking';
   value: Value | undefined = undefined;
-  /** Why the handler was told to stop; undefined if it was not. */
+  /** Why the handler should stop; undefined if it may continue. */
   stopReason: unknown = undefined;
   /** Created when the handler asks for its signal, because that takes longer than everything else that a value needs. */
   #controller: AbortController | null = null;
@@ -21,6 +21,11 @@ export class TakenValue<Value> {
   /** Whether the handler has asked for its signal. */
   get isWatched(): boolean {
     return this.#controller !== null;
+  }
+
+  /** Such a handler may return before its work is done. One that has never asked for its signal cannot. */
+  get wasToldToStop(): boolean {
+    return this.stopReason !== undefined && this.isWatched;
   }
 
   get signal(): AbortSignal {

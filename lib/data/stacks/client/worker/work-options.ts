@@ -18,8 +18,8 @@ import { WorkerNames } from '../../worker-names.ts';
 /** The second argument of a handler of `stack.work`. */
 export interface StackHandlerContext {
   /**
-   * Aborts when the worker has lost its lease, or when its client closes and the grace period is nearly over. The value then
-   * returns to the stack, whether the handler returns or throws.
+   * Aborts when the worker has lost its lease, or when its client closes and the grace period is nearly over. If the handler
+   * has read this property, its value then returns to the stack, whether the handler returns or throws.
    */
   readonly signal: AbortSignal;
 }
@@ -42,10 +42,10 @@ export interface StackWorkOptions<Value = unknown> {
    */
   readonly closeGraceMs?: number | undefined;
   /**
-   * Called with the error of a handler, after its value has moved to `NAME/failed`. `value` is undefined if it could not be
-   * decoded. If the callback throws, `work` rejects with that error. Default: a warning of the process.
+   * Called with the error of a handler, after the move of its value to `NAME/failed`. `value` is undefined if it could not be
+   * decoded. If the callback throws or rejects, `work` rejects with that error. Default: a warning of the process.
    */
-  readonly onError?: ((error: unknown, value: Value | undefined) => void) | undefined;
+  readonly onError?: ((error: unknown, value: Value | undefined) => unknown) | undefined;
 }
 
 /** @internal The checked arguments of `stack.work`, with their defaults. */
@@ -56,7 +56,7 @@ export interface WorkSettings<Value> {
   readonly leaseMs: number;
   readonly signal: AbortSignal | undefined;
   readonly closeGraceMs: number;
-  readonly onError: (error: unknown, value: Value | undefined) => void;
+  readonly onError: (error: unknown, value: Value | undefined) => unknown;
 }
 
 const RULES: Rules<StackWorkOptions> = {
@@ -79,10 +79,13 @@ export function workSettings<Value>(
   checkOptions(options, RULES);
   const names = new WorkerNames(name);
   const warn = (error: unknown): void =>
-    process.emitWarning(`a value was moved to ${JSON.stringify(names.failed)}: ${describeFailure(error)}`, {
-      code: 'CORDWOOD_VALUE_FAILED',
-      detail: 'Pass an onError callback to work() to handle these errors yourself.',
-    });
+    process.emitWarning(
+      `a handler has failed, so its value moves to ${JSON.stringify(names.failed)}: ${describeFailure(error)}`,
+      {
+        code: 'CORDWOOD_VALUE_FAILED',
+        detail: 'Pass an onError callback to work() to handle these errors yourself.',
+      },
+    );
   return {
     names,
     handler,

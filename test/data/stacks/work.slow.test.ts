@@ -3,6 +3,8 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
+import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
@@ -100,6 +102,8 @@ t.test('an error of onError rejects work', async (t) => {
   };
   await t.rejects(cluster.settle(client.stack('s').work(fail, { onError: fail })), { message: 'no' });
   t.strictSame(await contents(), { s: ['a'], 's/failed': ['b'] });
+  const onError = () => Promise.reject(new Error('later'));
+  await t.rejects(cluster.settle(client.stack('s').work(fail, { onError })), { message: 'later' });
 });
 
 t.test("a dead worker's values return in their order, and other stacks stay", async (t) => {
@@ -153,6 +157,46 @@ for (const ending of ['returns', 'throws', 'hangs'])
     t.strictSame(await stop(worker), { s: [] });
   });
 
+t.test('a handler that has not read its signal succeeds also after the lease', async (t) => {
+  expectWarnings(t, 'CORDWOOD_WORKER_LEASE_LOST');
+  const { cluster, client, signal, stop } = await start(['a']);
+  const stack = intercepted(client, 's', ([op], send) => (op === LockOp.renew ? unknown() : send()));
+  const ends: ((result?: unknown) => void)[] = [];
+  const handle = () => new Promise((resolve) => ends.push(resolve));
+  const worker = stack.work(handle, { signal, concurrency: 2, leaseMs: 1000 });
+  await cluster.run(3000);
+  ends[0]!();
+  await cluster.run(1000);
+  t.equal(ends.length, 1);
+  t.strictSame(await stop(worker), { s: [] });
+});
+
+t.test("a handler that is aborted by the worker's own signal does not fail its value", async (t) => {
+  const { cluster, client, signal, stop } = await start(['fails', 'wraps', 'passes on']);
+  const handle = async (value: unknown) => {
+    await aborted(signal);
+    if (value === 'passes on') signal.throwIfAborted();
+    throw new Error('aborted', { cause: value === 'wraps' ? signal.reason : undefined });
+  };
+  const worker = client.stack('s').work(handle, { signal, concurrency: 3, onError: () => undefined });
+  await cluster.run(1000);
+  t.strictSame(await stop(worker), { s: ['wraps', 'passes on'], 's/failed': ['fails'] });
+});
+
+t.test('a worker waits, ever more slowly, while the stacks are at their limit', async (t) => {
+  expectWarnings(t, 'CORDWOOD_WORKER_BLOCKED');
+  const machine = () =>
+    combine({ name: 'stack', base: new StackMachine({ maxStacks: 2 }), parts: [new LockPart()] });
+  const cluster = await SimulatedCluster.start({ machine });
+  const client = cluster.client();
+  await cluster.settle(Promise.all([client.push('s', 'a'), client.create('other')]));
+  const stopping = new AbortController();
+  const worker = client.stack('s').work(() => stopping.abort(), { signal: stopping.signal });
+  t.ok((await cluster.entriesIn(20_000)) < 25);
+  await cluster.settle(Promise.all([client.drop('other'), worker]));
+  t.strictSame(await cluster.settle(contentsOf(client)), { s: [] });
+});
+
 t.test('a take that runs late, or whose answer is lost, costs no value', async (t) => {
   const { cluster, client, signal, stop } = await start(['a', 'b', 'c']);
   const targets: unknown[] = [];
@@ -192,7 +236,7 @@ t.test('a deletion that fails is repeated, and a late one deletes nothing else',
   t.strictSame(seen, ['d', 'c'], 'meanwhile, the worker neither takes nor repeats values');
   t.strictSame((await contents())['s'], ['b', 'a']);
   isDown = false;
-  await cluster.run(1000);
+  await cluster.run(3000);
   t.strictSame(seen, ['d', 'c', 'b', 'a']);
   t.strictSame(await stop(worker), { s: [], 's/failed': ['b'] });
 });
@@ -234,7 +278,7 @@ t.test('a close finishes quick handlers, and moves back the values of the others
   const node = await startOneNode(t);
   await using auditor = Client.local(node);
   const client = Client.local(node);
-  await client.pushMany('s', ['untaken', 'hangs', 'listens', 'quick']);
+  await client.pushMany('s', ['untaken', 'hangs', 'listens', 'throws', 'quick']);
   const ends = new Map<unknown, (result?: unknown) => void>();
   const worker = client.stack('s').work(
     (value, context) =>
@@ -242,13 +286,14 @@ t.test('a close finishes quick handlers, and moves back the values of the others
         ends.set(value, resolve);
         if (value === 'listens') void aborted(context.signal).then(resolve);
       }),
-    { concurrency: 3, closeGraceMs: 200 },
+    { concurrency: 4, closeGraceMs: 200 },
   );
-  await until('three handlers run', () => ends.size === 3);
+  await until('four handlers run', () => ends.size === 4);
   const closed = client.close();
   ends.get('quick')!();
+  ends.get('throws')!(Promise.reject(new Error('the database is closed')));
   await closed;
-  const left = { s: ['hangs', 'listens', 'untaken'] };
+  const left = { s: ['hangs', 'listens', 'throws', 'untaken'] };
   t.strictSame(await contentsOf(auditor), left);
   ends.get('hangs')!();
   await worker;
