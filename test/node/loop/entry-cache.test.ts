@@ -6,8 +6,8 @@ import { collectGarbage } from '../../machine/support/run-machine.ts';
 
 const RECORD_BYTES = 100;
 
-/** A cache with `count` records, each in a slab of an odd size, which no pool takes back; and those slabs. */
-function filled(count: number): { cache: EntryCache; slabs: WeakRef<ArenaSlab>[] } {
+/** A cache with `count` records, each in a large slab of its own; their arena; and those slabs. */
+function filled(count: number): { cache: EntryCache; arena: SlabArena; slabs: WeakRef<ArenaSlab>[] } {
   const cache = new EntryCache(1);
   const arena = new SlabArena(RECORD_BYTES / 2);
   const slabs = Array.from({ length: count }, (_, i) => {
@@ -17,7 +17,7 @@ function filled(count: number): { cache: EntryCache; slabs: WeakRef<ArenaSlab>[]
     cache.add(i + 1, { slab, arena, offset, length: RECORD_BYTES });
     return new WeakRef(slab);
   });
-  return { cache, slabs };
+  return { cache, arena, slabs };
 }
 
 /** References made in one turn hold until its end. */
@@ -27,13 +27,17 @@ const kept = (slabs: readonly WeakRef<ArenaSlab>[]): number =>
   slabs.filter((slab) => slab.deref() !== undefined).length;
 
 t.test('the memory of evicted records is released, however few they are', async (t) => {
-  const { cache, slabs } = filled(20);
+  const { cache, arena, slabs } = filled(20);
   await turn();
   collectGarbage();
   t.equal(kept(slabs), 20);
   await turn();
   cache.evict(20, 3 * RECORD_BYTES);
   t.equal(cache.bytes, 3 * RECORD_BYTES);
+  // The arena keeps large slabs until they have been idle from one trim to the next.
+  arena.drained(0, 0);
+  arena.trim();
+  arena.trim();
   collectGarbage();
   t.equal(kept(slabs), 3);
   t.strictSame([cache.first, cache.last], [18, 20]);
