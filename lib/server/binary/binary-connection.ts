@@ -37,6 +37,8 @@ const FREE_KINDS: ReadonlySet<number> = new Set([
   Kind.receive,
 ]);
 
+/** The node does not set more queries aside for a connection only because its memory is short. */
+const MAX_WAITING_REQUESTS = 1024;
 /** A busy connection is told its position once in so much of the cluster's time. */
 const POSITION_MS = 10;
 
@@ -74,6 +76,11 @@ export class BinaryConnection extends Connection {
     // Every version of the protocol that has `position` frames also has `notice` frames. Other clients may not expect them.
     if (notice !== null && intake.wantsPositions) this.#notify(notice);
     return taken;
+  }
+
+  /** A consumer on a slow link may never have read all its answers, so its queries would wait as long as the shortage lasts. */
+  protected get mustProceed(): boolean {
+    return this.flow.unsent.holdsOnlyCopies || this.flow.unanswered >= MAX_WAITING_REQUESTS;
   }
 
   override get full(): boolean {

@@ -20,8 +20,6 @@ import { FULL } from './reserved-places.ts';
 export const FIRST_OUT_BYTES: number = 1 << 10;
 /** How much of an incomplete request a connection may hold before a required login. */
 const MAX_BYTES_BEFORE_LOGIN = 64 << 10;
-/** See `hasBacklog`. */
-const MAX_WAITING_REQUESTS = 1024;
 
 /**
  * A client's connection whose requests reach the node as frames, from its first request to its close:
@@ -101,15 +99,10 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     return this.flow.unanswered > 0;
   }
 
-  /**
-   * Whether so many requests wait that the connection may not be read any further. Its client may read nothing until it has
-   * written all of them, so they must not wait for the memory of replies, apart from `pauseOutputBytes`.
-   */
-  protected get hasBacklog(): boolean {
-    return this.flow.unanswered >= MAX_WAITING_REQUESTS;
-  }
+  /** Whether the connection's requests must not wait for memory that other connections hold. */
+  protected abstract get mustProceed(): boolean;
 
-  /** Whether the protocol holds its requests to the caller's rate. Otherwise the connection is read more slowly. */
+  /** Whether the protocol holds its own requests back, for a rate and for unread answers. Otherwise the connection is not read. */
   get pacesItself(): boolean {
     return false;
   }
@@ -158,10 +151,8 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Whether answers are produced faster than the client reads them. */
   get full(): boolean {
     const { flow } = this;
-    if (flow.has(Hold.output)) return true;
-    return (
-      (flow.isBehind && !this.hasBacklog) || (this.out.position > FREE_BYTES && this.server.memory.isShort)
-    );
+    if (flow.has(Hold.output) || (flow.isBehind && !this.mustProceed)) return true;
+    return this.out.position > FREE_BYTES && this.server.memory.isShort;
   }
 
   mayRead(frame: Uint8Array): boolean {

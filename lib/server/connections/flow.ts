@@ -16,7 +16,7 @@ import type { ServerState } from './server-state.ts';
 export const Hold = {
   /** The node has as many requests as it can handle, and it is the turn of other connections. */
   turn: 1,
-  /** The client does not read its answers. */
+  /** The client does not read its answers. A protocol that `pacesItself` starts no commands then, but is still read. */
   output: 2,
   /** The connection accepts no more requests. This reason is never released. */
   ending: 4,
@@ -152,7 +152,7 @@ export class Flow {
    * stops the reading: clients that write a whole pipeline before they read would all wait for each other's memory.
    */
   get isBehind(): boolean {
-    return this.#isBehind;
+    return this.has(Hold.output) || (this.#isBehind && this.#server.memory.isShort);
   }
 
   /** The requests of a client that does not read its answers are no work for the node, and must not delay others. */
@@ -167,8 +167,8 @@ export class Flow {
 
   hold(reason: number): void {
     if (this.has(reason)) return;
-    if (this.#holds === 0) this.#socket.pause();
     this.#holds |= reason;
+    if (!this.#mayRead()) this.#socket.pause();
     this.#pastHolds |= reason;
     this.#wasHeld ||= reason !== Hold.slice;
     if (reason !== Hold.ending) return;
@@ -237,7 +237,8 @@ export class Flow {
     if (expectedBytes <= FREE_BYTES || this.has(Hold.ending | Hold.memory) || this.#socket.destroyed) return;
     this.#upload ??= new Upload(this.#server.memory.frames, () => this.#onStall());
     const wait = this.#upload.growTo(pendingBytes, expectedBytes, memoryPerByte);
-    if (wait === null) return;
+    // A client may read its popped values only after it has written this request.
+    if (wait === null || this.unsent.holdsOnlyCopies) return;
     this.hold(Hold.memory);
     void wait.then(() => this.release(Hold.memory));
   }
@@ -278,7 +279,8 @@ export class Flow {
   }
 
   #mayRead(): boolean {
-    return this.#holds === 0 && !this.#socket.destroyed;
+    const stopping = this.#connection.pacesItself ? this.#holds & ~Hold.output : this.#holds;
+    return stopping === 0 && !this.#socket.destroyed;
   }
 
   /** Keeps input until the connection is no longer held. It is copied, because the next read overwrites its memory. */

@@ -8,7 +8,7 @@ import { encode, RespClient } from '../resp/support/resp-client.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { closeServer } from '../support/close-server.ts';
 import { HoldingNode } from '../support/holding-node.ts';
-import { limits, serveSmallNode } from './support/small-node.ts';
+import { limits, serveSmallNode, setResidentMib } from './support/small-node.ts';
 
 const MIB = 1 << 20;
 const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
@@ -52,6 +52,53 @@ for (const [command, count, bytes] of [
       'the client has received each value',
     );
   });
+
+/** Pops `count` values of 1 MB and pushes `pushes` such values, and reads only when all of that has been written. */
+async function popAndPush(
+  t: Test,
+  port: number,
+  client: Client,
+  count: number,
+  pushes: number,
+): Promise<void> {
+  for (let n = 0; n < count; n++) await client.push('in', valueOf(n, 1_000_000));
+  const redis = new RespClient(port);
+  t.teardown(() => void redis.socket.destroy());
+  redis.socket.pause();
+  const commands = [
+    ...times(count, () => 'LPOP in'),
+    ...times(pushes, (n) => encode('LPUSH', 'out', valueOf(n, 1_000_000))),
+  ];
+  const replies = redis.say(...commands);
+  await until('the pipeline to be written', () => redis.socket.writableLength === 0);
+  redis.socket.resume();
+  t.strictSame(
+    (await replies).match(/<\d+>/g),
+    times(count, (n) => `<${count - 1 - n}>`),
+  );
+  t.equal(await client.size('out'), pushes);
+}
+
+t.test(
+  'a client may write its whole pipeline before it reads more popped values than `pauseOutputBytes`',
+  async (t) => {
+    const { port, client } = await serveSmallNode(t, { pauseOutputBytes: MIB });
+    setResidentMib(t, 200);
+    await popAndPush(t, port, client, 12, 40);
+  },
+);
+
+t.test('the uploads of a client with unread popped values do not wait behind those of others', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  setResidentMib(t, 512);
+  await client.push('in', valueOf(0, 3_000_000));
+  memory.frames.count(16 * MIB);
+  t.teardown(() => void memory.frames.count(-16 * MIB));
+  for (const pool of memory.frames.pools) t.teardown(pool.reserve(16 * MIB).release);
+  const redis = new RespClient(port);
+  t.teardown(() => void redis.socket.destroy());
+  t.match(await redis.say('LPOP in', encode('LPUSH', 'out', valueOf(1, 1_000_000))), /^\$3000000 <0>\.+ :1$/);
+});
 
 t.test('the writes of a client that is behind with its reads do not wait for other clients', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);

@@ -89,7 +89,7 @@ t.test('few pops start together while values are large, and all while they are s
   for (let i = 0; i < 32; i++) pops.note('s', 10);
   t.equal(pops.turn('s', false), null);
   pops.keep(64 * MIB);
-  t.equal(started('other'), 0);
+  t.strictSame([started('other', false, 100_000), started('other', false, 1000)], [0, 1000]);
 });
 
 t.test('the first pops of large values wait over HTTP and RESP, but not in the library', async (t) => {
@@ -146,6 +146,18 @@ t.test('moves of large values wait like pops, and move each value once', async (
   const numbers = (await moves).map((value) => /(\d)\.{299999}/.exec(value)?.[1]);
   t.equal(numbers.toSorted().join(''), '0123');
   t.equal(await client.size('taken'), 4);
+});
+
+t.test('an acknowledgement does not wait behind a take that waits for memory', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  const queue = client.queue('q');
+  for (const n of [0, 1]) await queue.push(large(n));
+  const { id, token } = (await queue.take())!;
+  t.teardown(memory.pops.keep(64 * MIB).release);
+  const worker = new RespClient(port);
+  worker.socket.write('queue take q\r\n');
+  await until('the take to wait', () => memory.waiting === 1);
+  t.match(await worker.say(`queue ack q ${id} ${token}`), /1\.{299999}.* (\+OK|:1)$/);
 });
 
 t.test('the wait for memory counts towards the wait for a value', async (t) => {

@@ -1,4 +1,5 @@
 // What callers see when the memory of requests is short.
+import assert from 'node:assert';
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../../support/tap.ts';
@@ -261,6 +262,10 @@ t.test('uploads take up to half of the free memory before any waits', async (t) 
   t.test('a full cache', async (t) => t.strictSame(arrivedMib(t, 460), [26, 26]));
   t.test('no free memory', async (t) => t.strictSame(arrivedMib(t, 600), [16, 4]));
   t.test('an option', async (t) => t.equal(arrivedMib(t, 128, { maxTotalBodyBytes: 4 * MIB })[1], 2));
+  t.test('a process without a spare file descriptor', async (t) => {
+    t.intercept(process.memoryUsage, 'rss', { value: () => assert.fail('EMFILE') });
+    t.notOk(new RequestMemory({}, 512 * MIB).frames.count(17 * MIB));
+  });
   t.test('before the last resort closes connections', async (t) => {
     setResidentMib(t, 128);
     const { frames, input } = new RequestMemory({}, 2048 * MIB);
