@@ -47,8 +47,8 @@ export class WorkerNames {
 
   /** @throws TypeError, RangeError `BAD_OPTION` if no lock can be named after the stack */
   constructor(stack: string) {
-    if (typeof stack !== 'string' || stack === '')
-      throw badArgument(new TypeError('the name of a stack must be a string that is not empty'));
+    if (typeof stack !== 'string' || stack === '' || !stack.isWellFormed())
+      throw badArgument(new TypeError('the name of a stack must be a well-formed string that is not empty'));
     const bytes = Buffer.byteLength(stack);
     if (bytes > MAX_WORKED_NAME_BYTES || stack.includes('\0'))
       throw badArgument(

@@ -182,10 +182,13 @@ export class NameOrder<Stack extends Named> {
       blocks.push([stack]);
       return;
     }
-    const at = this.#placeIn(block, stack);
-    if (block.length < MAX_BLOCK) block.splice(at, 0, stack);
-    // Names are often added in ascending order. If the last block were split in half each time, all blocks would stay
-    // half empty.
+    // Names are often added in ascending order, as those of a worker's stacks are.
+    const last = block[block.length - 1]!;
+    const isLast = this.#names.compare(last.nameAt, last.nameBytes, stack.nameAt, stack.nameBytes) < 0;
+    const at = isLast ? block.length : this.#placeIn(block, stack);
+    if (isLast && at < MAX_BLOCK) block.push(stack);
+    else if (block.length < MAX_BLOCK) block.splice(at, 0, stack);
+    // If the last block were split in half each time, ascending names would leave all blocks half empty.
     else if (at === MAX_BLOCK && place === blocks.length - 1) blocks.push([stack]);
     else {
       const upper = block.splice(MAX_BLOCK / 2);
@@ -200,7 +203,12 @@ export class NameOrder<Stack extends Named> {
     const place = this.#blockOf(stack);
     const block = this.#blocks[place]!;
     if (block.length === 1) this.#blocks.splice(place, 1);
-    else block.splice(this.#placeIn(block, stack), 1);
+    else {
+      // Comparing all references of a block takes less time than comparing a few long names.
+      const at = block.indexOf(stack);
+      if (at === 0) block.shift();
+      else block.splice(at, 1);
+    }
   }
 
   /** Yields the stacks from the first one on for which `isBefore` is false. The order must not change meanwhile. */

@@ -4,7 +4,7 @@ import type { WorkerLease } from './worker-lease.ts';
 /** One of a worker's stacks, from the sending of its take until the cluster has confirmed that the stack is gone. */
 export class TakenValue<Value> {
   readonly lease: WorkerLease;
-  readonly name: string;
+  readonly serial: number;
   /** `leaving`: the value is being deleted or moved, and nothing that its handler does later has an effect. */
   stage: 'taking' | 'running' | 'leaving' = 'taking';
   value: Value | undefined = undefined;
@@ -15,7 +15,11 @@ export class TakenValue<Value> {
 
   constructor(lease: WorkerLease) {
     this.lease = lease;
-    this.name = lease.nextName();
+    this.serial = ++lease.lastSerial;
+  }
+
+  get name(): string {
+    return this.lease.nameOf(this.serial);
   }
 
   /** Whether the handler has asked for its signal. */
