@@ -186,8 +186,9 @@ t.test('one long pause of its data connections deposes a leader', async (t) => {
 t.test('one short pause of the control connections is not counted at both ends', async (t) => {
   const run = await LinkRun.start({ seed: 1, nodes: 3 });
   const holds = holdFromLeader(run, Lane.control);
-  run.simulation.events.after(800, () => holds.forEach((hold) => hold.end()));
-  await run.serve(run.followers[0]!, 4000);
+  run.simulation.events.after(850, () => holds.forEach((hold) => hold.end()));
+  for (let ms = 0; ms < 3000; ms += 100) run.simulation.events.after(ms, () => run.pushLarge(run.leader, 10));
+  await run.simulation.run(3000);
   t.equal(run.elections, 0);
 });
 
