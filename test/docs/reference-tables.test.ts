@@ -34,10 +34,9 @@ t.test('docs/metrics.md lists exactly the published metrics, with their types', 
 });
 
 t.test('docs/http.md lists exactly the error statuses that a node sends', async (t) => {
-  const folder = 'lib/server/http';
-  const sources = readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.ts'))
-    .map((file) => readDocument(`${folder}/${file}`));
+  const sources = ['lib/server/http', 'lib/server/routes'].flatMap((folder) =>
+    readdirSync(path.join(root, folder)).map((file) => readDocument(`${folder}/${file}`)),
+  );
   const sent = sources.join('\n').match(/(?<=errorReply\(\s*|^ {2}[A-Z_]+: )[45]\d\d(?=,)/gm)!;
   t.strictSame(
     rowsOf('docs/http.md', 'status').map(([status]) => status),

@@ -63,15 +63,21 @@ function methods<Handle>(
 }
 
 /** Measures from a push to the handler of a worker that has had `earlierJobs`. */
-function toHandler(how: 'work' | 'workInBatches', concurrency: number, earlierJobs: number): Prepare {
+function toHandler(
+  how: 'work' | 'workInBatches' | 'stack',
+  concurrency: number,
+  earlierJobs: number,
+): Prepare {
   return async ({ client, name, signal, settle }) => {
-    const queue = client.queue(name);
+    const source = how === 'stack' ? client.stack(name) : client.queue(name);
     let onJob = (): void => undefined;
-    void queue[how](() => onJob(), { concurrency, signal });
+    const options = { concurrency, signal };
+    if (how === 'stack') void client.stack(name).work(() => onJob(), options);
+    else void client.queue(name)[how](() => onJob(), options);
     const push = (): Promise<void> =>
       new Promise((resolve) => {
         onJob = resolve;
-        void queue.push(1);
+        void source.push(1);
       });
     for (let i = 0; i < earlierJobs; i++) await settle().then(push);
     return push;
@@ -219,6 +225,7 @@ export const CALLS: Record<string, Case> = {
     extend: [WRITE, (job) => job.extend()],
     fail: [WRITE, (job) => job.fail('no')],
   }),
+  'stack.work, from push to handler': [[1, 3, 3], toHandler('stack', 1, 2)],
   'queue.work, from push to handler': [WRITE, toHandler('work', 1, 2)],
   'queue.work, with ten slots': [WRITE, toHandler('work', 10, 2)],
   'queue.work, the first job after a pause': [[1, 3, 3], toHandler('work', 1, 0)],
