@@ -225,7 +225,7 @@ export const CALLS: Record<string, Case> = {
     extend: [WRITE, (job) => job.extend()],
     fail: [WRITE, (job) => job.fail('no')],
   }),
-  'stack.work, from push to handler': [[1, 3, 3], toHandler('stack', 1, 2)],
+  'stack.work, from push to the handler of an idle worker': [[2, 4, 4], toHandler('stack', 1, 2)],
   'queue.work, from push to handler': [WRITE, toHandler('work', 1, 2)],
   'queue.work, with ten slots': [WRITE, toHandler('work', 10, 2)],
   'queue.work, the first job after a pause': [[1, 3, 3], toHandler('work', 1, 0)],
