@@ -265,7 +265,9 @@ export async function checkCrowd(
   for (const socket of sockets) {
     answers.push(answerOf(socket, protocol, crowd.answerBytes, writesFirst ? null : request, ledger));
     if (crowd.reads === 'late' || writesFirst) socket.pause();
-    socket.write(pipeline, () => void (crowd.reads === 'late' || socket.resume()));
+    socket.write(pipeline, () => {
+      if (crowd.reads !== 'late') socket.resume();
+    });
     if (crowd.reads === 'in turn') await answers.at(-1);
   }
   if (crowd.change !== undefined) {

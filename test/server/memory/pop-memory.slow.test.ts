@@ -122,7 +122,7 @@ t.test('the first pops of large values wait over HTTP and RESP, but not in the l
   t.ok((await client.pop('s')) === large(6), 'the library does not wait');
   t.strictSame([await client.size('s'), await tenant.size('t')], [3, 1]);
   release();
-  const numbers = (await Promise.all(values)).map((value) => /(\d)\.{299999}/.exec(String(value))?.[1]);
+  const numbers = (await Promise.all(values)).map((value) => /(\d)\.{299999}/.exec(value)?.[1]);
   t.equal(numbers.toSorted().join(''), '012345');
   await until('the memory to be free', () => isFree(memory));
 });
