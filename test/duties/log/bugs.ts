@@ -47,7 +47,7 @@ export const logBugs: readonly PlantedBug[] = [
     'the vote file is not synced at a start': ['this.#run(() => votes.settle(this.#damage === null));', ''],
   }),
   ...bugsIn('recovery', 'log/engine/open-log-files', {
-    'an interrupted installation is not completed': ['finishInstall(engine, snapshots.latest);', ''],
+    'an interrupted installation is not completed': ['finishInstall(engine, snapshots.latest);', ';'],
   }),
   ...bugsIn('mark', 'log/engine/log-engine', {
     'a damaged log is replaced without a mark': ['this.#state.doubt(this.#damage.reason);', ''],
