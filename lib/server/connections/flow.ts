@@ -229,7 +229,11 @@ export class Flow {
   /** Counts the input that the connection holds, and stops reading if there is no memory for the rest of a large request. */
   weighInput(): void {
     const bytes = this.#connection.pendingBytes + (this.#waiting?.length ?? 0);
-    if (bytes > 0 || this.#holdsInput) this.#unfinished.set(bytes);
+    const unfinished = this.#unfinished;
+    // Input that was read ahead of unsent popped values is no reason to close the connection, which would lose them.
+    unfinished.holdsOnlyCopies =
+      this.unsent.holdsOnlyCopies && (unfinished.holdsOnlyCopies || this.has(Hold.output));
+    if (bytes > 0 || this.#holdsInput) unfinished.set(bytes);
     this.#holdsInput = bytes > 0;
     if (!this.#holdsInput) return;
     this.#connection.onInputHeld();

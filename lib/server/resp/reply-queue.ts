@@ -34,6 +34,8 @@ export interface Started extends Due {
   readonly call: CommandCall;
   /** A read is `postponed` until it is the oldest command, and `dropped` if a postponed one has taken its place. */
   state: 'running' | 'postponed' | 'dropped';
+  /** When it was sent to the node; null while the connection's values are small, because the clock costs time. */
+  sinceMs: number | null;
   /** The memory of a large command, until it has its result. */
   readonly upload: Upload | null;
 }

@@ -1,8 +1,10 @@
 // A shortage of memory must not stop a pipeline, whenever its client reads.
+import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { type ServerLimits, startServer } from '../../../lib/server/index.ts';
 import type { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
+import { PopWindow } from '../../../lib/server/resp/pop-window.ts';
 import { until } from '../../support/until.ts';
 import { encode, RespClient } from '../resp/support/resp-client.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
@@ -143,5 +145,64 @@ t.test('as many pipelined pops start together as fit into `pauseOutputBytes`', a
   t.strictSame(
     (await replies).match(/<\d+>/g),
     times(25, (n) => `<${24 - n}>`),
+  );
+});
+
+t.test('a follower starts one large pop, and one more for each prompt result', async (t) => {
+  const holding = await HoldingNode.start(t);
+  await using local = Client.local(holding.real, { timeoutMs: 60_000 });
+  await Promise.all(times(50, (n) => local.push('in', valueOf(n, 300_000))));
+  const leader = { ...holding.real.leader!, id: holding.real.id + 1 };
+  const follower = new Proxy(holding.node, {
+    get: (node, name) => (name === 'leader' ? leader : (Reflect.get(node, name) as unknown)),
+  });
+  const server = await startServer({ node: follower, listen: { port: 0 }, limits });
+  t.teardown(() => closeServer(server));
+  const redis = new RespClient(server.port);
+  await redis.say('LPUSH session 1');
+  for (const top of [49, 24]) {
+    holding.hold();
+    const replies = redis.say(...times(25, () => 'LPOP in'));
+    for (const count of [1, 2, 4, 8, 10]) {
+      holding.hold();
+      await holding.untilHeld(count);
+      holding.release();
+    }
+    t.strictSame(
+      (await replies).match(/<\d+>/g),
+      times(25, (n) => `<${top - n}>`),
+    );
+  }
+});
+
+t.test('after a late result, a follower runs large pops one at a time again', async (t) => {
+  const window = new PopWindow();
+  const given = { commandTimeoutMs: 5000, pauseOutputBytes: 8 * MIB } as ServerLimits;
+  const after = (bytes: number, tookMs: number): number => {
+    window.noteResult(bytes, tookMs, given);
+    return window.maxPops(given, false);
+  };
+  t.strictSame([after(MIB, 999), after(MIB, 1), after(MIB, 1000), after(MIB, 1)], [2, 3, 1, 2]);
+  t.equal(after(256 << 10, 4000), 32, 'smaller values are not affected');
+});
+
+t.test('input that was read ahead of popped values does not get its connection closed', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t, { pauseOutputBytes: MIB });
+  setResidentMib(t, 200);
+  for (let n = 0; n < 12; n++) await client.push('in', valueOf(n, 1_000_000));
+  const redis = new RespClient(port);
+  t.teardown(() => void redis.socket.destroy());
+  redis.socket.pause();
+  const pushes = times(8, (n) => encode('LPUSH', 'out', valueOf(n, 1_000_000)));
+  const replies = redis.say(...times(12, () => 'LPOP in'), ...pushes);
+  await until('the input to be read ahead', () => memory.input.bytes > 4 * MIB);
+  // The uploads of others.
+  memory.input.add(1024 * MIB);
+  await setImmediate();
+  memory.input.add(-1024 * MIB);
+  redis.socket.resume();
+  t.strictSame(
+    (await replies).match(/<\d+>/g),
+    times(12, (n) => `<${11 - n}>`),
   );
 });

@@ -160,6 +160,27 @@ t.test('an acknowledgement does not wait behind a take that waits for memory', a
   t.match(await worker.say(`queue ack q ${id} ${token}`), /1\.{299999}.* (\+OK|:1)$/);
 });
 
+for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
+  t.test(`${urgent} does not wait behind several moves that wait for memory`, async (t) => {
+    const { port, client, memory } = await serveSmallNode(t);
+    for (let n = 0; n < 5; n++) await client.push('s', large(n));
+    await client.stack('s').move('s');
+    const worker = new RespClient(port);
+    await worker.say('locks acquire leader app --ttl 1h', 'LPUSH taken x');
+    const { release } = memory.pops.keep(64 * MIB);
+    const moves = [0, 1, 2].map((n) => `LMOVE s own/${n} LEFT LEFT`);
+    worker.socket.write([...moves, 'LLEN s', 'no such command', ''].join('\r\n'));
+    await until('the first move to wait', () => memory.waiting === 1);
+    t.equal(await client.size('s'), 5, 'other commands behind it are no reason to hurry');
+    worker.socket.write(`${urgent}\r\nLPOP s\r\nLPOP s\r\n`);
+    await until(
+      'the pop behind it to wait',
+      async () => (await client.size('s')) === 2 && memory.waiting === 1,
+    );
+    t.equal(await client.size('s'), 2);
+    release();
+  });
+
 t.test('the wait for memory counts towards the wait for a value', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   await client.create('s');

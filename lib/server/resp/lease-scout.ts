@@ -1,0 +1,59 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { Line } from './reply.ts';
+import { type Command, commandNameOf, type DataCommands } from './data-commands.ts';
+import { RespParser } from './resp-parser.ts';
+
+/** Whether a lease may expire while this command waits: it is a renewal, or removes what its client has handled. */
+export function endsOrRenewsLease({ renews, source, request }: Command): boolean {
+  return renews === true || (source === undefined && request?.operation.makesRoom === true);
+}
+
+/**
+ * Looks for renewals and acknowledgements among the commands that a connection has received, but not parsed yet. RESP answers in
+ * order, so they would wait for the memory of every command before them.
+ */
+export class LeaseScout {
+  readonly #commands: DataCommands;
+  /** The connection's own parser, which is behind. */
+  readonly #served: RespParser;
+  /** Null after a mistake in the input, which the other parser will report. */
+  #scout: RespParser | null;
+  /** The number of the latest such command. */
+  #latest = 0;
+
+  constructor(commands: DataCommands, served: RespParser) {
+    this.#commands = commands;
+    this.#served = served;
+    this.#scout = new RespParser(served.maxBytes);
+    this.#scout.found = served.found;
+    this.add(served.pending);
+  }
+
+  get hasFound(): boolean {
+    return this.#latest > this.#served.found;
+  }
+
+  /** Takes the bytes that the connection's parser has just got. */
+  add(chunk: Uint8Array): void {
+    const scout = this.#scout;
+    if (scout === null) return;
+    scout.add(chunk);
+    try {
+      while (scout.next()) if (this.#concernsLease(scout)) this.#latest = scout.found;
+    } catch (error) {
+      if (!CordwoodError.is(error)) throw error;
+      this.#scout = null;
+    }
+  }
+
+  #concernsLease(scout: RespParser): boolean {
+    const words = scout.words();
+    try {
+      const command = this.#commands.parse(commandNameOf(words[0]!), words);
+      return !(command instanceof Line) && endsOrRenewsLease(command);
+    } catch {
+      // The client gets this error in the command's turn.
+      return false;
+    }
+  }
+}
