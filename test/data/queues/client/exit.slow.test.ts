@@ -50,11 +50,14 @@ for (const roles of [['alone'], ['follower', 'leader']])
     for (const role of roles.flatMap((one) => [one, `${one} with a thread`])) {
       // A single node has only one place, which the program needs.
       if (voters === 1) await nodes.pop()?.close();
-      await run(role, 'exiting-replica', dataDir);
+      const said = await run(role, 'exiting-replica', dataDir);
       const own = Client.local((nodes[0] ??= await start()), { timeoutMs: PATIENCE_MS });
       await own.whenWritable();
       await t.resolves(
-        until('the ack', async () => (await own.queue(role).stats())!.totals.done === 1),
+        until(
+          `the ack of a program that said "${said}"`,
+          async () => (await own.queue(role).stats())!.totals.done === 1,
+        ),
         role,
       );
     }
