@@ -31,9 +31,6 @@ const TLS_HANDSHAKE_MS = 5000;
  */
 const MAX_DOUBLINGS = 3;
 
-/** How many look-ups Node.js runs at a time, with its default thread pool. */
-const LOOK_UP_THREADS = 2;
-
 /** How many silent IP addresses a client remembers. */
 const MAX_SILENT_IPS = 64;
 
@@ -188,8 +185,8 @@ export class Dialler {
 
   /**
    * Node.js runs only two look-ups at a time, and cannot cancel one. Behind a port forward, the members' internal names may take
-   * seconds to fail, and the look-up of the program's name would wait behind them. So if the program has given a name, a spare
-   * name leaves a thread to it. The program's names delay no spare name, because they may be the ones that are dead.
+   * seconds to fail, and every other look-up of the process would wait behind them. So spare names leave one thread to the
+   * program. The program's names delay no spare name, because they may be the ones that are dead.
    *
    * Until a spare has its turn, names that do not resolve wait too. Otherwise the look-ups of dead primary names could overlap
    * indefinitely.
@@ -197,8 +194,7 @@ export class Dialler {
   #dialWithSpares(spares: readonly string[], now: number): number {
     const given = this.#settings.addresses;
     const pending = this.#pendingLookUps().filter(({ address }) => !given.includes(address));
-    const threads = LOOK_UP_THREADS - (given.some(isName) ? 1 : 0);
-    const names = pending.length >= threads ? spares.filter(isName) : [];
+    const names = pending.length > 0 ? spares.filter(isName) : [];
     const awaitsTurn = names.length > 0 && !pending.some(({ address }) => names.includes(address));
     const wakeAt = this.#dialExcept(awaitsTurn ? [...names, ...this.#unresolved] : names, now);
     // No event reports the end of a look-up.

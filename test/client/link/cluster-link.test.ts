@@ -296,15 +296,18 @@ const FAILOVERS = {
   "the program's name is dead": { given: [ONE], slow: [ONE], works: [TWO, THREE, FOUR] },
   "the program's name is dead, and only one member is left": { given: [ONE], slow: [ONE], works: [FOUR] },
   "one of the program's names is dead, and one refuses": { given: [ONE, TWO], slow: [ONE], works: [FOUR] },
+  // Announced names share one thread, because all of them may be dead, and the program looks up other names too.
   "the program has an IP address, and the leader's name is dead": {
     given: ['10.0.0.1:1'],
     slow: [ONE],
     works: [FOUR],
+    withinMs: 12_000,
   },
   'the program has an IP address, and a spare name is dead': {
     given: ['10.0.0.1:1'],
     slow: [TWO],
     works: [FOUR],
+    withinMs: 12_000,
   },
   'a port forward returns, and no announced name resolves': {
     given: ['service-forward:1'],
@@ -361,6 +364,7 @@ for (const [name, row] of Object.entries(FAILOVERS))
       const endsAtMs = new Map<FakeChannel, number>();
       const ended = new Set([first]);
       let ms = 0;
+      let mostAnnounced = 0;
       for (
         ;
         ms < 30_000 &&
@@ -369,6 +373,10 @@ for (const [name, row] of Object.entries(FAILOVERS))
         );
         ms += 10
       ) {
+        const announced = dials.filter(
+          ({ lookingUp, address }) => lookingUp && slow.includes(address) && !given.includes(address),
+        );
+        mostAnnounced = Math.max(mostAnnounced, announced.length);
         for (const dial of dials.filter(({ lookingUp }) => lookingUp).slice(0, 2)) {
           if (!endsAtMs.has(dial)) endsAtMs.set(dial, ms + (slow.includes(dial.address) ? 10_000 : 0));
           if (ms < endsAtMs.get(dial)!) continue;
@@ -384,6 +392,7 @@ for (const [name, row] of Object.entries(FAILOVERS))
         await pass(setup, 10);
       }
       t.ok(ms <= fromMs + withinMs, `connected after ${ms} ms of virtual time`);
+      t.ok(mostAnnounced <= 1, 'dead announced names leave a thread to the program');
     });
 
 t.test('with preferLeader: false, other members are never dialled', async (t) => {
