@@ -265,10 +265,11 @@ class AuditFile {
       await this.close();
       if (isInPlace) await this.#setAside();
     }
-    const file = (this.#file = await open(this.#path, 'a', 0o600));
-    const { size } = await file.stat();
-    if (size === 0) await inheritOwnerInBackground(this.#path);
-    return [file, size];
+    // A file that exists keeps its owner: logrotate may have created it for the group of a program that reads it.
+    const created = await open(this.#path, 'ax', 0o600).catch(() => null);
+    const file = (this.#file = created ?? (await open(this.#path, 'a', 0o600)));
+    if (created !== null) await inheritOwnerInBackground(this.#path);
+    return [file, (await file.stat()).size];
   }
 
   async #setAside(): Promise<void> {

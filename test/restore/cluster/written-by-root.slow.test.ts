@@ -1,5 +1,15 @@
 // Commands that root runs on the data of a service user.
-import { chmodSync, chownSync, copyFileSync, lchownSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
+import {
+  chmodSync,
+  chownSync,
+  copyFileSync,
+  lchownSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+} from 'node:fs';
 import { setEnvironmentData } from 'node:worker_threads';
 import t from '../../support/tap.ts';
 import { Client, collection, defineMachine, RaftNode } from '../../../lib/index.ts';
@@ -152,6 +162,17 @@ t.test('so do concurrent writes to a backup, and the rotation of the audit log',
   }
   t.strictSame(ownersBelow(service), [`${SERVICE}:${SERVICE}`]);
   t.strictSame(ownersBelow(root), ['0:0']);
+});
+
+t.test('an audit log that exists keeps its owner', { skip }, async (t) => {
+  const path = `${directoryOf(SERVICE, 'logs')}/audit`;
+  writeFileSync(path, '');
+  chownSync(path, 0, 4);
+  const audit = new AuditLog({ path, node: 1, writes: false, strict: false, maxFileBytes: 1 << 20 });
+  audit.record({ actor: null, action: 'start', outcome: 'ok' });
+  await audit.close();
+  t.match(readFileSync(path, 'utf8'), 'start');
+  t.strictSame(ownersBelow(`${base}/logs`), ['0:4']);
 });
 
 t.test("below root's own directory, the files stay root's", { skip }, async (t) => {
