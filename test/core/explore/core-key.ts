@@ -49,7 +49,7 @@ export function coreKeyIn({ events, hasNarrowWindow }: Scope): (state: CoreState
         // The clock stands still, or jumps beyond all timeouts. So a time is either long past or not.
         if (name.endsWith('Ms')) text += ageOf(field as number);
         else if (name === 'askedReads')
-          text += textOf([...state.askedReads].map(([token, ms]) => token + ageOf(ms)));
+          text += textOf([...state.askedReads].map(([token, { askedMs }]) => token + ageOf(askedMs)));
         else text += `${name === 'ticket' ? state.nextTicket - (field as number) : textOf(field)},`;
       }
       return `${text}}`;
