@@ -3,6 +3,8 @@ import { MAX_PIPELINED_RESULT_BYTES } from './reply-queue.ts';
 
 /** A result that takes less than this part of its timeout shows that the link has room for more. */
 const PROMPT_SHARE = 1 / 5;
+/** The most that a follower asks for at once, because a link can slow down while the values are on their way. */
+const MAX_FOLLOWER_BYTES = 2 << 20;
 
 /**
  * Decides how many pops of one connection may be under way. Their values must fit into `pauseOutputBytes`.
@@ -24,7 +26,8 @@ export class PopWindow {
   maxPops({ pauseOutputBytes }: ServerLimits, isLeader: boolean): number {
     const fitting = Math.floor(pauseOutputBytes / this.#valueBytes);
     if (isLeader || !this.hasLargeValues) return fitting;
-    return Math.min(fitting, 1 + Math.round(this.#promptBytes / this.#valueBytes));
+    const earned = 1 + Math.round(this.#promptBytes / this.#valueBytes);
+    return Math.min(fitting, earned, Math.floor(MAX_FOLLOWER_BYTES / this.#valueBytes));
   }
 
   expect(bytes: number): void {

@@ -90,6 +90,15 @@ t.test(
   },
 );
 
+t.test(
+  'such a client may write `pauseOutputBytes` ahead also when the node has no memory to spare',
+  async (t) => {
+    const { port, client } = await serveSmallNode(t, { pauseOutputBytes: 24 * MIB });
+    setResidentMib(t, 600);
+    await popAndPush(t, port, client, 70, 22);
+  },
+);
+
 t.test('the uploads of a client with unread popped values do not wait behind those of others', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   setResidentMib(t, 512);
@@ -163,7 +172,7 @@ t.test('a follower starts one large pop, and one more for each prompt result', a
   for (const top of [49, 24]) {
     holding.hold();
     const replies = redis.say(...times(25, () => 'LPOP in'));
-    for (const count of [1, 2, 4, 8, 10]) {
+    for (const count of [1, 2, 4, 6, 6, 6]) {
       holding.hold();
       await holding.untilHeld(count);
       holding.release();
@@ -182,7 +191,10 @@ t.test('after a late result, a follower runs large pops one at a time again', as
     window.noteResult(bytes, tookMs, given);
     return window.maxPops(given, false);
   };
-  t.strictSame([after(MIB, 999), after(MIB, 1), after(MIB, 1000), after(MIB, 1)], [2, 3, 1, 2]);
+  t.strictSame(
+    [999, 1, 1, 1, 1000, 1].map((tookMs) => after(MIB / 2, tookMs)),
+    [2, 3, 4, 4, 1, 2],
+  );
   t.equal(after(256 << 10, 4000), 32, 'smaller values are not affected');
 });
 
