@@ -48,12 +48,12 @@ function receiving() {
   const disk = new MemoryDisk();
   const leader = { signsOfLife: 0, hasResigned: false };
   const core = { term: 3, commitIndex: 0, snapshotTraffic: () => leader.signsOfLife++ };
-  const links = { hasResigned: () => leader.hasResigned };
+  const resignations = { hasResigned: () => leader.hasResigned };
   const receiver = new SnapshotReceiver(
     {
       ...withoutFaults(),
       core,
-      links,
+      resignations,
       log: openLog(disk),
       runtime: { now: () => 0 },
       space: { known: false },

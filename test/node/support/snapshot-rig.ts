@@ -118,7 +118,7 @@ export class SnapshotRig {
       const parts = {
         ...withoutFaults(),
         core,
-        links: { hasResigned: () => false },
+        resignations: { hasResigned: () => false },
         log,
         runtime: this.runtime,
         space: { known: false },
