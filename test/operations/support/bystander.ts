@@ -35,7 +35,7 @@ export async function startBystander(t: Test, client: Client): Promise<Bystander
     await queue.push(n);
     if ((await entries.get('self')) !== 'here') fail(`the entry was missing in round ${n}`);
     slowestMs = Math.max(slowestMs, Math.round(performance.now() - sinceMs));
-    await until('the job', () => started.includes(n));
+    await until('the job', () => started.includes(n) || stop.signal.aborted);
   };
   const running = (async () => {
     for (; !stop.signal.aborted; rounds++) {
