@@ -25,8 +25,8 @@ const CORES = Math.max(2, availableParallelism());
 const NAMED_FROM_MS = 3_000;
 /** Only what hangs is ended: on a busy computer, five nodes take several times as long. */
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
-/** A simulation gets only the CPU time that the other tests leave. */
-const SIMULATION_TIMEOUT_S = 5 * TIMEOUT_S;
+/** A simulation gets only the CPU time that the other tests leave, and a soak test takes minutes even on an idle computer. */
+const LONG_TIMEOUT_S = 5 * TIMEOUT_S;
 /** Time for a file to say what it was waiting for, after its timeout. */
 const REPORT_GRACE_MS = 10_000;
 /** tap answers SIGALRM with a list of what is still open. Windows has no such signal. */
@@ -73,7 +73,7 @@ function lowerPriority(pid) {
 /** Runs files in one process. Resolves to what it printed, and how it ended. */
 function run(files) {
   return new Promise((resolve) => {
-    const timeoutS = isSimulation(files[0]) ? SIMULATION_TIMEOUT_S : TIMEOUT_S;
+    const timeoutS = isSimulation(files[0]) || files[0].endsWith('.soak') ? LONG_TIMEOUT_S : TIMEOUT_S;
     const child = spawn(process.execPath, argumentsFor(files), {
       cwd: root,
       env: { ...env, TAP_TIMEOUT: String(timeoutS) },
