@@ -51,6 +51,7 @@ const COPIED_BYTES = 4 << 10;
 
 /** The connection of a flow. See `Connection` for the members. */
 export interface FlowConnection extends MeteredConnection {
+  readonly protocol: string;
   readonly socket: Socket;
   readonly isEncrypted: boolean;
   readonly pacesItself: boolean;
@@ -243,6 +244,8 @@ export class Flow {
     const wait = this.#upload.growTo(pendingBytes, expectedBytes, memoryPerByte);
     // A client may read its popped values only after it has written this request.
     if (wait === null || this.unsent.holdsOnlyCopies) return;
+    // The library sends its renewals and acknowledgements on the same connection, behind this request.
+    if (this.#connection.protocol === 'binary' && this.#upload.skipLine()) return;
     this.hold(Hold.memory);
     void wait.then(() => this.release(Hold.memory));
   }

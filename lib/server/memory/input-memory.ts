@@ -24,6 +24,7 @@ export class InputMemory {
   readonly #maxArrivedBytes: number;
   readonly #spareBytes: () => number;
   #arrivedBytes = 0;
+  #overdrawnBytes = 0;
 
   /**
    * @param silenceMs an upload that stalls for this long loses its memory if others wait
@@ -58,6 +59,13 @@ export class InputMemory {
     return bytes <= MAX_PAGE_BYTES ? this.#pages : this.wholes;
   }
 
+  /** Counts the bytes of an upload that skips its line, if they fit into another half. A negative number gives them back. */
+  overdraw(bytes: number): boolean {
+    if (bytes > 0 && this.#overdrawnBytes + bytes > this.#maxArrivedBytes) return false;
+    this.#overdrawnBytes += bytes;
+    return true;
+  }
+
   /** Counts bytes that have arrived, if they fit. A negative number gives them back. */
   count(bytes: number): boolean {
     const total = this.#arrivedBytes + bytes;
@@ -74,6 +82,7 @@ export class Upload {
   #bytes = 0;
   #checkedBytes = 0;
   #countedBytes = 0;
+  #overdrawnBytes = 0;
   #whole: Reservation | null = null;
   #isReleased = false;
 
@@ -88,6 +97,15 @@ export class Upload {
 
   get isWaiting(): boolean {
     return this.#whole?.isWaiting === true;
+  }
+
+  /** Ends the wait for memory, unless too many other uploads have done so. Returns whether it has. */
+  skipLine(): boolean {
+    const whole = this.#whole;
+    if (whole?.isWaiting !== true || !this.#memory.overdraw(whole.wantedBytes)) return false;
+    this.#overdrawnBytes = whole.wantedBytes;
+    whole.pool.grantNow(whole);
+    return true;
   }
 
   /**
@@ -124,6 +142,8 @@ export class Upload {
     this.complete();
     this.#uncount();
     this.#whole?.release();
+    this.#memory.overdraw(-this.#overdrawnBytes);
+    this.#overdrawnBytes = 0;
   }
 
   #uncount(): void {

@@ -111,6 +111,26 @@ t.test('the uploads of a client with unread popped values do not wait behind tho
   t.match(await redis.say('LPOP in', encode('LPUSH', 'out', valueOf(1, 1_000_000))), /^\$3000000 <0>\.+ :1$/);
 });
 
+t.test('an upload of the library does not wait behind those of other protocols', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  setResidentMib(t, 512);
+  const { frames } = memory;
+  frames.count(16 * MIB);
+  t.teardown(() => void frames.count(-16 * MIB));
+  for (const pool of frames.pools) t.teardown(pool.reserve(16 * MIB).release);
+  const pushes = (async () => {
+    for (let n = 0; n < 6; n++) await client.push('out', valueOf(n, 3_000_000));
+  })();
+  let isDone = false;
+  void pushes.then(() => (isDone = true));
+  await until('the pushes to end or wait', () => isDone || memory.waiting > 0);
+  t.ok(isDone);
+  t.ok(frames.overdraw(16 * MIB), 'they have given their memory back');
+  void client.push('out', valueOf(6, 300_000)).catch(() => undefined);
+  await until('an upload behind a crowd of the library to wait', () => memory.waiting === 1);
+  frames.overdraw(-16 * MIB);
+});
+
 t.test('the writes of a client that is behind with its reads do not wait for other clients', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   await client.push('in', valueOf(0, 30_000));

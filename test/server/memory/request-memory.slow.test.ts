@@ -223,6 +223,8 @@ t.test('large uploads are paused, and a stalled one gives way to them', async (t
   const { frames, bodies } = memory;
   setResidentMib(t, 512);
   arrive(t, frames, 16);
+  // Other uploads of the library have skipped their lines.
+  frames.overdraw(16 * MIB);
   const taken = frames.wholes.reserve(11 * MIB);
   const stalled = new BinaryClient(port);
   stalled.socket.write(pushFrame(1, 's', 'x'.repeat(2_000_000)).subarray(0, 100_000));
