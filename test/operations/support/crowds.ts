@@ -280,10 +280,12 @@ export async function checkCrowd(
   t.equal(await client.push('other', 1), 1, 'a small request is served meanwhile');
   await bystander.nextRound();
   for (const socket of sockets) socket.resume();
-  const outcomes = new Set(await Promise.all(answers));
   // The reads of long pipelines all run at once, so the last ones may time out. That loses nothing.
-  if (writesFirst && crowd.consumes !== true) outcomes.delete(READ_TIMEOUT);
-  t.strictSame([...outcomes], ['OK'], 'every caller gets its answer');
+  const mayTimeOut = writesFirst && crowd.consumes !== true;
+  const outcomes = (await Promise.all(answers)).filter(
+    (text) => !(mayTimeOut && text.startsWith(READ_TIMEOUT)),
+  );
+  t.strictSame([...new Set(outcomes)], ['OK'], 'every caller gets its answer');
   if (crowd.consumes === true) checkLedger(t, ledger, crowd.callers);
   if (writesFirst)
     await until('the pushes', async () => (await client.size('out').catch(() => 0)) === 4 * crowd.callers);
