@@ -165,6 +165,8 @@ t.test('so do concurrent writes to a backup, and the rotation of the audit log',
 });
 
 t.test('an audit log that exists keeps its owner', { skip }, async (t) => {
+  writeAsOwner();
+  t.teardown(() => setEnvironmentData('cordwood.writesAsOwner', false));
   const path = `${directoryOf(SERVICE, 'logs')}/audit`;
   writeFileSync(path, '');
   chownSync(path, 0, 4);
