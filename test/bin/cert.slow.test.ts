@@ -8,6 +8,7 @@ import { savedText } from '../support/saved-text.ts';
 import { CommandHost } from './support/run-command.ts';
 import type { CommandResult } from './support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
+import { withoutLoadTime } from '../transport/certificates/support/load-time.ts';
 
 const host = new CommandHost();
 t.teardown(() => host.close());
@@ -33,7 +34,7 @@ t.test('certificates for a cluster and its clients need no openssl', async (t) =
   });
 
   t.equal((await cert('renew', dir)).code, 0);
-  t.hasStrict(await store.reload(), { changed: true, fault: null });
+  t.strictSame(withoutLoadTime(await store.reload()), { changed: true, fault: null });
   t.match(store.current.names, {
     cluster: 'shop',
     nodeId: 3,

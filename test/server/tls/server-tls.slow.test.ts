@@ -21,6 +21,7 @@ import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { ask, raw } from '../support/http.ts';
 import { encrypted, openTlsServer, sayEncrypted } from '../support/tls-server.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { withoutLoadTime } from '../../transport/certificates/support/load-time.ts';
 
 const GET = (target: string): string =>
   `GET ${target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n`;
@@ -212,7 +213,9 @@ t.test('new clients get a new certificate, and old ones stay connected', async (
   await client.frame(1);
   const renewed = nodeCertificate();
   writeCertificates(certs, renewed);
-  t.hasStrict(await server.reload(), [{ files: 'certificates', changed: true, fault: null }]);
+  t.strictSame((await server.reload()).map(withoutLoadTime), [
+    { files: 'certificates', changed: true, fault: null },
+  ]);
   const after = await encrypted(port);
   const serialOf = (socket: typeof after): string => socket.getPeerCertificate().serialNumber;
   t.not(serialOf(after), serialOf(before));

@@ -15,6 +15,7 @@ import { savedText } from '../../support/saved-text.ts';
 import { authority, nodeCertificate, writeCertificates } from './support/certificate-files.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { dateFault } from '../../../lib/transport/certificates/read-certificates.ts';
+import { withoutLoadTime } from './support/load-time.ts';
 
 const DAY_MS = 86_400_000;
 const first = nodeCertificate();
@@ -39,7 +40,7 @@ t.test('a directory written by Kubernetes or `cordwood cert` can be used', async
 
   const second = nodeCertificate();
   writeCertificates(certs, second);
-  t.hasStrict(await store.reload(), { changed: true, fault: null });
+  t.strictSame(withoutLoadTime(await store.reload()), { changed: true, fault: null });
   t.equal(store.current.cert, second.certificate);
 });
 
@@ -89,7 +90,7 @@ t.test('contents can be given in place of files', async (t) => {
   const { certificate: cert, key } = first;
   const store = await open(t, { cert, key: Buffer.from(key), ca: authority.certificate });
   t.equal(store.current.names.nodeId, 1);
-  t.hasStrict(await store.reload(), { changed: false, fault: null });
+  t.strictSame(withoutLoadTime(await store.reload()), { changed: false, fault: null });
   await t.rejects(open(t, { cert }), { code: 'BAD_OPTION', message: /must be given together/ });
   await t.rejects(open(t, {}), { code: 'BAD_OPTION' });
 });
@@ -139,7 +140,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
     t.equal(store.filesFault, outcome.fault);
     t.equal(store.current.cert, first.certificate);
     writeCertificates(certs, first);
-    t.hasStrict(await store.reload(), { changed: false, fault: null });
+    t.strictSame(withoutLoadTime(await store.reload()), { changed: false, fault: null });
   }
 });
 
@@ -164,7 +165,7 @@ t.test('a node starts with an expired certificate, and loads a new one later', a
   const store = await open(t, { certs });
   t.match(dateFault(store.current), /^expired on /);
   writeCertificates(certs, first);
-  t.hasStrict(await store.reload(), { changed: true, fault: null });
+  t.strictSame(withoutLoadTime(await store.reload()), { changed: true, fault: null });
   t.equal(dateFault(store.current), null);
 });
 

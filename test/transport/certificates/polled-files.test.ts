@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import t from '../../support/tap.ts';
 import { PolledFiles } from '../../../lib/transport/certificates/polled-files.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { withoutLoadTime } from './support/load-time.ts';
 
 const QUICK = { everyMs: 60_000, settleMs: 5 };
 
@@ -26,17 +27,17 @@ t.test('a changed file is loaded, and an invalid one is not', async (t) => {
   });
   t.teardown(() => polled.close());
   t.equal(polled.value, 1);
-  t.hasStrict(await polled.poll(), { changed: false, fault: null });
+  t.strictSame(withoutLoadTime(await polled.poll()), { changed: false, fault: null });
   writeFileSync(file, '2');
-  t.hasStrict(await polled.poll(), { changed: true, fault: null });
+  t.strictSame(withoutLoadTime(await polled.poll()), { changed: true, fault: null });
   t.equal(polled.value, 2);
   writeFileSync(file, 'two');
   const fault = 'the file must contain a number: write one';
-  t.hasStrict(await polled.poll(), { changed: false, fault });
+  t.strictSame(withoutLoadTime(await polled.poll()), { changed: false, fault });
   t.strictSame([polled.value, polled.fault], [2, fault]);
   await polled.poll();
   writeFileSync(file, '2');
-  t.hasStrict(await polled.poll(), { changed: false, fault: null });
+  t.strictSame(withoutLoadTime(await polled.poll()), { changed: false, fault: null });
   rmSync(file);
   t.match((await polled.poll()).fault, /^\S+ does not exist: create it/);
   writeFileSync(file, '3');
