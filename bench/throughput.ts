@@ -33,6 +33,7 @@ npm run bench -- throughput [options]
                          put (into a map of 100,000 keys), get (linearizable),
                          watch (puts; counts the changes that reach a watcher),
                          lock (acquired and released), job (pushed, taken, acknowledged),
+                         transaction (one read and two puts),
                          merged (add to a merged counter)
   --conc=1,64,1000,10000 calls under way at any time
   --conns=1              connections they are spread over

@@ -63,6 +63,8 @@ export class LoadCalls {
         return lockAndUnlock(client, this.#locks[caller % outstanding]!);
       case 'job':
         return pushAndWork(this.#queues.get(client)!, value);
+      case 'transaction':
+        return countAndStore(client, stack, `${this.#worker}/${caller}`, value);
       case 'merged':
         return mergedCounter(client, stack).add();
       case 'top':
@@ -82,6 +84,16 @@ export class LoadCalls {
 async function lockAndUnlock(client: Client, name: string): Promise<void> {
   const held = await client.lock(name).acquire();
   await held.release();
+}
+
+function countAndStore(client: Client, name: string, key: string, value: Uint8Array): Promise<unknown> {
+  // The load reuses the memory of `value` for its next call.
+  const copy = value.slice();
+  return client.transaction(async (tx) => {
+    const counts = tx.map<number>(`${name}-counts`);
+    counts.put(key, ((await counts.get(key)) ?? 0) + 1);
+    tx.map(`${name}-values`).put(key, copy);
+  });
 }
 
 async function pushAndWork(queue: JobQueue, value: Uint8Array): Promise<void> {

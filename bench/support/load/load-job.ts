@@ -7,6 +7,7 @@
  * - `watch`: puts; the changes that arrive at a watcher are counted
  * - `lock`: acquires a lock and releases it
  * - `job`: pushes a job, takes one and acknowledges it
+ * - `transaction`: reads and increments its caller's key, and stores the value under a second one
  * - `merged`: adds to a merged counter, which needs no other node
  */
 export const OPERATIONS = [
@@ -20,6 +21,7 @@ export const OPERATIONS = [
   'watch',
   'lock',
   'job',
+  'transaction',
   'merged',
 ] as const;
 export type Operation = (typeof OPERATIONS)[number];

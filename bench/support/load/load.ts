@@ -2,7 +2,7 @@ import { type Client, CordwoodError } from '../../../lib/client/index.ts';
 import { LoadGenerator, type LoadTarget } from '../../../bin/bench/load-generator.ts';
 import { driftDuring } from '../method/drift.ts';
 import { LoadCalls } from './load-calls.ts';
-import { type Ledger, type LoadJob, type LoadResult, MANY } from './load-job.ts';
+import { type Ledger, type LoadJob, type LoadResult, MANY, type Operation } from './load-job.ts';
 import { NumberSet, numberOf, ValueMaker, workerOf } from './values.ts';
 import { KEYS } from './verify-puts.ts';
 import { mergedCounter } from './verify-merged.ts';
@@ -13,6 +13,8 @@ export interface LoadEvents {
   end(): void;
 }
 
+/** Their calls return no value of the load. */
+const WITHOUT_RESULT: ReadonlySet<Operation> = new Set(['lock', 'job', 'transaction']);
 const POLL_MS = 2;
 /** A measurement without any result is extended to this length at most. */
 const FIRST_RESULT_MS = 30_000;
@@ -163,7 +165,7 @@ class Load implements LoadTarget {
     const count = this.#batches?.[slot]!.length ?? 1;
     if (last >= 0) for (let i = 0; i < count; i++) this.#pushed.add(last - i);
     else if (this.#calls.takes) this.#take(value);
-    else if (this.#job.operation !== 'lock' && this.#job.operation !== 'job') this.#check(value);
+    else if (!WITHOUT_RESULT.has(this.#job.operation)) this.#check(value);
     // A watched put is counted when it reaches the watcher.
     return this.#givenMs === null ? count : 0;
   }
