@@ -47,6 +47,8 @@ export class BinaryConnection extends Connection {
   readonly protocol = 'binary';
   readonly #uploads = new UploadReporter(() => performance.now());
   readonly memoryPerByte = 2;
+  /** The library sends its renewals and acknowledgements on the same connection, behind the upload. */
+  readonly uploadsSkipLine = true;
   #nextPositionMs = 0;
   /** Null until the first large answer. */
   #large: LargeAnswers | null = null;

@@ -37,6 +37,8 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   abstract readonly protocol: ListedConnection['protocol'];
   /** The memory that a large request needs for each of its bytes, apart from what the node itself limits. */
   abstract readonly memoryPerByte: number;
+  /** Whether a large request may overdraw that memory instead of waiting for it. */
+  abstract readonly uploadsSkipLine: boolean;
   /** Response frames, from the node and from the intake. */
   readonly out: ByteWriter = new ByteWriter(FIRST_OUT_BYTES, takeBuffer, releaseBuffer);
   awaitsFlush = false;
@@ -99,7 +101,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     return this.flow.unanswered > 0;
   }
 
-  /** Whether the connection's requests must not wait for memory that other connections hold. */
+  /** Whether the connection's requests must not wait until other clients have read their answers. */
   protected abstract get mustProceed(): boolean;
 
   /** Whether the protocol holds its own requests back, for a rate and for unread answers. Otherwise the connection is not read. */

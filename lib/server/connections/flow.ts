@@ -51,12 +51,12 @@ const COPIED_BYTES = 4 << 10;
 
 /** The connection of a flow. See `Connection` for the members. */
 export interface FlowConnection extends MeteredConnection {
-  readonly protocol: string;
   readonly socket: Socket;
   readonly isEncrypted: boolean;
   readonly pacesItself: boolean;
   readonly expectedBytes: number;
   readonly memoryPerByte: number;
+  readonly uploadsSkipLine: boolean;
   read(chunk: Buffer, maxMs: number): number;
   beginsRequestForData(chunk: Buffer): boolean;
   onInputHeld(): void;
@@ -244,8 +244,7 @@ export class Flow {
     const wait = this.#upload.growTo(pendingBytes, expectedBytes, memoryPerByte);
     // A client may read its popped values only after it has written this request.
     if (wait === null || this.unsent.holdsOnlyCopies) return;
-    // The library sends its renewals and acknowledgements on the same connection, behind this request.
-    if (this.#connection.protocol === 'binary' && this.#upload.skipLine()) return;
+    if (this.#connection.uploadsSkipLine && this.#upload.skipLine()) return;
     this.hold(Hold.memory);
     void wait.then(() => this.release(Hold.memory));
   }

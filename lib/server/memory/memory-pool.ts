@@ -21,7 +21,7 @@ export class MemoryPool {
   readonly #waiting = new Set<Reservation>();
   #workBytes = 0;
 
-  /** @param maxKeptBytes nothing is granted while `kept` is this large. Of pools that share it, a lower limit waits sooner. */
+  /** @param maxKeptBytes only hurried reservations are granted while `kept` is this large. Of pools that share it, a lower limit waits sooner. */
   constructor(maxWorkBytes: number, maxKeptBytes: number = Infinity, kept: KeptMemory = new KeptMemory()) {
     this.#maxWorkBytes = maxWorkBytes;
     this.#maxKeptBytes = maxKeptBytes;
@@ -51,7 +51,7 @@ export class MemoryPool {
   reserve(bytes: number): Reservation {
     const reservation = new Reservation(this, bytes);
     this.#waiting.add(reservation);
-    this.#grant();
+    this.admit();
     return reservation;
   }
 
@@ -75,13 +75,15 @@ export class MemoryPool {
     this.#waiting.delete(reservation);
     this.#workBytes += moreWorkBytes;
     this.#kept.bytes += moreKeptBytes;
-    for (const pool of this.#kept.pools) pool.#grant();
+    for (const pool of this.#kept.pools) pool.admit();
   }
 
-  #grant(): void {
+  /** Grants the reservations whose turn has come. */
+  admit(): void {
     for (const next of this.#waiting) {
+      if (this.isFull && !next.isHurried) continue;
       const fits = this.#workBytes === 0 || this.#workBytes + next.wantedBytes <= this.#maxWorkBytes;
-      if (!fits || this.isFull) return;
+      if (!fits) return;
       this.grantNow(next);
     }
   }
@@ -95,6 +97,7 @@ export class Reservation {
   #state: 'waiting' | 'granted' | 'released' = 'waiting';
   #workBytes = 0;
   #keptBytes = 0;
+  #isHurried = false;
   #settled: Promise<void> | undefined;
   #settle: (() => void) | undefined;
 
@@ -109,6 +112,20 @@ export class Reservation {
 
   get isGranted(): boolean {
     return this.#state === 'granted';
+  }
+
+  get isHurried(): boolean {
+    return this.#isHurried;
+  }
+
+  /**
+   * Stops waiting for clients to read their replies. The reservation still waits for the work of others, which ends without
+   * any client. If that wait ended too, a crowd would start at once, and its last pops would time out and lose their values.
+   */
+  hurry(): void {
+    if (!this.isWaiting || this.#isHurried) return;
+    this.#isHurried = true;
+    this.pool.admit();
   }
 
   /** Resolves when the reservation has been granted or released. */

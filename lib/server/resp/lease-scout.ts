@@ -1,7 +1,8 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Word } from '../../operations/line-words.ts';
 import { Line } from './reply.ts';
 import { type Command, commandNameOf, type DataCommands } from './data-commands.ts';
-import { RespParser } from './resp-parser.ts';
+import { LookAhead } from './look-ahead.ts';
+import type { RespParser } from './resp-parser.ts';
 
 /** Whether a lease may expire while this command waits: it is a renewal, or removes what its client has handled. */
 export function endsOrRenewsLease({ renews, source, request }: Command): boolean {
@@ -16,17 +17,16 @@ export class LeaseScout {
   readonly #commands: DataCommands;
   /** The connection's own parser, which is behind. */
   readonly #served: RespParser;
-  /** Null after a mistake in the input, which the other parser will report. */
-  #scout: RespParser | null;
+  readonly #ahead: LookAhead;
   /** The number of the latest such command. */
   #latest = 0;
 
   constructor(commands: DataCommands, served: RespParser) {
     this.#commands = commands;
     this.#served = served;
-    this.#scout = new RespParser(served.maxBytes);
-    this.#scout.found = served.found;
-    this.add(served.pending);
+    this.#ahead = new LookAhead(served, (words, number) => {
+      if (this.#concernsLease(words)) this.#latest = number;
+    });
   }
 
   get hasFound(): boolean {
@@ -35,19 +35,10 @@ export class LeaseScout {
 
   /** Takes the bytes that the connection's parser has just got. */
   add(chunk: Uint8Array): void {
-    const scout = this.#scout;
-    if (scout === null) return;
-    scout.add(chunk);
-    try {
-      while (scout.next()) if (this.#concernsLease(scout)) this.#latest = scout.found;
-    } catch (error) {
-      if (!CordwoodError.is(error)) throw error;
-      this.#scout = null;
-    }
+    this.#ahead.add(chunk);
   }
 
-  #concernsLease(scout: RespParser): boolean {
-    const words = scout.words();
+  #concernsLease(words: readonly Word[]): boolean {
     try {
       const command = this.#commands.parse(commandNameOf(words[0]!), words);
       return !(command instanceof Line) && endsOrRenewsLease(command);

@@ -70,9 +70,9 @@ export class ReplyQueue {
     for (const { reserved } of this.#due) reserved?.release();
   }
 
-  /** Lets the commands run that wait for the memory of their replies. */
-  endWaits(): void {
-    for (const { reserved } of this.#due) if (reserved?.isWaiting === true) reserved.pool.grantNow(reserved);
+  /** Hurries the commands that wait for the memory of their replies. */
+  hurry(): void {
+    for (const { reserved } of this.#due) reserved?.hurry();
   }
 
   /** Converts a result that is too large to be written at once. Returns null if it is a read that must be `postpone`d. */

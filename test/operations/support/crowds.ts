@@ -47,6 +47,8 @@ export interface Crowd {
   readonly consumes?: boolean;
   /** Set if the node does not delay these callers, so that the operator must allow for them. */
   readonly isUnbounded?: boolean;
+  /** Set if docs/sizing.md allows these callers more than the node's limit. */
+  readonly maxMib?: number;
 }
 
 export interface CrowdOptions {
@@ -115,7 +117,8 @@ function readersOf(value: unknown, count = 1): Crowd['prepare'] {
   };
 }
 
-const READ_TIMEOUT = '-TIMEOUT no answer in time; the request did not run (not_applied)\r\n';
+/** A refused pop, and the replies to the pushes behind it. */
+const REFUSAL_AND_PUSHES = /^(-BUSY too many large values.*\r\n|:\d+\r\n)*/;
 const BLOCKING_POPS = [http('POST /v1/stacks/s/pop?waitMs=60000'), encode('BLPOP', 's', '0')] as const;
 const BLOCKING_MOVES = [
   http('POST /v1/stacks/s/move?to=taken&waitMs=60000'),
@@ -178,7 +181,7 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
   },
   'slow consumers of a record of 2 MB': consumers(http('POST /v1/stacks/s/pop'), encode('LPOP', 's')),
   'slow consumers that block for a record of 2 MB': consumers(...BLOCKING_POPS),
-  'slow consumers that move a record of 2 MB': consumers(...BLOCKING_MOVES),
+  'slow consumers that move a record of 2 MB': { ...consumers(...BLOCKING_MOVES), maxMib: 1.25 * LIMIT_MIB },
   'slow consumers that are woken for a record of 2 MB': consumers(...BLOCKING_POPS, { woken: true }),
   'slow consumers that are woken to move a record of 2 MB': consumers(...BLOCKING_MOVES, { woken: true }),
   'slow consumers that all pop 2 MB at once': {
@@ -264,7 +267,7 @@ export async function checkCrowd(
   const pushes = Buffer.concat(times(writesFirst ? 4 : 0, () => encode('LPUSH', 'out', 'x'.repeat(32_000))));
   const pipeline = Buffer.concat([request, pushes]);
   for (const socket of sockets) {
-    answers.push(answerOf(socket, protocol, crowd.answerBytes, writesFirst ? null : request, ledger));
+    answers.push(answerOf(socket, protocol, crowd.answerBytes, request, ledger));
     if (crowd.reads === 'late' || writesFirst) socket.pause();
     socket.write(pipeline, () => {
       if (crowd.reads !== 'late') socket.resume();
@@ -280,11 +283,7 @@ export async function checkCrowd(
   t.equal(await client.push('other', 1), 1, 'a small request is served meanwhile');
   await bystander.nextRound();
   for (const socket of sockets) socket.resume();
-  // The reads of long pipelines all run at once, so the last ones may time out. That loses nothing.
-  const mayTimeOut = writesFirst && crowd.consumes !== true;
-  const outcomes = (await Promise.all(answers)).filter(
-    (text) => !(mayTimeOut && text.startsWith(READ_TIMEOUT)),
-  );
+  const outcomes = await Promise.all(answers);
   t.strictSame([...new Set(outcomes)], ['OK'], 'every caller gets its answer');
   if (crowd.consumes === true) checkLedger(t, ledger, crowd.callers);
   if (writesFirst)
@@ -292,9 +291,7 @@ export async function checkCrowd(
   await bystander.check();
   const isUnbounded = crowd.isUnbounded === true || writesFirst;
   const bytesEach = Math.max(crowd.answerBytes, pushes.length);
-  // Redis consumers reach the limit by themselves, and the bystander's values come on top.
-  const boundMib = protocol === 'RESP' && crowd.consumes === true ? 1.25 * LIMIT_MIB : LIMIT_MIB;
-  checkPeak(t, node, isUnbounded ? allowedMib(crowd.callers, bytesEach) : boundMib);
+  checkPeak(t, node, isUnbounded ? allowedMib(crowd.callers, bytesEach) : (crowd.maxMib ?? LIMIT_MIB));
 }
 
 function checkLedger(t: Test, ledger: readonly string[], count: number): void {
@@ -345,20 +342,26 @@ function answerOf(
   socket: Socket,
   protocol: Protocol,
   wantedBytes: number,
-  retry: Uint8Array | null,
+  retry: Uint8Array,
   ledger: string[],
 ): Promise<string> {
   return new Promise((resolve) => {
-    let [bytes, head] = [0, ''];
+    let [bytes, head, wasRefused] = [0, '', false];
     socket.on('close', () => resolve('the connection was closed'));
     socket.on('data', (chunk: Buffer) => {
       // A request for direct messages is completed without them after some time.
       if (protocol === 'binary' && bytes < 100 && chunk.subarray(-5).equals(NO_MESSAGES))
         socket.write(receiveFrame(3));
       if (bytes === 0) {
-        const text = chunk.toString('latin1', 0, 500);
         // A RESP pop has no timeout of its own, and its turn may come later than the default one.
-        if (retry !== null && /^-BUSY too many large values/.test(text)) return void socket.write(retry);
+        const [skipped] = REFUSAL_AND_PUSHES.exec(chunk.toString('latin1', 0, 500))!;
+        if (skipped.includes('-BUSY')) {
+          wasRefused = true;
+          socket.write(retry);
+        }
+        if (wasRefused) chunk = chunk.subarray(skipped.length);
+        if (chunk.length === 0) return;
+        const text = chunk.toString('latin1', 0, 500);
         const isOk =
           protocol === 'binary' ? frameFlags(chunk, 0) === Status.ok : /^([$*:]|HTTP\S+ 200)/.test(text);
         if (!isOk) resolve(text);

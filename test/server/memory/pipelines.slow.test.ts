@@ -55,6 +55,25 @@ for (const [command, count, bytes] of [
     );
   });
 
+t.test('a pop in a long pipeline waits for other pops to end, but not for their clients', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  await client.push('in', valueOf(0, 1_000_000));
+  const otherPop = memory.pops.turn('other', false, () => 128 * MIB)!;
+  t.teardown(otherPop.release);
+  holdReplies(t, memory);
+  const redis = new RespClient(port);
+  t.teardown(() => void redis.socket.destroy());
+  const replies = redis.say('LPOP in', ...times(4, (n) => encode('LPUSH', 'out', valueOf(n, 32_000))));
+  const [waiting] = memory.pops.pools.map((pool) => pool.waiting);
+  await until(
+    'the pop to be hurried, or to run',
+    async () => [...waiting!].some(({ isHurried }) => isHurried) || (await client.size('in')) === 0,
+  );
+  t.equal(await client.size('in'), 1);
+  otherPop.keep(128 * MIB);
+  t.match(await replies, /^\$1000000 <0>\.+ :1 :2 :3 :4$/);
+});
+
 /** Pops `count` values of 1 MB and pushes `pushes` such values, and reads only when all of that has been written. */
 async function popAndPush(
   t: Test,

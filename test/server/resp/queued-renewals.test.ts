@@ -23,7 +23,6 @@ t.test('a renewal is repeated until its turn, unless it is refused or stands beh
       },
     },
     served,
-    1 << 20,
   );
   t.teardown(() => renewals.close());
   await until('repeats', () => count('live') >= 8);
