@@ -19,6 +19,8 @@ export class MemoryPool {
   readonly #maxKeptBytes: number;
   readonly #kept: KeptMemory;
   readonly #waiting = new Set<Reservation>();
+  /** Those of `#waiting` that `hurry` was called for. */
+  readonly #hurried = new Set<Reservation>();
   #workBytes = 0;
 
   /** @param maxKeptBytes only hurried reservations are granted while `kept` is this large. Of pools that share it, a lower limit waits sooner. */
@@ -51,7 +53,7 @@ export class MemoryPool {
   reserve(bytes: number): Reservation {
     const reservation = new Reservation(this, bytes);
     this.#waiting.add(reservation);
-    this.admit();
+    this.#grant();
     return reservation;
   }
 
@@ -63,9 +65,20 @@ export class MemoryPool {
     return reservation;
   }
 
+  /**
+   * Lets a reservation stop waiting for clients to read their replies. It still waits for the work of others, which ends without
+   * any client. If that wait ended too, a crowd would start at once, and its last pops would time out and lose their values.
+   */
+  hurry(reservation: Reservation): void {
+    if (!this.#waiting.has(reservation)) return;
+    this.#hurried.add(reservation);
+    this.#grant();
+  }
+
   /** Ends the wait of a reservation, whether or not it fits. */
   grantNow(reservation: Reservation): void {
     if (!this.#waiting.delete(reservation)) return;
+    this.#hurried.delete(reservation);
     this.#workBytes += reservation.wantedBytes;
     reservation.grant();
   }
@@ -73,15 +86,14 @@ export class MemoryPool {
   /** Called by a reservation whose size changes, or that no longer waits. */
   update(reservation: Reservation, moreWorkBytes: number, moreKeptBytes: number): void {
     this.#waiting.delete(reservation);
+    this.#hurried.delete(reservation);
     this.#workBytes += moreWorkBytes;
     this.#kept.bytes += moreKeptBytes;
-    for (const pool of this.#kept.pools) pool.admit();
+    for (const pool of this.#kept.pools) pool.#grant();
   }
 
-  /** Grants the reservations whose turn has come. */
-  admit(): void {
-    for (const next of this.#waiting) {
-      if (this.isFull && !next.isHurried) continue;
+  #grant(): void {
+    for (const next of this.isFull ? this.#hurried : this.#waiting) {
       const fits = this.#workBytes === 0 || this.#workBytes + next.wantedBytes <= this.#maxWorkBytes;
       if (!fits) return;
       this.grantNow(next);
@@ -97,7 +109,6 @@ export class Reservation {
   #state: 'waiting' | 'granted' | 'released' = 'waiting';
   #workBytes = 0;
   #keptBytes = 0;
-  #isHurried = false;
   #settled: Promise<void> | undefined;
   #settle: (() => void) | undefined;
 
@@ -112,20 +123,6 @@ export class Reservation {
 
   get isGranted(): boolean {
     return this.#state === 'granted';
-  }
-
-  get isHurried(): boolean {
-    return this.#isHurried;
-  }
-
-  /**
-   * Stops waiting for clients to read their replies. The reservation still waits for the work of others, which ends without
-   * any client. If that wait ended too, a crowd would start at once, and its last pops would time out and lose their values.
-   */
-  hurry(): void {
-    if (!this.isWaiting || this.#isHurried) return;
-    this.#isHurried = true;
-    this.pool.admit();
   }
 
   /** Resolves when the reservation has been granted or released. */

@@ -70,9 +70,9 @@ export class ReplyQueue {
     for (const { reserved } of this.#due) reserved?.release();
   }
 
-  /** Hurries the commands that wait for the memory of their replies. */
-  hurry(): void {
-    for (const { reserved } of this.#due) reserved?.hurry();
+  /** Shortens the waits for the memory of replies with this method of `MemoryPool`. */
+  shortenWaits(method: 'hurry' | 'grantNow'): void {
+    for (const { reserved } of this.#due) reserved?.pool[method](reserved);
   }
 
   /** Converts a result that is too large to be written at once. Returns null if it is a read that must be `postpone`d. */

@@ -64,10 +64,9 @@ t.test('a pop in a long pipeline waits for other pops to end, but not for their 
   const redis = new RespClient(port);
   t.teardown(() => void redis.socket.destroy());
   const replies = redis.say('LPOP in', ...times(4, (n) => encode('LPUSH', 'out', valueOf(n, 32_000))));
-  const [waiting] = memory.pops.pools.map((pool) => pool.waiting);
   await until(
-    'the pop to be hurried, or to run',
-    async () => [...waiting!].some(({ isHurried }) => isHurried) || (await client.size('in')) === 0,
+    'the backlog, or the pop',
+    async () => memory.input.bytes >= 64 << 10 || (await client.size('in')) === 0,
   );
   t.equal(await client.size('in'), 1);
   otherPop.keep(128 * MIB);

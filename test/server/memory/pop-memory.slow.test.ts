@@ -167,6 +167,7 @@ for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
     await client.stack('s').move('s');
     const worker = new RespClient(port);
     await worker.say('locks acquire leader app --ttl 1h', 'LPUSH taken x');
+    t.teardown(memory.pops.turn('popped by a crowd', false, () => 64 * MIB)!.release);
     const { release } = memory.pops.keep(64 * MIB);
     const moves = [0, 1, 2].map((n) => `LMOVE s own/${n} LEFT LEFT`);
     worker.socket.write([...moves, 'LLEN s', 'no such command', ''].join('\r\n'));
