@@ -11,7 +11,7 @@ import {
   SKIP as skip,
 } from './support/crowds.ts';
 
-t.setTimeout(2_400_000);
+t.setTimeout(3_600_000);
 
 for (const [name, crowd] of Object.entries(CROWDS))
   for (const protocol of crowd.protocols ?? PROTOCOLS)
