@@ -52,7 +52,8 @@ interface Opening {
  *
  * The tables in directory-verdict.ts decide what happens to the files. Three kinds of files are deleted before that:
  * - Files without data: unfinished ones, a fulfilled `pages-gone`, and an age mark that another node has left.
- * - `obsoletePages`. `onSnapshots` starts to restore the state while the log is read, and that may need their space.
+ * - `obsoletePages`, on a nearly full disk. `onSnapshots` starts to restore the state while the log is read, and that may
+ *   need their space.
  * - Segments before a reset, or segments that the snapshot covers. The engine removes them when it opens the log, and the
  *   verdict needs the opened log.
  *
@@ -66,7 +67,7 @@ export function openLogFiles(
   create: boolean,
   onSnapshots: (found: RecoveredSnapshots) => void = () => undefined,
 ): OpenedLogFiles {
-  const survey = surveyDirectory(disk, path, options.owner, options.isJournal === true);
+  const survey = surveyDirectory(disk, path, options);
   removePageFiles(disk, path, survey.obsoletePages);
   onSnapshots(survey.snapshots);
   const log = readAndCorrectLog(disk, survey, options, create);

@@ -20,6 +20,7 @@ import { config, entry, tinySizes, writeOf } from '../support/log-model.ts';
 
 const OWNER = 7;
 const PAGE_BYTES = 64;
+const LOW_BYTES = 50_000;
 const ALONE: Config = { ...config, voters: [1], members: config.members.slice(0, 1) };
 
 /** The data directory `/d`. Files have short names here: `vote`, `page 3`, `snapshot 20`, `parity 20`, `segment 1`. */
@@ -99,6 +100,19 @@ class Directory {
 
   with(options: Partial<OpenOptions>): this {
     this.options = { ...this.options, ...options };
+    return this;
+  }
+
+  /** Leaves so much free space. The disk counts as nearly full below `LOW_BYTES`. */
+  leaving(freeBytes: number): this {
+    this.disk.capacityBytes += freeBytes - this.disk.space().freeBytes;
+    return this.with({ sizes: { ...tinySizes, lowSpaceBytes: LOW_BYTES } });
+  }
+
+  failSpaceCheck(): this {
+    this.disk.space = () => {
+      throw systemError('EIO', 'EIO');
+    };
     return this;
   }
 
@@ -337,7 +351,63 @@ const ROWS: [state: string, arrange: (d: Directory) => unknown, outcome: string]
   ['the old log stays after a loss of pages', (d) => paged(d).knownLoss(1), 'log 1-30; notes lost pages 1'],
 
   // Page files.
-  ['page files that no snapshot names', (d) => compacted(d).pages(9), 'log 18-30; deletes first page 9'],
+  ['page files that no snapshot names', (d) => compacted(d).pages(9), 'log 18-30; deletes page 9'],
+  [
+    'unnamed page files on a full disk',
+    (d) => compacted(d).pages(9).leaving(0),
+    'log 18-30; deletes first page 9',
+  ],
+  [
+    'unnamed page files on a disk without room for a restore',
+    (d) =>
+      compacted(d)
+        .pages(9)
+        .leaving(LOW_BYTES + 100),
+    'log 18-30; deletes first page 9',
+  ],
+  [
+    'unnamed page files on a disk with room for a restore',
+    (d) =>
+      compacted(d)
+        .pages(9)
+        .leaving(LOW_BYTES + 1000),
+    'log 18-30; deletes page 9',
+  ],
+  [
+    'unnamed page files on a disk of unknown size',
+    (d) => compacted(d).pages(9).failSpaceCheck(),
+    'log 18-30; deletes first page 9',
+  ],
+  [
+    'unnamed page files, and a log that is older than the vote file',
+    (d) =>
+      d
+        .log(25)
+        .snapshot(20, [1])
+        .keeping(['segment'], () => d.log(30))
+        .pages(9),
+    'log 1-25; damaged segment 7; offers entries; ending 30; keeps pages 9',
+  ],
+  [
+    'a nearly full disk with unnamed page files, and a missing vote file',
+    (d) => compacted(d).pages(9).remove('vote').leaving(LOW_BYTES),
+    'log 18-30; doubt; quarantine the file is missing; lacksOnlyVotes; deletes page 9',
+  ],
+  [
+    'a full disk with unnamed page files, and a newer mark',
+    (d) => compacted(d).pages(9).mark(31).leaving(0),
+    'log 18-30; damaged pages/owner; keeps pages 9; isOutdated',
+  ],
+  [
+    'a full disk with the page files of an unreadable snapshot',
+    (d) => paged(d).destroy('snapshot', 'parity').leaving(0),
+    'log 1-30; deletes page 1, page 2, page 3, snapshot 20, parity 20',
+  ],
+  [
+    'a full disk with the page files of a missing snapshot',
+    (d) => compacted(d).remove('snapshot', 'parity').leaving(0),
+    'log 18-30; damaged segment 6; offers entries; ending 30; keeps pages 1, 2, 3; isOutdated',
+  ],
   [
     'unnamed page files, and a missing vote file',
     (d) => compacted(d).pages(9).remove('vote'),
@@ -366,7 +436,7 @@ const ROWS: [state: string, arrange: (d: Directory) => unknown, outcome: string]
   [
     'a page file that is known to be lost',
     (d) => compacted(d).knownLoss(1).pages(9).remove('page 1').alone(),
-    'log 18-30; lacks pages 1; notes lost pages 1; deletes first page 9',
+    'log 18-30; lacks pages 1; notes lost pages 1; deletes page 9',
   ],
   [
     'all page files are missing, although that is known',
@@ -376,7 +446,7 @@ const ROWS: [state: string, arrange: (d: Directory) => unknown, outcome: string]
   [
     'an operator gives up a missing page file',
     (d) => compacted(d).pages(9).remove('page 1').put('/d/pages-gone').alone(),
-    'log 18-30; lacks pages 1; notes lost pages 1; deletes first pages-gone, page 9',
+    'log 18-30; lacks pages 1; notes lost pages 1; deletes first pages-gone; deletes page 9',
   ],
   [
     'a page file is given up, and the list of losses is unreadable',
