@@ -46,7 +46,10 @@ export class InputMemory {
   }
 
   get bytes(): number {
-    return this.pools.reduce((sum, { workBytes }) => sum + workBytes, this.#arrivedBytes);
+    return this.pools.reduce(
+      (sum, { workBytes }) => sum + workBytes,
+      this.#arrivedBytes + this.#overdrawnBytes,
+    );
   }
 
   get pools(): MemoryPool[] {

@@ -60,7 +60,7 @@ export class MemoryPool {
   /** Counts bytes that exist already, whether or not they fit. */
   keep(bytes: number): Reservation {
     const reservation = new Reservation(this, 0);
-    reservation.grant();
+    reservation.grant(0);
     reservation.keep(bytes);
     return reservation;
   }
@@ -75,12 +75,14 @@ export class MemoryPool {
     this.#grant();
   }
 
-  /** Ends the wait of a reservation, whether or not it fits. */
+  /**
+   * Ends the wait of a reservation, whether or not it fits. Its work is not counted, because a steady stream of such
+   * reservations would otherwise keep the pool full, and those in the line would never have their turn.
+   */
   grantNow(reservation: Reservation): void {
-    if (!this.#waiting.delete(reservation)) return;
-    this.#hurried.delete(reservation);
-    this.#workBytes += reservation.wantedBytes;
-    reservation.grant();
+    if (!this.#waiting.has(reservation)) return;
+    reservation.grant(0);
+    this.update(reservation, 0, 0);
   }
 
   /** Called by a reservation whose size changes, or that no longer waits. */
@@ -96,7 +98,10 @@ export class MemoryPool {
     for (const next of this.isFull ? this.#hurried : this.#waiting) {
       const fits = this.#workBytes === 0 || this.#workBytes + next.wantedBytes <= this.#maxWorkBytes;
       if (!fits) return;
-      this.grantNow(next);
+      this.#waiting.delete(next);
+      this.#hurried.delete(next);
+      this.#workBytes += next.wantedBytes;
+      next.grant(next.wantedBytes);
     }
   }
 }
@@ -132,9 +137,9 @@ export class Reservation {
   }
 
   /** Called by the pool. */
-  grant(): void {
+  grant(workBytes: number): void {
     this.#state = 'granted';
-    this.#workBytes = this.wantedBytes;
+    this.#workBytes = workBytes;
     this.#settle?.();
   }
 

@@ -132,3 +132,17 @@ t.test('only an incomplete upload that others wait for counts as stalled', async
   for (const upload of [complete, waiting]) upload.release();
   t.equal(memory.bytes, 0);
 });
+
+t.test('an upload that has skipped the line is counted, but does not delay those in it', async (t) => {
+  const memory = new InputMemory(400 * KIB, FOR_EVER_MS);
+  const uploads = Array.from({ length: 4 }, () => new Upload(memory, () => t.fail('no upload stalls')));
+  const [, running, waiting, skipping] = uploads as [Upload, Upload, Upload, Upload];
+  for (const upload of uploads) void upload.growTo(200 * KIB, 200 * KIB);
+  await new Promise(setImmediate);
+  t.ok(skipping.skipLine());
+  t.strictSame([waiting.isWaiting, memory.bytes], [true, 600 * KIB]);
+  running.release();
+  t.strictSame([waiting.isWaiting, memory.bytes], [false, 600 * KIB]);
+  for (const upload of uploads) upload.release();
+  t.equal(memory.bytes, 0);
+});

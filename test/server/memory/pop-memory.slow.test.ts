@@ -182,6 +182,22 @@ for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
     release();
   });
 
+t.test('pops that have skipped the line do not delay those in it', async (t) => {
+  const { port, client, memory } = await serveSmallNode(t);
+  await client.push('s', large(0));
+  const [running, skipping] = [0, 1].map(() => memory.pops.turn('jobs', false, () => 64 * MIB)!);
+  t.teardown(skipping!.release);
+  const bystander = new RespClient(port).say('LPOP s');
+  await until('the bystander to wait', () => memory.waiting === 2);
+  skipping!.pool.grantNow(skipping!);
+  t.strictSame([skipping!.isGranted, memory.waiting], [true, 1], 'the line still has its limit');
+  running!.release();
+  t.equal(memory.waiting, 0);
+  skipping!.release();
+  t.ok((await bystander).endsWith(large(0)));
+  await until('the memory to be free', () => isFree(memory));
+});
+
 t.test('the wait for memory counts towards the wait for a value', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   await client.create('s');

@@ -225,6 +225,7 @@ t.test('large uploads are paused, and a stalled one gives way to them', async (t
   arrive(t, frames, 16);
   // Other uploads of the library have skipped their lines.
   frames.overdraw(16 * MIB);
+  t.teardown(() => void frames.overdraw(-16 * MIB));
   const taken = frames.wholes.reserve(11 * MIB);
   const stalled = new BinaryClient(port);
   stalled.socket.write(pushFrame(1, 's', 'x'.repeat(2_000_000)).subarray(0, 100_000));
