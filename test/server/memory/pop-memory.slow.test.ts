@@ -198,6 +198,28 @@ t.test('pops that have skipped the line do not delay those in it', async (t) => 
   await until('the memory to be free', () => isFree(memory));
 });
 
+for (const protocol of ['RESP', 'HTTP'])
+  t.test(`the turn of a pop ends with its conversion, ${protocol}`, async (t) => {
+    const { port, client, memory } = await serveSmallNode(t);
+    await client.push('s', { text: large(0) });
+    const { conversions, pops } = memory;
+    const run = conversions.run.bind(conversions);
+    const starts: (() => void)[] = [];
+    t.intercept(conversions, 'run', {
+      value: (steps: Parameters<typeof run>[0]) =>
+        new Promise<void>((start) => starts.push(start)).then(() => run(steps)),
+    });
+    const reply =
+      protocol === 'RESP'
+        ? new RespClient(port).say('LPOP s')
+        : ask(port, '/v1/stacks/s/pop', { method: 'POST' }).then(({ text }) => text);
+    await until('the conversion', () => starts.length > 0);
+    t.notOk(isFree(memory), 'the pop keeps its turn');
+    starts[0]!();
+    t.ok((await reply).includes(large(0)));
+    await until('the memory to be free', () => pops.pools.every(({ isEmpty }) => isEmpty));
+  });
+
 t.test('the wait for memory counts towards the wait for a value', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   await client.create('s');
