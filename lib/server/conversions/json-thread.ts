@@ -17,8 +17,8 @@ import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAM
 
 /** A thread without work ends after this time. */
 const IDLE_MS = 10_000;
-/** The thread's heap, and the holes that the buffers of conversions leave in the allocator's memory. */
-const THREAD_BYTES = 32 << 20;
+/** The thread's heap, and the holes that the buffers of conversions leave in the allocator's memory: 45 MiB in a burst. */
+const THREAD_BYTES = 64 << 20;
 
 type Conversions = typeof conversions;
 
