@@ -81,9 +81,9 @@ t.test('few pops start together while values are large, and all while they are s
     for (const turn of turns.toReversed()) turn?.release();
     return count;
   };
-  t.strictSame([started('s', false, 4 * MIB), started('s', true, 4 * MIB)], [4, 4], 'before any result');
+  t.strictSame([started('s', false, 4 * MIB), started('s', true, 4 * MIB)], [8, 8], 'before any result');
   for (let i = 0; i < 4; i++) pops.note('s', MIB);
-  t.strictSame([started('s'), started('other'), started('s', true)], [16, 1000, 1000]);
+  t.strictSame([started('s'), started('other'), started('s', true)], [32, 1000, 1000]);
   pops.keep(64 * MIB);
   t.strictSame([started('s'), started('other'), started('s', true)], [0, 1000, 0]);
   for (let i = 0; i < 32; i++) pops.note('s', 10);
