@@ -15,6 +15,9 @@ const COMPUTATIONS = [
   'package-types.slow',
 ];
 
+/** Tests that need a whole core for one node within a timeout that they cannot raise. They run last, one at a time. */
+const SOLITARY = ['operations/redis-crowds.soak'];
+
 /** Simulations use virtual time, so their results do not depend on how much CPU they get. */
 export const isSimulation = (file) => file.startsWith('sim/') || COMPUTATIONS.includes(file);
 
@@ -46,7 +49,8 @@ function watchIdleTime(onIdle) {
  */
 export async function scheduleTests(groups, cores, run, watchIdle = watchIdleTime) {
   const simulations = groups.filter(([file]) => isSimulation(file));
-  const realTime = groups.filter(([file]) => !isSimulation(file));
+  const solitary = groups.filter(([file]) => SOLITARY.includes(file));
+  const realTime = groups.filter(([file]) => !isSimulation(file) && !SOLITARY.includes(file));
   const drain = async (queue) => {
     while (queue.length > 0) await run(queue.shift());
   };
@@ -60,4 +64,5 @@ export async function scheduleTests(groups, cores, run, watchIdle = watchIdleTim
   await Promise.all(Array.from({ length: cores }, () => [drain(realTime), drain(simulations)]).flat());
   stopWatching();
   await Promise.all(extra);
+  await drain(solitary);
 }

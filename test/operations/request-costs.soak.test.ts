@@ -1,4 +1,5 @@
-// The whole table of crowds, of which request-costs.slow.test.ts has a sample, and a load beyond the nodes' memory.
+// The table of crowds, of which request-costs.slow.test.ts has a sample, and a load beyond the nodes' memory.
+// The rows for RESP are in redis-crowds.soak.test.ts.
 import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import {
@@ -14,17 +15,11 @@ import {
 t.setTimeout(3_600_000);
 
 for (const [name, crowd] of Object.entries(CROWDS))
-  for (const protocol of crowd.protocols ?? PROTOCOLS)
+  for (const protocol of (crowd.protocols ?? PROTOCOLS).filter((other) => other !== 'RESP'))
     for (const hasTls of [false, true])
       t.test(`${crowd.callers} ${name}, ${protocol}${hasTls ? ', TLS' : ''}`, { skip }, (t) =>
         checkCrowd(t, crowd, protocol, { hasTls }),
       );
-
-for (const [name, crowd] of Object.entries(CROWDS))
-  if ((crowd.protocols ?? PROTOCOLS).includes('RESP'))
-    t.test(`${crowd.callers} ${name}, RESP, written before it is read`, { skip }, (t) =>
-      checkCrowd(t, crowd, 'RESP', { writesFirst: true }),
-    );
 
 for (const kind of ['stack', 'queue'] as const)
   t.test(`200 clients of the library take 2 MB from a ${kind}`, { skip }, (t) => checkConsumers(t, kind));

@@ -44,3 +44,18 @@ t.test(
     await done;
   },
 );
+
+t.test('the crowds of Redis clients start only when all other tests have ended', async (t) => {
+  const events: string[] = [];
+  await scheduleTests(
+    [['operations/redis-crowds.soak'], ['a'], ['sim/x']],
+    2,
+    async ([file]) => {
+      events.push(`start ${file}`);
+      await setImmediate();
+      events.push(`end ${file}`);
+    },
+    () => () => undefined,
+  );
+  t.strictSame(events.slice(4), ['start operations/redis-crowds.soak', 'end operations/redis-crowds.soak']);
+});
