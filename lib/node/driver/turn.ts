@@ -205,8 +205,10 @@ export class Turn implements TurnSteps {
   }
 
   #maintain(now: number): void {
-    const { admission, components, loop, rounds, snapshots } = this.#driver;
+    const { admission, components, core, forwarder, links, loop, rounds, snapshots } = this.#driver;
     this.#maintainStorage();
+    // Requests that were forwarded just before the link was known to have failed would wait for its next reconnection.
+    if (forwarder.bytes > 0 && links.isCutFromLeader) forwarder.lost(core.leader);
     this.#guards.turn(now);
     if (now >= this.#sweepDueMs) this.#sweep(now);
     this.#releaseMemory();

@@ -42,3 +42,14 @@ t.test('an occasional value of 50 kB does not keep a lossy leader in place', asy
 t.test('a node behind the same tunnel does not succeed the leader (links seed 225)', async (t) => {
   await t.resolves(kinds['links']!.run(225, {}));
 });
+
+for (const seed of [19400062, 19400096])
+  t.test(`a client leaves a former leader that cannot receive its answer (seed ${seed})`, async (t) => {
+    const options = { leaseReads: seed % 7 === 0, restMs: seed % 3 === 0 ? 1000 : 0 };
+    const run = await LinkRun.start({ seed, nodes: 3, options });
+    await run.simulation.run(run.simulation.random.between(0, 4000));
+    run.impair(run.followers, [run.leader], WRONG_MTU);
+    // The client's own node is cut off first. It moves to the leader just as that node steps down.
+    await t.resolves(run.finish(run.clientOf(run.followers[0]!, 5500).push('ballast', new Uint8Array(2000))));
+    await t.resolves(run.heal());
+  });
