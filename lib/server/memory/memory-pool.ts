@@ -21,6 +21,9 @@ export class MemoryPool {
   readonly #waiting = new Set<Reservation>();
   /** Those of `#waiting` that `hurry` was called for. */
   readonly #hurried = new Set<Reservation>();
+  /** Those that `skipLine` has granted, until their work ends. */
+  readonly #skipping = new Set<Reservation>();
+  #skippingBytes = 0;
   #workBytes = 0;
 
   /** @param maxKeptBytes only hurried reservations are granted while `kept` is this large. Of pools that share it, a lower limit waits sooner. */
@@ -36,7 +39,7 @@ export class MemoryPool {
   }
 
   get isEmpty(): boolean {
-    return this.#workBytes + this.#kept.bytes + this.#waiting.size === 0;
+    return this.#workBytes + this.#kept.bytes + this.#waiting.size + this.#skipping.size === 0;
   }
 
   /** Whether requests wait until clients have read earlier replies. */
@@ -76,8 +79,23 @@ export class MemoryPool {
   }
 
   /**
-   * Ends the wait of a reservation, whether or not it fits. Its work is not counted, because a steady stream of such
-   * reservations would otherwise keep the pool full, and those in the line would never have their turn.
+   * Ends the wait of a reservation while those that have skipped the line work with less than half of the limit, and otherwise
+   * hurries it. If a whole crowd could skip, its results would delay the conversions of all others until their waits had ended.
+   */
+  skipLine(reservation: Reservation): void {
+    if (!this.#waiting.has(reservation)) return;
+    if (this.#skippingBytes >= this.#maxWorkBytes / 2) {
+      this.hurry(reservation);
+      return;
+    }
+    this.grantNow(reservation);
+    this.#skipping.add(reservation);
+    this.#skippingBytes += reservation.wantedBytes;
+  }
+
+  /**
+   * Ends the wait of a reservation, whether or not it fits. The caller must limit these. Their work is not counted, because a
+   * steady stream of them would otherwise keep the pool full, and those in the line would never have their turn.
    */
   grantNow(reservation: Reservation): void {
     if (!this.#waiting.has(reservation)) return;
@@ -89,6 +107,7 @@ export class MemoryPool {
   update(reservation: Reservation, moreWorkBytes: number, moreKeptBytes: number): void {
     this.#waiting.delete(reservation);
     this.#hurried.delete(reservation);
+    if (this.#skipping.delete(reservation)) this.#skippingBytes -= reservation.wantedBytes;
     this.#workBytes += moreWorkBytes;
     this.#kept.bytes += moreKeptBytes;
     for (const pool of this.#kept.pools) pool.#grant();

@@ -71,7 +71,7 @@ export class ReplyQueue {
   }
 
   /** Shortens the waits for the memory of replies with this method of `MemoryPool`. */
-  shortenWaits(method: 'hurry' | 'grantNow'): void {
+  shortenWaits(method: 'hurry' | 'skipLine'): void {
     for (const { reserved } of this.#due) reserved?.pool[method](reserved);
   }
 

@@ -2,6 +2,7 @@
 import t from '../../support/tap.ts';
 import { RequestWriter } from '../../../lib/client/dispatch/request-writer.ts';
 import { Client } from '../../../lib/client/index.ts';
+import type { Reservation } from '../../../lib/server/memory/memory-pool.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { until } from '../../support/until.ts';
 import { RespClient } from '../resp/support/resp-client.ts';
@@ -189,13 +190,32 @@ t.test('pops that have skipped the line do not delay those in it', async (t) => 
   t.teardown(skipping!.release);
   const bystander = new RespClient(port).say('LPOP s');
   await until('the bystander to wait', () => memory.waiting === 2);
-  skipping!.pool.grantNow(skipping!);
+  skipping!.pool.skipLine(skipping!);
   t.strictSame([skipping!.isGranted, memory.waiting], [true, 1], 'the line still has its limit');
   running!.release();
   t.equal(memory.waiting, 0);
   skipping!.release();
   t.ok((await bystander).endsWith(large(0)));
   await until('the memory to be free', () => isFree(memory));
+});
+
+t.test('of a crowd of workers, only some skip the line, and the others keep their order', async (t) => {
+  const { pops } = new RequestMemory({}, 256 * MIB);
+  const turn = (): Reservation => pops.turn('jobs', false, () => 4 * MIB)!;
+  const running = [turn(), turn(), turn(), turn()];
+  const bystander = turn();
+  const workers = Array.from({ length: 100 }, turn);
+  const granted = (): number => workers.filter(({ isGranted }) => isGranted).length;
+  for (const worker of workers) worker.pool.skipLine(worker);
+  t.equal(granted(), 2, 'half as many as the line runs');
+  running[0]!.release();
+  t.strictSame([bystander.isGranted, granted()], [true, 2]);
+  pops.keep(64 * MIB);
+  running[1]!.release();
+  t.equal(granted(), 3, 'the others do not wait for slow clients');
+  workers[0]!.release();
+  workers[99]!.pool.skipLine(workers[99]!);
+  t.ok(workers[99]!.isGranted, 'the end of its work lets another one skip');
 });
 
 for (const protocol of ['RESP', 'HTTP'])
