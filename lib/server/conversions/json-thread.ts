@@ -1,4 +1,5 @@
 import { extname } from 'node:path';
+import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type MessagePort, Worker } from 'node:worker_threads';
 import { copyOf } from '../../../protocol/byte-writer.ts';
@@ -17,8 +18,12 @@ import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAM
 
 /** A thread without work ends after this time. */
 const IDLE_MS = 10_000;
-/** The thread's heap, and the holes that the buffers of conversions leave in the allocator's memory: 45 MiB in a burst. */
-const THREAD_BYTES = 64 << 20;
+/** The thread's heap, and its part of the allocator's memory. */
+const THREAD_BYTES = 32 << 20;
+/** An allowance for the holes that the buffers of a burst leave in the allocator's memory. Occasional values must not cost the cache that much. */
+const HOLE_BYTES = 32 << 20;
+/** A burst is so much input within this time. */
+const [BURST_BYTES, BURST_MS] = [8 << 20, 1000];
 
 type Conversions = typeof conversions;
 
@@ -88,6 +93,8 @@ class JsonThread {
   readonly #waiting = new Map<number, (answer: JsonAnswer | null) => void>();
   #lastId = 0;
   #idle: NodeJS.Timeout | undefined;
+  #recent = { sinceMs: -Infinity, bytes: 0 };
+  #hasHadBurst = false;
   #isCurrent = false;
   #isOver = false;
   #error: unknown = new Error('it exited');
@@ -131,11 +138,20 @@ class JsonThread {
   ask(request: Omit<JsonRequest, 'id'>): Promise<JsonAnswer | null> {
     if (this.#isOver) return Promise.resolve(null);
     const id = ++this.#lastId;
+    if (!this.#hasHadBurst) this.#watchForBurst(request.view.byteLength);
     this.#port.postMessage({ id, ...request }, [request.view.buffer as ArrayBuffer]);
     clearTimeout(this.#idle);
     // The process stays alive for the result, and only for that.
     this.#worker.ref();
     return new Promise((resolve) => this.#waiting.set(id, resolve));
+  }
+
+  #watchForBurst(bytes: number): void {
+    const nowMs = performance.now();
+    if (nowMs - this.#recent.sinceMs >= BURST_MS) this.#recent = { sinceMs: nowMs, bytes: 0 };
+    this.#recent.bytes += bytes;
+    this.#hasHadBurst = this.#recent.bytes > BURST_BYTES;
+    if (this.#hasHadBurst) this.#worker.once('exit', countNativeBytes(HOLE_BYTES));
   }
 
   #end(): void {

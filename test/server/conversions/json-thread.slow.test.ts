@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import t from '../../support/tap.ts';
+import { processMemory } from '../../../lib/node/shortage/process-memory.ts';
 import {
   readJson,
   toUtf8,
@@ -26,6 +27,15 @@ async function turnsDuring(work: Promise<unknown>): Promise<number> {
   done = true;
   return turns;
 }
+
+// This test is the first, because it needs a thread that has converted nothing.
+t.test('the thread takes more memory from the cache only after a burst', async (t) => {
+  const mibAfter = async (textMib: number): Promise<number> => {
+    await readJson(Buffer.from(`"${'x'.repeat(textMib << 20)}"`), MAX_DEPTH);
+    return processMemory().nativeBytes! >> 20;
+  };
+  t.strictSame([await mibAfter(2), await mibAfter(9), await mibAfter(9)], [32, 64, 64]);
+});
 
 t.test('large JSON has the same result in the thread', async (t) => {
   const small = [1, -0.5, 'ü🪵"\\\n', { b: [null, true], 7: {} }, 'x'.repeat(300)];
