@@ -21,7 +21,9 @@ export class MemoryPool {
   readonly #waiting = new Set<Reservation>();
   /** Those of `#waiting` that `hurry` was called for. */
   readonly #hurried = new Set<Reservation>();
-  /** Those that `skipLine` has granted, until their work ends. */
+  /** Those of `#hurried` that `skipLine` was called for. */
+  readonly #urgent = new Set<Reservation>();
+  /** Those that have skipped the line, until their work ends. */
   readonly #skipping = new Set<Reservation>();
   #skippingBytes = 0;
   #workBytes = 0;
@@ -79,18 +81,13 @@ export class MemoryPool {
   }
 
   /**
-   * Ends the wait of a reservation while those that have skipped the line work with less than half of the limit, and otherwise
-   * hurries it. If a whole crowd could skip, its results would delay the conversions of all others until their waits had ended.
+   * Hurries a reservation, and ends its wait as soon as those that have skipped the line work with less than half of the
+   * limit. If a whole crowd could skip, its results would delay the conversions of all others until their waits had ended.
    */
   skipLine(reservation: Reservation): void {
     if (!this.#waiting.has(reservation)) return;
-    if (this.#skippingBytes >= this.#maxWorkBytes / 2) {
-      this.hurry(reservation);
-      return;
-    }
-    this.grantNow(reservation);
-    this.#skipping.add(reservation);
-    this.#skippingBytes += reservation.wantedBytes;
+    this.#urgent.add(reservation);
+    this.hurry(reservation);
   }
 
   /**
@@ -105,20 +102,31 @@ export class MemoryPool {
 
   /** Called by a reservation whose size changes, or that no longer waits. */
   update(reservation: Reservation, moreWorkBytes: number, moreKeptBytes: number): void {
-    this.#waiting.delete(reservation);
-    this.#hurried.delete(reservation);
+    this.#endWait(reservation);
     if (this.#skipping.delete(reservation)) this.#skippingBytes -= reservation.wantedBytes;
     this.#workBytes += moreWorkBytes;
     this.#kept.bytes += moreKeptBytes;
     for (const pool of this.#kept.pools) pool.#grant();
   }
 
+  #endWait(reservation: Reservation): void {
+    this.#waiting.delete(reservation);
+    this.#hurried.delete(reservation);
+    this.#urgent.delete(reservation);
+  }
+
   #grant(): void {
+    for (const next of this.#urgent) {
+      if (this.#skippingBytes >= this.#maxWorkBytes / 2) break;
+      this.#endWait(next);
+      this.#skipping.add(next);
+      this.#skippingBytes += next.wantedBytes;
+      next.grant(0);
+    }
     for (const next of this.isFull ? this.#hurried : this.#waiting) {
       const fits = this.#workBytes === 0 || this.#workBytes + next.wantedBytes <= this.#maxWorkBytes;
       if (!fits) return;
-      this.#waiting.delete(next);
-      this.#hurried.delete(next);
+      this.#endWait(next);
       this.#workBytes += next.wantedBytes;
       next.grant(next.wantedBytes);
     }

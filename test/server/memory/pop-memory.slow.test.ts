@@ -214,8 +214,7 @@ t.test('of a crowd of workers, only some skip the line, and the others keep thei
   running[1]!.release();
   t.equal(granted(), 3, 'the others do not wait for slow clients');
   workers[0]!.release();
-  workers[99]!.pool.skipLine(workers[99]!);
-  t.ok(workers[99]!.isGranted, 'the end of its work lets another one skip');
+  t.ok(workers[3]!.isGranted, 'the end of its work lets the next one skip');
 });
 
 for (const protocol of ['RESP', 'HTTP'])
