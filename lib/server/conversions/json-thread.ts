@@ -51,6 +51,26 @@ let waitingBytes = 0;
 /** The thread that takes work; null until there is some, and after the thread has ended. */
 let current: Promise<JsonThread> | null = null;
 
+let recent = { sinceMs: -Infinity, bytes: 0 };
+/** Set while `HOLE_BYTES` are counted, until `IDLE_MS` after the latest burst. */
+let afterBurst: NodeJS.Timeout | null = null;
+
+function watchForBurst(bytes: number): void {
+  const nowMs = performance.now();
+  if (nowMs - recent.sinceMs >= BURST_MS) recent = { sinceMs: nowMs, bytes: 0 };
+  recent.bytes += bytes;
+  if (recent.bytes <= BURST_BYTES) return;
+  if (afterBurst !== null) {
+    afterBurst.refresh();
+    return;
+  }
+  const uncount = countNativeBytes(HOLE_BYTES);
+  afterBurst = setTimeout(() => {
+    afterBurst = null;
+    uncount();
+  }, IDLE_MS).unref();
+}
+
 async function run<N extends keyof Conversions>(
   name: N,
   ...args: Parameters<Conversions[N]>
@@ -58,6 +78,7 @@ async function run<N extends keyof Conversions>(
   const [bytes] = args;
   if (bytes.length > LARGE_BYTES) {
     waitingBytes += bytes.length;
+    watchForBurst(bytes.length);
     // There may be no thread, as under Node's permission model, or it may end. The work is then done here.
     const answer = await askThread(name, args).catch(() => null);
     waitingBytes -= bytes.length;
@@ -93,8 +114,6 @@ class JsonThread {
   readonly #waiting = new Map<number, (answer: JsonAnswer | null) => void>();
   #lastId = 0;
   #idle: NodeJS.Timeout | undefined;
-  #recent = { sinceMs: -Infinity, bytes: 0 };
-  #hasHadBurst = false;
   #isCurrent = false;
   #isOver = false;
   #error: unknown = new Error('it exited');
@@ -138,20 +157,11 @@ class JsonThread {
   ask(request: Omit<JsonRequest, 'id'>): Promise<JsonAnswer | null> {
     if (this.#isOver) return Promise.resolve(null);
     const id = ++this.#lastId;
-    if (!this.#hasHadBurst) this.#watchForBurst(request.view.byteLength);
     this.#port.postMessage({ id, ...request }, [request.view.buffer as ArrayBuffer]);
     clearTimeout(this.#idle);
     // The process stays alive for the result, and only for that.
     this.#worker.ref();
     return new Promise((resolve) => this.#waiting.set(id, resolve));
-  }
-
-  #watchForBurst(bytes: number): void {
-    const nowMs = performance.now();
-    if (nowMs - this.#recent.sinceMs >= BURST_MS) this.#recent = { sinceMs: nowMs, bytes: 0 };
-    this.#recent.bytes += bytes;
-    this.#hasHadBurst = this.#recent.bytes > BURST_BYTES;
-    if (this.#hasHadBurst) this.#worker.once('exit', countNativeBytes(HOLE_BYTES));
   }
 
   #end(): void {

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import t from '../../support/tap.ts';
 import { processMemory } from '../../../lib/node/shortage/process-memory.ts';
@@ -11,6 +11,7 @@ import {
 } from '../../../lib/server/conversions/json-thread.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { modulePath } from '../../support/module-path.ts';
+import { until } from '../../support/until.ts';
 
 const MAX_DEPTH = 64;
 
@@ -35,6 +36,10 @@ t.test('the thread takes more memory from the cache only after a burst', async (
     return processMemory().nativeBytes! >> 20;
   };
   t.strictSame([await mibAfter(2), await mibAfter(9), await mibAfter(9)], [32, 64, 64]);
+  await until('occasional values to cost less again', async () => {
+    await sleep(500);
+    return (await mibAfter(1)) === 32;
+  });
 });
 
 t.test('large JSON has the same result in the thread', async (t) => {
