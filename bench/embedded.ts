@@ -120,7 +120,7 @@ await Promise.all(members.map((member) => member.call('close').then(() => member
 if (!asJson) {
   const shown = medians(points);
   const terms = others.map(({ name, terms }) => `${name}: ${terms}\n`).join('');
-  const ratios = others.length === 0 ? '' : `${ratioTable(shown, OURS)}\n\n${terms}\n`;
+  const ratios = others.length === 0 ? '' : `${ratioTable(points, OURS)}\n\n${terms}\n`;
   process.stdout.write(
     `${throughputTable(shown)}\n\n${ratios}The leader's CPU includes the load's.\n${method.summary()}\n`,
   );

@@ -116,7 +116,7 @@ try {
 if (!args.flag('json')) {
   const shown = medians(points);
   const terms = contestants.map(({ name, terms }) => `${name}: ${terms}`).join('\n');
-  const ratios = ratioTable(shown, args.list('peers').includes(OURS_SECURED) ? OURS_SECURED : OURS);
+  const ratios = ratioTable(points, args.list('peers').includes(OURS_SECURED) ? OURS_SECURED : OURS);
   process.stdout.write(`${throughputTable(shown)}\n\n${ratios}\n\n${terms}\n\n${method.summary()}\n`);
 }
 

@@ -99,7 +99,7 @@ const disk = new DiskCounters(directory);
 const points = await run();
 const shown = medians(points);
 if (!asJson) {
-  const ratios = ratioTable(shown, args.flag('client-tls') ? ENCRYPTED : peer);
+  const ratios = ratioTable(points, args.flag('client-tls') ? ENCRYPTED : peer);
   const results = args.flag('details')
     ? `${throughputTable(shown)}\n\n${THROUGHPUT_LEGEND}`
     : summaryTable(shown);

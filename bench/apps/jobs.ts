@@ -116,7 +116,7 @@ try {
 }
 const shown = medians(points);
 if (!args.flag('json'))
-  process.stdout.write(`${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${method.summary()}\n`);
+  process.stdout.write(`${throughputTable(shown)}\n\n${ratioTable(points, OURS)}\n\n${method.summary()}\n`);
 if (args.text('chart') !== '') writeFileSync(args.text('chart'), throughputChart(shown));
 for (const { peer, faults } of shown) for (const fault of faults) process.stderr.write(`${peer}: ${fault}\n`);
 if (shown.some(({ faults }) => faults.length > 0)) process.exitCode = 1;

@@ -2,7 +2,7 @@ import { cpus, totalmem } from 'node:os';
 import Table from 'cli-table3';
 import { counted } from '../../../lib/util/text.ts';
 import type { Point } from '../load/measure.ts';
-import { median, rangeOf } from './medians.ts';
+import { median, medians, rangeOf } from './medians.ts';
 
 const plain = {
   ...Object.fromEntries(
@@ -96,10 +96,13 @@ export function throughputTable(points: readonly Point[]): string {
   );
 }
 
-/** Returns the figures of `ours` divided by those of `peer` under the same load. */
-export function ratioTable(points: readonly Point[], ours: string): string {
+/** Returns the medians of `ours` divided by those of each peer under the same load, and in how many rounds `ours` had the higher rate. */
+export function ratioTable(samples: readonly Point[], ours: string): string {
+  const points = medians(samples);
   const loadOf = (p: Point): string =>
     [p.op, p.concurrency, p.connections, p.value_bytes, p.rate ?? 0].join(' ');
+  const ratesOf = (p: Point): number[] =>
+    samples.flatMap((s) => (s.peer === p.peer && loadOf(s) === loadOf(p) ? s.ops_per_s : []));
   const rows: string[][] = [];
   for (const p of points) {
     if (p.peer !== ours) continue;
@@ -108,6 +111,8 @@ export function ratioTable(points: readonly Point[], ours: string): string {
       const nodeCpu = p.servers_cpu_us_per_op / other.servers_cpu_us_per_op;
       const clientCpu = p.client_cpu_us_per_op / other.client_cpu_us_per_op;
       const figures = [p.ops_per_s / other.ops_per_s, p.p50_ms / other.p50_ms, p.p99_ms / other.p99_ms];
+      const [own, theirs] = [ratesOf(p), ratesOf(other)];
+      const won = own.filter((rate, round) => rate > theirs[round]!).length;
       rows.push([
         `${ours} / ${other.peer}`,
         p.op,
@@ -115,11 +120,12 @@ export function ratioTable(points: readonly Point[], ours: string): string {
         grouped(p.connections),
         grouped(p.value_bytes),
         ...[...figures, nodeCpu, clientCpu].map((ratio) => (Number.isFinite(ratio) ? ratio.toFixed(2) : '-')),
+        p.rate === undefined ? `${won} of ${own.length}` : '-',
       ]);
     }
   }
   const head = ['ratio', '', 'out', 'conns', 'bytes', 'ops/s', 'p50', 'p99', 'node CPU', 'client CPU'];
-  return rows.length === 0 ? '' : table(head, rows, 2);
+  return rows.length === 0 ? '' : table([...head, 'rounds won'], rows, 2);
 }
 
 /** Describes the hardware on which the figures were measured. */
