@@ -15,6 +15,8 @@ t.test('the table of ratios compares the rates of each round, also if their rang
     ...rounds('other', 1, [9, 19, 29]),
     ...rounds('ours', 16, [10, 20, 30]),
     ...rounds('other', 16, [11, 10, 10]),
+    ...rounds('ours', 1000, [10, 20, 30]),
+    ...rounds('other', 1000, [9, 21, 31]),
   ];
-  t.strictSame(ratioTable(samples, 'ours').match(/\d of \d/g), ['3 of 3', '2 of 3']);
+  t.strictSame(ratioTable(samples, 'ours').match(/\d of \d/g), ['3 of 3', '2 of 3', '1 of 3']);
 });
