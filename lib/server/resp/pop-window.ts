@@ -9,9 +9,10 @@ const MAX_FOLLOWER_BYTES = 2 << 20;
 /**
  * Decides how many pops of one connection may be under way. Their values must fit into `pauseOutputBytes`.
  *
- * A follower receives each value from the leader. On a narrow link, large values would wait behind each other until their pops
- * had timed out, and would be lost. On a long link, one pop at a time would exceed the client's own timeout. A follower therefore
- * starts a pipeline with one large pop, allows one more for each prompt result, and returns to one after a late result.
+ * A follower receives each value from the leader. On a narrow link, the answers for all its other clients would wait behind large
+ * values until they had timed out, and a pop over HTTP would lose its value. On a long link, one pop at a time would exceed the
+ * client's own timeout. A follower therefore starts a pipeline with one large pop, allows one more for each prompt result, and
+ * returns to one after a late result.
  */
 export class PopWindow {
   /** The size of the latest result, or the size that the latest pop expects if that is larger. */
