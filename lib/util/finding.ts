@@ -104,6 +104,8 @@ export const FindingCodes = [
   'QUEUE_FAILED_JOBS',
   'QUEUE_PAUSED',
   'RUNS_HELD',
+  'STACK_NO_WORKER',
+  'STACK_FAILED_VALUES',
 ] as const;
 export type FindingCode = (typeof FindingCodes)[number];
 

@@ -14,6 +14,7 @@ import { WORK_REQUEST, WORK_SERVICE } from '../node/services/no-work.ts';
 import type { AdminOp, NodeService, ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
 import type { Finding } from '../util/finding.ts';
 import { yieldToIo } from '../util/runtime.ts';
+import { isReplicaCurrent } from './current-replica.ts';
 import { NamespaceCheck, type NamespaceWork } from './namespace-check.ts';
 import { byUrgency, findingsOf } from './troubles.ts';
 
@@ -235,11 +236,8 @@ export class WorkMonitor implements NodeService {
     this.#hasWarned = true;
   }
 
-  /** Without a leader no work can be done, and a replica that is behind shows jobs that are long done. */
   findings(onlyCheap = false): Finding[] {
-    const { core, state } = this.#node;
-    const isCurrent = core.leader !== 0 && core.commitIndex - state.appliedIndex <= MAX_LAG_ENTRIES;
-    return isCurrent && !onlyCheap ? findingsOf(this.survey().queues) : [];
+    return isReplicaCurrent(this.#node) && !onlyCheap ? findingsOf(this.survey().queues) : [];
   }
 
   /** With a `namespace`, lists only its queues; `''` is the default one. */
@@ -264,8 +262,6 @@ export class WorkMonitor implements NodeService {
     return { ...survey, queues: page, total, troubled, next };
   }
 }
-
-const MAX_LAG_ENTRIES = 1000;
 
 function keyOf({ namespace = '', type, name }: QueueReport): string {
   return `${namespace}/${type}/${name}`;

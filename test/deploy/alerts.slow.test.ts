@@ -19,6 +19,7 @@ import {
   perSecond,
   queue,
   replaced,
+  stack,
   staging,
   type Target,
   type Trial,
@@ -38,6 +39,11 @@ interface Cases {
 const shop = (figures: Metrics, type?: string): Metrics => ({
   ...queue('shop', figures, type),
   ...queue('blog', {}, type),
+});
+/** Another namespace has a healthy stack of the same name. */
+const logs = (figures: Metrics): Metrics => ({
+  ...stack('shop', figures),
+  ...stack('blog', { workers: 1, taken: 1 }),
 });
 /** Only a follower that is cut off shows the trouble. */
 const stale = (trouble: Metrics, well: Metrics): Target[] => cluster(well, trouble);
@@ -253,6 +259,35 @@ const CASES: Readonly<Record<string, Cases>> = {
         24,
         shop({ failed_attempts_total: from(25, 900) }),
       ),
+    },
+  },
+  CordwoodStackNoWorker: {
+    isOfShop: true,
+    fires: {
+      stranded: cluster(logs({ taken: 3 })),
+      'before the new leader is scraped': leaderUnseen(cluster(logs({ taken: 3 })), NOW),
+    },
+    quiet: {
+      'only waiting values': cluster(logs({ waiting: 900 })),
+      'for a moment': cluster(logs({ taken: 3, workers: from(NOW, 0, 1) })),
+      'cut off': stale(logs({ taken: 3 }), logs({ taken: 3, workers: 1 })),
+      'the locks cannot be read': cluster({ 'stack_values{namespace="shop",stack="logs",state="taken"}': 3 }),
+    },
+  },
+  CordwoodStackFailedValues: {
+    isOfShop: true,
+    fires: {
+      'with a worker': cluster(logs({ failed: 2, workers: 1 })),
+      'while the workers restart': cluster(logs({ failed: 2, workers: from(NOW - 1, 0, 1) })),
+      'with new addresses': replaced(cluster(logs({ failed: 2, workers: 1 })), NOW),
+      'with values in progress': cluster({
+        'stack_values{namespace="shop",stack="logs",state="taken"}': 1,
+        'stack_values{namespace="shop",stack="logs",state="failed"}': 2,
+      }),
+    },
+    quiet: {
+      'a program without workers': cluster(logs({ waiting: 5, failed: 2 })),
+      'cut off': stale(logs({ failed: 2, workers: 1 }), logs({ workers: 1 })),
     },
   },
   CordwoodRunsHeld: {

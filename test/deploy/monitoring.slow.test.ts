@@ -11,6 +11,7 @@ import { readDocument } from '../docs/support/fences.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { root } from '../support/root.ts';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
+import { stacks } from '../../lib/data/stacks/index.ts';
 import { describeWorkflows } from '../../lib/data/workflows/health.ts';
 import { describeNamespaces } from '../../lib/data/namespaces/metrics.ts';
 import { readIdentities } from '../../lib/server/access/identities.ts';
@@ -76,6 +77,8 @@ t.before(async () => {
   const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
   await client.queue('mail').schedule('daily', { everyMs: 86_400_000 }, null);
   await client.workflow('order', () => undefined).start(null);
+  await client.stack('logs').push('oak');
+  stacks.metrics!(sink, metrics, node.replica.machine, node);
   describeWorkflows(sink, metrics, node.replica.machine);
   describeNamespaces(sink, metrics, node.replica.machine);
   describeWork(sink, workMonitorOf(node)!.survey());
@@ -132,7 +135,7 @@ t.test('every metric, label and value exists', async (t) => {
 });
 
 t.test('docs/monitoring.md lists the alerts', async (t) => {
-  const listed = [...readDocument('docs/monitoring.md').matchAll(/^\| `(Cordwood\w+)` /gm)].map(
+  const listed = [...readDocument('docs/monitoring.md').matchAll(/(?<=^\|.*)`(Cordwood\w+)`/gm)].map(
     ([, name]) => name!,
   );
   t.strictSame(listed.toSorted(), alarms.map(({ alert }) => alert).toSorted());

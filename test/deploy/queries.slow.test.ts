@@ -17,6 +17,7 @@ import {
   perSecond,
   queue,
   replaced,
+  stack,
   staging,
   type Target,
   withoutPromtool as skip,
@@ -36,6 +37,8 @@ function work(n: number): Metrics {
   return {
     ...queue('shop', { waiting: 20 * n, oldest_waiting_seconds: 30 * n, ...rates }),
     ...queue('blog', { waiting: n }),
+    ...stack('shop', { waiting: 40 * n, taken: 6 * n, failed: 5 * n, workers: 2 * n }),
+    ...stack('blog', { waiting: n }),
     'namespace_bytes{namespace="shop"}': 500 * n,
     'namespace_bytes{namespace="blog"}': 7 * n,
     'namespace_quota_bytes{namespace="shop"}': 1000,
@@ -88,6 +91,10 @@ const SHOWN: Readonly<Record<string, readonly (readonly [string, string])[]>> = 
     ['=100', '=1000'],
     ['=1100', '=2000'],
   ],
+  'Waiting values': [['shop/logs=40 blog/logs=1', 'shop/logs=0 blog/logs=0']],
+  'Values in progress': [['shop/logs=6 blog/logs=0', 'shop/logs=0 blog/logs=0']],
+  'Failed values': [['shop/logs=5 blog/logs=0', 'shop/logs=0 blog/logs=0']],
+  'Stack workers': [['shop/logs=2 blog/logs=0', 'shop/logs=0 blog/logs=0']],
   'Waiting jobs': [['shop/mail=20 blog/mail=1', 'shop/mail=0 blog/mail=0']],
   'Age of the oldest job': [['shop/mail=30 blog/mail=0', 'shop/mail=0 blog/mail=0']],
   'Jobs added and completed': [
@@ -173,17 +180,21 @@ t.test(
   },
 );
 
-t.test('the dashboard shows queues and namespaces while the leader is not scraped', { skip }, async (t) => {
-  const checks = panels.flatMap(({ title, targets }) =>
-    targets.flatMap((target, at) =>
-      target.legendFormat.includes('{{namespace}}') ? [checkOf(target, SHOWN[title]![at]![0])] : [],
-    ),
-  );
-  t.equal(checks.length, 8);
-  const targets = leaderUnseen(cluster(work(1)), 20);
-  const trials = LAYOUTS.map((layout) => ({ name: 'unseen', layout, targets, checks }));
-  t.equal(faultsOf(testDir(t), trials, false), '');
-});
+t.test(
+  'the dashboard shows stacks, queues and namespaces while the leader is not scraped',
+  { skip },
+  async (t) => {
+    const checks = panels.flatMap(({ title, targets }) =>
+      targets.flatMap((target, at) =>
+        target.legendFormat.includes('{{namespace}}') ? [checkOf(target, SHOWN[title]![at]![0])] : [],
+      ),
+    );
+    t.equal(checks.length, 12);
+    const targets = leaderUnseen(cluster(work(1)), 20);
+    const trials = LAYOUTS.map((layout) => ({ name: 'unseen', layout, targets, checks }));
+    t.equal(faultsOf(testDir(t), trials, false), '');
+  },
+);
 
 t.test("the manual's query for autoscalers", { skip }, async (t) => {
   const queries = [...readDocument('docs/monitoring.md').matchAll(/^```\w*\n([^]*?)^```/gm)]

@@ -28,7 +28,9 @@ t.test('docs/findings.md lists exactly the codes that findings have', async (t) 
 // test/surface compares these names with the metrics of a running node.
 t.test('docs/metrics.md lists exactly the published metrics, with their types', async (t) => {
   const { metrics } = JSON.parse(readDocument('test/surface/surface.json')) as { metrics: object };
-  const listed = rowsOf('docs/metrics.md', 'metric').map(([name, type]) => [/\w+/.exec(name!)![0], type]);
+  const listed = rowsOf('docs/metrics.md', 'metric').flatMap(([names, type]) =>
+    names!.match(/cordwood_\w+/g)!.map((name) => [name, type]),
+  );
   t.strictSame(Object.fromEntries(listed), metrics);
   t.equal(listed.length, Object.keys(metrics).length, 'no metric is listed twice');
 });

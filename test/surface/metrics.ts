@@ -10,7 +10,8 @@ import { TestAuthority } from '../transport/support/peer-certificates.ts';
 
 /** The metrics that the manual names. */
 export function documentedMetrics(): string[] {
-  return [...new Set(readDocument('docs/metrics.md').match(/(?<=^\| `)cordwood_\w+/gm))];
+  const firstCells = readDocument('docs/metrics.md').match(/^\| `cordwood_[^|]*/gm)!;
+  return [...new Set(firstCells.join().match(/cordwood_\w+/g))];
 }
 
 /** Resolves to the type of each metric, from a leader that has everything that brings metrics of its own. */
@@ -48,6 +49,7 @@ export async function readMetrics(t: Test): Promise<Record<string, string>> {
   await using client = Client.local(node);
   await using shop = Client.local(node, { namespace: 'shop' });
   await shop.counter('orders').add();
+  await client.stack('logs').push('oak');
   await client.merged.counter('likes').add(1);
   await client.workflow('order', () => undefined).start(null);
   await client.cron('* * * * * *', () => undefined);

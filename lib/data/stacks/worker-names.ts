@@ -11,6 +11,11 @@ import { WORKER_ID_PATTERN } from '../locks/worker-lock.ts';
 const ID_BYTES = 12;
 const ID_PREFIX = 'w-';
 const TAKEN_NAME = new RegExp(`^(.+)/taken/(${WORKER_ID_PATTERN})/(0|[1-9]\\d{0,15})$`, 's');
+const LOCK_NAME = new RegExp(`^(.+)/workers/(${WORKER_ID_PATTERN})$`, 's');
+const FAILED_SUFFIX = '/failed';
+/** The length of `ID/`. */
+const ID_PART_BYTES = ID_PREFIX.length + 2 * ID_BYTES + 1;
+const [SLASH, ZERO, NINE] = [0x2f, 0x30, 0x39];
 
 /** With `/workers/` and an ID, this gives the longest name of a lock. */
 export const MAX_WORKED_NAME_BYTES = 220;
@@ -26,6 +31,45 @@ export interface TakenName {
 export function parseTakenName(name: string): TakenName | null {
   const parts = TAKEN_NAME.exec(name);
   return parts && { stack: parts[1]!, workerId: parts[2]!, serial: Number(parts[3]) };
+}
+
+/** Returns the parts of `NAME/workers/ID`; null for any other name. */
+export function parseLockName(name: string): Omit<TakenName, 'serial'> | null {
+  const parts = LOCK_NAME.exec(name);
+  return parts && { stack: parts[1]!, workerId: parts[2]! };
+}
+
+/** Returns the NAME of `NAME/failed`; null for any other name. */
+export function parseFailedName(name: string): string | null {
+  return name.endsWith(FAILED_SUFFIX) && name !== FAILED_SUFFIX ? name.slice(0, -FAILED_SUFFIX.length) : null;
+}
+
+/** Rules out most names that `parseTakenName` and `parseFailedName` would refuse, by a few of the `length` bytes at `at`. */
+export function mayBeWorkerName(bytes: { byteAt(at: number): number }, at: number, length: number): boolean {
+  let last = at + length - 1;
+  let byte = bytes.byteAt(last);
+  if (byte < ZERO || byte > NINE)
+    return length > FAILED_SUFFIX.length && bytes.byteAt(at + length - FAILED_SUFFIX.length) === SLASH;
+  while (last - at > ID_PART_BYTES && byte >= ZERO && byte <= NINE) byte = bytes.byteAt(--last);
+  return byte === SLASH && bytes.byteAt(last - ID_PART_BYTES) === SLASH;
+}
+
+export function failedNameOf(stack: string): string {
+  return stack + FAILED_SUFFIX;
+}
+
+export function lockPrefixOf(stack: string): string {
+  return `${stack}/workers/`;
+}
+
+function takenPrefixOf(stack: string): string {
+  return `${stack}/taken/`;
+}
+
+/** Returns `NAME/taken/` for each stack on which a worker keeps a value, and any other name as it is. */
+export function groupNameOf(name: string): string {
+  const taken = parseTakenName(name);
+  return taken === null ? name : takenPrefixOf(taken.stack);
 }
 
 /**
@@ -58,8 +102,8 @@ export class WorkerNames {
         ),
       );
     this.stack = stack;
-    this.failed = `${stack}/failed`;
-    this.takenPrefix = `${stack}/taken/`;
-    this.lockPrefix = `${stack}/workers/`;
+    this.failed = failedNameOf(stack);
+    this.takenPrefix = takenPrefixOf(stack);
+    this.lockPrefix = lockPrefixOf(stack);
   }
 }

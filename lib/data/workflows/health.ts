@@ -1,11 +1,9 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { Status } from '../../../protocol/constants.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Fields, Operation } from '../../../protocol/operations/operation.ts';
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { OPEN_VIEW } from '../../machine/abilities.ts';
 import { holdersOf } from '../../machine/router.ts';
-import { AS_OBJECTS, readAnswer, writeRequest } from '../../machine/shared/operation-codec.ts';
+import { askPart } from '../../machine/shared/ask-part.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { ServiceDefinition } from '../../node/services/node-service.ts';
 import type { NodeMetrics } from '../../node/status/status.ts';
@@ -99,16 +97,6 @@ function* healthOf(machine: StateMachine): Generator<Health> {
 
 /** Returns undefined for what does not exist, or cannot be read. */
 function ask(part: MapPart, operation: Operation, fields: Fields): unknown {
-  const [request, out] = [new ByteWriter(256), new ByteWriter(256)];
-  writeRequest(request, operation, fields, AS_OBJECTS);
-  const query = request.take();
-  try {
-    if (part.query(query, 0, query.length, out, { index: 0, timeMs: 0, revision: 0 }) !== Status.ok)
-      return undefined;
-  } catch (error) {
-    if (error instanceof UnreadablePage) return undefined;
-    throw error;
-  }
-  const answer = out.take();
-  return readAnswer(operation.answers!, answer, 0, answer.length, AS_OBJECTS);
+  const answer = unlessLost(() => askPart(part, operation, fields));
+  return answer instanceof UnreadablePage ? undefined : answer;
 }

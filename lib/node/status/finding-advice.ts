@@ -238,6 +238,13 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'List the held runs to see why they are held. Then fix the workflow code, or deploy the version that these runs need.',
   ],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
+  STACK_NO_WORKER: () => [
+    "Start the stack's workers, or check that they use the name in the message and can reach the cluster.",
+  ],
+  STACK_FAILED_VALUES: () => [
+    "Find the handler's errors in the output of the workers, and fix their cause.",
+    'Retry the failed values with cordwood move, or discard them with cordwood drop.',
+  ],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk that holds the audit log of node ${node}.`],
   BACKUP_BEHIND: MEND_BACKUP,
   BACKUP_FAILING: MEND_BACKUP,
@@ -291,6 +298,8 @@ function adviceForLocalFault({ about, code, localData, localFaults, node }: Advi
 
 /** Returns a command that works as it is pasted: in any directory, and whatever ports the cluster has. */
 function commandFor({ about, addresses, code, localData, message }: AdvisedFinding): string | null {
+  // These messages quote names that users have chosen, which must not be taken for a command.
+  if (/^(?:STACK|QUEUE|SCHEDULE)_/.test(code)) return null;
   // Some messages end with the exact command that solves the problem. Nodes of version 0.1.0 say "machine".
   const [inMessage] =
     /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the (?:host|machine) of ))/.exec(

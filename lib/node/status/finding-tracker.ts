@@ -5,7 +5,7 @@ import { RepeatLimiter } from '../../util/repeat-limiter.ts';
 const PROBLEM_MS = 5_000;
 /** The restart of another node ends sooner. */
 const WARNING_MS = 60_000;
-/** Findings about queues have thresholds of their own. This only skips those that a node shows while it catches up. */
+/** Findings about work have thresholds of their own. This only skips those that a node shows while it catches up. */
 const WORK_MS = 15_000;
 const FIRST_PAUSE_MS = 10_000;
 const MAX_SUBJECTS = 200;
@@ -78,10 +78,19 @@ export class FindingTracker {
   }
 }
 
-/** A finding about one peer or queue must not hide the same finding about another. Only their text tells `SETUP` findings apart. */
+/** A finding about one peer, queue or stack must not hide the same finding about another. Only their text tells `SETUP` findings apart. */
 function subjectOf({ code, topic, peer, data = {}, message }: Finding): string {
   const text = code === 'SETUP' ? message.replace(/\d+/g, '') : '';
-  return JSON.stringify([code, topic, peer, data['namespace'], data['queue'], data['callback'], text]);
+  return JSON.stringify([
+    code,
+    topic,
+    peer,
+    data['namespace'],
+    data['queue'],
+    data['stack'],
+    data['callback'],
+    text,
+  ]);
 }
 
 /** Returns how long a finding must last. Faults of stored data are not transient, so they are announced at once. */

@@ -9,7 +9,7 @@ import { adviceFor } from './finding-advice.ts';
 import { type Episode, FindingTracker } from './finding-tracker.ts';
 
 const LOOK_MS = 5_000;
-/** Findings about queues and workflows require reading data, so they are refreshed less often, and take at most 0.5 % of the time. */
+/** Findings about stacks, queues and workflows require reading data, so they are refreshed less often, and take at most 0.5 % of the time. */
 const WORK_LOOK_MS = 15_000;
 const WORK_REST_FACTOR = 200;
 const MAX_WORK_LOOK_MS = 300_000;

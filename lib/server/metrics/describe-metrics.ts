@@ -131,7 +131,8 @@ export function describeNode(
     'How long the last snapshot took.',
     snapshots.lastDurationMs / 1000,
   );
-  for (const type of server.dataTypes) type.metrics?.(to, metrics, server.node?.replica?.machine);
+  for (const type of server.dataTypes)
+    type.metrics?.(to, metrics, server.node?.replica?.machine, server.node);
   to.histogram(
     'cordwood_sync_seconds',
     'Time from a log write until the write is durable (fsync latency).',

@@ -8,7 +8,7 @@ import type { Route } from '../routes/http-routes.ts';
 /** The numbers that the server counts. */
 export interface ServerCounts {
   /** @internal */
-  readonly node?: Pick<Requests, 'replica'>;
+  readonly node?: Pick<Requests, 'replica' | 'service'>;
   readonly dataTypes: readonly DataType[];
   readonly totals: FrameTotals;
   readonly connections: {

@@ -355,7 +355,7 @@ const WATCHED_MS = 5_000;
 
 /**
  * Lists the findings of all nodes, those of the answering node first. Of the others, it leaves out what only informs, and
- * the queues, which are the same on all nodes.
+ * the stacks and queues, which are the same on all nodes.
  */
 function reported({ own, others }: KnownCluster): Reported[] {
   return [own, ...others]
@@ -364,7 +364,8 @@ function reported({ own, others }: KnownCluster): Reported[] {
 }
 
 function keyOf({ code, node, peer, topic, data }: Reported): string {
-  if (topic === 'work') return JSON.stringify([code, data?.['namespace'], data?.['type'], data?.['queue']]);
+  if (topic === 'work')
+    return JSON.stringify([code, data?.['namespace'], data?.['type'], data?.['queue'] ?? data?.['stack']]);
   return SHARED.includes(topic) ? code : `${code} ${peer ?? node}`;
 }
 

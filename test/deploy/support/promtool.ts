@@ -139,6 +139,18 @@ export function queue(namespace: string, figures: Metrics = {}, type = 'queues')
   ]) as Metrics;
 }
 
+/** Returns the series of one stack. `figures` has those that are not 0: `workers`, and the values by state. */
+export function stack(namespace: string, figures: Metrics = {}): Metrics {
+  const labels = `namespace="${namespace}",stack="logs"`;
+  return Object.fromEntries([
+    [`stack_workers{${labels}}`, figures['workers'] ?? 0],
+    ...['waiting', 'taken', 'failed'].map((state) => [
+      `stack_values{${labels},state="${state}"}`,
+      figures[state] ?? 0,
+    ]),
+  ]) as Metrics;
+}
+
 /** A leader and a follower that report the same, except for what `ofFollower` says. */
 export function cluster(metrics: Metrics, ofFollower: Metrics = {}): Target[] {
   const common = { info: 1, leader_id: 1, ...metrics };

@@ -48,10 +48,13 @@ import type {
   MachineContext,
 } from '../../../machine/state-machine.ts';
 import { nameIn, topicOfName, type Topics } from '../../../machine/topics.ts';
+import { SERVICE, type ServiceDefinition } from '../../../node/services/node-service.ts';
+import { stackHealth } from '../monitoring/stack-monitor.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import { cutStacks, describeCut, objectionToCuts } from './cut-stack.ts';
 import { itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { checkBound, keptBy, pushedBy } from './stack-bounds.ts';
+import { STACK_DIRECTORY, StackDirectory } from './stack-directory.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { writeRange } from './stack-range.ts';
@@ -101,6 +104,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   readonly ops: readonly [number, number] = [1, MAX_OP];
   readonly limits: StackLimits;
   #table = new StackTable();
+  readonly #directory = new StackDirectory(() => this.#table);
   readonly #reader = new CommandReader(Stacks, this.level);
   readonly #name = this.#reader.slot('name');
   readonly #value = this.#reader.slot('value');
@@ -247,6 +251,16 @@ export class StackMachine extends LeveledMachine implements StateMachine {
       default:
         return this.#reader.refuse(out);
     }
+  }
+
+  /** @internal */
+  get [SERVICE](): ServiceDefinition {
+    return stackHealth;
+  }
+
+  /** @internal */
+  [STACK_DIRECTORY](): StackDirectory {
+    return this.#directory;
   }
 
   /** @internal */

@@ -41,6 +41,11 @@ export class StackTable {
     return this.#byId.size;
   }
 
+  /** The memory that `SlabStack.nameAt` refers to. */
+  get names(): Pick<NameBytes, 'byteAt'> {
+    return this.#names;
+  }
+
   /** Id of the next stack made here. */
   get nextId(): number {
     return this.#nextId;

@@ -1,0 +1,189 @@
+// @shares-process
+// The survey of large namespaces: its slices, its pauses, and the commands that are applied between them.
+import t from '../../../support/tap.ts';
+import { UnreadablePage } from '../../../../lib/bytes/paging/bad-pages.ts';
+import { Locks } from '../../../../lib/data/locks/operations.ts';
+import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
+import { StackMonitor } from '../../../../lib/data/stacks/monitoring/stack-monitor.ts';
+import { surveyStacks } from '../../../../lib/data/stacks/monitoring/survey-stacks.ts';
+import { StackOp } from '../../../../lib/data/stacks/operations.ts';
+import { STACK_DIRECTORY } from '../../../../lib/data/stacks/state/stack-directory.ts';
+import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
+import { CONTENTS } from '../../../../lib/machine/router.ts';
+import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { figures, seriesOf, WORKER_ID } from '../support/monitored.ts';
+
+const OTHER_ID = `w-${'0'.repeat(24)}`;
+const TAKEN = `a/taken/${WORKER_ID}/1`;
+
+class Namespace {
+  readonly stacks = new StackMachine();
+  readonly locks = new LockPart();
+  readonly #out = new ByteWriter();
+  #revision = 0;
+
+  constructor(customers: number) {
+    for (let i = 0; i < customers; i++) this.stack(StackOp.create, `customer/${i}`);
+  }
+
+  stack(...command: unknown[]): void {
+    const bytes = encodeValue(command);
+    this.#out.clear();
+    this.stacks.apply(bytes, 0, bytes.length, this.#out);
+  }
+
+  lock(op: 'acquire' | 'release', stack: string, id: string): void {
+    const bytes = encodeValue([
+      Locks[op].op,
+      `${stack}/workers/${id}`,
+      id,
+      ...(op === 'acquire' ? [1000, false] : []),
+    ]);
+    const revision = ++this.#revision;
+    if (this.locks.apply(bytes, 0, bytes.length, this.#out, { index: revision, revision, timeMs: 0 }) !== 0)
+      throw new Error(`${op} was refused`);
+  }
+}
+
+/** A node on whose clock each reading takes half a millisecond. */
+function nodeOf(namespaces: Record<string, Namespace>) {
+  const children = (): object[] =>
+    Object.entries(namespaces).flatMap(([namespace, { stacks, locks }]) =>
+      [stacks, locks].map((machine) => ({ namespace, machine })),
+    );
+  const time = { nowMs: 0, busyMs: 0, slices: 0 };
+  let timer: (() => void) | null = null;
+  const node = {
+    core: { leader: 1, commitIndex: 0, installing: false },
+    state: { appliedIndex: 1, machine: { [CONTENTS]: { children } } },
+    loop: { stopped: false },
+    runtime: {
+      now: () => ((time.busyMs += 0.5), (time.nowMs += 0.5)),
+      timer(delayMs: number, callback: () => void) {
+        timer = () => ((timer = null), (time.nowMs += delayMs), time.slices++, callback());
+        return () => (timer = null);
+      },
+    },
+  };
+  const monitor = new StackMonitor(node as unknown as ConstructorParameters<typeof StackMonitor>[0]);
+  const runSlices = (most = Infinity): void => {
+    for (let left = most; left > 0; left--) {
+      if (timer === null) return;
+      timer();
+    }
+  };
+  return { node, monitor, time, runSlices };
+}
+
+t.test('a large namespace is surveyed in slices, in 1 % of the time, and delays no other', async (t) => {
+  const [large, medium, small] = [new Namespace(100_000), new Namespace(6000), new Namespace(0)];
+  for (const name of ['a', 'customer/77/failed', `z/taken/${WORKER_ID}/12345`])
+    large.stack(StackOp.push, name, 1);
+  large.lock('acquire', 'a', WORKER_ID);
+  small.stack(StackOp.push, 'a', 1);
+  const { node, monitor, time, runSlices } = nodeOf({ large, medium, small });
+  const ofSmall = { ...figures('small a', 1), 'small omitted': 0 };
+  t.strictSame(seriesOf(monitor), ofSmall, 'nobody waits for the others');
+  runSlices(10);
+  t.strictSame(seriesOf(monitor), { ...ofSmall, 'medium omitted': 6000 });
+  runSlices();
+  const ofLarge = {
+    ...figures('large a', 1, 0, 0, 1),
+    ...figures('large customer/77', 0, 0, 1),
+    ...figures('large z', 0, 1),
+    'large omitted': 99_999,
+  };
+  t.strictSame(seriesOf(monitor), { ...ofSmall, 'medium omitted': 6000, ...ofLarge });
+  t.ok(time.slices > 50);
+  t.ok(time.busyMs < time.nowMs / 100, `${time.busyMs} of ${time.nowMs} ms`);
+
+  const { slices } = time;
+  runSlices();
+  t.equal(time.slices, slices, 'an unchanged state is not surveyed again');
+  for (const namespace of [small, large]) namespace.stack(StackOp.push, 'a', 1);
+  node.state.appliedIndex++;
+  runSlices();
+  t.equal(time.slices, slices, 'nor one that nobody asks about');
+  t.has(seriesOf(monitor), { 'small a waiting': 2, 'large a waiting': 1 });
+  runSlices();
+  t.has(seriesOf(monitor), { 'large a waiting': 2 });
+});
+
+t.test('a state that is being replaced, or was dropped, is not read', async (t) => {
+  const namespaces: Record<string, Namespace> = { kept: new Namespace(6000), dropped: new Namespace(6000) };
+  const { node, monitor, time, runSlices } = nodeOf(namespaces);
+  const reads = t.capture(namespaces['dropped']!.locks, 'query');
+  monitor.survey();
+  node.core.installing = true;
+  runSlices();
+  t.strictSame([seriesOf(monitor), time.slices], [{}, 1]);
+  node.core.installing = false;
+  monitor.survey();
+  delete namespaces['dropped'];
+  runSlices();
+  t.strictSame([seriesOf(monitor), reads.calls.length], [{ 'kept omitted': 6000 }, 0]);
+});
+
+t.test('locks that cannot be read are not taken for the absence of workers', async (t) => {
+  const shop = new Namespace(0);
+  shop.stack(StackOp.push, TAKEN, 1);
+  shop.locks.query = () => {
+    throw Object.create(UnreadablePage.prototype);
+  };
+  const { monitor } = nodeOf({ shop });
+  t.strictSame(seriesOf(monitor), {
+    'shop a waiting': 0,
+    'shop a taken': 1,
+    'shop a failed': 0,
+    'shop omitted': 0,
+  });
+  t.strictSame(monitor.findings(), []);
+});
+
+t.test('workers are counted across pages of locks', async (t) => {
+  const shop = new Namespace(0);
+  // A decoder that drops a byte order mark would read the same page forever.
+  const name = `\uFEFF${'x'.repeat(210)}`;
+  for (let i = 0; i < 450; i++) shop.lock('acquire', name, `w-${String(i).padStart(24, '0')}`);
+  t.strictSame(seriesOf(nodeOf({ shop }).monitor), {
+    ...figures(`shop ${name}`, 0, 0, 0, 450),
+    'shop omitted': 0,
+  });
+});
+
+const RESTARTS: Readonly<Record<string, (namespace: Namespace) => void>> = {
+  'a worker finishes its value and leaves'(namespace) {
+    namespace.stack(StackOp.drop, TAKEN);
+    namespace.lock('release', 'a', WORKER_ID);
+  },
+  'a worker with a lower ID replaces one that has died'(namespace) {
+    namespace.lock('acquire', 'a', OTHER_ID);
+    namespace.lock('release', 'a', WORKER_ID);
+  },
+};
+
+for (const [name, restart] of Object.entries(RESTARTS))
+  t.test(`no value seems stranded if, between any two steps, ${name}`, async (t) => {
+    let hasRestarted = true;
+    for (let restartAt = 1; hasRestarted; restartAt++) {
+      const namespace = new Namespace(1200);
+      namespace.stack(StackOp.push, TAKEN, 1);
+      namespace.lock('acquire', 'a', WORKER_ID);
+      // These fill a page that ends between the locks of the two workers.
+      for (let i = 0; i < 200; i++)
+        namespace.lock('acquire', 'a', `w-0000${String(i).padStart(20, '1')}-not`);
+      const pass = surveyStacks(
+        { stacks: namespace.stacks[STACK_DIRECTORY](), locks: namespace.locks },
+        false,
+      );
+      let [step, steps] = [pass.next(), 1];
+      for (hasRestarted = false; step.done !== true; step = pass.next())
+        if (steps++ === restartAt) [hasRestarted] = [true, restart(namespace)];
+      t.strictSame(
+        step.value.described.filter(({ taken, workers }) => taken > 0 && workers === 0),
+        [],
+        `after step ${restartAt}`,
+      );
+    }
+  });
