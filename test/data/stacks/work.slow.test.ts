@@ -1,7 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
-import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
@@ -12,29 +11,11 @@ import { startOneNode } from '../../support/cluster/one-node.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 import { until } from '../../support/until.ts';
-import { contentsOf, intercepted, kill } from './support/workers.ts';
+import { contentsOf, intercepted, isFinish, isTake, kill, start, unknown } from './support/workers.ts';
 
 const ID = `w-${'0a'.repeat(12)}`;
 const never = (): Promise<never> => new Promise(() => undefined);
 const aborted = (signal: AbortSignal) => new Promise((resolve) => signal.addEventListener('abort', resolve));
-const unknown = () => Promise.reject(new CordwoodError('TIMEOUT', 'no answer', { outcome: 'unknown' }));
-const isTake = ([op, name]: unknown[]) => op === StackOp.move && name === 's';
-const isFinish = ([op, name]: unknown[]) => op === StackOp.trim && !(name as string).endsWith('/0');
-
-async function start(values: unknown[]) {
-  const cluster = await SimulatedCluster.start();
-  const client = cluster.client();
-  if (values.length > 0) await cluster.settle(client.pushMany('s', values));
-  const stopping = new AbortController();
-  const contents = () => cluster.settle(contentsOf(client));
-  /** Stops the workers, and resolves to what is left. */
-  const stop = async (...workers: Promise<void>[]) => {
-    stopping.abort();
-    await cluster.settle(Promise.all(workers));
-    return contents();
-  };
-  return { cluster, client, signal: stopping.signal, contents, stop };
-}
 
 t.test('values are handled top first, for one entry each, and an idle worker only renews', async (t) => {
   const values = [null, false, 0, '', ...Array.from({ length: 96 }, (_, n) => ({ n }))];
@@ -136,10 +117,10 @@ for (const ending of ['returns', 'throws', 'hangs'])
   t.test(`after a lost lease, the value of a handler that ${ending} goes back`, async (t) => {
     expectWarnings(t, 'CORDWOOD_WORKER_LEASE_LOST');
     const { cluster, client, signal, stop } = await start(['a']);
-    const locks = new Set<unknown>();
+    const locks: unknown[] = [];
     const stack = intercepted(client, 's', ([op, name], send) => {
-      if (op === LockOp.acquire) locks.add(name);
-      return op === LockOp.renew && locks.size === 1 ? unknown() : send();
+      if (op === LockOp.acquire) locks.push(name);
+      return op === LockOp.renew && locks.length === 1 ? unknown() : send();
     });
     let runs = 0;
     let release = (_?: unknown): void => undefined;
@@ -152,7 +133,7 @@ for (const ending of ['returns', 'throws', 'hangs'])
       { signal, concurrency: 2, leaseMs: 1000, onError: () => t.fail('no value fails') },
     );
     await cluster.run(5000);
-    t.strictSame([runs, locks.size], [2, 2]);
+    t.strictSame([runs, locks], [2, [locks[0], locks[0]]], 'the worker has acquired the same lock again');
     release();
     t.strictSame(await stop(worker), { s: [] });
   });

@@ -36,7 +36,7 @@ export async function recoverValues(
   }
   // The value that was taken first was on top, and returns there.
   found.sort((one, other) => other.serial - one.serial);
-  const moves: Promise<void>[] = [];
+  const moves: Promise<unknown>[] = [];
   for (const { name, size } of found)
     for (let left = Math.max(1, size); left > 0 && !signal.aborted; left--)
       if (moves.push(requests.moveOut(name, stack)) === MOVES_AT_ONCE) await Promise.all(moves.splice(0));

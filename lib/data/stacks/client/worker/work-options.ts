@@ -33,11 +33,11 @@ export interface StackWorkOptions<Value = unknown> {
    * longer. At least 100 ms. Default 30 s.
    */
   readonly leaseMs?: number | undefined;
-  /** Stops taking values. Values that were already taken are finished. */
+  /** Stops taking values. Values that were already taken are finished. A handler that returns early because of it has succeeded. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * How long `close` of the client or its node waits for running handlers before it moves their values back. Their signals
-   * abort when a fifth of this period remains, and a handler that uses its signal then gets the full period again.
+   * How long `close` of the client or its node waits for running handlers and `onError`. Then it moves the handlers' values back.
+   * Their signals abort when a fifth of this period remains, and a handler that uses its signal then gets the full period again.
    * Default 3 s.
    */
   readonly closeGraceMs?: number | undefined;
