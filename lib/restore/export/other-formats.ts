@@ -32,8 +32,9 @@ export function describeOtherFormat(firstLine: Buffer, file: string): string | n
   return (
     'this file appears to be CSV, not JSON Lines. To make a stack of its rows, run ' +
     converted(
-      `python3 -c 'import csv, json; [print(json.dumps({"type": "stack", "name": "NAME", "value": row})) ` +
-        `for row in csv.DictReader(open(0, encoding="utf-8-sig", newline="")${DELIMITERS[delimiter]!})]'`,
+      `python3 -c 'import csv, json, sys; rows = csv.DictReader(open(0, encoding="utf-8-sig", newline="")${DELIMITERS[delimiter]!}); ` +
+        'len(set(rows.fieldnames)) == len(rows.fieldnames) or sys.exit("Two columns have the same name"); ' +
+        `[print(json.dumps({"type": "stack", "name": "NAME", "value": row})) for row in rows]'`,
     )
   );
 }

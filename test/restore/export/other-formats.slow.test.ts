@@ -43,7 +43,14 @@ t.test('the recipe for CSV', async (t) => {
   }
   t.match(await load('refused', 'key,name\n7,Ann\n'), { code: 1, stderr: /no column id/ });
   t.match(await load('refused', 'id,name\n6,Bob\n7,Lee, Ann\n'), { code: 1, stderr: /2 fields.*Lee/ });
+  t.match(await load('refused', 'id,name, name\n7,Ann,Lee\n'), { code: 1, stderr: /same name/ });
   t.equal(await client.map('refused').count(), 0);
+});
+
+t.test('the command that an error names for CSV refuses repeated column names', async (t) => {
+  writeFileSync(path.join(place.dir, 'twice.csv'), 'name,name\nAnn,Lee\n');
+  const { stderr } = await place.shell('cordwood import twice.csv');
+  t.match(await place.shell(stderr.split('`')[1]!), { code: 1, stderr: /same name/ });
 });
 
 const ROWS = [
