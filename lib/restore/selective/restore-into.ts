@@ -36,6 +36,7 @@ import {
 import { CopyProgress } from '../copy/copy-progress.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import { furtherMachines, importMachine } from '../replay/past-machine.ts';
+import { ValuesInProgress } from '../copy/values-in-progress.ts';
 import { contentOf, type PastContent, PastState } from '../replay/past-state.ts';
 import { ProgressDisk } from '../source/progress-disk.ts';
 import type { PartRestore, Read } from './part-restore.ts';
@@ -137,6 +138,9 @@ async function restorePart(
         for (const what of lost) toStderr(`the backup lacks ${what}`);
         return await restoreLost(part, options.json === true);
       }
+      const inProgress = new ValuesInProgress(kind === 'stack' ? [items[0]!.name] : []).addAll(source);
+      const remedy = `restore the whole namespace under another name, with only --namespace ${from} --as NAME`;
+      for (const text of inProgress.describe(remedy)) toStderr(`not restored: ${oneLine(text)}`);
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
       const progress = new CopyProgress(client, target, origin, options.onlyMissing);
       const failed = (error: unknown): never => partly(error, origin, options);

@@ -1,0 +1,80 @@
+// What the commands that select a stack by name do about the values that its workers have taken.
+import path from 'node:path';
+import t from '../../support/tap.ts';
+import { contentsOf } from '../../data/stacks/support/workers.ts';
+import { mistakes } from '../support/mistakes.ts';
+
+const { clientOf, cordwood, deletions, node, restore, undo, url } = await mistakes(t);
+const dir = path.dirname(url);
+const TAKEN = `s/taken/w-${'0a'.repeat(12)}`;
+const linesOf = ({ stderr }: { stderr: string }): string[] =>
+  stderr.split('\n').filter((line) => line.includes('workers'));
+const leftOut = (verb: string, count: number): RegExp =>
+  new RegExp(
+    `not ${verb}: ${count} values? that workers had taken from the stack "s".*"s/taken/…". To include`,
+  );
+
+const client = clientOf('shop');
+await client.push('s', 'waiting');
+await client.push('quiet', 'waiting');
+for (const serial of [1, 2]) await client.push(`${TAKEN}/${serial}`, `taken ${serial}`);
+// None of these holds a value of `s` that is in progress.
+await client.create(`${TAKEN}/3`);
+for (const name of ['s/failed', 's/taken/mine', `s/taken/x/${TAKEN.slice(2)}/1`])
+  await client.push(name, 'other');
+await clientOf('other').push(`${TAKEN}/4`, 'other');
+const everything = await contentsOf(client);
+
+await t.test('an export says how many it omits, and its remedy includes them', async (t) => {
+  const exported = async (...flags: string[]): Promise<string[]> =>
+    linesOf(await cordwood('export', path.join(dir, 'part'), '--force', '--namespace', 'shop', ...flags));
+  t.match(await exported('--stack', 's'), [leftOut('exported', 2)]);
+  t.match(await exported('--stack', 's', '--stack', `${TAKEN}/1`), [leftOut('exported', 1)]);
+  t.strictSame(await exported('--stack', 'quiet'), []);
+  t.strictSame(await exported(), []);
+  await cordwood('import', path.join(dir, 'part'), '--namespace', 'shop', '--as', 'copy');
+  t.strictSame(await contentsOf(clientOf('copy')), everything);
+});
+
+await t.test('so does an import', async (t) => {
+  await cordwood('export', path.join(dir, 'all'));
+  const imported = (name: string) =>
+    cordwood(
+      'import',
+      path.join(dir, 'all'),
+      '--namespace',
+      'shop',
+      '--stack',
+      name,
+      '--as',
+      `imported ${name}`,
+    );
+  t.match(linesOf(await imported('s')), [leftOut('imported', 2)]);
+  const quiet = await imported('quiet');
+  t.strictSame([quiet.code, linesOf(quiet)], [0, []]);
+});
+
+await t.test('so does a restore, also in a dry run', async (t) => {
+  const { commitIndex } = node.status();
+  for (const flags of [['--dry-run'], []]) {
+    const result = await restore(commitIndex, 'shop', '--stack', 's', '--as', 'restored', ...flags);
+    t.match([result.code, linesOf(result)], [0, [leftOut('restored', 2)]]);
+  }
+  t.strictSame(await client.stack('restored').range(), ['waiting']);
+  t.strictSame(linesOf(await restore(commitIndex, 'shop', '--as', 'whole')), []);
+  t.strictSame(await clientOf('whole').stack(`${TAKEN}/2`).range(), ['taken 2']);
+});
+
+await t.test('a drop leaves them alone, so its undo neither loses nor repeats one', async (t) => {
+  const own = clientOf('dropped');
+  await own.pushMany('s', ['waiting', 'taken']);
+  const stopping = new AbortController();
+  const handle = async (): Promise<void> => {
+    stopping.abort();
+    await own.drop('s');
+    await undo((await deletions('dropped'))[0]!);
+    stopping.signal.throwIfAborted();
+  };
+  await own.stack('s').work(handle, { signal: stopping.signal });
+  t.strictSame(await contentsOf(own), { s: ['taken', 'waiting'] });
+});
