@@ -261,19 +261,6 @@ t.test('a lease that was shortened ends, and is renewed, by its new length', asy
   await queue.drop();
 });
 
-t.test('a worker whose onError throws does not keep its job', async (t) => {
-  const queue = client.queue('rethrown');
-  const id = await queue.push(1, { maxTries: 1 });
-  const onError = (error: unknown): never => {
-    throw error;
-  };
-  await t.rejects(
-    queue.work(() => Promise.reject(new Error('broken')), { onError }),
-    /broken/,
-  );
-  t.match(await queue.job(id), { state: 'failed', reason: 'broken' });
-});
-
 t.test('a take that has waited does not count its lease from a late answer', async (t) => {
   let held: Buffer[] | null = null;
   let deliver = (): void => undefined;

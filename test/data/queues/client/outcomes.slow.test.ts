@@ -5,7 +5,6 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '../../../support/tap.ts';
 import {
-  Client,
   type Job,
   type JobQueue,
   UnrecoverableError,
@@ -18,7 +17,7 @@ import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { until } from '../../../support/until.ts';
 
-const { node, client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const never = (): Promise<never> => new Promise(() => undefined);
 const ONCE = { maxTries: 1 };
 const HOUR_MS = 3_600_000;
@@ -181,41 +180,6 @@ t.test("nobody gets another job's result", async (t) => {
   void unwanted.workInBatches(() => ['a row'], options);
   t.strictSame([await totalsOf(unwanted), errors], [{ done: 3, failedTries: 0, failed: 0 }, []]);
 });
-
-t.test(
-  'a handler that has passed its signal on is done if it finishes early in the grace period',
-  async (t) => {
-    const own = Client.local(node);
-    const queue = client.queue('deployed');
-    await queue.push('mail', ONCE);
-    let closed: Promise<void> | undefined;
-    const handler = async ({ signal }: Job): Promise<void> => {
-      closed = own.close();
-      await queue.status({ signal });
-    };
-    await own.queue('deployed').work(handler, { closeGraceMs: HOUR_MS });
-    await closed;
-    t.hasStrict(await queue.stats(), { waiting: 0, totals: { done: 1 } });
-  },
-);
-
-for (const awaitsFirst of [false, true])
-  t.test(
-    `handlers that compute ${awaitsFirst ? 'after an await ' : ''}have their own turns and time limits`,
-    async (t) => {
-      const queue = client.queue(`computes ${awaitsFirst}`);
-      await queue.pushMany(Array<number>(30).fill(0), { ...ONCE, timeLimitMs: 600 });
-      let [inTurn, most] = [0, 0];
-      const handler = async (): Promise<void> => {
-        if (awaitsFirst) await Promise.resolve();
-        compute(25);
-        if ((most = Math.max(most, ++inTurn)) > 0) setImmediate(() => (inTurn = 0));
-      };
-      void queue.work(handler, { ...during(t).options, concurrency: 30 });
-      t.strictSame(await totalsOf(queue), { done: 30, failedTries: 0, failed: 0 });
-      t.ok(most <= 2, `${most} in one turn`);
-    },
-  );
 
 t.test('a handler that computes past its own time limit has failed', async (t) => {
   const queue = client.queue('too slow');
@@ -395,12 +359,3 @@ t.test(
     await t.resolves(early);
   },
 );
-
-t.test('a worker that begins while its node closes takes no job', async (t) => {
-  await using own = await startTestNode();
-  const queue = own.client.queue('too late');
-  await queue.push(0);
-  const closed = own.node.close();
-  await t.resolves(queue.work(() => t.fail('the handler has run')));
-  await closed;
-});

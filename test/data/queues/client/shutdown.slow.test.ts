@@ -1,82 +1,15 @@
 // @shares-process
 // What a deployment does to jobs and calls, in virtual time.
-import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Job, Queue, Worker } from 'bullmq';
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
 import { JobStore } from '../../../../lib/data/queues/state/job-store.ts';
-import { Deployment } from '../../../sim/pairs/deployment.ts';
+import { simulated } from '../support/simulated.ts';
 
 const backend = createCordwoodBackend as never;
 const ignore = (): void => undefined;
-
-/** Runs a program with two clients: one to look with, and one for the app. */
-async function simulated<Result>(
-  main: (client: Client, app: Client, deployment: Deployment) => Promise<Result>,
-): Promise<Result> {
-  const deployment = new Deployment({ seed: 1 });
-  let result!: Result;
-  await deployment.run(async () => {
-    await deployment.ready();
-    result = await deployment.administer(async (client) => {
-      await using app = await Client.connect({ addresses: deployment.addresses });
-      return await main(client, app, deployment);
-    });
-  });
-  return result;
-}
-
-t.test(
-  'a handler has a grace period after its signal, and every run that is broken off is recorded',
-  async (t) => {
-    const [position, ...jobs] = await simulated(async (client, app) => {
-      const queue = client.queue('q');
-      const ids = [...(await queue.pushMany(['saves', 'hangs'])), await queue.push('hangs', { maxRuns: 1 })];
-      void app.queue('q').work(
-        async (job) => {
-          if (job.value === 'hangs') await new Promise(ignore);
-          await once(job.signal, 'abort');
-          await sleep(2700);
-          await app.map('positions').put('import', 7);
-        },
-        { concurrency: 3 },
-      );
-      await sleep(500);
-      await app.close();
-      return Promise.all([client.map('positions').get('import'), ...ids.map((id) => queue.inspect(id))]);
-    });
-    const givenBack = {
-      state: 'waiting',
-      tries: 0,
-      attempts: [{ outcome: 'givenBack', reason: /worker was closed/ }],
-    };
-    t.equal(position, 7);
-    t.match(jobs, [givenBack, givenBack, { state: 'failed', reason: /maxRuns.*worker was closed/ }]);
-  },
-);
-
-t.test(
-  'a client that the program has closed fails the job, and progress that nobody awaits does no harm',
-  async (t) => {
-    const failed = await simulated(async (client, app) => {
-      await app.close();
-      const queue = client.queue('q');
-      const id = await queue.push(0, { maxTries: 1 });
-      void queue.work(
-        (job) => {
-          void sleep(500).then(() => void job.progress('too late'));
-          return app.counter('c').add(1);
-        },
-        { onError: ignore },
-      );
-      await sleep(2000);
-      return queue.inspect(id);
-    });
-    t.match(failed, { state: 'failed', attempts: { length: 1 }, reason: /closed/ });
-  },
-);
 
 t.test('a job that needs a full queue does not take its batch along', async (t) => {
   const status = await simulated(async (client) => {

@@ -1,10 +1,7 @@
 // @shares-process
-// What workers do at a time limit, a cancellation or a close, and with results and batches.
-import { AsyncLocalStorage } from 'node:async_hooks';
+// What workers do at a time limit or a cancellation, and with results and batches.
 import { once } from 'node:events';
-import { performance } from 'node:perf_hooks';
 import t, { type Test } from '../../../support/tap.ts';
-import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import {
   Client,
   type Job,
@@ -95,19 +92,6 @@ t.test('work never runs again because of what it returned', async (t) => {
   t.hasStrict(await queue.stats(), { totals: { done: 3, failedTries: 0 } });
 });
 
-t.test('each job begins with a clean async context', async (t) => {
-  const queue = client.queue('context');
-  const storage = new AsyncLocalStorage<string>();
-  const handler = (): unknown => {
-    const seen = storage.getStore() ?? 'clean';
-    storage.enterWith('job');
-    return seen;
-  };
-  storage.run('request', () => working(t, queue, handler));
-  t.strictSame([await queue.run(1), await queue.run(2)], ['clean', 'clean']);
-  storage.disable();
-});
-
 t.test('run gets the result of a job that it joins, waiting or running', async (t) => {
   const queue = client.queue('joined');
   await queue.push('running', { key: 'a' });
@@ -185,30 +169,6 @@ t.test('a batch is settled together, except for jobs that its handler has settle
   );
 });
 
-t.test('an ack shares its entry with the next take, and free slots share one command', async (t) => {
-  // On a busy machine, these handlers would seem to compute, and be spread over several turns. The node needs its clock.
-  // In the bundled tests, a frame has no file name of its own.
-  const now = performance.now.bind(performance);
-  const callerOf = ({ stack }: Error): string => stack!.split('\n')[2]!;
-  performance.now = () => {
-    const here = new Error('now');
-    return /start-queue|StartQueue|#startUpTo|#endRound/.test(callerOf(here)) ? 0 : now();
-  };
-  t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
-  for (const concurrency of [1, 20]) {
-    const queue = client.queue(`busy ${concurrency}`);
-    await queue.pushMany(Array.from({ length: 20 * concurrency }, () => 0));
-    const before = node.status().commitIndex;
-    const tokens: number[] = [];
-    const stop = new AbortController();
-    const handler = ({ token }: Job): unknown => tokens.push(token) === 20 * concurrency && stop.abort();
-    await queue.work(handler, { concurrency, signal: stop.signal });
-    t.ok(node.status().commitIndex - before <= 23, `${node.status().commitIndex - before} entries`);
-    t.ok(new Set(tokens).size <= concurrency + 20, `${new Set(tokens).size} takes`);
-    t.ok(await isIdle(queue));
-  }
-});
-
 t.test('acks share a command, and a job that needs more than that still gets it', async (t) => {
   const queue = client.queue('shared acks');
   const ids = await queue.pushMany(Array.from({ length: 30 }, (_, i) => i));
@@ -258,63 +218,6 @@ t.test(
   },
 );
 
-t.test('large jobs fill all slots, although one answer holds only a few', async (t) => {
-  const queue = client.queue('large');
-  let running = 0;
-  const started = (): Promise<unknown> => until('all to run', () => running === 12);
-  working(t, queue, ({ value }) => value === 0 || (running++, started()), { concurrency: 12 });
-  await queue.run(0);
-  await queue.pushMany(Array.from({ length: 12 }, () => Buffer.alloc(200_000)));
-  await until('all to be done', () => isIdle(queue));
-  t.hasStrict(await queue.stats(), { totals: { done: 13, failedTries: 0 } });
-});
-
-t.test('an onError that throws ends the worker, after its other jobs', async (t) => {
-  const queue = client.queue('fatal');
-  await queue.pushMany(['throws', 'slow'], { maxTries: 1 });
-  const handler = async ({ value }: Job): Promise<void> => {
-    if (value === 'throws') throw new Error('of the handler');
-    await until('the failure', async () => (await queue.status())!.failed === 1);
-  };
-  const onError = (): never => {
-    throw new Error('fatal');
-  };
-  await t.rejects(queue.work(handler, { concurrency: 5, onError }), { message: 'fatal' });
-  t.hasStrict(await queue.status(), { waiting: 0, taken: 0, failed: 1 });
-});
-
-for (const closed of ['client', 'node'])
-  t.test(`when the ${closed} closes, jobs are finished or given back, and cost no try`, async (t) => {
-    const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
-    const leader = await cluster.leader();
-    const follower = cluster.nodes.find((one) => one !== leader)!;
-    const own = Client.local(follower, { timeoutMs: 30_000 });
-    const queue = Client.local(leader, { timeoutMs: 30_000 }).queue('q');
-    await queue.pushMany(['finishes', 'throws', 'returns', 'hangs', 'consumed'], { maxTries: 1 });
-    const running: Job[] = [];
-    let finish = (): void => undefined;
-    const handler = async (job: Job): Promise<void> => {
-      running.push(job);
-      if (job.value === 'finishes') return new Promise((resolve) => (finish = resolve));
-      await (job.value === 'hangs' ? never() : aborted(job));
-      if (job.value === 'throws') job.signal.throwIfAborted();
-    };
-    const errors: unknown[] = [];
-    const options = { closeGraceMs: 50, leaseMs: 600_000 };
-    void own.queue('q').work(handler, { ...options, concurrency: 4, onError: (error) => errors.push(error) });
-    await until('four jobs', () => running.length === 4);
-    const { value: consumed } = await own.queue('q').consume(options).next();
-    const idle = own.queue('other').work(handler);
-    const closing = (closed === 'node' ? follower : own).close();
-    finish();
-    await Promise.all([closing, idle]);
-    t.match(consumed!.signal.reason, { code: 'CLOSED' });
-    await until('the jobs to be back', async () => (await queue.status())!.taken === 0);
-    const left: unknown[] = [];
-    for await (const { value, tries } of queue.list('waiting')) left.push(`${String(value)} ${tries}`);
-    t.strictSame([left, errors], [['throws 0', 'returns 0', 'hangs 0', 'consumed 0'], []]);
-  });
-
 t.test('a cron job has seconds, its due time and a time limit', async (t) => {
   const dueMs: unknown[] = [];
   const errors: unknown[] = [];
@@ -351,39 +254,4 @@ t.test('cron names the part that a machine lacks', async (t) => {
     });
     await t.rejects(lacking.cron('@daily', never), { message: /QueuePart for queues and cron/ });
   }
-});
-
-t.test('a thousand jobs start in their order, over more than one turn of the event loop', async (t) => {
-  const queue = client.queue('thousand');
-  const all = Array.from({ length: 1000 }, (_, n) => n);
-  const started: unknown[] = [];
-  let inFirstTurn = 0;
-  const handler = ({ value }: Job): void => {
-    if (value === 'first') return;
-    if (started.push(value) === 1) setImmediate(() => (inFirstTurn = started.length));
-  };
-  working(t, queue, handler, { concurrency: 1000 });
-  // Only after a job does a worker know that it can take many at once.
-  await queue.run('first');
-  await queue.pushMany(all);
-  await until('all are done', () => isIdle(queue));
-  t.strictSame(started, all);
-  t.ok(inFirstTurn < all.length, `${inFirstTurn} in the first turn`);
-});
-
-t.test('jobs that have not started when the client closes are given back', async (t) => {
-  const own = Client.local(node);
-  const queue = client.queue('unstarted');
-  let started = 0;
-  let closed: Promise<void> | undefined;
-  const handler = ({ value }: Job): void => {
-    if (value !== 'first' && ++started === 1) closed = own.close();
-  };
-  const ended = own.queue('unstarted').work(handler, { concurrency: 1000 });
-  await queue.run('first');
-  await queue.pushMany(new Array<number>(1000).fill(0));
-  await ended;
-  await closed;
-  t.ok(started < 1000);
-  t.hasStrict(await queue.status(), { waiting: 1000 - started, taken: 0 });
 });

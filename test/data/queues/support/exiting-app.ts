@@ -9,13 +9,6 @@ const own =
 const client = own?.client ?? (await Client.connect({ addresses: [address], connectTimeoutMs: 60_000 }));
 const queue = client.queue(task);
 
-if (task === 'works')
-  await queue.work(
-    ({ value }) => {
-      if (value === 'last') setImmediate(() => process.exit());
-    },
-    { concurrency: 10 },
-  );
 const pushes = Array.from({ length: 100 }, (_, i) => queue.push(i));
 // A closing node still commits what has reached it.
 if (own !== null)

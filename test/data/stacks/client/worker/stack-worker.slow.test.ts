@@ -8,6 +8,8 @@ import { StackOp } from '../../../../../lib/data/stacks/operations.ts';
 import { RepeatLimiter } from '../../../../../lib/util/repeat-limiter.ts';
 import { pause } from '../../../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../../../protocol/errors.ts';
+import { onSlowLink } from '../../../../client/support/workers/faults.ts';
+import { STACK } from '../../../../client/support/workers/kinds.ts';
 import { startOneNode } from '../../../../support/cluster/one-node.ts';
 import { until } from '../../../../support/until.ts';
 import { contentsOf, intercepted, isFinish, isTake, start, unknown } from '../../support/workers.ts';
@@ -117,6 +119,10 @@ for (const event of ['stays', 'is moved back', 'meets a stop'])
       ...(event === 'is moved back' && { elsewhere: ['a'] }),
     });
   });
+
+t.test('a slow link delivers a single value that takes longer than the lease', (t) =>
+  onSlowLink({ count: 2, bytes: 1_500_000, concurrency: 1 })(t, STACK),
+);
 
 t.test('a worker says so if its link is too slow for its lease', async (t) => {
   const warnings = warningsOf(t);
