@@ -1,25 +1,30 @@
 // @shares-process
-// What the manual tells consumers, on a server: the recipe for Redis clients, and the permissions of a worker.
+// What the manual tells consumers, on a server: the recipes for Redis clients, and the permissions of a worker.
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { runInThisContext } from 'node:vm';
+import { createClient } from '@redis/client';
 import { Redis } from 'ioredis';
 import t from '../../support/tap.ts';
-import { readDocument } from '../../docs/support/fences.ts';
+import { fences, readDocument } from '../../docs/support/fences.ts';
 import type { UserEntry } from '../../server/access/support/auth-file.ts';
+import { run } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import { shareOneNode } from '../namespaces/support/tenants.ts';
 import { contentsOf } from './support/workers.ts';
 
 const shared = await shareOneNode(t);
+const page = readDocument('docs/redis.md');
+
+type Consume = (redis: Redis, consumer: string, handle: (value: string) => unknown) => Promise<never>;
+
+function recipeFor(wait: string): Consume {
+  const recipe = /^async function consume[^]*?^}/m.exec(page)![0];
+  return runInThisContext(`(${recipe.replace('30s', wait)})`) as Consume;
+}
 
 t.test('the recipe for Redis clients loses nothing when ioredis resends its commands', async (t) => {
-  const recipe = /^async function consume[^]*?^}/m.exec(readDocument('docs/redis.md'))![0];
-  const consume = runInThisContext(`(${recipe})`) as (
-    redis: Redis,
-    consumer: string,
-    handle: (value: string) => void,
-  ) => Promise<never>;
+  const consume = recipeFor('30s');
   const user = await shared.user('redis', { namespace: 'redis' });
   const client = await user.connect();
   await client.pushMany('work', ['value-1', 'value-2', 'value-3']);
@@ -53,6 +58,78 @@ t.test('the recipe for Redis clients loses nothing when ioredis resends its comm
   t.match(await ended, { message: /closed/ });
   t.strictSame(seen, ['value-4', 'value-3', 'value-2', 'value-1']);
   t.strictSame(await contentsOf(client), { work: [], 'work/anna/other': ['not hers'] });
+});
+
+t.test('the recipe finds a value that an old move takes after its start', async (t) => {
+  const user = await shared.user('vanished', { namespace: 'vanished' });
+  const client = await user.connect();
+  await client.push('work', 'first');
+  const redis = new Redis(shared.server.port, '127.0.0.1', { password: user.token });
+  const seen: string[] = [];
+  const handle = (value: string): unknown =>
+    seen.push(value) === 1 && client.push('work/ann/old', 'stranded');
+  const ended = recipeFor('50ms')(redis, 'ann', handle).catch((error: unknown) => error);
+  await until(
+    'both values are deleted',
+    async () => seen.length === 2 && !(await client.stacks('work/').next()).value,
+  );
+  redis.disconnect();
+  await ended;
+  t.strictSame(seen, ['first', 'stranded']);
+});
+
+// Debian's redis-py belongs to Debian's Python, which need not be the first on the PATH.
+const hasRedisPy = async (program: string): Promise<boolean> =>
+  (await run(program, ['-c', 'import redis'])).code === 0;
+const python = (await hasRedisPy('python3')) ? 'python3' : '/usr/bin/python3';
+
+t.test(
+  'the recipe for redis-py passes each value to its handler',
+  { skip: !(await hasRedisPy(python)) && 'no redis-py' },
+  async (t) => {
+    const user = await shared.user('python', { namespace: 'python' });
+    const client = await user.connect();
+    await client.pushMany('work', ['ash', '', 'oak']);
+    await client.push('work/ann/left', 'left');
+    await client.push('work/anna/other', 'not hers');
+    const recipe = fences('docs/redis.md').find(({ language }) => language === 'python')!.code;
+    const connect = /# (r = .*)/.exec(recipe)![1]!;
+    const program = `
+import json, redis, sys
+${recipe.replace('30s', '50ms')}
+${connect.replace('12380', `${shared.server.port}, host="127.0.0.1", password="${user.token}"`)}
+seen = []
+def handle(value):
+    seen.append(value)
+    if value == "ash": r.lpush("work/ann/old", "stranded")
+    if value == "stranded": r.lpush("work", "last")
+    if value == "last" or len(seen) > 9:
+        print(json.dumps([seen, r.rename("work/anna/other", "renamed")]))
+        sys.exit()
+consume(r, "ann", handle)`;
+    const { stdout, stderr } = await run(python, ['-c', program]);
+    t.equal(stderr, '');
+    t.strictSame(JSON.parse(stdout), [['left', 'oak', '', 'ash', 'stranded', 'last'], false]);
+    t.strictSame(
+      Object.values(await contentsOf(client)).flat(),
+      ['not hers', 'last'],
+      'only a finished value is deleted',
+    );
+  },
+);
+
+t.test('the call for node-redis returns the value, or null', async (t) => {
+  const user = await shared.user('node-redis', { namespace: 'node-redis' });
+  await (await user.connect()).push('work', 'oak');
+  const redis = createClient({
+    socket: { host: '127.0.0.1', port: shared.server.port },
+    password: user.token,
+  });
+  await redis.connect();
+  const call = /`(redis\.sendCommand\(\['move'.*?)`/.exec(page)![1]!.replace('30s', '50ms');
+  const move = runInThisContext(`(redis, to, id) => ${call}`) as (...inputs: unknown[]) => Promise<unknown>;
+  t.strictSame([await move(redis, 'work/ann/1', '1'), await move(redis, 'work/ann/2', '2')], ['oak', null]);
+  redis.destroy();
 });
 
 t.test('a worker needs exactly the permissions that the manual lists', async (t) => {

@@ -1,4 +1,4 @@
-// The undo recipe of the manual, on the five processes that `npm start` runs.
+// The undo recipe of the examples, on the five processes that `npm start` runs.
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { runInThisContext } from 'node:vm';
@@ -22,7 +22,7 @@ type Call = readonly [action: Action, state?: string];
 /** The two stacks, top first. */
 type Model = Readonly<Record<'done' | 'undone', readonly string[]>>;
 
-const recipe = /^async function openHistory[^]*?^}/m.exec(readDocument('docs/stacks.md'))![0];
+const recipe = /^async function openHistory[^]*?^}/m.exec(readDocument('examples/undo-history.js'))![0];
 const openHistory = runInThisContext(`(${recipe})`) as (
   client: Client,
   name: string,

@@ -1,0 +1,34 @@
+// A pool of resources on a stack. Call `reclaim` only while its holder uses no resource.
+import { randomUUID } from 'node:crypto';
+import { startTestNode } from 'cordwood/testing';
+
+async function giveBack(held) {
+  // An earlier attempt may have emptied the stack, or dropped it.
+  await held.move('pool/free').catch((error) => {
+    if (error.code !== 'NOT_FOUND') throw error;
+  });
+  await held.drop();
+}
+
+async function withResource(client, holder, use) {
+  const held = client.stack(`pool/held/${holder}/${randomUUID()}`);
+  const resource = await client.stack('pool/free').move(held, { waitMs: 30_000 });
+  if (resource === undefined) throw new Error('no resource became free');
+  try {
+    return await use(resource);
+  } finally {
+    await giveBack(held);
+  }
+}
+
+async function reclaim(client, holder) {
+  for await (const { name } of client.stacks(`pool/held/${holder}/`)) await giveBack(client.stack(name));
+}
+
+const { client, close } = await startTestNode();
+await client.stack('pool/free').push('gpu-0');
+
+await reclaim(client, 'ann');
+console.log(await Promise.all([1, 2].map(() => withResource(client, 'ann', (gpu) => gpu)))); // [ 'gpu-0', 'gpu-0' ]
+console.log(await client.stack('pool/free').range()); // [ 'gpu-0' ]
+await close();
