@@ -203,6 +203,17 @@ export const FAULTS: Behaviours = {
       t.strictSame([scene.runs, await scene.isDone(1)], [['a', 'a'], true]);
     }),
 
+  'a handler that first reads its signal after an outage finds that it may continue': (t, kind) =>
+    Scene.play(kind, async (scene, deployment) => {
+      await scene.add(['a']);
+      await scene.startWorker((_, context) => sleep(60_000).then(() => context.signal.throwIfAborted()), {
+        onError: ignore,
+      });
+      await scene.outage(40_000);
+      await deployment.sleep(25_000);
+      t.strictSame([scene.runs, await scene.isDone(1)], [['a'], true]);
+    }),
+
   'an idle worker stops during an outage': (t, kind) =>
     Scene.play(kind, async (scene, deployment) => {
       const stop = new AbortController();

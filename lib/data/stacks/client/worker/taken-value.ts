@@ -12,6 +12,8 @@ export class TakenValue<Value> {
   stopReason: unknown = undefined;
   /** Created when the handler asks for its signal, because that takes longer than everything else that a value needs. */
   #controller: AbortController | null = null;
+  /** The token of the first lock that was lost while the handler ran. */
+  #lostToken: number | undefined = undefined;
 
   constructor(lease: WorkerLease) {
     this.lease = lease;
@@ -36,6 +38,17 @@ export class TakenValue<Value> {
     this.#controller ??= new AbortController();
     if (this.stopReason !== undefined) this.#controller.abort(this.stopReason);
     return this.#controller.signal;
+  }
+
+  /** Like `interrupt`, because the worker has lost its lease. */
+  noteLoss(reason: unknown): void {
+    this.#lostToken ??= this.lease.token;
+    this.interrupt(reason);
+  }
+
+  /** Called when the worker has a lease again. If the cluster has kept the lock all along, a handler that has not heard of the loss never does. */
+  noteNewLease(): void {
+    if (!this.isWatched && this.#lostToken === this.lease.token) this.stopReason = undefined;
   }
 
   /** Has no effect unless the handler is running. */

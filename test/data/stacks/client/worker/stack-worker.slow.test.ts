@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../../../../support/tap.ts';
 import { Client } from '../../../../../lib/built-in/client.ts';
 import { LockOp } from '../../../../../lib/data/locks/operations.ts';
+import type { StackHandlerContext } from '../../../../../lib/data/stacks/client/worker/work-options.ts';
 import { StackOp } from '../../../../../lib/data/stacks/operations.ts';
 import { RepeatLimiter } from '../../../../../lib/util/repeat-limiter.ts';
 import { pause } from '../../../../../lib/util/runtime.ts';
@@ -119,6 +120,31 @@ for (const event of ['stays', 'is moved back', 'meets a stop'])
       ...(event === 'is moved back' && { elsewhere: ['a'] }),
     });
   });
+
+t.test('a handler that first reads its signal after its lock has expired is told to stop', async (t) => {
+  warningsOf(t);
+  const { cluster, client, signal, stop } = await start(['a']);
+  const { runtime } = client.partCalls;
+  let isCutOff = false;
+  const stack = intercepted(client, 's', (_, send) => (isCutOff ? unknown() : send()));
+  const told: boolean[] = [];
+  const handle = async (_: unknown, context: StackHandlerContext): Promise<void> => {
+    if (told.length === 0) await pause(runtime, 20_000);
+    told.push(context.signal.aborted);
+  };
+  const worker = stack.work(handle, { signal, leaseMs: 1000 });
+  await cluster.run(1000);
+  isCutOff = true;
+  await cluster.run(3000);
+  isCutOff = false;
+  await cluster.run(3000);
+  // That the next lock outlasts an outage says nothing about the first.
+  for (const node of cluster.nodes) node.crash(true);
+  await cluster.run(3000);
+  for (const node of cluster.nodes) node.start();
+  await cluster.run(15_000);
+  t.strictSame([told, await stop(worker)], [[true, false], { s: [] }]);
+});
 
 t.test('a slow link delivers a single value that takes longer than the lease', (t) =>
   onSlowLink({ count: 2, bytes: 1_500_000, concurrency: 1 })(t, STACK),
