@@ -29,8 +29,14 @@ export interface TakenName {
 
 /** Returns null unless `name` has exactly the form of a stack on which a worker keeps a value. */
 export function parseTakenName(name: string): TakenName | null {
-  const parts = TAKEN_NAME.exec(name);
-  return parts && { stack: parts[1]!, workerId: parts[2]!, serial: Number(parts[3]) };
+  // The expression takes several times as long to refuse a name.
+  const parts = name.includes('/taken/') ? TAKEN_NAME.exec(name) : null;
+  if (parts === null || !canNameLock(parts[1]!)) return null;
+  return { stack: parts[1]!, workerId: parts[2]!, serial: Number(parts[3]) };
+}
+
+function canNameLock(stack: string): boolean {
+  return Buffer.byteLength(stack) <= MAX_WORKED_NAME_BYTES && !stack.includes('\0');
 }
 
 /** Returns the parts of `NAME/workers/ID`; null for any other name. */
@@ -44,14 +50,19 @@ export function parseFailedName(name: string): string | null {
   return name.endsWith(FAILED_SUFFIX) && name !== FAILED_SUFFIX ? name.slice(0, -FAILED_SUFFIX.length) : null;
 }
 
-/** Rules out most names that `parseTakenName` and `parseFailedName` would refuse, by a few of the `length` bytes at `at`. */
-export function mayBeWorkerName(bytes: { byteAt(at: number): number }, at: number, length: number): boolean {
-  let last = at + length - 1;
-  let byte = bytes.byteAt(last);
-  if (byte < ZERO || byte > NINE)
-    return length > FAILED_SUFFIX.length && bytes.byteAt(at + length - FAILED_SUFFIX.length) === SLASH;
-  while (last - at > ID_PART_BYTES && byte >= ZERO && byte <= NINE) byte = bytes.byteAt(--last);
-  return byte === SLASH && bytes.byteAt(last - ID_PART_BYTES) === SLASH;
+/** Rules out most names that `parseTakenName` and `parseFailedName` would refuse, by a few of `bytes[start, end)`. */
+export function mayBeWorkerName(
+  bytes: { byteAt(at: number): number },
+  start: number,
+  end: number,
+  lastByte: number,
+): boolean {
+  if (lastByte < ZERO || lastByte > NINE)
+    return end - start > FAILED_SUFFIX.length && bytes.byteAt(end - FAILED_SUFFIX.length) === SLASH;
+  let at = end - 1;
+  let byte = lastByte;
+  while (at - start > ID_PART_BYTES && byte >= ZERO && byte <= NINE) byte = bytes.byteAt(--at);
+  return byte === SLASH && bytes.byteAt(at - ID_PART_BYTES) === SLASH;
 }
 
 export function failedNameOf(stack: string): string {
@@ -93,12 +104,11 @@ export class WorkerNames {
   constructor(stack: string) {
     if (typeof stack !== 'string' || stack === '' || !stack.isWellFormed())
       throw badArgument(new TypeError('the name of a stack must be a well-formed string that is not empty'));
-    const bytes = Buffer.byteLength(stack);
-    if (bytes > MAX_WORKED_NAME_BYTES || stack.includes('\0'))
+    if (!canNameLock(stack))
       throw badArgument(
         new RangeError(
           `a worker names its lock after its stack, so the stack's name must have at most ${MAX_WORKED_NAME_BYTES} bytes ` +
-            `(it has ${bytes}) and no zero byte: give the stack a shorter name with client.rename()`,
+            `(it has ${Buffer.byteLength(stack)}) and no zero byte: give the stack a shorter name with client.rename()`,
         ),
       );
     this.stack = stack;

@@ -222,6 +222,18 @@ export class NameOrder<Stack extends Named> {
     for (let i = next; i < blocks.length; i++) yield* blocks[i]!;
   }
 
+  /** Returns up to `limit` of the stacks that `from` would yield, several times as fast. */
+  slice(isBefore: (stack: Stack) => boolean, limit: number): Stack[] {
+    const blocks = this.#blocks;
+    const first = Math.max(0, countBefore(blocks, (block) => isBefore(block[0]!)) - 1);
+    let stacks: Stack[] = [];
+    for (let i = first; i < blocks.length && stacks.length < limit; i++) {
+      const from = i === first ? countBefore(blocks[i]!, isBefore) : 0;
+      stacks = stacks.concat(blocks[i]!.slice(from, from + limit - stacks.length));
+    }
+    return stacks;
+  }
+
   /**
    * Returns the index of the block that contains a stack, or should contain it: the last block whose first stack does
    * not come after it.

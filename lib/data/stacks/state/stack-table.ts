@@ -145,6 +145,11 @@ export class StackTable {
     return this.#order.from(isBefore);
   }
 
+  /** Returns the first `limit` stacks of `inOrder`. */
+  sliceInOrder(isBefore: (stack: SlabStack) => boolean, limit: number): SlabStack[] {
+    return this.#order.slice(isBefore, limit);
+  }
+
   /** Returns a stack's name, without copying it. */
   nameOf(stack: SlabStack): Uint8Array {
     return this.#names.of(stack.nameAt, stack.nameBytes);

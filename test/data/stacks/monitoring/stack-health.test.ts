@@ -89,6 +89,8 @@ t.test('a program without workers gets no finding, whatever its stacks and locks
     `a/taken/${WORKER_ID}/7/8`,
     `a/token/${WORKER_ID}/7`,
     `/taken/${WORKER_ID}/7`,
+    `${'x'.repeat(221)}/taken/${WORKER_ID}/7`,
+    `a\0/taken/${WORKER_ID}/7`,
   ];
   await pushTo(cluster, [...plain, 'a/failed', 'b/failed']);
   await cluster.settle(cluster.defaultClient.stack(`a/taken/${WORKER_ID}/1`).create());
