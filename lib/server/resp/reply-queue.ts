@@ -13,10 +13,12 @@ export const MAX_PIPELINED_RESULT_BYTES: number = 256 << 10;
 /** A larger reply is sent from the buffer in which it was converted. */
 const MAX_COPIED_REPLY_BYTES = 64 << 10;
 
-/** The replies to one command, or to a run of the fast path; null until they are there. */
+/** The replies to one command, or to a run of a fast path; null until they are there. */
 export interface Due {
   replies: readonly RespReply[] | null;
   version: 2 | 3;
+  /** The number of pops in a run. Unlike pushes, each counts for the queue's `length`, which limits the values that it holds. */
+  pops?: number;
   /** The size of the commands, while it counts as under way. */
   inputBytes?: number;
   /** The memory of a large reply, until it has been sent. A postponed read waits for it, and a pop for its turn. */
@@ -46,6 +48,7 @@ export class ReplyQueue {
   readonly #flow: Flow;
   readonly #due: Due[] = [];
   readonly #out = new ByteWriter(256);
+  #length = 0;
 
   constructor(memory: RequestMemory, flow: Flow) {
     this.#memory = memory;
@@ -53,16 +56,26 @@ export class ReplyQueue {
   }
 
   get length(): number {
-    return this.#due.length;
+    return this.#length;
   }
 
   push(due: Due): void {
     this.#due.push(due);
+    this.#length += due.pops ?? 1;
+  }
+
+  /** Gives the last pops of a run places of their own. */
+  split(run: Due, last: readonly Due[]): void {
+    run.pops! -= last.length;
+    this.#due.splice(this.#due.indexOf(run) + 1, 0, ...last);
   }
 
   /** Forgets a command and all behind it. */
   cutAt(due: Due): void {
-    for (const { reserved } of this.#due.splice(this.#due.indexOf(due))) reserved?.release();
+    for (const { reserved, pops = 1 } of this.#due.splice(this.#due.indexOf(due))) {
+      reserved?.release();
+      this.#length -= pops;
+    }
   }
 
   /** Called when the connection has closed. */
@@ -121,7 +134,7 @@ export class ReplyQueue {
     const flow = this.#flow;
     const out = this.#out;
     let done = 0;
-    for (const { replies, version, reserved } of this.#due) {
+    for (const { replies, version, reserved, pops = 1 } of this.#due) {
       if (replies === null) break;
       for (const reply of replies) {
         if (reply instanceof Converted && (reserved || reply.out.position > MAX_COPIED_REPLY_BYTES)) {
@@ -131,6 +144,7 @@ export class ReplyQueue {
         } else writeReply(out, reply, version);
       }
       done++;
+      this.#length -= pops;
     }
     if (done === 0) return false;
     this.#due.splice(0, done);

@@ -151,6 +151,24 @@ export class RespParser {
     return true;
   }
 
+  /**
+   * Passes over up to `max` commands that repeat the one that was found, byte for byte, and returns their number. It finds
+   * none once `add` has dropped the bytes of that command.
+   */
+  skipRepeats(max: number): number {
+    const { buffer, position } = this.#input;
+    const { bytes } = this;
+    const start = this.#start;
+    if (start < bytes) return 0;
+    const end = Math.min(position, start + max * bytes);
+    let at = start;
+    while (at < end && buffer[at] === buffer[at - bytes]) at++;
+    const count = Math.floor((at - start) / bytes);
+    this.#at = this.#start += count * bytes;
+    this.found += count;
+    return count;
+  }
+
   #readArray(): boolean {
     const { buffer, position } = this.#input;
     if (this.#missing === 0) {

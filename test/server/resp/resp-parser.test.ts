@@ -32,6 +32,25 @@ t.test('commands are the same however the bytes are cut', async (t) => {
   t.pass('they are');
 });
 
+t.test('a repeat is a whole command with the same bytes', async (t) => {
+  const parser = new RespParser(1 << 20);
+  const pop = encode('LPOP', 'a');
+  parser.add(Buffer.concat([pop, pop, pop, pop, encode('LPOP', 'b'), pop, pop.subarray(0, -1)]));
+  parser.next();
+  t.strictSame(
+    [-1, 0, 1, 9, 9].map((max) => parser.skipRepeats(max)),
+    [0, 0, 1, 2, 0],
+  );
+  parser.next();
+  t.strictSame([parser.words(), parser.found], [['LPOP', 'b'], 5]);
+  parser.next();
+  t.equal(parser.skipRepeats(9), 0, 'an incomplete command');
+  parser.add(Buffer.concat([pop.subarray(-1), pop]));
+  t.equal(parser.skipRepeats(9), 0, 'the bytes of the command are gone');
+  parser.next();
+  t.equal(parser.skipRepeats(9), 1);
+});
+
 t.test('typed lines are split as Redis splits them', async (t) => {
   t.strictSame(read(`  push\t"a b"  'it\\'s {"x":1}' "\\x41\\n\\"" "" don't \r\n`), [
     ['push', 'a b', `it's {"x":1}`, 'A\n"', '', "don't"],
