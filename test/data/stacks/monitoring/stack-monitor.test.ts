@@ -172,7 +172,7 @@ for (const [name, restart] of Object.entries(RESTARTS))
       namespace.lock('acquire', 'a', WORKER_ID);
       // These fill a page that ends between the locks of the two workers.
       for (let i = 0; i < 200; i++)
-        namespace.lock('acquire', 'a', `w-0000${String(i).padStart(20, '1')}-not`);
+        namespace.lock('acquire', 'a', `w-0000${String(i).padStart(20, 'f')}-not`);
       const pass = surveyStacks(
         { stacks: namespace.stacks[STACK_DIRECTORY](), locks: namespace.locks },
         false,
