@@ -31,30 +31,34 @@ export interface NarrowLink {
   readonly address: string;
   readonly up: Direction;
   readonly down: Direction;
+  /** A test may change this. With `Infinity`, bytes do not wait for a tick either. */
+  bytesPerSecond: number;
 }
 
 /** Starts a proxy to a loopback port that passes at most `bytesPerSecond` in each direction. */
 export async function narrowLink(t: Ending, target: number, bytesPerSecond: number): Promise<NarrowLink> {
   const [up, down] = [new Direction(), new Direction()];
+  const link = { up, down, bytesPerSecond };
   const options = { allowHalfOpen: true, noDelay: true };
   const server = createServer(options, (near) => {
     const far = connect({ ...options, port: target, host: '127.0.0.1' });
-    for (const [{ pairs }, from, to] of [
+    for (const [direction, from, to] of [
       [up, near, far],
       [down, far, near],
     ] as const) {
-      pairs.set(from, to);
+      direction.pairs.set(from, to);
       from
+        .on('readable', () => link.bytesPerSecond === Infinity && direction.pass(Infinity))
         .on('end', () => to.end())
         .on('error', () => to.destroy())
-        .on('close', () => pairs.delete(from));
+        .on('close', () => direction.pairs.delete(from));
     }
   }).listen(0, '127.0.0.1');
   let lastMs = performance.now();
   const timer = setInterval(() => {
     const elapsedMs = Math.min(performance.now() - lastMs, MAX_TICK_MS);
     lastMs = performance.now();
-    for (const direction of [up, down]) direction.pass((bytesPerSecond * elapsedMs) / 1000);
+    for (const direction of [up, down]) direction.pass((link.bytesPerSecond * elapsedMs) / 1000);
   }, TICK_MS);
   t.teardown(() => {
     clearInterval(timer);
@@ -63,5 +67,5 @@ export async function narrowLink(t: Ending, target: number, bytesPerSecond: numb
   });
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
-  return { port, address: `127.0.0.1:${port}`, up, down };
+  return Object.assign(link, { port, address: `127.0.0.1:${port}` });
 }

@@ -1,4 +1,4 @@
-import type { Index } from '../../core/types.ts';
+import type { Index, NodeId } from '../../core/types.ts';
 import type { ArenaSlab, SlabArena } from './slab-arena.ts';
 
 /** One record in memory: `slab.bytes[offset, offset + length)`. */
@@ -50,7 +50,18 @@ export class EntryCache {
     return index < this.#first ? undefined : this.#records[this.#head + index - this.#first];
   }
 
-  /** Returns the records `first … last`, all of which must be cached, in as few views as possible. */
+  /**
+   * The only way to send cached records: a socket reads them later, so their slabs must know that they have to wait for it.
+   * `write` queues the records `first … last` on the data lane to `peer`, and returns that lane's `totalBytes` after
+   * them, or null if it has queued nothing.
+   */
+  send(peer: NodeId, first: Index, last: Index, write: (records: Uint8Array[]) => number | null): void {
+    const end = write(this.views(first, last));
+    if (end === null) return;
+    for (let index = first; index <= last; index++) this.get(index)!.slab.sentUntil.set(peer, end);
+  }
+
+  /** Returns the records `first … last`, all of which must be cached, in as few views as possible. Sockets need `send`. */
   views(first: Index, last: Index): Uint8Array[] {
     const views: Uint8Array[] = [];
     let run: CachedRecord | null = null;

@@ -166,6 +166,27 @@ export const replicationCases: readonly DutyCase[] = [
       for (const term of [2, 3, 4, 5]) await rig.hold('write').append(large(term), { first: 2 }).run();
       assert.ok(writes.length >= 3 && writes.every(([given, copy]) => copy.equals(given)));
     },
+    async 'the memory of a record is not reused while a socket holds it, also after the term has ended'() {
+      const bytes = 1_100_000;
+      const inherited = history(1, { term: 1, bytes });
+      const rig = await (await Rig.following(inherited)).lead();
+      const held: Uint8Array[] = [];
+      rig.stuck.set(3, held);
+      await rejectProbe(rig, 1).run();
+      await rig.ack(3).run();
+      rig.push('own'.padEnd(bytes));
+      await rig.run(TIMEOUT_MS / 10);
+      const large = held.filter(({ length }) => length > bytes).map((part) => [part, Buffer.from(part)]);
+      assert.equal(new Set(large.map(([part]) => part!.buffer)).size, 2);
+      for (let n = 0; n < 3; n++) {
+        rig.push(`${n}`.padEnd(bytes));
+        await rig.run(10);
+      }
+      const next = history(1, { term: 1, bytes }, 2, 5, ...times(6, { term: 5, bytes }));
+      for (let first = 4; first <= next.length; first++)
+        await rig.append(next, { first, last: first, commit: first }).run();
+      assert.ok(large.every(([part, copy]) => Buffer.compare(part!, copy!) === 0));
+    },
   }),
   ...duty('identity', {
     async 'a peer with another data directory is refused, also after a power cut'() {

@@ -68,6 +68,8 @@ export class Rig {
   /** Whether the log can send acks. */
   lendsSocket = true;
   mayFail = false;
+  /** For each peer that a case adds, what its data lane has been given. Such a socket never finishes a write. */
+  readonly stuck: Map<NodeId, Uint8Array[]> = new Map();
   driver!: Driver;
   node!: RaftNode;
   events!: TransportEvents;
@@ -327,18 +329,24 @@ export class Rig {
       frame,
       message: this.watch.sending(to, lane, frame),
     });
+    const stuckBytes = (to: NodeId, lane: Lane): number =>
+      lane === Lane.data ? (this.stuck.get(to) ?? []).reduce((sum, { length }) => sum + length, 0) : 0;
     return {
-      send: (to, lane, parts) =>
-        this.driver.connected.has(to) && this.#unflushed.push(checked(to, lane, Buffer.concat(parts))) > 0,
+      send: (to, lane, parts) => {
+        if (!this.driver.connected.has(to)) return false;
+        if (lane === Lane.data) this.stuck.get(to)?.push(...parts);
+        this.#unflushed.push(checked(to, lane, Buffer.concat(parts)));
+        return true;
+      },
       flush: () => void this.sent.push(...this.#unflushed.splice(0)),
       ackChannel: (to) => ({
         send: (frame) => this.lendsSocket && this.sent.push(checked(to, Lane.data, Buffer.from(frame))) > 0,
       }),
       setPeers: ignore,
       renew: ignore,
-      queuedBytes: () => 0,
+      queuedBytes: stuckBytes,
       receivedBytes: () => 0,
-      totalBytes: () => 0,
+      totalBytes: stuckBytes,
       clientAddress: () => undefined,
       close: async () => undefined,
     };

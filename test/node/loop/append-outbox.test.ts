@@ -32,11 +32,13 @@ t.test('a message is sent completely, from disk as far as it is there, and then 
   const cache = {
     first: 6,
     last: 9,
-    views: (first: number, last: number) => [slice(first, last).bytes],
+    send: (_peer: number, first: number, last: number, write: (records: Uint8Array[]) => unknown) =>
+      write([slice(first, last).bytes]),
   } as unknown as EntryCache;
   const sent: Append[] = [];
   const transport = {
     flush: () => undefined,
+    totalBytes: () => 0,
     send: (_peer: number, _lane: number, parts: Uint8Array[]) => {
       const frame = Buffer.concat(parts);
       const message = decodeMessage(frame, 0, frame.length);
@@ -74,7 +76,11 @@ t.test('a former leader does not send entries that it was still reading from dis
   const read: ((slice: LogSlice) => void)[] = [];
   const log = { read: () => new Promise<LogSlice>((resolve) => read.push(resolve)) } as unknown as LogStore;
   let sent = 0;
-  const transport = { flush: () => undefined, send: () => ++sent > 0 } as unknown as Transport;
+  const transport = {
+    flush: () => undefined,
+    totalBytes: () => 0,
+    send: () => ++sent > 0,
+  } as unknown as Transport;
   const peerSender = new PeerSender({ cache: new EntryCache(9), log, transport, ...healthy });
   const core = { role: 'leader', term: 1, leader: 1 };
   const pipeline = { abandon: () => undefined, reroute: () => undefined };

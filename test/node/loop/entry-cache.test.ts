@@ -35,7 +35,7 @@ t.test('the memory of evicted records is released, however few they are', async 
   cache.evict(20, 3 * RECORD_BYTES);
   t.equal(cache.bytes, 3 * RECORD_BYTES);
   // The arena keeps large slabs until they have been idle from one trim to the next.
-  arena.drained(0, 0);
+  arena.drained(0);
   arena.trim();
   arena.trim();
   collectGarbage();

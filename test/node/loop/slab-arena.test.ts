@@ -23,7 +23,7 @@ t.test('a slab is reused once nobody can be reading from it', (t) => {
   fill(arena);
   arena.release(first);
   t.not(fill(arena), first, 'a socket may still read from it');
-  arena.drained(1, 0);
+  arena.drained(1);
   t.equal(fill(arena), first);
   t.end();
 });
@@ -35,9 +35,9 @@ t.test('entries that are replaced during their write keep their bytes until it i
   fill(arena);
   // The conflict: the entry is gone from the log, but the log thread has not written it yet.
   arena.release(replaced);
-  arena.drained(6, 0);
+  arena.drained(6);
   t.not(fill(arena), replaced);
-  arena.drained(7, 0);
+  arena.drained(7);
   t.equal(fill(arena), replaced);
   t.end();
 });
@@ -50,7 +50,7 @@ t.test('records of every size reuse slabs, and large slabs are released when the
     slab.used += bytes;
     slab.live++;
     arena.release(slab);
-    arena.drained(0, 0);
+    arena.drained(0);
     return slab;
   };
   const sizes = Array.from({ length: 31 * SLAB_BYTES }, (_, n) => SLAB_BYTES + 1 + n);
@@ -74,27 +74,11 @@ t.test('a large slab also waits until nobody can be reading from it', (t) => {
   large.used = large.bytes.length;
   arena.writing(1);
   fill(arena);
-  arena.drained(0, 0);
+  arena.drained(0);
   t.not(arena.reserve(4 * SLAB_BYTES), large);
   arena.reserve(4 * SLAB_BYTES).used = 4 * SLAB_BYTES;
-  arena.drained(1, 0);
+  arena.drained(1);
   t.equal(arena.reserve(4 * SLAB_BYTES), large);
-  t.end();
-});
-
-t.test('slabs that a socket may still read wait for the epoch in which they were released', (t) => {
-  const arena = new SlabArena(SLAB_BYTES);
-  const [first, second] = [fill(arena), fill(arena)];
-  fill(arena);
-  arena.sending(1);
-  arena.release(first);
-  arena.sending(2);
-  arena.release(second);
-  arena.drained(0, 1);
-  t.equal(fill(arena), first);
-  t.not(fill(arena), second);
-  arena.drained(0, 2);
-  t.equal(fill(arena), second);
   t.end();
 });
 
@@ -104,7 +88,7 @@ t.test('all slabs of a load are reused, and those that are not needed later are 
     const slabs = Array.from({ length: count }, () => fill(arena));
     fill(arena);
     for (const slab of slabs) arena.release(slab);
-    arena.drained(0, 0);
+    arena.drained(0);
     return new Set(slabs);
   };
   const first = load(100);
