@@ -70,6 +70,25 @@ rule('a node whose loss is bounded votes', {
 /** The node lets its leader replace the log. */
 const offered = (n: LoneCore): LoneCore => n.heartbeat().do((core) => core.keepDamagedLog(false));
 
+/** A node without an exact end gets the leader's answer that it needs entry 5, and then loses that leader. */
+const answered = (n: LoneCore): LoneCore => offered(n).refetch(5).timeOut();
+const inexact = (): LoneCore => emptied({ ...EXACT, isExact: false });
+
+rule('a node that has given up its repair for a leader votes', {
+  given: () => answered(inexact()),
+  yes: {
+    "for that leader's log": (n) => n.grants({ lastIndex: 5, lastTerm: 1 }),
+    'for a newer log': (n) => n.grants({ lastIndex: 3, lastTerm: 2, term: 3 }),
+    'for its own exact end': () => answered(emptied(EXACT)).grants({ lastIndex: 2, lastTerm: 1 }),
+  },
+  no: {
+    'for a shorter log': (n) => n.grants({ lastIndex: 4, lastTerm: 1 }),
+    'before the leader has answered': () =>
+      offered(inexact()).timeOut().grants({ lastIndex: 5, lastTerm: 1 }),
+    'if it may have forgotten a vote': () => answered(emptied()).grants({ lastIndex: 5, lastTerm: 1 }),
+  },
+});
+
 rule('a damaged log can be kept', {
   given: () => emptied(EXACT),
   holds: (n) => n.core.keepDamagedLog(true),

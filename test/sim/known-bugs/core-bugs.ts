@@ -351,6 +351,14 @@ export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = 
     within: 5000,
   },
   {
+    name: "the leader's answer lets a damaged node vote for any log",
+    seenIn: 'a plausible mistake',
+    file: 'recovery/quarantine',
+    change: [['q.lostEnd ??= { index: m.index, term: s.term }', 'q.lostEnd = { index: 0, term: 0 }']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
     name: 'the bound of a loss is ignored but lets the node vote',
     seenIn: 'a plausible mistake',
     file: 'recovery/steps',
