@@ -366,6 +366,17 @@ const ROWS: [state: string, arrange: (d: Directory) => unknown, outcome: string]
     'log 18-30; deletes first page 9',
   ],
   [
+    "unnamed page files on a disk without room for the page files of a leader's snapshot",
+    (d) =>
+      d
+        .log()
+        .snapshot(20, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13])
+        .compact(20)
+        .pages(9)
+        .leaving(LOW_BYTES + 1000),
+    'log 18-30; deletes first page 9',
+  ],
+  [
     'unnamed page files on a disk with room for a restore',
     (d) =>
       compacted(d)
