@@ -2,7 +2,7 @@
 import t from '../support/tap.ts';
 import { coreChaos, coreRepairChaos } from '../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
-import { fullDiskChaos } from './support/disk-chaos.ts';
+import { fullDiskChaos, rotChaos } from './support/disk-chaos.ts';
 import { mapChaos } from './support/map-chaos.ts';
 import { waitingScenario } from './support/waiting-scenario.ts';
 
@@ -70,6 +70,22 @@ t.test(
     t.ok(coreRepairChaos(13700304).committed > 0);
   },
 );
+
+const repairRuns = [
+  { seed: 20700012, wrong: 'nodes that had given up their repair for a leader never voted again' },
+  { seed: 20700388, wrong: 'the simulated driver rewound a node in quarantine' },
+  { seed: 23105059, wrong: 'the check gave a removed leader no time to supply a follower' },
+];
+
+for (const { seed, wrong } of repairRuns) {
+  t.test(`core-repair seed ${seed}: ${wrong}`, async (t) => {
+    t.ok(coreRepairChaos(seed).committed > 0);
+  });
+}
+
+t.test('rot seed 20500001: a simulated read failed on the only node, where a real one waits', async (t) => {
+  t.ok((await rotChaos(20500001)) > 0);
+});
 
 t.test(
   'maps seed 4122600291: the last client wrote before a follower had seen that its disk has room',

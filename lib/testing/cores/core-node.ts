@@ -129,6 +129,8 @@ export class CoreNode {
   rewind(): void {
     const { core } = this;
     const meta = this.disk.snapshot;
+    // See `Rewind.reach`. The core would take the snapshot for the leader's, and give up the repair of a damaged log.
+    if (core.quarantined) return;
     if (meta === null || meta.index > this.applied || !core.beginInstall(meta, true)) return;
     this.#cluster.trace(`${this.id} rewinds to ${meta.index}`);
     this.afterDiskWork(() => {

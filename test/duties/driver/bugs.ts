@@ -37,7 +37,16 @@ export const driverBugs: readonly PlantedBug[] = [
     'records are replaced before their clients are answered': ['roleWatcher.followRole();', ''],
   }),
   ...bugsIn('records', 'node/loop/record-buffer', {
-    'memory is reused during its write': ['arena.drained(this.durableTicket,', 'arena.drained(Infinity,'],
+    'memory is reused during its write': [
+      'recordArena.drained(this.durableTicket,',
+      'recordArena.drained(Infinity,',
+    ],
+  }),
+  ...bugsIn('records', 'node/loop/slab-arena', {
+    'memory is reused while a socket reads it': [" || sockets === 'reading'", ''],
+  }),
+  ...bugsIn('records', 'node/loop/entry-cache', {
+    'a send is not recorded': ['if (end === null) return;', 'return;'],
   }),
   ...bugsIn('records', 'node/loop/applier', {
     'uncommitted entries are read ahead': ['Math.min(to, cache.first - 1)', 'cache.first - 1'],
@@ -215,6 +224,9 @@ export const driverBugs: readonly PlantedBug[] = [
   }),
   ...bugsIn('rewind', 'node/snapshots/log-compaction', {
     'the log is compacted during a rewind': ['if (core.installing &&', 'if (false &&'],
+  }),
+  ...bugsIn('rewind', 'node/repair/heal/rewind', {
+    'a node in quarantine rewinds': ['core.quarantined || index', 'index'],
   }),
   ...bugsIn('transfer', 'node/snapshots/snapshot-transfers', {
     'a chunk has the present term': [

@@ -28,6 +28,26 @@ t.test('page files can be read at the next start, unless they were not to be kep
   t.strictSame(fs.readdirSync(`${path}/pages`), ['2.pages']);
 });
 
+t.test(
+  'a read that a command needs is repeated, so that a transient error does not stop the node',
+  async (t) => {
+    const path = testDir(t);
+    fs.mkdirSync(`${path}/pages`);
+    const thread = new PageThread(path, 60_000);
+    t.teardown(() => thread.close());
+    await thread.open();
+    const readMany = thread.readMany.bind(thread);
+    let reads = 0;
+    thread.readMany = (ranges) => {
+      if (++reads === 5) fs.writeFileSync(`${path}/pages/1.pages`, bytes);
+      return readMany(ranges);
+    };
+    t.equal(thread.read(1, 0, bytes.length).length, 0);
+    t.strictSame(Buffer.from(thread.read(1, 0, bytes.length, true)), bytes);
+    t.equal(reads, 5);
+  },
+);
+
 t.test('ranges of more files than stay open are read at once, and a lost one comes back empty', async (t) => {
   const path = testDir(t);
   fs.mkdirSync(`${path}/pages`);
