@@ -43,6 +43,8 @@ export async function runReadmeReplicas(t: Test, cwd: string): Promise<void> {
   );
   replicas[busy] = run();
   await until('the same replica to work again', () => replicas[busy]!.stdout().includes(`${name} takes `));
+  // The names of its first start would look like duplicates.
+  await until('a value with a new name', () => output().includes(` piece ${replicas[busy]!.child.pid}.`));
   replicas[busy].child.kill('SIGTERM');
   t.equal((await replicas[busy].finished).code, 0, 'SIGTERM closes a replica');
   // On a busy host, a start may take long enough to be reported, by that replica or by one that waits for it.
