@@ -36,14 +36,7 @@ t.test('the list of examples names each of them', async (t) => {
 
 t.test('the pages about other tools show their examples as they are', async (t) => {
   const shown = [...fences('docs/tools.md'), ...fences('docs/moving-from-redis.md')];
-  const files = [
-    'next/next.config.js',
-    'next/cordwood.js',
-    'tests/mails.vitest.js',
-    'tests/mails.jest.cjs',
-    'nest/wiring.ts',
-    'outbox/outbox.js',
-  ];
+  const files = ['next/next.config.js', 'tests/mails.vitest.js', 'nest/wiring.ts'];
   t.strictSame(
     shown.map(({ code }) => code),
     files.map((file) => readDocument(`examples/${file}`).trimEnd()),
