@@ -244,9 +244,10 @@ const limitsInCode = (): Record<string, number> => ({
 });
 
 t.test('docs/limits.md has the limits that the code enforces', async (t) => {
-  const listed = rowsOf('docs/limits.md', 'area').map(([area, limit, maximum]) => {
+  const listed = rowsOf('docs/limits.md', 'area').flatMap(([areas, limit, maximum]) => {
     const [amount, unit] = maximum!.replaceAll(',', '').split(' ');
-    return [`${area}: ${limit}`, Number(amount) * (unit === undefined ? 1 : UNITS[unit]!)];
+    const value = Number(amount) * (unit === undefined ? 1 : UNITS[unit]!);
+    return areas!.split(', ').map((area) => [`${area}: ${limit}`, value]);
   });
   t.strictSame(Object.fromEntries(listed), limitsInCode());
 });
