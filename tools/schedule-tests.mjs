@@ -16,7 +16,7 @@ const COMPUTATIONS = [
 ];
 
 /** Tests that need a whole core for one node within a timeout that they cannot raise. They run last, one at a time. */
-const SOLITARY = ['operations/redis-crowds.soak'];
+const SOLITARY = ['operations/redis-crowds.soak', 'operations/slow-consumers.soak'];
 
 /** Simulations use virtual time, so their results do not depend on how much CPU they get. */
 export const isSimulation = (file) => file.startsWith('sim/') || COMPUTATIONS.includes(file);

@@ -12,6 +12,6 @@ const VARIANTS: Readonly<Record<string, CrowdOptions>> = {
 };
 
 for (const [name, crowd] of Object.entries(CROWDS))
-  if ((crowd.protocols ?? PROTOCOLS).includes('RESP'))
+  if ((crowd.protocols ?? PROTOCOLS).includes('RESP') && crowd.consumes !== true)
     for (const [variant, options] of Object.entries(VARIANTS))
       t.test(`${crowd.callers} ${name}, ${variant}`, { skip }, (t) => checkCrowd(t, crowd, 'RESP', options));

@@ -1,5 +1,5 @@
 // The most expensive requests of every operation and interface, eight at a time, on a node with a heap of 256 MiB. Then
-// a sample of the crowds of callers; request-costs.soak.test.ts and redis-crowds.soak.test.ts have all.
+// a sample of the crowds of callers; the soak tests of this folder have all.
 import t, { type Test } from '../support/tap.ts';
 import {
   COSTLY_REQUESTS,

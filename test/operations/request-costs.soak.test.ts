@@ -1,10 +1,11 @@
 // The table of crowds, of which request-costs.slow.test.ts has a sample, and a load beyond the nodes' memory.
-// The rows for RESP are in redis-crowds.soak.test.ts.
+// The rows for RESP are in redis-crowds.soak.test.ts, and those of consumers in slow-consumers.soak.test.ts.
 import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import {
   checkConsumers,
   checkCrowd,
+  checkProducers,
   connectionKib,
   CROWDS,
   peakMibOf,
@@ -14,7 +15,7 @@ import {
 
 t.setTimeout(3_600_000);
 
-for (const [name, crowd] of Object.entries(CROWDS))
+for (const [name, crowd] of Object.entries(CROWDS).filter(([, { consumes }]) => consumes !== true))
   for (const protocol of (crowd.protocols ?? PROTOCOLS).filter((other) => other !== 'RESP'))
     for (const hasTls of [false, true])
       t.test(`${crowd.callers} ${name}, ${protocol}${hasTls ? ', TLS' : ''}`, { skip }, (t) =>
@@ -23,6 +24,8 @@ for (const [name, crowd] of Object.entries(CROWDS))
 
 for (const kind of ['stack', 'queue'] as const)
   t.test(`200 clients of the library take 2 MB from a ${kind}`, { skip }, (t) => checkConsumers(t, kind));
+
+t.test('150 clients of the library push 3 MB', { skip }, checkProducers);
 
 for (const protocol of PROTOCOLS)
   t.test(`an idle connection costs what docs/sizing.md says, ${protocol}`, { skip }, async (t) => {

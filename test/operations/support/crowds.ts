@@ -43,12 +43,12 @@ export interface Crowd {
   readonly reads?: 'late' | 'in turn';
   /** Causes the answers to requests that wait for a change. */
   change?(client: Client): Promise<unknown>;
-  /** Set if each caller takes one of the values of `pushNumbered`. */
+  /** Set if each caller takes one value that begins with its number, such as `<7>`. Such a crowd needs small-send-buffers.ts. */
   readonly consumes?: boolean;
   /** Set if the node does not delay these callers, so that the operator must allow for them. */
   readonly isUnbounded?: boolean;
-  /** Set if docs/sizing.md allows these callers more than the node's limit. */
-  readonly maxMib?: number;
+  /** The node's memory limit. Default 512. */
+  readonly limitMib?: number;
 }
 
 export interface CrowdOptions {
@@ -68,8 +68,8 @@ const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
 const record = (bytes: number): object => ({ text: 'x'.repeat(bytes) });
 
 /** The formula of docs/sizing.md for callers that the node does not delay. */
-const allowedMib = (callers: number, bytesEach: number): number =>
-  LIMIT_MIB + Math.round((2 * callers * bytesEach) / 2 ** 20);
+const allowedMib = (callers: number, bytesEach: number, limitMib = LIMIT_MIB): number =>
+  limitMib + Math.round((2 * callers * bytesEach) / 2 ** 20);
 
 async function pushNumbered(client: Client, count: number): Promise<void> {
   for (let n = 0; n < count; n++) await client.push('s', { id: `<${n}>`, ...record(2 * MB) });
@@ -181,7 +181,19 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
   },
   'slow consumers of a record of 2 MB': consumers(http('POST /v1/stacks/s/pop'), encode('LPOP', 's')),
   'slow consumers that block for a record of 2 MB': consumers(...BLOCKING_POPS),
-  'slow consumers that move a record of 2 MB': { ...consumers(...BLOCKING_MOVES), maxMib: 1.25 * LIMIT_MIB },
+  'slow consumers that move a record of 2 MB': consumers(...BLOCKING_MOVES),
+  'slow consumers that move 4 MB, with a push behind each move': {
+    callers: 60,
+    answerBytes: 4 * MB,
+    reads: 'late',
+    protocols: ['RESP'],
+    consumes: true,
+    limitMib: 256,
+    async prepare(client) {
+      for (let n = 0; n < 60; n++) await client.push('s', `<${n}>`.padEnd(4 * MB, 'x'));
+      return { RESP: Buffer.concat([BLOCKING_MOVES[1], encode('LPUSH', 'behind', 'x')]) };
+    },
+  },
   'slow consumers that are woken for a record of 2 MB': consumers(...BLOCKING_POPS, { woken: true }),
   'slow consumers that are woken to move a record of 2 MB': consumers(...BLOCKING_MOVES, { woken: true }),
   'slow consumers that all pop 2 MB at once': {
@@ -221,11 +233,11 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
   },
 };
 
-function startSmallNode(t: Test, hasTls: boolean): Promise<TestCluster> {
+function startSmallNode(t: Test, hasTls: boolean, limitMib = LIMIT_MIB): Promise<TestCluster> {
   return TestCluster.start(t, {
     nodes: 1,
     argsOf: (_id, dir) => [
-      `--max-memory-mb=${LIMIT_MIB}`,
+      `--max-memory-mb=${limitMib}`,
       ...(hasTls ? [`--certs=${writeCertificates(path.join(dir, 'certs'), nodeCertificate())}`] : []),
     ],
   });
@@ -252,7 +264,8 @@ export async function checkCrowd(
   protocol: Protocol,
   { hasTls = false, writesFirst = false }: CrowdOptions = {},
 ): Promise<void> {
-  const cluster = await startSmallNode(t, hasTls);
+  const { limitMib = LIMIT_MIB } = crowd;
+  const cluster = await startSmallNode(t, hasTls, limitMib);
   const node = cluster.nodes[0]!;
   const client = await cluster.client({ timeoutMs: 120_000 });
   const request = (await crowd.prepare(client))[protocol]!;
@@ -279,6 +292,8 @@ export async function checkCrowd(
     await crowd.change(client);
   }
   if (crowd.reads === 'late') await untilSettled(node);
+  const isUnbounded = crowd.isUnbounded === true || writesFirst;
+  if (crowd.consumes === true) await checkUnsent(t, node, isUnbounded ? Infinity : limitMib / 4);
   t.equal((await fetch(`${node.url}/healthz`)).status, 200, 'the node is healthy meanwhile');
   t.equal(await client.push('other', 1), 1, 'a small request is served meanwhile');
   await bystander.nextRound();
@@ -289,9 +304,20 @@ export async function checkCrowd(
   if (writesFirst)
     await until('the pushes', async () => (await client.size('out').catch(() => 0)) === 4 * crowd.callers);
   await bystander.check();
-  const isUnbounded = crowd.isUnbounded === true || writesFirst;
   const bytesEach = Math.max(crowd.answerBytes, pushes.length);
-  checkPeak(t, node, isUnbounded ? allowedMib(crowd.callers, bytesEach) : (crowd.maxMib ?? LIMIT_MIB));
+  // The formula of docs/sizing.md for many large pops and moves.
+  const moreMib = crowd.consumes === true ? Math.round((64 * crowd.answerBytes) / 2 ** 20) : 0;
+  checkPeak(t, node, isUnbounded ? allowedMib(crowd.callers, bytesEach, limitMib) : limitMib + moreMib);
+}
+
+/** Checks that the consumers are slow for the node, and that it stops serving them. Replies in work count as well. */
+async function checkUnsent(t: Test, node: TestNode, maxMib: number): Promise<void> {
+  const unsentBytes = async (): Promise<number> =>
+    Number(/^cordwood_unsent_bytes (\d+)/m.exec(await metricsOf(node))![1]);
+  await until('replies that the kernel has not taken', async () => (await unsentBytes()) > 0);
+  await untilSettled(node);
+  const unsentMib = Math.round((await unsentBytes()) / 2 ** 20);
+  t.ok(unsentMib <= maxMib, `${unsentMib} of ${maxMib} MiB of replies are unsent`);
 }
 
 function checkLedger(t: Test, ledger: readonly string[], count: number): void {
@@ -319,6 +345,21 @@ export async function checkConsumers(t: Test, kind: 'stack' | 'queue'): Promise<
   checkLedger(t, ledger, 200);
   await bystander.check();
   checkPeak(t, cluster.nodes[0]!, allowedMib(200, 2 * MB));
+}
+
+/** Lets 150 clients of the library each push a value of 3 MB at the same moment, and checks the node's memory. */
+export async function checkProducers(t: Test): Promise<void> {
+  const cluster = await startSmallNode(t, false);
+  const clients = await Promise.all(times(150, () => cluster.client({ timeoutMs: 120_000 })));
+  const bystander = await startBystander(t, await cluster.client());
+  const value = record(3 * MB);
+  const sizes = await Promise.all(clients.map((client) => client.push('s', value)));
+  t.strictSame(
+    sizes.toSorted((a, b) => a - b),
+    times(150, (n) => n + 1),
+  );
+  await bystander.check();
+  checkPeak(t, cluster.nodes[0]!, LIMIT_MIB);
 }
 
 export function peakMibOf({ pid }: TestNode): number {
@@ -379,12 +420,17 @@ function answerOf(
   });
 }
 
+async function metricsOf({ url }: TestNode): Promise<string> {
+  return (await fetch(`${url}/metrics`)).text();
+}
+
 /** Waits until the node's unsent and waiting work is the same in ten scrapes in a row. */
 async function untilSettled(node: TestNode): Promise<void> {
   const seen: string[] = [];
   await until('the node to settle', async () => {
-    const metrics = await (await fetch(`${node.url}/metrics`)).text();
-    seen.push(metrics.match(/^cordwood_(unsent_bytes|requests_waiting_for_memory).*/gm)!.join());
+    seen.push(
+      (await metricsOf(node)).match(/^cordwood_(unsent_bytes|requests_waiting_for_memory).*/gm)!.join(),
+    );
     return seen.length >= 10 && new Set(seen.slice(-10)).size === 1;
   });
 }
