@@ -32,7 +32,7 @@ type StepsOf = (finding: AdvisedFinding) => readonly string[];
 
 const WAIT = (): string[] => ['Wait: this condition clears automatically.'];
 const FREE_MEMORY: StepsOf = () => ['Remove data, or give all nodes more memory, one after the other.'];
-const MEND_BACKUP: StepsOf = ({ node }) => [
+const REPAIR_BACKUP: StepsOf = ({ node }) => [
   `Check that node ${node} can reach the backup bucket or directory, ` +
     'and has permission to list, read, write and delete there.',
   'Until the continuous backup works again, make backup files with cordwood backup.',
@@ -246,8 +246,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'Retry the failed values with cordwood move, or discard them with cordwood drop.',
   ],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk that holds the audit log of node ${node}.`],
-  BACKUP_BEHIND: MEND_BACKUP,
-  BACKUP_FAILING: MEND_BACKUP,
+  BACKUP_BEHIND: REPAIR_BACKUP,
+  BACKUP_FAILING: REPAIR_BACKUP,
   BACKUP_SHARED: () => [
     'List the backup histories with cordwood inspect. If this cluster ' +
       'lacks your data, restore the history that contains it.',

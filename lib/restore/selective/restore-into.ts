@@ -206,7 +206,7 @@ async function restorePart(
         // A replacement may have freed the space for the guards. Its plan does not depend on what it has deleted.
         await progress.claimGuards(items).catch(failed);
         if (done === null) await progress.begin(options.onlyMissing === true ? items : []).catch(failed);
-        // An undo must still bring back what a deletion has taken from a counter that is kept.
+        // An undo must still restore what a deletion has taken from a counter that is kept.
         const added = items.filter(
           ({ copy, existing }) => copy.accumulates !== undefined && existing !== 'kept',
         );

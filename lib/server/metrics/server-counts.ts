@@ -47,7 +47,7 @@ type HttpCount = [labels: { method: string; route: string; status: string }, cou
 export class HttpTotals {
   /** Requests that `--tls require` would have refused. */
   plain: number = 0;
-  /** Reads and writes of data that were carried out, and those that were not or whose outcome is unknown. */
+  /** Reads and writes of data that were executed, and those that were not or whose outcome is unknown. */
   answered: number = 0;
   refused: number = 0;
   /** Open WebSockets of dashboards. */
@@ -85,7 +85,7 @@ export class HttpTotals {
   }
 }
 
-/** Statuses from this one on mean that a request was not carried out, or that its outcome is unknown. */
+/** Statuses from this one on mean that a request was not executed, or that its outcome is unknown. */
 const FIRST_REFUSAL = 64;
 /** Questions about the node are always answered at once, so they are not counted as answered requests. */
 const ABOUT_THE_NODE = [Kind.ping, Kind.status, Kind.admin, Kind.login];

@@ -472,7 +472,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     }
   }
 
-  /** Carries out a command that creates its stack if there is none. */
+  /** Executes a command that creates its stack if there is none. */
   #add(op: number, found: SlabStack | undefined, bytes: Uint8Array, out: ByteWriter): number {
     if (op === StackOp.create && found !== undefined) return answerNil(out, Status.exists);
     const reader = this.#reader;
