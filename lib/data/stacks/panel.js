@@ -1,14 +1,18 @@
-import { asText, ask, messageOf } from '../../server/ui/page/api.js';
-import { closeView, openDialog, updateDialog } from '../../server/ui/page/dialog.js';
+import { asText, ask, messageOf, Refused } from '../../server/ui/page/api.js';
+import { closeView, openDialog, updateDialog, whenDialogCloses } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, indented, jsonTokens } from '../../server/ui/page/format.js';
+import { count, counted, indented } from '../../server/ui/page/format.js';
 import { valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
+import { Pile } from '../../server/ui/page/stacks/pile.js';
 import { stackPath } from '../../server/ui/page/stacks/stack-calls.js';
 import { clearStackForm, stackForm } from '../../server/ui/page/stacks/stack-form.js';
+import { rangePath, valuesIn } from '../../server/ui/page/stacks/stack-values.js';
+import { readStackWork, stackWorkView } from '../../server/ui/page/stacks/stack-work.js';
 import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
+/** @import { StackWork } from '../../server/ui/page/stacks/stack-work.js' */
 
 /** @typedef {Named & { readonly size: number }} Sized */
 
@@ -19,19 +23,54 @@ export const panel = {
   path: 'stacks',
   facts: ({ size }) => counted(size, 'value'),
   open: openStack,
+  follow: followLink,
 };
 
 const PAGE = 20;
+const POLL_MS = 500;
+const STATUS_TIMEOUT_MS = 4_000;
+/** Stands for the log if the user may not see the node's status. The pile then changes only after the user's own actions. */
+const HIDDEN_LOG = { commitIndex: 0, leader: 0 };
 
-/** @typedef {{ start: number, size: number, values: string[], next: string | null }} Page */
+let openings = 0;
+
+/** @typedef {{ start: number, values: string[], next: string | null }} Page */
 
 /**
- * @param {Sized} stack
+ * @param {string} name
+ * @param {URLSearchParams} _query
+ * @param {readonly string[]} rights
+ */
+function followLink(name, _query, rights) {
+  const link = location.hash;
+  openStack({ name }, rights, () => undefined);
+  // Otherwise the same link could not be followed again.
+  whenDialogCloses(() => location.hash === link && location.replace('#names'));
+}
+
+/**
+ * @param {Named} stack
  * @param {readonly string[]} rights
  * @param {(stack: Sized | null) => void} onNews
  */
-function openStack({ name, size }, rights, onNews) {
+function openStack({ name }, rights, onNews) {
   clearStackForm();
+  /** @type {number | null | undefined} */
+  let size;
+  const pile = new Pile(rights.includes('admin'), () => {
+    if (pile.size !== size) {
+      size = pile.size;
+      onNews(typeof size === 'number' ? { name, size } : null);
+    }
+    updateDialog();
+  });
+  /** @type {StackWork | null} */
+  let work = null;
+  const refresh = async () => {
+    pile.invalidate();
+    work = await readStackWork(name);
+    updateDialog();
+  };
   /** @type {Page | null} */
   let page = null;
   /**
@@ -63,20 +102,22 @@ function openStack({ name, size }, rights, onNews) {
     ),
   ];
   const onWrite = async () => {
+    pile.invalidate();
     // The result of the write already says if the cluster is unavailable, or the stack is gone.
     /** @type {Sized | null} */
     const stack = await ask(stackPath(name)).catch(() => null);
     if (stack === null) return;
-    size = stack.size;
     page = null;
     onNews(stack);
     updateDialog();
   };
+  const id = `stack-dialog-${++openings}`;
   /** @type {ReturnType<typeof openDialog>} */
   const attempt = openDialog(name, () => [
-    h('p', null, counted(page?.size ?? size, 'value')),
-    stackForm('dialog-stack', { name, onWrite }),
-    page === null ? buttons(button('Show all values', () => turnTo(0))) : pageView(page),
+    h('div', { key: name, id }, stackForm('dialog-stack', pile.view(), { name, onWrite })),
+    h('div', null, work !== null && stackWorkView(work)),
+    buttons(button('Refresh', refresh), page === null && button('Show all values', () => turnTo(0))),
+    page !== null && pageView(page),
     closeView(
       rights.includes('write') &&
         removeButton('Drop this stack …', {
@@ -91,6 +132,28 @@ function openStack({ name, size }, rights, onNews) {
         }),
     ),
   ]);
+  void refresh();
+  void followLog(pile, name, () => document.getElementById(id) !== null);
+}
+
+/**
+ * Keeps a pile current. The node reports its status without asking other nodes.
+ *
+ * @param {Pile} pile
+ * @param {string} name
+ * @param {() => boolean} isOpen
+ */
+async function followLog(pile, name, isOpen) {
+  let isDenied = false;
+  const progressOf = () =>
+    ask('v1/status', { timeoutMs: STATUS_TIMEOUT_MS }).catch((error) => {
+      isDenied = error instanceof Refused && [401, 403].includes(error.status);
+      return isDenied ? HIDDEN_LOG : null;
+    });
+  while (isOpen()) {
+    if (!document.hidden) pile.follow(name, isDenied ? HIDDEN_LOG : await progressOf());
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
 }
 
 /**
@@ -100,29 +163,8 @@ function openStack({ name, size }, rights, onNews) {
  * @returns {Promise<Page>}
  */
 async function pageOf(name, start, after) {
-  const query = new URLSearchParams({ after, limit: String(PAGE) });
   /** @type {string} */
-  const answer = await ask(`${stackPath(name)}/range?${query}`, { read: asText });
-  const { size, next } = JSON.parse(answer);
-  return { start, size, next, values: valuesIn(answer).map((json) => indented(json)) };
-}
-
-/**
- * Returns the JSON of each value in a page. Parsing them would round large numbers.
- *
- * @param {string} answer
- */
-function valuesIn(answer) {
-  const list = answer.slice(answer.indexOf('[') + 1, answer.lastIndexOf(']'));
-  const values = [];
-  let [depth, from] = [0, 0];
-  for (const [token, index] of jsonTokens(list)) {
-    if (token === '[' || token === '{') depth++;
-    else if (token === ']' || token === '}') depth--;
-    else if (token === ',' && depth === 0) {
-      values.push(list.slice(from, index));
-      from = index + 1;
-    }
-  }
-  return list === '' ? [] : [...values, list.slice(from)];
+  const answer = await ask(rangePath(name, { after, limit: String(PAGE) }), { read: asText });
+  const { next } = JSON.parse(answer);
+  return { start, next, values: valuesIn(answer).map((json) => indented(json)) };
 }

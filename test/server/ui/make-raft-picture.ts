@@ -20,6 +20,7 @@ try {
   const connected = cluster.nodes.find((node) => node !== isolated)!;
   const page = await browser.open(`${connected.url}/ui/#raft`, { viewport: { width: WIDTH, height: 1_400 } });
   await page.getByLabel('Stack name').fill('1');
+  await page.locator('.pile li').first().waitFor();
   await page.getByLabel('Text to push').fill('50');
   await page.getByRole('button', { name: 'Push' }).click();
   await page.getByText('The stack now has').waitFor();

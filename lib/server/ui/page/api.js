@@ -18,17 +18,26 @@ export class Refused extends Error {
 export const asText = (/** @type {string} */ text) => text;
 
 /**
+ * Ends the download of a long response. `onCut` then gets the length of the whole response.
+ *
+ * @typedef {{ maxBytes: number, onCut: (bytes: number) => unknown }} Cut
+ */
+
+/** Assumed for a response that was cut, if a proxy has removed or changed its length. */
+const LARGE_RESPONSE_BYTES = 4 * 2 ** 20;
+
+/**
  * Sends a request to the node from which this page came. Paths are relative to the page, because a proxy may put
  * something in front.
  *
  * @param {string} path such as `v1/members`
- * @param {{ method?: string, body?: object, idempotencyKey?: string, timeoutMs?: number, read?: (text: string) => unknown }} [options]
+ * @param {{ method?: string, body?: object, idempotencyKey?: string, timeoutMs?: number, read?: (text: string) => unknown, cut?: Cut }} [options]
  * @returns {Promise<any>} undefined if the answer is empty
  * @throws {Refused}
  */
 export async function ask(
   path,
-  { method = 'GET', body, idempotencyKey, timeoutMs = 10_000, read = JSON.parse } = {},
+  { method = 'GET', body, idempotencyKey, timeoutMs = 10_000, read = JSON.parse, cut } = {},
 ) {
   // Browsers resolve these even if they are escaped: discarding `queues/./failed` would drop the queue named "failed".
   if (/\/\.\.?(\/|$)/.test(path.split('?')[0] ?? ''))
@@ -55,7 +64,7 @@ export async function ask(
       },
       ...(body && { body: JSON.stringify(body) }),
     });
-    text = await answer.text();
+    text = await (cut !== undefined && answer.ok ? beginningOf(answer, cut) : answer.text());
   } catch {
     throw new Refused('This node is not responding.', 0, 'NO_ANSWER', method !== 'GET');
   }
@@ -64,6 +73,27 @@ export async function ask(
   if (answer.ok) return text === '' ? undefined : read(text);
   const { code, message, outcome } = errorOf(text);
   throw new Refused(message, answer.status, code, method !== 'GET' && outcome !== 'not_applied');
+}
+
+/**
+ * @param {Response} answer
+ * @param {Cut} cut
+ */
+async function beginningOf({ body, headers }, { maxBytes, onCut }) {
+  if (body === null) return '';
+  const reader = body.getReader();
+  const decoder = new TextDecoder();
+  let text = '';
+  for (let left = maxBytes; left >= 0;) {
+    const { done, value } = await reader.read();
+    if (done) return text;
+    text += decoder.decode(value.subarray(0, left), { stream: true });
+    left -= value.length;
+  }
+  await reader.cancel();
+  const length = headers.has('content-encoding') ? null : headers.get('content-length');
+  onCut(Number(length ?? LARGE_RESPONSE_BYTES));
+  return text;
 }
 
 /** @param {string} text */

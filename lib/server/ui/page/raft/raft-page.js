@@ -1,9 +1,10 @@
 import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
 import { pageOf } from '../nodes.js';
-import { openPage } from '../page.js';
+import { openPage, updatePage } from '../page.js';
 import { panels } from '../panels.js';
-import { clearStackForm, stackForm } from '../stacks/stack-form.js';
+import { Pile } from '../stacks/pile.js';
+import { clearStackForm, enteredName, stackForm } from '../stacks/stack-form.js';
 import { button, faultView } from '../widgets.js';
 import { guideView, summaryView, timelineView } from './explanations.js';
 import { legendView, logGridView, logsIn, SHOWN_ENTRIES } from './log-grid.js';
@@ -13,6 +14,7 @@ import { LogPoller } from './log-poller.js';
 /** @import { Session } from '../login.js' */
 
 export const RAFT_LINK = '#raft';
+const FORM_ID = 'raft-stack';
 const POLL_MS = 500;
 const TIMEOUT_MS = 4_000;
 
@@ -60,6 +62,7 @@ export function openRaftPage(session) {
 
   clearStackForm();
   const hasStacks = panels.some(({ path }) => path === 'stacks');
+  const pile = new Pile(true, updatePage);
   const logsView = () => [
     h(
       'div',
@@ -85,8 +88,8 @@ export function openRaftPage(session) {
       h(
         'div',
         { class: 'raft-live' },
+        hasStacks && h('aside', null, h('h2', null, 'Stack'), stackForm(FORM_ID, pile.view())),
         h('div', null, shown.length > 0 && logsView()),
-        hasStacks && h('aside', null, h('h2', null, 'Stack'), stackForm('raft-stack')),
       ),
       shown.length > 0 && h('div', { class: 'raft-columns' }, timelineView(shown), guideView()),
     ),
@@ -104,6 +107,7 @@ export function openRaftPage(session) {
     try {
       const own = await loadLog();
       if (own.state === 'up') members = [own, ...own.peers].map(({ id }) => id).sort((a, b) => a - b);
+      if (!isFrozen) pile.follow(enteredName(FORM_ID), own.state === 'up' ? own : null);
       const reports = await poller.poll(own, members);
       if (isFrozen) return;
       shown = reports;
@@ -111,6 +115,7 @@ export function openRaftPage(session) {
     } catch (error) {
       if (isFrozen) return;
       fault = messageOf(error);
+      pile.follow(enteredName(FORM_ID), null);
       if (error instanceof Refused && [401, 403].includes(error.status)) shown = [];
       else fault += ' This view is out of date: open the dashboard of another node.';
     } finally {

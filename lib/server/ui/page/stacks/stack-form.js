@@ -6,6 +6,7 @@ import { updatePage } from '../page.js';
 import { button, buttons, field, form } from '../widgets.js';
 import { isUnresolved, mustKeep, StackCalls } from './stack-calls.js';
 
+/** @import { Content } from '../element.js' */
 /** @import { Session } from '../login.js' */
 /** @import { Call } from './stack-calls.js' */
 
@@ -57,12 +58,13 @@ addEventListener('beforeunload', (event) => {
 });
 
 /**
- * The buttons Push, Pop and Top, with their results.
+ * The buttons Push, Pop and Top, with the picture of the stack and their results.
  *
  * @param {string} id a prefix for the IDs of the fields
+ * @param {Content} picture
  * @param {{ name: string, onWrite: () => unknown }} [stack] By default, the user enters a name.
  */
-export function stackForm(id, stack) {
+export function stackForm(id, picture, stack) {
   const obstacle = whyNoWrites();
   const start = async (/** @type {Call['operation']} */ operation) => {
     const [name, value] = ['name', 'value'].map(
@@ -91,8 +93,18 @@ export function stackForm(id, stack) {
       ),
       obstacle !== null && h('p', { class: 'small' }, obstacle),
     ),
+    picture,
     callsView(shown, stack?.onWrite),
   );
+}
+
+/**
+ * Returns the name that the user has entered in a form.
+ *
+ * @param {string} id as for `stackForm`
+ */
+export function enteredName(id) {
+  return /** @type {HTMLInputElement | null} */ (document.getElementById(`${id}-name`))?.value ?? '';
 }
 
 /** The popped values and the unresolved write, for the overview. Their dialog may be closed, and their stack dropped. */
