@@ -79,6 +79,8 @@ rule('a node that has given up its repair for a leader votes', {
   yes: {
     "for that leader's log": (n) => n.grants({ lastIndex: 5, lastTerm: 1 }),
     'for a newer log': (n) => n.grants({ lastIndex: 3, lastTerm: 2, term: 3 }),
+    'after its repair has failed': () =>
+      answered(inexact().do((core) => core.abandonRepair())).grants({ lastIndex: 5, lastTerm: 1 }),
     'for its own exact end': () => answered(emptied(EXACT)).grants({ lastIndex: 2, lastTerm: 1 }),
   },
   no: {
