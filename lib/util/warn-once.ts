@@ -21,9 +21,9 @@ export function warnOnce(code: string, message: string, topic: string = code): v
   emit(code, message);
 }
 
-/** For a fault that can end and return, unlike a mistake in the program: repeats of its code are only rate-limited. */
-export function warnOfFault(code: string, message: string): void {
-  if (repeats.admits(code, performance.now())) emit(code, message);
+/** For a fault that can end and return, unlike a mistake in the program: repeats of its `topic` are only rate-limited. */
+export function warnOfFault(code: string, message: string, topic: string = code): void {
+  if (repeats.admits(topic, performance.now())) emit(code, message);
 }
 
 /** Passes this thread's warnings to `send`. A program's listeners do not hear those that a worker thread emits. */

@@ -52,7 +52,7 @@ export class WorkerRetries {
 
   #warn(code: string, what: string, cause: unknown): void {
     const why = cause === undefined ? '' : `: ${describeFailure(cause)}`;
-    warnOfFault(code, `a worker of the stack ${JSON.stringify(this.#stack)} ${what}${why}`);
+    warnOfFault(code, `a worker of the stack ${JSON.stringify(this.#stack)} ${what}${why}`, what);
   }
 }
 

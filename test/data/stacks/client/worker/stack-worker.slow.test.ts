@@ -5,9 +5,10 @@ import t, { type Test } from '../../../../support/tap.ts';
 import { Client } from '../../../../../lib/built-in/client.ts';
 import { LockOp } from '../../../../../lib/data/locks/operations.ts';
 import type { StackHandlerContext } from '../../../../../lib/data/stacks/client/worker/work-options.ts';
+import { WorkerRetries } from '../../../../../lib/data/stacks/client/worker/worker-retries.ts';
 import { StackOp } from '../../../../../lib/data/stacks/operations.ts';
 import { RepeatLimiter } from '../../../../../lib/util/repeat-limiter.ts';
-import { pause } from '../../../../../lib/util/runtime.ts';
+import { pause, systemRuntime } from '../../../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../../../protocol/errors.ts';
 import { onSlowLink } from '../../../../client/support/workers/faults.ts';
 import { STACK } from '../../../../client/support/workers/kinds.ts';
@@ -64,6 +65,43 @@ t.test('a worker does not warn of a value that its own first attempt has removed
   const worker = stack.work((value) => value === 'a' || fail(), { signal, onError: () => undefined });
   await cluster.run(5000);
   t.strictSame([await stop(worker), lost.size, warnings], [{ s: [], 's/failed': ['rotten'] }, 2, []]);
+});
+
+for (const isAlone of [true, false])
+  t.test(
+    `a deletion outlasts the lease, while ${isAlone ? 'its worker is cut off' : 'all nodes are down'}`,
+    async (t) => {
+      const warnings = warningsOf(t);
+      const { cluster, client, signal, stop } = await start(['a']);
+      let [runs, isCutOff] = [0, false];
+      const stack = intercepted(client, 's', (_, send) => (isCutOff ? unknown() : send()));
+      const handle = (): void => {
+        if (runs++ > 0) return;
+        isCutOff = true;
+        if (!isAlone) for (const node of cluster.nodes) node.crash(false);
+      };
+      const workers = [stack.work(handle, { signal, leaseMs: 5000 })];
+      await cluster.until('the handler', () => runs > 0, 5000);
+      workers.push(cluster.client().stack('s').work(handle, { signal, leaseMs: 5000 }));
+      await cluster.run(20_000);
+      isCutOff = false;
+      for (const node of cluster.nodes) node.start();
+      await cluster.run(20_000);
+      t.equal(runs, isAlone ? 2 : 1);
+      t.match(
+        warnings,
+        isAlone ? [/has lost its lease, so the values in progress may be handled again/] : [],
+      );
+      t.strictSame(await stop(...workers), { s: [] });
+    },
+  );
+
+t.test('one warning about the lease does not silence another', async (t) => {
+  const warnings: string[] = [];
+  t.capture(process, 'emitWarning', (text) => void warnings.push(String(text)));
+  const retries = new WorkerRetries(systemRuntime, 's', new AbortController().signal);
+  for (const what of ['is late', 'repeats a value', 'is late']) retries.warnOfLease(what);
+  t.match(warnings, [/is late/, /repeats a value/]);
 });
 
 t.test('a worker keeps its ID, uses no name twice, and releases its lock only at its end', async (t) => {
