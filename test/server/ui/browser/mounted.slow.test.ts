@@ -117,6 +117,7 @@ t.test(
       await page.getByRole('form', { name: 'Stack' }).textContent(),
       /^TopA dashboard .* cannot push or pop/,
     );
+    await page.locator('.pile li', { hasText: '"oak"' }).waitFor();
     await page.getByRole('button', { name: 'Top', exact: true }).click();
     t.equal(await page.getByRole('dialog').getByLabel('Value').textContent(), '"oak"');
     await page.keyboard.press('Escape');

@@ -205,9 +205,13 @@ t.test("a stack's dialog shows its workers, and links to its failed values", { s
   await worker;
 });
 
-t.test('a user who is confined to a namespace sees the pile change', { skip }, async () => {
-  await client.push('own', 'oak');
+t.test("the pile works in a namespace, and without the node's status", { skip }, async () => {
   const page = await open('tenant', '#stacks/own');
+  await shows(page, 'No such stack yet');
+  await client.push('own', 'oak');
+  await shows(page, '"oak"|1 value');
+  await page.route('**/v1/status', (route) => route.fulfill({ status: 403, body: 'refused by a proxy' }));
+  await page.reload();
   await shows(page, '"oak"|1 value');
   await page.getByLabel('Text to push').fill('ash');
   await page.keyboard.press('Enter');
