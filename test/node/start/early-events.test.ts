@@ -83,7 +83,8 @@ t.test('a node whose vote becomes durable while its services start still leads',
       },
     }),
   };
-  const machine = (): StackMachine => Object.assign(new StackMachine(), { [SERVICE]: slowStarter });
+  const machine = (): StackMachine =>
+    Object.defineProperty(new StackMachine(), SERVICE, { value: slowStarter });
   const simulation = new SimulatedCluster({ nodes: 1, machine });
   await simulation.run(20_000);
   t.equal(termAtStart, 1, 'the node has voted during the start');
