@@ -240,10 +240,11 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
   STACK_NO_WORKER: () => [
     "Start the stack's workers, or check that they use the name in the message and can reach the cluster.",
+    'If a worker is running, check whether its handler blocks the event loop for longer than leaseMs.',
   ],
   STACK_FAILED_VALUES: () => [
     "Find the handler's errors in the output of the workers, and fix their cause.",
-    'Retry the failed values with cordwood move, or discard them with cordwood drop.',
+    'Retry one failed value with cordwood move NAME/failed NAME, or discard all with cordwood drop NAME/failed.',
   ],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk that holds the audit log of node ${node}.`],
   BACKUP_BEHIND: REPAIR_BACKUP,

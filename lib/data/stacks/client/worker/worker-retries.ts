@@ -50,7 +50,14 @@ export class WorkerRetries {
     this.#warn('CORDWOOD_WORKER_LEASE_LOST', `${what}. ${advice}`, cause);
   }
 
-  #warn(code: string, what: string, cause: unknown): void {
+  warnOfUnconfirmed(): void {
+    this.#warn(
+      'CORDWOOD_WORKER_LEASE_LOST',
+      'has stopped before the cluster confirmed the outcome of a value, so the next worker may handle it again',
+    );
+  }
+
+  #warn(code: string, what: string, cause?: unknown): void {
     const why = cause === undefined ? '' : `: ${describeFailure(cause)}`;
     warnOfFault(code, `a worker of the stack ${JSON.stringify(this.#stack)} ${what}${why}`, what);
   }

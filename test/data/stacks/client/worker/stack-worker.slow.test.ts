@@ -96,6 +96,24 @@ for (const isAlone of [true, false])
     },
   );
 
+for (const ending of ['returns', 'throws'])
+  t.test(
+    `a worker that stops in an outage says that it gives up a value whose handler ${ending}`,
+    async (t) => {
+      const warnings = warningsOf(t);
+      const { cluster, client } = await start(['a']);
+      const stopping = new AbortController();
+      const handle = (): void => {
+        for (const node of cluster.nodes) node.crash(false);
+        stopping.abort();
+        if (ending === 'throws') fail();
+      };
+      const options = { signal: stopping.signal, leaseMs: 3000, onError: () => undefined };
+      await cluster.settle(client.stack('s').work(handle, options));
+      t.match(warnings, [/"s" has stopped before the cluster confirmed the outcome of a value/]);
+    },
+  );
+
 t.test('one warning about the lease does not silence another', async (t) => {
   const warnings: string[] = [];
   t.capture(process, 'emitWarning', (text) => void warnings.push(String(text)));
