@@ -35,7 +35,8 @@ export function parseTakenName(name: string): TakenName | null {
   return { stack: parts[1]!, workerId: parts[2]!, serial: Number(parts[3]) };
 }
 
-function canNameLock(stack: string): boolean {
+/** Whether a stack of this name can have workers. */
+export function canNameLock(stack: string): boolean {
   return Buffer.byteLength(stack) <= MAX_WORKED_NAME_BYTES && !stack.includes('\0');
 }
 

@@ -1,6 +1,6 @@
 import { unlessLost } from '../../bytes/paging/bad-pages.ts';
 import { Stacks } from '../../data/stacks/operations.ts';
-import { parseTakenName } from '../../data/stacks/worker-names.ts';
+import { canNameLock, parseTakenName } from '../../data/stacks/worker-names.ts';
 import { type CopySource, itemsIn } from '../../operations/data-copy.ts';
 import { counted } from '../../util/text.ts';
 
@@ -23,7 +23,8 @@ export class ValuesInProgress {
 
   /** Counts those of a backup. */
   addAll(source: CopySource): this {
-    for (const stack of this.#chosen)
+    // The prefix of a name that is too long for a worker could exceed the limit for names.
+    for (const stack of [...this.#chosen].filter(canNameLock))
       unlessLost(() => {
         for (const { name, size } of itemsIn(source, Stacks.list, { prefix: `${stack}/taken/` }))
           if (parseTakenName(name as string)?.stack === stack) this.add(name as string, size as number);

@@ -36,7 +36,14 @@ await t.test('an export says how many it omits, and its remedy includes them', a
   t.strictSame(await contentsOf(clientOf('copy')), everything);
 });
 
-await t.test('so does an import', async (t) => {
+await t.test('a stack whose name is too long for a worker is exported', async (t) => {
+  const name = 'x'.repeat(1024);
+  await clientOf('long').push(name, 1);
+  const flags = ['--namespace', 'long', '--stack', name];
+  t.match(await cordwood('export', path.join(dir, 'long'), ...flags), { code: 0 });
+});
+
+await t.test('an import says how many it omits', async (t) => {
   await cordwood('export', path.join(dir, 'all'));
   const imported = (name: string) =>
     cordwood(
