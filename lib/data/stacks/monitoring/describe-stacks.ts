@@ -1,11 +1,12 @@
 import { DEFAULT_NAMESPACE } from '../../../../protocol/namespaces.ts';
 import type { Labels, MetricSink } from '../../../operations/metric-sink.ts';
-import type { NamespaceStacks } from './survey-stacks.ts';
+import { type NamespaceStacks, withinTotalLimit } from './survey-stacks.ts';
 
 const STATES = ['waiting', 'taken', 'failed'] as const;
 
-export function describeStacks(to: MetricSink, surveys: readonly NamespaceStacks[]): void {
-  if (surveys.length === 0) return;
+export function describeStacks(to: MetricSink, all: readonly NamespaceStacks[]): void {
+  if (all.length === 0) return;
+  const surveys = withinTotalLimit(all);
   const values: [Labels, number][] = [];
   const workers: [Labels, number][] = [];
   for (const { namespace = DEFAULT_NAMESPACE, described } of surveys)

@@ -5,10 +5,17 @@ import type { NodeService, ServiceDefinition, ServiceDeps } from '../../../node/
 import type { Finding } from '../../../util/finding.ts';
 import { isReplicaCurrent } from '../../../work-health/current-replica.ts';
 import { STACK_DIRECTORY, type StackDirectory } from '../state/stack-directory.ts';
+import { failedNameOf } from '../worker-names.ts';
 import { stackFindings } from './stack-findings.ts';
-import { type NamespaceStacks, type StackSources, type StackSurvey, surveyStacks } from './survey-stacks.ts';
+import {
+  hasFailures,
+  type NamespaceStacks,
+  type StackSources,
+  type StackSurvey,
+  surveyStacks,
+} from './survey-stacks.ts';
 
-/** A caller waits for the survey of so many stacks, in all namespaces together. That usually takes less than a millisecond. */
+/** A caller waits for the survey of so many stacks, in all namespaces together. That takes a few milliseconds at most. */
 const MAX_AWAITED_STACKS = 5000;
 /** A lock and a namespace take about as long as so many stacks. */
 const [STACKS_PER_LOCK, STACKS_PER_NAMESPACE] = [5, 20];
@@ -35,7 +42,7 @@ interface Watched extends StackSources {
 }
 
 /**
- * Surveys the stacks of this node's replica, and only when somebody asks. Small namespaces are surveyed at once. For a large one,
+ * Surveys the stacks of this node's replica, and only when somebody asks, as the node's own warnings do every 15 s. Small namespaces are surveyed at once. For a large one,
  * the caller gets the last survey, and starts the next, which runs in slices with long pauses.
  */
 export class StackMonitor implements NodeService {
@@ -58,7 +65,9 @@ export class StackMonitor implements NodeService {
   }
 
   findings(onlyCheap = false): Finding[] {
-    return !onlyCheap && isReplicaCurrent(this.#node) ? stackFindings(this.survey()) : [];
+    if (onlyCheap || !isReplicaCurrent(this.#node) || !this.#findNamespaces()) return [];
+    this.#beginPasses();
+    return stackFindings([...this.#watched.values()].flatMap(withCurrentFailures));
   }
 
   stop(): void {
@@ -113,7 +122,7 @@ export class StackMonitor implements NodeService {
     this.#cancelSlice = runtime.timer(restMs, () => this.#runSlice(), true);
   }
 
-  /** Namespaces take turns, so that one with a million stacks does not hold up the others. */
+  /** Large namespaces take turns, so that one with a million stacks does not hold up the others. A small one is finished first. */
   #runSlice(): void {
     const { runtime } = this.#node;
     const beganMs = runtime.now();
@@ -125,9 +134,13 @@ export class StackMonitor implements NodeService {
     const line = [...this.#watched.values()].filter(({ pass }) => pass !== null);
     for (let steps = 0; steps < MAX_STEPS_PER_SLICE && line.length > 0; steps++) {
       const watched = line.shift()!;
-      if (this.#step(watched)) line.push(watched);
-      this.#watched.delete(watched.stacks);
-      this.#watched.set(watched.stacks, watched);
+      const continues = this.#step(watched);
+      if (continues && costOf(watched) <= MAX_AWAITED_STACKS) line.unshift(watched);
+      else {
+        if (continues) line.push(watched);
+        this.#watched.delete(watched.stacks);
+        this.#watched.set(watched.stacks, watched);
+      }
       if (runtime.now() - beganMs >= SLICE_MS) break;
     }
     const endedMs = runtime.now();
@@ -155,6 +168,15 @@ export class StackMonitor implements NodeService {
       this.#node.logger.warn({ err: error }, 'the stacks cannot be read, so they are not monitored');
     this.#hasWarned = true;
   }
+}
+
+/** Someone who has just removed the failed values must not be told of them by an older survey. */
+function withCurrentFailures({ namespace, latest, stacks }: Watched): NamespaceStacks[] {
+  if (latest === null) return [];
+  const described = latest.described.map((one) =>
+    hasFailures(one) ? { ...one, failed: stacks.sizeOf(failedNameOf(one.name)) ?? 0 } : one,
+  );
+  return [{ namespace, described, omitted: latest.omitted }];
 }
 
 function costOf({ stacks, locks }: StackSources): number {

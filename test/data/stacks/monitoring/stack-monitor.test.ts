@@ -187,3 +187,52 @@ for (const [name, restart] of Object.entries(RESTARTS))
       );
     }
   });
+
+t.test('all namespaces together describe a bounded number of stacks', async (t) => {
+  const namespaces = Object.fromEntries(Array.from({ length: 25 }, (_, i) => [`n${i}`, new Namespace(200)]));
+  namespaces['n24']!.stack(StackOp.push, 'customer/7/failed', 1);
+  const { node, monitor, runSlices } = nodeOf(namespaces);
+  const settled = (): Record<string, number> => (monitor.survey(), runSlices(), seriesOf(monitor));
+  t.equal(Object.keys(settled()).length, 25 * (200 * 4 + 1));
+
+  namespaces['more'] = new Namespace(1);
+  node.state.appliedIndex++;
+  const omitted = Object.fromEntries(Object.keys(namespaces).map((name) => [`${name} omitted`, 200]));
+  t.strictSame(settled(), {
+    ...omitted,
+    'more omitted': 1,
+    'n24 omitted': 199,
+    ...figures('n24 customer/7', 0, 0, 1),
+  });
+
+  for (const namespace of Object.values(namespaces))
+    for (let i = 0; i < 200; i++) namespace.stack(StackOp.push, `customer/${i}/failed`, 1);
+  namespaces['more'].stack(StackOp.push, `customer/0/taken/${WORKER_ID}/1`, 1);
+  node.state.appliedIndex++;
+  const series = settled();
+  t.equal(Object.keys(series).length, 5000 * 4 + 26);
+  t.has(series, figures('more customer/0', 0, 1, 1), 'a stack with a finding comes first');
+});
+
+t.test('a small namespace is finished before the next begins', async (t) => {
+  const namespaces = Object.fromEntries(Array.from({ length: 60 }, (_, i) => [`n${i}`, new Namespace(200)]));
+  const { monitor, runSlices } = nodeOf(namespaces);
+  const { length } = monitor.survey();
+  runSlices(4);
+  t.ok(length < 30 && monitor.survey().length > length);
+});
+
+t.test('a finding about failed values does not outlast them in a large namespace', async (t) => {
+  const large = new Namespace(6000);
+  for (const value of [1, 2]) large.stack(StackOp.push, 'a/failed', value);
+  large.lock('acquire', 'a', WORKER_ID);
+  const { monitor, runSlices } = nodeOf({ large });
+  monitor.survey();
+  runSlices();
+  const counts = [0, 1, 2].map(() => {
+    const found = monitor.findings().map(({ data }) => data!['count']);
+    large.stack(StackOp.pop, 'a/failed');
+    return found;
+  });
+  t.strictSame(counts, [[2], [1], []]);
+});
