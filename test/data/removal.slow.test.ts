@@ -55,6 +55,10 @@ const DELETED = [
     'bench/support/load/costly-data.ts',
     'bench/support/load/costly-requests.ts',
   ],
+  // They check what a slow peer does to CRDTs, too.
+  ...['support/slow-peer.ts', 'slow-peer.slow.test.ts', 'slow-peer.soak.test.ts'].map(
+    (file) => `test/cluster/${file}`,
+  ),
   // It sends large commands to every part that decodes them whole.
   'test/node/requests/decoding-limit.slow.test.ts',
   // They start Redis with a helper of BullMQ's tests.

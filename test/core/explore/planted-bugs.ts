@@ -313,6 +313,9 @@ const BUGS_BY_SCOPE: Record<string, readonly (readonly [ReturnType<typeof known>
       'leader completeness',
     ],
   ],
+  "a vote after the leader's answer": [
+    [known("the leader's answer lets a damaged node vote for any log"), 'leader completeness'],
+  ],
   'a log that the leader replaces': [
     [known('the leader does not forget what a damaged node acknowledged'), 'leader completeness'],
     [

@@ -225,6 +225,10 @@ export const SCOPES: Readonly<Record<string, Scope>> = {
       once([2], STALE_REFETCH),
     ],
   },
+  "a vote after the leader's answer": {
+    given: thirdLags,
+    events: [once([2], lose('unknownEnd', 1)), upTo(2, [1], heartbeat(2)), once([3], CAMPAIGN)],
+  },
   'a damaged log behind a later term': {
     slowDisks: [1],
     given: (s) => thirdWins(s).settle(2, 3).drop(),
