@@ -161,7 +161,12 @@ const working: Workload = {
   create() {
     const ledger = new Ledger();
     const isRotten = (item: string): boolean => item.endsWith('7');
-    const work = (program: Program, client: Client, signal: AbortSignal): Promise<void> =>
+    const work = (
+      program: Program,
+      client: Client,
+      signal: AbortSignal,
+      concurrency: number,
+    ): Promise<void> =>
       client.stack<string>('s').work(
         async (value, context) => {
           const item = value.trimEnd();
@@ -171,7 +176,7 @@ const working: Workload = {
           // Only this counts as success, so a value that is deleted after an abort is lost.
           if (!context.signal.aborted) ledger.receive(program, item, mayRepeat(program));
         },
-        { concurrency: pick(program.rng, [1, 4, 30]), signal, onError: () => program.progress() },
+        { concurrency, signal, onError: () => program.progress() },
       );
     const mayRepeat = ({ costs }: Program): boolean =>
       costs.endsLeases === true || costs.killsPrograms === true;
@@ -182,14 +187,15 @@ const working: Workload = {
         const fill = () =>
           ledger.send(program, (item) => client.push('s', item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))));
         await Promise.all([
-          work(program, client, program.stopping),
+          work(program, client, program.stopping, pick(program.rng, [1, 4, 30])),
           program.repeat(() => Promise.all([fill(), fill(), fill()])),
         ]);
       },
       async verify(program) {
         const client = await program.connect();
         const stopping = new AbortController();
-        const worker = work(program, client, stopping.signal);
+        // A single handler would need longer for a thousand values than the check may take.
+        const worker = work(program, client, stopping.signal, 30);
         const isDone = async (): Promise<boolean> => {
           let [values, locks] = [0, 0];
           for await (const { name, size } of client.stacks()) if (name !== 's/failed') values += size;
