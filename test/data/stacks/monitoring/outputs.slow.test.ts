@@ -73,7 +73,7 @@ t.test('names stay text', async (t) => {
   const stranded = findings.filter(({ code }) => code === 'STACK_NO_WORKER');
   t.strictSame(
     stranded.map(({ message, steps, command }) => [message.split(' has ')[0], steps.length, command]),
-    [name, 'other'].map((stack) => [`the stack ${JSON.stringify(stack)}`, 1, undefined]),
+    [name, 'other'].map((stack) => [`the stack ${JSON.stringify(stack)}`, 2, undefined]),
   );
 });
 
