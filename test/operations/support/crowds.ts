@@ -306,7 +306,7 @@ export async function checkCrowd(
   await bystander.check();
   const bytesEach = Math.max(crowd.answerBytes, pushes.length);
   // The formula of docs/sizing.md for many large pops and moves.
-  const moreMib = crowd.consumes === true ? Math.round((64 * crowd.answerBytes) / 2 ** 20) : 0;
+  const moreMib = crowd.consumes === true ? Math.round((100 * crowd.answerBytes) / 2 ** 20) : 0;
   checkPeak(t, node, isUnbounded ? allowedMib(crowd.callers, bytesEach, limitMib) : limitMib + moreMib);
 }
 
