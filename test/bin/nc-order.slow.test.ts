@@ -21,6 +21,9 @@ const ALWAYS_GIVEN = /^(locks acquire owner|workflow start id|queue schedule eve
 /** Options that need a special form, exclude others, or make the outcome depend on revisions or on the clock. */
 const NEVER_GIVEN = /^(if[A-Z].*|conditions|steps|cron|tz|traceparent|token|after|runAtMs|jitterPercent)$/;
 
+/** The clock decides the order of this list: the newest run is first, but runs of the same millisecond are sorted by ID. */
+const listsRuns = (words: readonly string[]): boolean => words[0] === 'workflow' && words[1] === 'runs';
+
 function wordFor(field: Field, { words }: Syntax, random: Random): string {
   const [name, key] = [random.pick(NAMES), random.pick(NAMES)];
   const value = `v${random.below(1_000)}`;
@@ -41,6 +44,7 @@ function commandOf(syntax: Syntax, random: Random): string[] {
     /^(leaseMs|ttlMs)$/.test(name) ||
     (!NEVER_GIVEN.test(name) &&
       !(syntax.words[0] === 'locks' && name === 'waitMs') &&
+      !(listsRuns(syntax.words) && name === 'limit') &&
       random.below(2 + 2 * syntax.options.size) === 0);
   const words = [...syntax.words];
   for (const { field, isRequired } of syntax.args) {
@@ -85,9 +89,21 @@ const STATE = ['a', 'b']
   ])
   .map((line) => line.split(' '));
 
-/** Times differ between runs. */
+/** Times differ between runs, and so do the random IDs in cursors. */
 const withoutTimes = (json: string): string =>
-  json.replace(/\b\d{7,}\b|(?<="(?:oldestWaiting|duration)Ms".)\d+|\d{4}-\d\d-\d\dT[\d:.]+Z/g, '0');
+  json
+    .replace(/[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/g, 'ID')
+    .replace(/\b\d{7,}\b|(?<="(?:oldestWaiting|duration)Ms".)\d+|\d{4}-\d\d-\d\dT[\d:.]+Z/g, '0');
+
+function withoutClock(replies: string[], script: string[][]): string[] {
+  return replies.map(withoutTimes).map((reply, i) => {
+    if (!listsRuns(script[i]!)) return reply;
+    const parsed = JSON.parse(reply) as unknown[] | { runs?: unknown[] };
+    const runs = Array.isArray(parsed) ? parsed : parsed.runs;
+    runs?.sort((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b)));
+    return JSON.stringify(parsed);
+  });
+}
 
 type Runner = (address: string, script: string[][]) => Promise<string[]>;
 
@@ -129,8 +145,8 @@ async function outcomeOf(run: Runner, script: string[][]): Promise<{ replies: st
   const server = await startServer({ node, listen: { port: 0 }, limits: { commandTimeoutMs: 60_000 } });
   try {
     await Promise.all(['a', 'b'].flatMap((name) => FILLER.map((key) => client.map(name).put(key, 0))));
-    const replies = (await run(server.address, script)).map(withoutTimes);
-    return { replies, state: (await overNc(1)(server.address, STATE)).map(withoutTimes) };
+    const replies = withoutClock(await run(server.address, script), script);
+    return { replies, state: withoutClock(await overNc(1)(server.address, STATE), STATE) };
   } finally {
     await server.close();
     await close();
