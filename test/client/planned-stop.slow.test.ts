@@ -6,7 +6,7 @@ import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
 import { Client, type CordwoodError } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { FULL_DISK_BYTES, setFree } from '../node/support/disk-faults.ts';
+import { keepFull } from '../node/support/disk-faults.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { steadyClock } from '../support/steady-clock.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
@@ -130,8 +130,8 @@ const leaderLast = (fillsDisk: boolean) => async (): Promise<Program> => {
     client,
     keepsLocks: true,
     async stop() {
+      const freeDisk = fillsDisk ? keepFull(cluster, first.id) : undefined;
       if (fillsDisk) {
-        setFree(cluster, first.id, FULL_DISK_BYTES);
         await until('the leader to hear of the disk', () =>
           /disk is nearly full/.test(leader.explain().summary),
         );
@@ -140,7 +140,7 @@ const leaderLast = (fillsDisk: boolean) => async (): Promise<Program> => {
       await until('a further write of the client', () => client.outstanding > 0);
       await leader.close();
       await first.close();
-      setFree(cluster, first.id, 1 << 30);
+      freeDisk?.();
       await Promise.all([first, second, leader].map(({ id }) => cluster.startNode(id)));
       return cluster.leader();
     },

@@ -14,6 +14,20 @@ export function setFree(cluster: NodeCluster, id: number, freeBytes: number): vo
   cluster.store(id).checkSpace();
 }
 
+/**
+ * Makes a node see a full disk until the returned function is called, for tests under load. With `setFree`, the node would
+ * free some space, accept entries again, and stop with `ENOSPC`: these logs have no reserve, and do not wait for space.
+ */
+export function keepFull(cluster: NodeCluster, id: number): () => void {
+  const disk = cluster.disk(id);
+  const actual = disk.space.bind(disk);
+  // Only the node names a directory. The disk itself asks without one, to decide whether a write fits.
+  disk.space = (directory?: string) =>
+    directory === undefined ? actual() : { ...actual(), freeBytes: FULL_DISK_BYTES };
+  cluster.store(id).checkSpace();
+  return () => void (disk.space = actual);
+}
+
 /** Makes the files of `disk` those of an earlier copy of it. */
 export function putBack(disk: MemoryDisk, copy: MemoryDisk): void {
   for (const path of disk.files()) disk.unlink(path);
