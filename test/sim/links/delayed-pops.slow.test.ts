@@ -52,6 +52,21 @@ t.test('a leader waits for the commit of a pop while the entries before it leave
   t.strictSame([...(result!['value'] as Uint8Array)], [...encodeValue('small')]);
 });
 
+t.test(
+  'a leader waits for a slow follower if the other one is connected, but acknowledges nothing',
+  async (t) => {
+    const run = await LinkRun.start({ seed: 1, nodes: 3 });
+    const call = await callerAt(run, run.leader);
+    await run.finish(call(Stacks.push, { value: encodeValue('small') }));
+    run.impair([run.leader], [run.followers[0]!], NARROW);
+    run.simulation.slowDisks.set(run.followers[1]!.id, 600_000);
+    run.pushLarge(run.leader, LARGE.length);
+    await run.simulation.run(100);
+    const result = await run.finish(call(Stacks.pop));
+    t.strictSame([...(result!['value'] as Uint8Array)], [...encodeValue('small')]);
+  },
+);
+
 for (const role of ['follower', 'leader'])
   t.test(`at a ${role}, a pop times out when the transfer stops`, async (t) => {
     const run = await LinkRun.start({ seed: 1, nodes: 3 });
