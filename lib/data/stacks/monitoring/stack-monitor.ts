@@ -52,6 +52,7 @@ export class StackMonitor implements NodeService {
   #cancelSlice: (() => void) | null = null;
   #restUntilMs = 0;
   #hasWarned = false;
+  #isTurnOfLarge = false;
 
   constructor(node: StackMonitorDeps) {
     this.#node = node;
@@ -131,7 +132,11 @@ export class StackMonitor implements NodeService {
       for (const watched of this.#watched.values()) Object.assign(watched, { pass: null, index: -1 });
       return;
     }
-    const line = [...this.#watched.values()].filter(({ pass }) => pass !== null);
+    const open = [...this.#watched.values()].filter(({ pass }) => pass !== null);
+    const large = open.filter((watched) => costOf(watched) > MAX_AWAITED_STACKS);
+    // Each scrape starts the small namespaces again, so hundreds of them would leave no steps for the large ones.
+    this.#isTurnOfLarge = !this.#isTurnOfLarge && large.length > 0;
+    const line = this.#isTurnOfLarge ? large : open;
     for (let steps = 0; steps < MAX_STEPS_PER_SLICE && line.length > 0; steps++) {
       const watched = line.shift()!;
       const continues = this.#step(watched);

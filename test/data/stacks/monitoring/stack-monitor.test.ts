@@ -222,6 +222,22 @@ t.test('a small namespace is finished before the next begins', async (t) => {
   t.ok(length < 30 && monitor.survey().length > length);
 });
 
+t.test(
+  'small namespaces that every scrape surveys again do not hold up a large one, or the reverse',
+  async (t) => {
+    const namespaces = Object.fromEntries(
+      Array.from({ length: 100 }, (_, i) => [`n${i}`, new Namespace(200)]),
+    );
+    const { node, monitor, runSlices } = nodeOf({ ...namespaces, large: new Namespace(100_000) });
+    for (let scrapes = 0; scrapes < 30; scrapes++) {
+      node.state.appliedIndex++;
+      monitor.survey();
+      runSlices(20);
+    }
+    t.equal(monitor.survey().length, 101);
+  },
+);
+
 t.test('a finding about failed values does not outlast them in a large namespace', async (t) => {
   const large = new Namespace(6000);
   for (const value of [1, 2]) large.stack(StackOp.push, 'a/failed', value);
