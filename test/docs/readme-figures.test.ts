@@ -31,8 +31,12 @@ t.test('each row of the speed table has the medians of one row of the manual', a
   }
 });
 
-t.test('the first screen repeats the first row', async (t) => {
-  const [, ours, theirs] = rowsIn(section('README.md', 'Speed').text)[0]!;
+t.test('the first screen has the ratio of the medians behind the first row', async (t) => {
+  const [inFlight, shown] = rowsIn(section('README.md', 'Speed').text)[0]!;
+  const [, ours, replicated] = rowsIn(section('docs/performance.md', 'Stacks').text).find(
+    ([load, cordwood]) => load === inFlight && rounded(cordwood!) === figureOf(shown!),
+  )!;
+  const ratio = figureOf(ours!)! / figureOf(replicated!)!;
   const [introduction] = readDocument('README.md').split('\n## ');
-  for (const cell of [ours!, theirs!]) t.match(introduction, figureOf(cell)!.toLocaleString('en'));
+  t.match(introduction, `[${ratio.toPrecision(2)} times the rate]`);
 });
