@@ -126,7 +126,7 @@ const mistakes: Workload = {
           () => map.clear(),
           () => queue.discard(),
           () => queue.drop(),
-          () => client.drop(name),
+          () => client.stack(name).drop(),
           () => counter.delete(),
         ];
         const write = async (): Promise<void> => {
@@ -136,7 +136,7 @@ const mistakes: Workload = {
           const [, , , added, put] = await Promise.all([
             keys.send(program, (key) => map.put(key, 1)),
             jobs.send(program, (job) => queue.push(job)),
-            values.send(program, (value) => client.push(name, value)),
+            values.send(program, (value) => client.stack(name).push(value)),
             program.attempt(() => counter.add(1)),
             program.attempt(() => map.put('newest', next)),
           ]);
@@ -183,7 +183,7 @@ const mistakes: Workload = {
           for (const remove of [
             () => map.clear(),
             () => queue.drop(),
-            () => client.drop(name),
+            () => client.stack(name).drop(),
             () => counter.delete(),
           ])
             await unless<unknown>('NOT_FOUND', remove());

@@ -65,7 +65,7 @@ t.test('lost, duplicated and invented values are found', async (t) => {
     for (const number of there) {
       const values = new ValueMaker(worker, 16);
       while (values.next() < number);
-      await client.push('s', values.bytes);
+      await client.stack('s').push(values.bytes);
     }
     const pushed = new NumberSet();
     for (const number of acknowledged) pushed.add(number);

@@ -120,7 +120,7 @@ t.test('a list is complete even if it needs several answers', async (t) => {
   // An answer ends at about 1 MiB; nc asks for 10,000 at a time.
   const count = 10_500;
   const names = Array.from({ length: count }, (_, i) => `many${String(i).padStart(200, '0')}`);
-  await Promise.all(names.map((name) => client.create(name)));
+  await Promise.all(names.map((name) => client.stack(name).create()));
   await client.close();
   await check(t, ['list', 'many', '--limit', '1000000'], 0, names.map((name) => `0\t${name}\n`).join(''));
   const some = names.slice(1, count - 1);

@@ -118,7 +118,7 @@ t.test('words beyond ASCII are echoed as they were typed', async (t) => {
 
 t.test('Tab completes the names of stacks, and a misspelt command gets a suggestion', async (t) => {
   for (const name of ['woodpile', 'woodshed', 'woodpile\x1b[2J', 'woodpile two'])
-    await client.push(name, 'birch');
+    await client.stack(name).push('birch');
   const type = session(t);
   await type('size woodp', /woodp/);
   await type('\t', /ile /);

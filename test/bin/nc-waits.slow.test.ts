@@ -65,7 +65,7 @@ for (const isTogether of [true, false])
 
 t.test('waits remain a barrier for other lines', async (t) => {
   await other.queue('elsewhere').push('job');
-  await other.push('ready', 'value');
+  await other.stack('ready').push('value');
   for (const [line, reply] of [
     ['enqueue gate late', /^\d+$/],
     ['pop ready --wait 10m', /^value$/],
@@ -99,7 +99,7 @@ t.test('a write that answers a reply feeds the remaining wait, but does not over
       [['y'], 'push turn z', 'z'],
     ] as const) {
       const nc = await startNc();
-      await other.pushMany('turn', values);
+      await other.stack('turn').pushMany(values);
       nc.send('pop turn --wait 20', `pop turn --wait ${wait}`);
       await once(nc.output, 'data');
       nc.send(write);
@@ -110,7 +110,7 @@ t.test('a write that answers a reply feeds the remaining wait, but does not over
 
 t.test('waits take at most 64 values while the output is blocked', async (t) => {
   const values = Array.from({ length: 1_000 }, (_, i) => `v${i}\n`);
-  await other.pushMany('slow', values.map((value) => value.trim()).toReversed());
+  await other.stack('slow').pushMany(values.map((value) => value.trim()).toReversed());
   const client = await connect();
   t.teardown(() => client.close());
   let text = '';
@@ -126,7 +126,7 @@ t.test('waits take at most 64 values while the output is blocked', async (t) => 
   const input = new PassThrough().end('pop slow --wait 10m\n'.repeat(values.length));
   const ended = converse(client, input, output, { timeout: 60_000, window: 4_096 }, false);
   await until('the blocked output', () => resume !== undefined && client.outstanding === 0);
-  t.equal(await other.size('slow'), values.length - 64);
+  t.equal(await other.stack('slow').size(), values.length - 64);
   resume!();
   await ended;
   t.ok(text === values.join(''), 'the others follow in order');
@@ -160,7 +160,7 @@ t.test('a write waits for the earlier ones after a reply that is large for the w
 t.test('waits that run together are served in their order', async (t) => {
   const nc = await startNc();
   const values = Array.from({ length: 5_000 }, (_, i) => `v${i}`);
-  await other.pushMany('drain', values);
+  await other.stack('drain').pushMany(values);
   nc.send(...values.map(() => 'pop drain --wait 1ms'), 'pop drain --wait 1ms');
   nc.send('locks acquire door a --wait 50ms --key door', 'locks acquire door b --wait 50ms');
   const replies = await nc.end();

@@ -97,9 +97,9 @@ t.test('invalid lines get replies like the others, and cause exit status 2', asy
 t.test('replies stay one line even for values with line breaks', async (t) => {
   const { talk, node } = await open(t);
   const client = Client.local(node);
-  await client.push('v', 'two\nlines');
-  await client.push('v', { a: [1] });
-  await client.push('v', Uint8Array.of(1));
+  await client.stack('v').push('two\nlines');
+  await client.stack('v').push({ a: [1] });
+  await client.stack('v').push(Uint8Array.of(1));
   await client.close();
   t.strictSame((await talk('pop v\npop v\npop v')).lines, ['{"$bin":"AQ=="}', '{"a":[1]}', '"two\\nlines"']);
   t.strictSame((await talk('push v x\npop v\npop v\npush v y\nsize v', { json: true })).lines, [
@@ -186,7 +186,7 @@ t.test('the input stops while the output is not read', async (t) => {
   // Until the input is full, which it never would be if the runner continued reading.
   while (input.write(`push slow ${++written}\n`)) await new Promise(setImmediate);
   t.ok(written < 100_000);
-  const size = await client.size('slow');
+  const size = await client.stack('slow').size();
   t.ok(size <= 16 + written, 'no more under way than the window allows');
   input.end();
   output._write = (chunk: Buffer, _encoding, next) => {
@@ -212,7 +212,7 @@ t.test('a line that is too long ends the command, and those before it are answer
   await t.rejects(done, { message: /a line is longer than \d+ bytes/ });
   t.equal(input.destroyed, true);
   t.equal(String(output.read()), '1\n2\n');
-  t.equal(await client.size('early'), 2, 'what follows it is no line');
+  t.equal(await client.stack('early').size(), 2, 'what follows it is no line');
 });
 
 t.test('an error of the input is reported, and no further line is accepted', async (t) => {
@@ -241,7 +241,7 @@ t.test('few long lines are in progress at a time', async (t) => {
   for (let i = 0; i < 40; i++) input.write(`push long ${'x'.repeat(1 << 20)}\n`);
   input.end();
   t.equal(await done, 0);
-  t.equal(await client.size('long'), 40);
+  t.equal(await client.stack('long').size(), 40);
   t.ok(most > 1 && most <= 17, `${most} under way`);
 });
 
@@ -286,7 +286,7 @@ for (const [flags, status] of [
       const [code] = (await once(child, 'close')) as [number];
       clearInterval(flood);
       t.equal(code, status);
-      const size = await client.size('closed');
+      const size = await client.stack('closed').size();
       t.match(
         stderr,
         new RegExp(`^.*nc sent ${size} lines, and nothing after line ${size + 1} was executed\\n$`),
@@ -302,7 +302,7 @@ t.test('an output that closes after all lines were sent is no failure', async (t
   const options = { timeout: 5_000, window: 256, strict: true };
   t.equal(await converse(client, input, output, options, false, undefined, (line) => told.push(line)), 0);
   await using reader = Client.local(node);
-  t.strictSame([told, await reader.size('whole')], [[], 2]);
+  t.strictSame([told, await reader.stack('whole').size()], [[], 2]);
 });
 
 t.test('--hex shows the frames on stderr and changes nothing else', async (t) => {

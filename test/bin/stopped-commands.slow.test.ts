@@ -44,7 +44,7 @@ function start(t: Test, args: readonly string[], input = ''): Command {
 }
 
 async function fill(name: string): Promise<void> {
-  await local.push(name, name);
+  await local.stack(name).push(name);
   await local.queue(name).push(name);
 }
 
@@ -74,7 +74,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
       // `nc` had more to do: its input had not ended.
       t.strictSame(await ended, ways[i]![0][0] === 'nc' ? [null, signal] : [0, null], ways[i]![0].join(' '));
     }
-    for (const i of ways.keys()) await local.drop(`way-${i}`);
+    for (const i of ways.keys()) await local.stack(`way-${i}`).drop();
     // On a slow machine, a lease would expire, and its job would end a wait of a later test.
     for (const i of ways.keys()) await local.queue(`way-${i}`).drop();
   });
@@ -89,7 +89,7 @@ t.test('a signal ends a command that only waits, and what comes later stays', as
   for (const { ended } of commands) t.strictSame(await ended, [null, 'SIGINT']);
   for (const i of ways.keys()) {
     await fill(`way-${i}`);
-    t.equal(await local.pop(`way-${i}`), `way-${i}`);
+    t.equal(await local.stack(`way-${i}`).pop(), `way-${i}`);
   }
 });
 
@@ -142,7 +142,7 @@ t.test('a closed output loses nothing that was taken', async (t) => {
 const isLinux = process.platform === 'linux';
 t.test('what lies unread in a pipe goes to stderr', { skip: !isLinux && 'Linux only' }, async (t) => {
   for (const next of ['pop pipe\n', 'size pipe\n']) {
-    await local.pushMany('pipe', ['four', 'three', 'two', 'one']);
+    await local.stack('pipe').pushMany(['four', 'three', 'two', 'one']);
     const pipe = path.join(testDir(t), 'pipe');
     execFileSync('mkfifo', [pipe]);
     const reader = openSync(pipe, constants.O_RDONLY | constants.O_NONBLOCK);
@@ -164,17 +164,17 @@ t.test('what lies unread in a pipe goes to stderr', { skip: !isLinux && 'Linux o
       }
     });
     t.equal(line.toString(), 'one\n');
-    await until('the others to be taken', async () => (await local.size('pipe')) === 1);
+    await until('the others to be taken', async () => (await local.stack('pipe').size()) === 1);
     closeSync(reader);
     child.stdin!.write(next);
     t.strictSame(await once(child, 'close'), [4, null]);
     const told = (await stderr).split('\n').filter((said) => /^(two|three|four)$/.test(said));
-    t.strictSame([...told, ...(await local.popMany('pipe', 9))], ['two', 'three', 'four']);
+    t.strictSame([...told, ...(await local.stack('pipe').popMany(9))], ['two', 'three', 'four']);
   }
 });
 
 t.test('values that go into a file first are all there, however few of them are read', async (t) => {
-  await local.pushMany('batch', [1, 2, 3]);
+  await local.stack('batch').pushMany([1, 2, 3]);
   const cwd = testDir(t);
   const pop = `'${process.execPath}' '${PROGRAM}' pop batch --count 3 --addr ${server.address}`;
   const shell = spawn('sh', ['-c', `${pop} > batch; head -1 batch`], { cwd });
@@ -184,7 +184,7 @@ t.test('values that go into a file first are all there, however few of them are 
 
 t.test('lines that follow a closed output take nothing', async (t) => {
   const values = Array.from({ length: 50 }, (_, i) => i);
-  await local.pushMany('rest', values);
+  await local.stack('rest').pushMany(values);
   const { child, ended, stderr } = start(t, ['nc', '--window', '1'], 'size rest\n');
   await once(child.stdout, 'data');
   child.stdout.destroy();
@@ -192,7 +192,7 @@ t.test('lines that follow a closed output take nothing', async (t) => {
   t.strictSame(await ended, [4, null]);
   const told = (await stderr).split('\n').filter((line) => /^\d+$/.test(line));
   t.ok(told.length < values.length);
-  t.equal(await local.size('rest'), values.length - told.length);
+  t.equal(await local.stack('rest').size(), values.length - told.length);
 });
 
 t.test('Ctrl-C at the prompt of nc ends a line that waits', async (t) => {
@@ -218,7 +218,7 @@ for (const line of [
 ])
   t.test(`Ctrl-C at the prompt of nc does not lose what "${line}" has taken`, async (t) => {
     const name = line.replace(/\W/g, '');
-    await local.push(name, 'only copy');
+    await local.stack(name).push('only copy');
     await local.queue(name).push('only copy');
     await using client = await Client.connect({ addresses: [server.address] });
     const [input, output] = [new PassThrough(), new PassThrough()];

@@ -43,21 +43,21 @@ t.test("an error of the program's own code keeps its trace", async (t) => {
       throw own;
     },
   };
-  t.equal(await failureOf(() => client.push('pile', value)), own);
+  t.equal(await failureOf(() => client.stack('pile').push(value)), own);
   t.equal(own.stack, stack);
 });
 
 t.test('a BUSY refusal formats no stack trace', async (t) => {
   await using small = Client.local(node, { maxQueuedBytes: 100_000 });
   const value = 'x'.repeat(60_000);
-  const first = small.push('events', value);
+  const first = small.stack('events').push(value);
   let formatted = 0;
   const original = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace');
   Error.prepareStackTrace = () => `trace ${++formatted}`;
   // Some versions of V8 format a trace when the error is created.
   Error.captureStackTrace({});
   const forOneError = formatted;
-  const refused = [small.push('events', value), small.pushMany([['events', value]])].map((call) =>
+  const refused = [small.stack('events').push(value), small.pushMany([['events', value]])].map((call) =>
     failureOf(() => call),
   );
   if (original === undefined) Reflect.deleteProperty(Error, 'prepareStackTrace');
@@ -69,11 +69,11 @@ t.test('a BUSY refusal formats no stack trace', async (t) => {
 
 t.test('NOT_FOUND names the stack', async (t) => {
   const calls: ((name: string) => Promise<unknown>)[] = [
-    (name) => client.pop(name),
-    (name) => client.popEncoded(name, { idempotencyKey: name }),
-    (name) => client.popMany(name, 2),
-    (name) => client.top(name),
-    (name) => client.size(name, { level: 'local' }),
+    (name) => client.stack(name).pop(),
+    (name) => client.stack(name).popEncoded({ idempotencyKey: name }),
+    (name) => client.stack(name).popMany(2),
+    (name) => client.stack(name).top(),
+    (name) => client.stack(name).size({ level: 'local' }),
     (name) => client.rename(name, 'other'),
     (name) => client.stack(name).move('other'),
     (name) => client.stack(name).range(),

@@ -11,9 +11,9 @@ t.test('an idempotency key makes a command run once', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: cluster.addresses });
-  t.equal(await client.push('a', 1, { idempotencyKey: 'x' }), 1);
-  t.equal(await client.push('a', 1, { idempotencyKey: 'x' }), 1);
-  t.equal(await client.size('a'), 1);
+  t.equal(await client.stack('a').push(1, { idempotencyKey: 'x' }), 1);
+  t.equal(await client.stack('a').push(1, { idempotencyKey: 'x' }), 1);
+  t.equal(await client.stack('a').size(), 1);
   t.equal(cluster.sessionsOpened, 1, 'copies that the client sends by itself are known by their number');
 });
 
@@ -44,13 +44,13 @@ t.test('connecting', async (t) => {
       await new Promise<void>((resolve) => client.on('connect', () => resolve()));
     t.equal(client.clusterId, 'fake');
     t.strictSame(client.leader, { id: 2, address: cluster.node(2).address });
-    t.equal(await client.push('x', 1), 1);
+    t.equal(await client.stack('x').push(1), 1);
     t.ok(cluster.node(2).seen(0x10).length > 0, 'the command went to the leader');
   });
 
   t.test('without preferLeader, the client stays with its node', async (t) => {
     await using client = await Client.connect({ addresses: [cluster.node(3).address], preferLeader: false });
-    await client.push('x', 1);
+    await client.stack('x').push(1);
     t.equal(client.node?.nodeId, 3);
   });
 
@@ -154,14 +154,14 @@ t.test('connecting', async (t) => {
     const bad: Promise<unknown>[] = [
       client.command('abc' as never),
       client.query(new ArrayBuffer(3) as never),
-      client.pushEncoded('s', { length: 3 } as never),
-      client.push('s', 1, { idempotencykey: 'x' } as never),
-      client.push('s', 1, { timeoutMs: '200' as never }),
+      client.stack('s').pushEncoded({ length: 3 } as never),
+      client.stack('s').push(1, { idempotencykey: 'x' } as never),
+      client.stack('s').push(1, { timeoutMs: '200' as never }),
     ];
-    const good = client.exists('nothing');
+    const good = client.stack('nothing').exists();
     for (const call of bad) await t.rejects(call, TypeError);
     t.equal(await good, false);
-    await t.rejects(client.top('s', { level: 'bounded', maxStalenessMs: 0 }), RangeError);
+    await t.rejects(client.stack('s').top({ level: 'bounded', maxStalenessMs: 0 }), RangeError);
   });
 
   t.test('a node that was left behind does not bind the client to its cluster', async (t) => {
@@ -171,12 +171,12 @@ t.test('connecting', async (t) => {
     old.setLeader(null);
     const addresses = [old.node(1).address];
     await using client = await Client.connect({ addresses: [...addresses, living.node(1).address] });
-    t.equal(await client.push('left behind', 1, { timeoutMs: 20_000 }), 1);
+    t.equal(await client.stack('left behind').push(1, { timeoutMs: 20_000 }), 1);
     t.equal(client.clusterId, 'living');
     // From now on it counts for good.
     old.setLeader(1);
     living.setLeader(null);
-    const waiting = client.push('left behind', 2, { timeoutMs: 1_500 });
+    const waiting = client.stack('left behind').push(2, { timeoutMs: 1_500 });
     await t.rejects(waiting, { code: /NO_LEADER|TIMEOUT/ });
     t.equal(old.node(1).frames.filter(({ kind }) => kind === Kind.command).length, 0);
   });
@@ -187,7 +187,7 @@ t.test('connecting', async (t) => {
     t.teardown(() => Promise.all([old.close(), living.close()]));
     old.setLeader(null);
     await using client = await Client.connect({ addresses: [old.node(1).address] });
-    await t.rejects(client.top('nothing', { level: 'local' }), { code: 'NOT_FOUND' });
+    await t.rejects(client.stack('nothing').top({ level: 'local' }), { code: 'NOT_FOUND' });
     for (const link of old.node(1).links) link.sendLeader({ id: 2, address: living.node(1).address });
     await living.node(1).until(() => living.node(1).links.size > 0);
     await living.node(1).until(() => living.node(1).links.size === 0);
@@ -204,7 +204,7 @@ t.test('connecting', async (t) => {
     await other.node(1).until(() => other.node(1).links.size > 0);
     await other.node(1).until(() => other.node(1).links.size === 0);
     t.equal(client.node?.nodeId, 2);
-    t.equal(await client.exists('nothing'), false);
+    t.equal(await client.stack('nothing').exists(), false);
     t.equal(other.node(1).frames.length, 0);
   });
 });

@@ -21,18 +21,18 @@ async function open(
 ): Promise<{ holding: HoldingNode; client: Client; other: Client }> {
   const holding = await HoldingNode.start(t);
   const client = Client.local(holding.node, { timeoutMs });
-  await client.pushMany('s', [4, 3, 2, 1], { timeoutMs: 60_000 });
+  await client.stack('s').pushMany([4, 3, 2, 1], { timeoutMs: 60_000 });
   return { holding, client, other: Client.local(holding.real) };
 }
 
 t.test('a close ends everything else before the answer to a sent command arrives', async (t) => {
   const { holding, client } = await open(t);
   holding.hold();
-  const [sent, waiting] = [client.pop('s'), client.pop('empty', { waitMs: 60_000 })];
+  const [sent, waiting] = [client.stack('s').pop(), client.stack('empty').pop({ waitMs: 60_000 })];
   await holding.untilHeld(1);
-  const others = [waiting, client.pop('s'), client.size('s')];
+  const others = [waiting, client.stack('s').pop(), client.stack('s').size()];
   const closed = [client.close(), client.close()];
-  await Promise.all([...others, client.pop('s')].map((call) => t.rejects(call, REFUSED)));
+  await Promise.all([...others, client.stack('s').pop()].map((call) => t.rejects(call, REFUSED)));
   await until('the leader to forget the wait', () => holding.real.metrics().takers === 0);
   holding.release();
   t.equal(await sent, 1);
@@ -43,7 +43,7 @@ t.test('a close gives up on an answer, and keeps a lock whose work continues', a
   const { holding, client, other } = await open(t);
   await new Promise((started) => void client.lock('l').run((held) => new Promise(() => started(held))));
   holding.hold();
-  const sent = t.rejects(client.pop('s'), { code: 'CLOSED', outcome: 'unknown' });
+  const sent = t.rejects(client.stack('s').pop(), { code: 'CLOSED', outcome: 'unknown' });
   await holding.untilHeld(1);
   await Promise.all([client.close(), sent]);
   holding.release();
@@ -53,9 +53,9 @@ t.test('a close gives up on an answer, and keeps a lock whose work continues', a
 t.test('a close sends the releases in an unsent batch, and nothing else of it', async (t) => {
   const { client, other } = await open(t);
   const held = await client.lock('l').acquire();
-  const pop = () => t.rejects(client.pop('s'), REFUSED);
+  const pop = () => t.rejects(client.stack('s').pop(), REFUSED);
   await Promise.all([pop(), pop(), held.release(), pop(), client.close()]);
-  t.strictSame([await other.size('s'), (await other.lock('l').state()).holders], [4, []]);
+  t.strictSame([await other.stack('s').size(), (await other.lock('l').state()).holders], [4, []]);
 });
 
 t.test('a loop that retries until the node has closed does not block the close', async (t) => {
@@ -63,19 +63,22 @@ t.test('a loop that retries until the node has closed does not block the close',
   const state = { isClosed: false };
   void holding.real.close().then(() => (state.isClosed = true));
   for (let tries = 0; !state.isClosed && tries < 200_000; tries++)
-    await client.pop('s').catch(() => undefined);
+    await client
+      .stack('s')
+      .pop()
+      .catch(() => undefined);
   t.ok(state.isClosed);
 });
 
 t.test('a leader task is aborted before its client is closed', async (t) => {
   const { holding, client } = await open(t);
   const errors: unknown[] = [];
-  holding.real.whileLeader(() => client.pop('empty', { waitMs: 60_000 }), {
+  holding.real.whileLeader(() => client.stack('empty').pop({ waitMs: 60_000 }), {
     onError: (error) => errors.push(error),
   });
   await until('the task', () => holding.real.metrics().takers === 1);
   holding.hold();
-  const sent = client.pop('s');
+  const sent = client.stack('s').pop();
   await holding.untilHeld(1);
   const closed = holding.real.close();
   await setImmediate();
@@ -91,7 +94,7 @@ t.test('an abort ends a push immediately, and a pop only if its answer stays awa
     const stopping = new AbortController();
     const { signal } = stopping;
     holding.hold();
-    const [pop, push] = [client.pop('s', { signal }), client.push('other', 1, { signal })];
+    const [pop, push] = [client.stack('s').pop({ signal }), client.stack('other').push(1, { signal })];
     await holding.untilHeld(2);
     stopping.abort('why');
     await t.rejects(push, ABORTED);
@@ -106,9 +109,9 @@ t.test('each waiting pop of a batch asks for its answer until its own wait ends 
   const { holding, client } = await open(t, 500);
   const stopping = new AbortController();
   holding.hold();
-  const patient = [1, 2].map(() => client.pop('s', { waitMs: 600_000 }));
+  const patient = [1, 2].map(() => client.stack('s').pop({ waitMs: 600_000 }));
   const others = [{ waitMs: 100 }, { waitMs: 600_000, signal: stopping.signal }].map((options) =>
-    t.rejects(client.pop('s', options), { code: 'TIMEOUT', outcome: 'unknown' }),
+    t.rejects(client.stack('s').pop(options), { code: 'TIMEOUT', outcome: 'unknown' }),
   );
   await holding.untilHeld(4);
   stopping.abort();
@@ -123,7 +126,7 @@ for (const code of ['ABORTED', 'CLOSED'])
     const { holding, client } = await open(t);
     const submitted = t.capture(holding.real, 'submit');
     const stopping = new AbortController();
-    const pop = client.pop('s', { signal: stopping.signal });
+    const pop = client.stack('s').pop({ signal: stopping.signal });
     const [frames, start, , sink] = await until('the pop', () => submitted.args()[0]);
     if (code === 'ABORTED') stopping.abort();
     else void client.close();
@@ -135,14 +138,17 @@ for (const code of ['ABORTED', 'CLOSED'])
 t.test('a producer that awaits whenWritable does not block the close', async (t) => {
   const { holding, client } = await open(t);
   holding.hold();
-  const sent = client.pop('s');
+  const sent = client.stack('s').pop();
   await holding.untilHeld(1);
   const closed = client.close();
   let rounds = 0;
   let failure: unknown;
   for (; failure === undefined && rounds < 20_000; rounds++) {
     await client.whenWritable();
-    client.push('s', rounds).catch((error: unknown) => (failure = error));
+    client
+      .stack('s')
+      .push(rounds)
+      .catch((error: unknown) => (failure = error));
   }
   t.match(failure, REFUSED);
   t.ok(rounds <= 2);
@@ -166,15 +172,18 @@ async function closeOnSlowLink(
 ) {
   const simulation = new SimulatedCluster({ nodes: 1, machine: stacksOnly });
   const client = simulation.client({ timeoutMs: 60_000 });
-  const pushed = client.pushMany('s', Array<string>(count).fill('v'.repeat(400_000 / count)));
+  const pushed = client.stack('s').pushMany(Array<string>(count).fill('v'.repeat(400_000 / count)));
   await simulation.run(3000);
   await pushed;
   simulation.network.faults.add({ affects: (from) => from === 1, bytesPerMs: 50 });
   const outcomes = Array.from({ length: count }, () =>
-    client.pop('s').then(
-      () => 'value',
-      (error: unknown) => (error as CordwoodError).outcome,
-    ),
+    client
+      .stack('s')
+      .pop()
+      .then(
+        () => 'value',
+        (error: unknown) => (error as CordwoodError).outcome,
+      ),
   );
   await simulation.run(100);
   const state = { isClosed: false };

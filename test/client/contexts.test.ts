@@ -53,7 +53,12 @@ t.test('each kind of callback runs in the context of its registration, or in non
   const closing = async (listen: (local: Client) => unknown): Promise<void> => {
     const local = asOther(() => Client.local(node));
     listen(local);
-    await asOther(() => local.push('pile', 1).then(() => local.close()));
+    await asOther(() =>
+      local
+        .stack('pile')
+        .push(1)
+        .then(() => local.close()),
+    );
   };
 
   const inOwn: Record<string, Register> = {
@@ -142,6 +147,6 @@ t.test('a listener that is added twice is still called once', async (t) => {
   let calls = 0;
   const listener = (): void => void (calls += 1);
   for (let i = 0; i < 2; i++) client.on('connect', listener);
-  await client.push('pile', 1);
+  await client.stack('pile').push(1);
   t.equal(calls, 1);
 });

@@ -15,7 +15,7 @@ t.test('a client does not switch back and forth between nodes that disagree on t
     };
   }
   await using client = await Client.connect({ addresses: [cluster.node(1).address] });
-  for (let i = 0; i < 200; i++) await client.push('a', i);
+  for (let i = 0; i < 200; i++) await client.stack('a').push(i);
   t.ok(connections <= 10, `${connections} connections`);
 });
 
@@ -26,6 +26,6 @@ t.test('a client that is served elsewhere does not return to a leader that never
   await using client = await Client.connect({ addresses: cluster.addresses, stallMs: 100 });
   let changes = 0;
   client.on('connect', () => changes++);
-  for (let i = 0; i < 200; i++) t.equal(await client.push('a', i), i + 1);
+  for (let i = 0; i < 200; i++) t.equal(await client.stack('a').push(i), i + 1);
   t.ok(changes <= 20, `went over ${changes} times`);
 });

@@ -55,11 +55,11 @@ t.test('nor of the command that ends the hold of a failed transaction', async (t
 
 t.test('the warning says whether the commands may have run', async (t) => {
   const [unsent, sent] = [Client.local(node), Client.local(node)];
-  await sent.push('s', 1);
+  await sent.stack('s').push(1);
   const submitted = t.capture(node, 'submit');
-  const unknown = t.rejects(sent.pop('s'), { code: 'CLOSED', outcome: 'unknown' });
+  const unknown = t.rejects(sent.stack('s').pop(), { code: 'CLOSED', outcome: 'unknown' });
   await until('the pop is sent', () => submitted.calls.length > 0);
-  const refused = t.rejects(unsent.pop('s'), { code: 'CLOSED', outcome: 'not_applied' });
+  const refused = t.rejects(unsent.stack('s').pop(), { code: 'CLOSED', outcome: 'not_applied' });
   for (const [client, message] of [
     [unsent, /^1 command did not run/],
     [sent, /^1 command had no response/],

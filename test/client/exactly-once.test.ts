@@ -109,7 +109,7 @@ t.test('commands run once or not at all, and the client reports the right outcom
             const pushes = Array.from({ length: many }, () => ['s', next++] as const);
             const call =
               many === 0
-                ? Promise.allSettled([client.push('s', next++)])
+                ? Promise.allSettled([client.stack('s').push(next++)])
                 : eachOf(client.pushMany(pushes), many);
             calls.push(call);
             if (awaitIt) await call;

@@ -56,7 +56,7 @@ for (const [name, attack] of hostile) {
     await using client = await Client.connect({ addresses: cluster.addresses });
     const disconnects: unknown[] = [];
     client.on('disconnect', ({ error }) => disconnects.push(error));
-    t.equal(await client.push('a', 1), 1);
+    t.equal(await client.stack('a').push(1), 1);
     t.equal(disconnects.length, 1);
   });
 }
@@ -73,8 +73,8 @@ t.test('answers that match no request are ignored', async (t) => {
     link.answer(received);
   };
   await using client = await Client.connect({ addresses: cluster.addresses });
-  t.equal(await client.push('a', 1), 1);
-  t.equal(await client.push('a', 1), 2);
+  t.equal(await client.stack('a').push(1), 1);
+  t.equal(await client.stack('a').push(1), 2);
   t.equal(client.node?.nodeId, 1);
 });
 
@@ -90,7 +90,7 @@ t.test('frames of an unknown kind are ignored', async (t) => {
   await using client = await Client.connect({ addresses: cluster.addresses, session: false });
   const disconnects: unknown[] = [];
   client.on('disconnect', ({ error }) => disconnects.push(error));
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   t.strictSame(disconnects, []);
 });
 
@@ -136,7 +136,7 @@ t.test('many wrong leader addresses do no harm', async (t) => {
       link.sendLeader({ id: i, address: i % 2 === 0 ? 'nonsense' : `127.0.0.1:1` });
     link.sendLeader({ id: 2 ** 50, address: '' });
   }
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
 });
 
 t.test('random bytes cause no error outside the connection', async (t) => {
@@ -173,14 +173,20 @@ t.test('random bytes cause no error outside the connection', async (t) => {
           link.socket.end();
         };
         // Whatever it was taken for, the call ends; it must not be the process.
-        await client.push('a', 1).catch(() => {});
-        await client.exists('a').catch(() => {});
+        await client
+          .stack('a')
+          .push(1)
+          .catch(() => {});
+        await client
+          .stack('a')
+          .exists()
+          .catch(() => {});
       },
     ),
     { numRuns: 150 },
   );
   node.onFrame = (received, link) => link.answer(received);
-  t.equal(await client.create('b'), true);
+  t.equal(await client.stack('b').create(), true);
 });
 
 t.test('a listener that replaces itself is called once for each event', async (t) => {
@@ -200,7 +206,7 @@ t.test('a listener that replaces itself is called once for each event', async (t
   const offOther = client.on('leader', () => offLate());
   const offLate = client.on('leader', () => late++);
   cluster.setLeader(null);
-  t.equal(await client.exists('a', { level: 'local' }), false);
+  t.equal(await client.stack('a').exists({ level: 'local' }), false);
   t.equal(called, 1);
   t.equal(late, 0, 'what was taken back is not called any more');
   offOther();
@@ -226,12 +232,12 @@ t.test('a listener that throws does not stop the client', async (t) => {
   client.on('leader', () => called++);
   cluster.setLeader(null);
   cluster.setLeader(1);
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   t.equal(called, 4, 'both listeners heard both changes');
   t.equal(uncaught.length, 2);
   off();
   cluster.setLeader(null);
-  t.equal(await client.exists('a', { level: 'local' }), true);
+  t.equal(await client.stack('a').exists({ level: 'local' }), true);
   t.equal(called, 5);
 });
 

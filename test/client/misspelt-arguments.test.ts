@@ -116,8 +116,8 @@ t.test('a call refuses an option of another call without which it would do somet
   await using kept = await client.map('kept').keep('a', 1);
   const ofChanges = { ttlMs: 60_000, delayMs: 60_000, key: 'k' };
   const calls: [call: (options: never) => Promise<unknown>, refused: object][] = [
-    [(options) => client.push('others', 1, options), ofChanges],
-    [(options) => client.pushMany('others', [1], options), ofChanges],
+    [(options) => client.stack('others').push(1, options), ofChanges],
+    [(options) => client.stack('others').pushMany([1], options), ofChanges],
     [(options) => client.pushMany([['others', 1]], options), ofChanges],
     [(options) => client.admin.remove(7, options), { ifRevision: 1 }],
     [(options) => map.transact({ changes: [{ key: 'a', value: 1 }] }, options), { ttlMs: 60_000 }],
@@ -143,7 +143,7 @@ t.test('a call refuses an option of another call without which it would do somet
         `${name} of ${String(call)}`,
       );
   t.strictSame(
-    [await client.exists('others'), await map.count(), await jobs.status()],
+    [await client.stack('others').exists(), await map.count(), await jobs.status()],
     [false, 1, undefined],
   );
 });

@@ -5,9 +5,9 @@ import { settle } from '../node/support/snapshot-rig.ts';
 import { ClockedClient } from './support/fake-requests.ts';
 
 const WAITS = {
-  'a push': (client: ClockedClient) => client.push('s', 1),
-  'a read': (client: ClockedClient) => client.size('s'),
-  'a waiting pop': (client: ClockedClient) => client.pop('s', { waitMs: 60_000 }),
+  'a push': (client: ClockedClient) => client.stack('s').push(1),
+  'a read': (client: ClockedClient) => client.stack('s').size(),
+  'a waiting pop': (client: ClockedClient) => client.stack('s').pop({ waitMs: 60_000 }),
 };
 
 for (const [name, call] of Object.entries(WAITS))

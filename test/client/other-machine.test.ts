@@ -22,18 +22,18 @@ function stackRequests(client: Client): Promise<unknown>[] {
   const stack = client.stack('jobs');
   const call = { timeoutMs: 1000 };
   return [
-    client.push('jobs', 1),
-    client.pushEncoded('jobs', Uint8Array.of(1)),
-    client.pushMany('jobs', [1, 2]),
-    client.pop('jobs'),
-    client.popEncoded('jobs'),
-    client.popMany('jobs', 2),
-    client.top('jobs'),
-    client.topEncoded('jobs'),
-    client.size('jobs'),
-    client.exists('jobs'),
-    client.create('jobs'),
-    client.drop('jobs', { idempotencyKey: 'once' }),
+    client.stack('jobs').push(1),
+    client.stack('jobs').pushEncoded(Uint8Array.of(1)),
+    client.stack('jobs').pushMany([1, 2]),
+    client.stack('jobs').pop(),
+    client.stack('jobs').popEncoded(),
+    client.stack('jobs').popMany(2),
+    client.stack('jobs').top(),
+    client.stack('jobs').topEncoded(),
+    client.stack('jobs').size(),
+    client.stack('jobs').exists(),
+    client.stack('jobs').create(),
+    client.stack('jobs').drop({ idempotencyKey: 'once' }),
     client.list().next(),
     stack.push(1),
     stack.pop(),
@@ -175,7 +175,7 @@ t.test('nothing is refused if the machine cannot be known', async (t) => {
     else link.answer(frame);
   };
   const client = await Client.connect({ addresses: cluster.addresses });
-  t.equal(await client.push('jobs', 1), 1);
+  t.equal(await client.stack('jobs').push(1), 1);
   t.notOk(CordwoodError.is(client.whyNot('stacks')));
   await client.close();
   await cluster.close();

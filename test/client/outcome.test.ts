@@ -26,7 +26,7 @@ async function setUp(t: Test, options: object = {}): Promise<Setup> {
     await client.close();
     await cluster.close();
   });
-  await client.push('warm', 0);
+  await client.stack('warm').push(0);
   cluster.applied.length = 0;
   const held: Setup['held'] = [];
   const hold = (): void => cluster.node(1).interceptCommands((frame, link) => held.push({ frame, link }));
@@ -36,10 +36,10 @@ async function setUp(t: Test, options: object = {}): Promise<Setup> {
 t.test('a timeout after sending is unknown, and the late answer affects no other call', async (t) => {
   const { cluster, client, held, hold } = await setUp(t);
   hold();
-  await t.rejects(client.push('a', 1, { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'unknown' });
+  await t.rejects(client.stack('a').push(1, { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'unknown' });
   await cluster.node(1).until(() => held.length > 0);
   cluster.node(1).onFrame = (frame, link) => link.answer(frame);
-  const next = client.push('a', 2);
+  const next = client.stack('a').push(2);
   for (const { frame, link } of held) link.answer(frame);
   t.equal(typeof (await next), 'number');
 });
@@ -47,12 +47,12 @@ t.test('a timeout after sending is unknown, and the late answer affects no other
 t.test('late answers do not settle later calls, even in the same slots of the ring', async (t) => {
   const { cluster, client, held, hold } = await setUp(t);
   hold();
-  const given = Array.from({ length: 100 }, (_, i) => client.push('late', i, { timeoutMs: 30 }));
+  const given = Array.from({ length: 100 }, (_, i) => client.stack('late').push(i, { timeoutMs: 30 }));
   for (const result of await Promise.allSettled(given)) t.equal(result.status, 'rejected');
   await cluster.node(1).until(() => held.length === given.length);
   const last: typeof held = [];
   cluster.node(1).interceptCommands((frame, link) => last.push({ frame, link }));
-  const later = Array.from({ length: 100 }, (_, i) => client.push('next', i));
+  const later = Array.from({ length: 100 }, (_, i) => client.stack('next').push(i));
   await cluster.node(1).until(() => last.length === later.length);
   for (const [i, { frame, link }] of last.entries()) {
     link.answer(held[i]!.frame);
@@ -67,10 +67,13 @@ t.test('late answers do not settle later calls, even in the same slots of the ri
 t.test('a number that was given up does not block the window, and its late copy does not run', async (t) => {
   const { cluster, client, held, hold } = await setUp(t);
   hold();
-  await t.rejects(client.push('a', 'given up', { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'unknown' });
+  await t.rejects(client.stack('a').push('given up', { timeoutMs: 30 }), {
+    code: 'TIMEOUT',
+    outcome: 'unknown',
+  });
   await cluster.node(1).until(() => held.length > 0);
   cluster.node(1).onFrame = (frame, link) => link.answer(frame);
-  t.equal(await client.push('a', 'next'), 1);
+  t.equal(await client.stack('a').push('next'), 1);
   const [last] = cluster.node(1).seen(Kind.command).slice(-1);
   t.equal(last!.window, 0, 'nothing below it is waited for');
   t.equal(cluster.execute(held[0]!.frame).status, Status.alreadyAcked);
@@ -80,16 +83,16 @@ t.test('a number that was given up does not block the window, and its late copy 
 t.test('a read that timed out was not applied, whatever happened', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.node(1).onFrame = () => {};
-  await t.rejects(client.top('warm', { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'not_applied' });
+  await t.rejects(client.stack('warm').top({ timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'not_applied' });
 });
 
 t.test('a command that was never sent was not applied', async (t) => {
   const { cluster, client } = await setUp(t);
   const lost = new Promise<void>((resolve) => client.on('disconnect', () => resolve()));
   await Promise.all([lost, cluster.node(1).stop()]);
-  await t.rejects(client.push('a', 1, { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'not_applied' });
+  await t.rejects(client.stack('a').push(1, { timeoutMs: 30 }), { code: 'TIMEOUT', outcome: 'not_applied' });
   const controller = new AbortController();
-  const pushing = client.push('a', 1, { signal: controller.signal });
+  const pushing = client.stack('a').push(1, { signal: controller.signal });
   controller.abort();
   await t.rejects(pushing, { code: 'ABORTED', outcome: 'not_applied' });
 });
@@ -97,7 +100,7 @@ t.test('a command that was never sent was not applied', async (t) => {
 t.test('aborts', async (t) => {
   const { client, held, hold, cluster } = await setUp(t);
   const reason = new Error('changed my mind');
-  await t.rejects(client.push('a', 1, { signal: AbortSignal.abort(reason) }), {
+  await t.rejects(client.stack('a').push(1, { signal: AbortSignal.abort(reason) }), {
     code: 'ABORTED',
     outcome: 'not_applied',
     cause: reason,
@@ -105,9 +108,9 @@ t.test('aborts', async (t) => {
   hold();
   const controller = new AbortController();
   const { signal } = controller;
-  const inTime = client.push('a', 1, { signal });
+  const inTime = client.stack('a').push(1, { signal });
   await cluster.node(1).until(() => held.length === 1);
-  const waiting = Array.from({ length: 100 }, () => client.push('a', 1, { signal }));
+  const waiting = Array.from({ length: 100 }, () => client.stack('a').push(1, { signal }));
   controller.abort(reason);
   await t.rejects(inTime, { code: 'ABORTED', outcome: 'unknown', cause: reason });
   for (const call of waiting) await t.rejects(call, { code: 'ABORTED', outcome: 'not_applied' });
@@ -128,7 +131,7 @@ t.test('a signal keeps no listener for calls that have ended', async (t) => {
     listeners--;
     remove(...args);
   };
-  const calls = Array.from({ length: 1000 }, () => client.push('a', 1, { signal }));
+  const calls = Array.from({ length: 1000 }, () => client.stack('a').push(1, { signal }));
   t.equal(listeners, 1, 'one listener for all calls');
   await Promise.all(calls);
   t.equal(listeners, 0);
@@ -147,7 +150,7 @@ t.test('a command that was lost and then refused until its deadline has an unkno
       link.drop();
     } else link.respond(frame.requestId, Status.noLeader);
   };
-  const pushing = client.push('a', 1, { timeoutMs: 80 });
+  const pushing = client.stack('a').push(1, { timeoutMs: 80 });
   await cluster.node(1).until(() => cluster.node(1).seen(Kind.command).length > 1);
   await Promise.all([t.rejects(pushing, { code: 'TIMEOUT', outcome: 'unknown' }), client.pass(120)]);
   t.equal(cluster.applied.length, 1);
@@ -157,35 +160,35 @@ t.test('a command that was answered with "unknown" and then rejected has an unkn
   const { cluster, client } = await setUp(t);
   const statuses = [Status.unknown, Status.tooLarge];
   cluster.node(1).interceptCommands((frame, link) => link.respond(frame.requestId, statuses.shift()!));
-  await t.rejects(client.push('a', 1), { code: 'TOO_LARGE', outcome: 'unknown' });
+  await t.rejects(client.stack('a').push(1), { code: 'TOO_LARGE', outcome: 'unknown' });
 });
 
 t.test('a command whose answer was deleted may have run', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.node(1).onFrame = (frame, link) => link.respond(frame.requestId, Status.alreadyAcked);
-  await t.rejects(client.push('a', 1), { code: 'SESSION_EXPIRED', outcome: 'unknown' });
+  await t.rejects(client.stack('a').push(1), { code: 'SESSION_EXPIRED', outcome: 'unknown' });
 });
 
 t.test('a command whose answer cannot be read has run', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.node(1).onFrame = (frame, link) => link.respond(frame.requestId, Status.ok, Uint8Array.of(0xc1));
-  await t.rejects(client.push('a', 1), { code: 'PROTOCOL_ERROR', outcome: 'unknown' });
-  await t.rejects(client.size('a'), { code: 'PROTOCOL_ERROR', outcome: 'not_applied' });
+  await t.rejects(client.stack('a').push(1), { code: 'PROTOCOL_ERROR', outcome: 'unknown' });
+  await t.rejects(client.stack('a').size(), { code: 'PROTOCOL_ERROR', outcome: 'not_applied' });
 });
 
 t.test('an unknown status proves nothing about the outcome', async (t) => {
   const { cluster, client } = await setUp(t, { session: false });
   cluster.node(1).onFrame = (frame, link) => link.respond(frame.requestId, 200);
-  await t.rejects(client.push('a', 1), { code: 'OUTCOME_UNKNOWN', outcome: 'unknown' });
+  await t.rejects(client.stack('a').push(1), { code: 'OUTCOME_UNKNOWN', outcome: 'unknown' });
 });
 
 t.test('after close, sent commands are unknown, others not applied, and it can be repeated', async (t) => {
   const { cluster, client, held, hold } = await setUp(t, { maxOutstanding: 1 });
   hold();
-  const sent = client.push('a', 1);
-  const notSent = client.push('a', 2);
+  const sent = client.stack('a').push(1);
+  const notSent = client.stack('a').push(2);
   await cluster.node(1).until(() => held.length === 1);
-  const read = client.size('a');
+  const read = client.stack('a').size();
   await Promise.all([
     t.rejects(sent, { code: 'CLOSED', outcome: 'unknown' }),
     t.rejects(notSent, { code: 'CLOSED', outcome: 'not_applied' }),
@@ -193,7 +196,7 @@ t.test('after close, sent commands are unknown, others not applied, and it can b
     client.close(),
     client.close(),
   ]);
-  await t.rejects(client.push('a', 3), { code: 'CLOSED', outcome: 'not_applied' });
+  await t.rejects(client.stack('a').push(3), { code: 'CLOSED', outcome: 'not_applied' });
   await cluster.node(1).until(() => cluster.node(1).links.size === 0);
   t.equal(cluster.node(1).seen(Kind.closeSession).length, 1, 'the session was ended');
 });
@@ -201,11 +204,11 @@ t.test('after close, sent commands are unknown, others not applied, and it can b
 t.test('drain waits only for earlier calls', async (t) => {
   const { cluster, client, held, hold } = await setUp(t);
   hold();
-  const calls = [client.push('a', 1), client.push('a', 2)];
+  const calls = [client.stack('a').push(1), client.stack('a').push(2)];
   await cluster.node(1).until(() => held.length === 2);
   let drained = false;
   const draining = client.drain().then(() => (drained = true));
-  const later = client.push('a', 3);
+  const later = client.stack('a').push(3);
   await cluster.node(1).until(() => held.length === 3);
   held[0]!.link.answer(held[0]!.frame);
   await calls[0];
@@ -229,27 +232,38 @@ t.test('the stack of an error leads to the caller', async (t) => {
     return undefined;
   };
   t.match(
-    await stackOf(() => client.pop('none')),
+    await stackOf(() => client.stack('none').pop()),
     /^CordwoodError: stack "none" does not exist\n[^]*at async stackOf /,
   );
-  t.match(await stackOf(() => Promise.all([client.pop('none')])), /at async stackOf /);
+  t.match(await stackOf(() => Promise.all([client.stack('none').pop()])), /at async stackOf /);
   const unreachable = { addresses: ['127.0.0.1:1'], connectTimeoutMs: 20 };
   t.match(await stackOf(() => Client.connect(unreachable)), /at async stackOf /);
   hold();
-  t.match(await stackOf(() => client.push('a', 1, { timeoutMs: 20 })), /at async stackOf /);
+  t.match(await stackOf(() => client.stack('a').push(1, { timeoutMs: 20 })), /at async stackOf /);
 });
 
 t.test('after drain, every caller has its result', async (t) => {
   const { client } = await setUp(t);
   let told = 0;
-  for (let i = 0; i < 10; i++) client.push('a', i).then(() => told++, t.error);
+  for (let i = 0; i < 10; i++)
+    client
+      .stack('a')
+      .push(i)
+      .then(() => told++, t.error);
   await client.drain();
   t.equal(told, 10);
-  for (let i = 0; i < 10; i++) client.pop('none').catch(() => told++);
+  for (let i = 0; i < 10; i++)
+    client
+      .stack('none')
+      .pop()
+      .catch(() => told++);
   await client.drain();
   t.equal(told, 20);
   const controller = new AbortController();
-  client.push('a', 1, { signal: controller.signal }).catch(() => told++);
+  client
+    .stack('a')
+    .push(1, { signal: controller.signal })
+    .catch(() => told++);
   controller.abort();
   await client.drain();
   t.equal(told, 21);
@@ -258,7 +272,9 @@ t.test('after drain, every caller has its result', async (t) => {
 t.test('a thousand timeouts end at the same time', async (t) => {
   const { client, hold } = await setUp(t);
   hold();
-  const calls = Array.from({ length: 1000 }, (_, i) => client.push('a', i, { timeoutMs: 20 + (i % 50) }));
+  const calls = Array.from({ length: 1000 }, (_, i) =>
+    client.stack('a').push(i, { timeoutMs: 20 + (i % 50) }),
+  );
   const results = await Promise.allSettled(calls);
   t.ok(results.every(({ status }) => status === 'rejected'));
   t.equal(client.outstanding, 0);
@@ -266,13 +282,16 @@ t.test('a thousand timeouts end at the same time', async (t) => {
 
 t.test('the timeout of a call starts when it is made, even in a long turn', async (t) => {
   await using client = new ClockedClient({ timeoutMs: 300 });
-  await client.push('a', 0);
+  await client.stack('a').push(0);
   client.requests.delayMs = 60;
-  client.push('a', 1).catch(() => {});
+  client
+    .stack('a')
+    .push(1)
+    .catch(() => {});
   // The program works for 400 ms before it continues.
   client.runtime.advance(400);
-  const given = client.push('a', 2, { timeoutMs: 300 });
-  const calls = [given, ...Array.from({ length: 128 }, (_, i) => client.push('a', i))];
+  const given = client.stack('a').push(2, { timeoutMs: 300 });
+  const calls = [given, ...Array.from({ length: 128 }, (_, i) => client.stack('a').push(i))];
   for (const call of calls) call.catch(() => {});
   await client.pass(200);
   t.equal(typeof (await given), 'number');

@@ -52,7 +52,11 @@ const ROUND_TRIPS: Record<string, (value: Value) => Promise<unknown>> = {
   send: (value) => client.send(['set', value]),
   sendMany: async (value) => (await client.sendMany([['set', value]]))[0],
   ask: (value) => client.ask(['echo', value]),
-  stack: (value) => client.push('s', value).then(() => client.pop('s')),
+  stack: (value) =>
+    client
+      .stack('s')
+      .push(value)
+      .then(() => client.stack('s').pop()),
   map: (value) => map.put('put', value).then(() => map.get('put')),
   crdt: (value) =>
     client.merged

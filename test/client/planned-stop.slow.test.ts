@@ -27,7 +27,7 @@ interface Work {
 }
 
 const popping = (step: Work['step']): Work => ({
-  prepare: (client, name) => client.pushMany(name, STOCK),
+  prepare: (client, name) => client.stack(name).pushMany(STOCK),
   step,
   audit: async (client, name, ledger) => [
     sorted([...ledger, ...(await client.stack(name).range())]),
@@ -45,22 +45,26 @@ const taking = (waitMs?: number): Work => ({
 });
 
 const works: Record<string, Work> = {
-  pop: popping((client, name, _, signal) => client.pop(name, { signal })),
-  'batched pop': popping((client, name) => client.pop(name)),
-  'waiting pop': popping((client, name, _, signal) => client.pop(name, { waitMs: 60_000, signal })),
+  pop: popping((client, name, _, signal) => client.stack(name).pop({ signal })),
+  'batched pop': popping((client, name) => client.stack(name).pop()),
+  'waiting pop': popping((client, name, _, signal) => client.stack(name).pop({ waitMs: 60_000, signal })),
   'pop with pauses': popping(async (client, name, id) => {
-    const value = await client.pop(name);
+    const value = await client.stack(name).pop();
     await setTimeout(id % 20);
     return value;
   }),
-  popMany: popping((client, name, _, signal) => client.popMany(name, 2, { signal })),
+  popMany: popping((client, name, _, signal) => client.stack(name).popMany(2, { signal })),
   transaction: popping((client, name, _, signal) =>
     client.transaction((tx) => tx.stack(name).pop(), { signal }),
   ),
   take: taking(),
   'waiting take': taking(60_000),
   push: {
-    step: (client, name, id) => client.push(name, id).then(() => id),
+    step: (client, name, id) =>
+      client
+        .stack(name)
+        .push(id)
+        .then(() => id),
     audit: async (client, name, ledger) => [
       (await client.stack(name).range()).reverse().join(),
       sorted(ledger),

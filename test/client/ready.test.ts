@@ -20,7 +20,10 @@ t.test('many callers that wait for room with one signal add one listener to it',
   t.teardown(() => cluster.close());
   cluster.node(1).onFrame = () => {};
   await using client = await Client.connect({ addresses: cluster.addresses, maxOutstanding: 1 });
-  client.push('a', 1).catch(() => {});
+  client
+    .stack('a')
+    .push(1)
+    .catch(() => {});
   const controller = new AbortController();
   const { signal } = controller;
   const waiting = Array.from({ length: 20 }, () => client.whenWritable(signal));
@@ -45,8 +48,12 @@ t.test('many clients that wait for one signal add one listener to it', async (t)
   t.teardown(() => Promise.all(clients.map((client) => client.close())));
   t.equal(listeners(), 0);
 
-  for (const client of clients) client.push('a', 1).catch(() => {});
-  const calls = clients.map((client) => client.size('a', { signal }));
+  for (const client of clients)
+    client
+      .stack('a')
+      .push(1)
+      .catch(() => {});
+  const calls = clients.map((client) => client.stack('a').size({ signal }));
   const waits = clients.map((client) => client.whenWritable(signal));
   t.equal(listeners(), 1, 'with calls, and for room');
   const reason = new Error('enough');
@@ -60,7 +67,7 @@ t.test('many clients that wait for one signal add one listener to it', async (t)
 
 t.test('an unanswered keep-alive does not make a client look full', async (t) => {
   await using client = new ClockedClient({ sessionTtlMs: 30_000 });
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   client.requests.answers = () => false;
   await client.pass(11_000);
   t.ok(client.requests.frames.some(({ kind }) => kind === Kind.keepAlive));
@@ -77,9 +84,9 @@ t.test('callers that wait for room are not refused, however many there are', asy
   const produce = async (): Promise<void> => {
     for (let i = 0; i < 3; i++) {
       await client.whenWritable();
-      await client.push('a', value);
+      await client.stack('a').push(value);
     }
   };
   await Promise.all(Array.from({ length: 100 }, produce));
-  t.equal(await client.size('a'), 300);
+  t.equal(await client.stack('a').size(), 300);
 });

@@ -46,7 +46,7 @@ t.test('a node that has served or stayed connected is dialled again at once', as
     channels.push(channel);
     return channel;
   });
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   channels.at(-1)!.breaks();
   t.equal(channels.length, 2, 'it has answered');
   await client.pass(200);
@@ -79,17 +79,17 @@ t.test('an answer that is too large ends only its own call', async (t) => {
   });
   const disconnects: unknown[] = [];
   client.on('disconnect', ({ error }) => disconnects.push(error));
-  for (let i = 0; i < 20; i++) await client.push('big', 'x'.repeat(100_000));
+  for (let i = 0; i < 20; i++) await client.stack('big').push('x'.repeat(100_000));
   const tooLarge = { code: 'TOO_LARGE', message: /maxResponseBytes is 65536/ };
   await Promise.all([
     ...Array.from({ length: 10 }, (_, i) => [
-      t.resolves(client.push('a', i)),
-      t.rejects(client.top('big'), { ...tooLarge, outcome: 'not_applied' }),
-      t.rejects(client.pop('big'), { ...tooLarge, outcome: 'unknown' }),
-      t.resolves(client.size('big')),
+      t.resolves(client.stack('a').push(i)),
+      t.rejects(client.stack('big').top(), { ...tooLarge, outcome: 'not_applied' }),
+      t.rejects(client.stack('big').pop(), { ...tooLarge, outcome: 'unknown' }),
+      t.resolves(client.stack('big').size()),
     ]).flat(),
   ]);
-  t.equal(await client.size('big'), 10);
+  t.equal(await client.stack('big').size(), 10);
   t.strictSame(disconnects, []);
   t.equal(client.outstanding, 0);
 });

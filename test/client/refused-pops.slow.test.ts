@@ -32,24 +32,29 @@ async function connectToShortNode(t: Test) {
 
 t.test('a pop of the library that finds no memory does not run, and keeps the order of writes', async (t) => {
   const { node, client } = await connectToShortNode(t);
-  await client.pushMany('s', [0, 1]);
-  await t.rejects(client.pop('s', { timeoutMs: 2000 }), { code: 'BUSY', outcome: 'not_applied' });
-  const pipeline = Promise.all([client.push('s', 3), client.pop('s'), client.pop('s'), client.push('s', 4)]);
-  await until('the push', async () => (await client.size('s')) === 3);
+  await client.stack('s').pushMany([0, 1]);
+  await t.rejects(client.stack('s').pop({ timeoutMs: 2000 }), { code: 'BUSY', outcome: 'not_applied' });
+  const pipeline = Promise.all([
+    client.stack('s').push(3),
+    client.stack('s').pop(),
+    client.stack('s').pop(),
+    client.stack('s').push(4),
+  ]);
+  await until('the push', async () => (await client.stack('s').size()) === 3);
   node.isShort = false;
   t.strictSame(await pipeline, [3, 3, 1, 2]);
 });
 
 t.test('a client renews its leases while its pop is refused', async (t) => {
   const { node, client } = await connectToShortNode(t);
-  await client.push('s', 'value');
+  await client.stack('s').push('value');
   await client.queue('q').push('job');
   const job = (await client.queue('q').take())!;
-  const popped = client.pop('s');
+  const popped = client.stack('s').pop();
   await until('the refusal', () => node.refusals > 0);
-  await client.size('s');
+  await client.stack('s').size();
   await job.extend();
-  t.equal(await client.size('s'), 1, 'the pop is still waiting');
+  t.equal(await client.stack('s').size(), 1, 'the pop is still waiting');
   node.isShort = false;
   t.equal(await popped, 'value');
 });

@@ -52,7 +52,7 @@ for (const name of ['noLeader', 'busy', 'shuttingDown', 'unknown'] as const) {
     const node = cluster.node(1);
     node.onFrame = firstCommands(2, (frame, link) => link.respond(frame.requestId, Status[name]));
     await using client = await open(cluster);
-    t.equal(await client.push('a', 1), 1);
+    t.equal(await client.stack('a').push(1), 1);
     const commands = node.seen(Kind.command);
     t.equal(commands.length, 3);
     t.equal(new Set(commands.map(({ session, seq }) => `${session}.${seq}`)).size, 1);
@@ -77,8 +77,8 @@ for (const [name, code] of [
     t.teardown(() => cluster.close());
     cluster.node(1).onFrame = firstCommands(1, (frame, link) => link.respond(frame.requestId, Status[name]));
     await using client = await open(cluster);
-    await t.rejects(client.push('a', 1), { code, outcome: 'not_applied' });
-    t.equal(await client.push('a', 1), 1, 'the next one works');
+    await t.rejects(client.stack('a').push(1), { code, outcome: 'not_applied' });
+    t.equal(await client.stack('a').push(1), 1, 'the next one works');
   });
 }
 
@@ -88,7 +88,7 @@ t.test('if the session is full, a command is repeated with a new number until it
   const node = cluster.node(1);
   node.onFrame = firstCommands(2, (frame, link) => link.respond(frame.requestId, Status.sessionFull));
   await using client = await open(cluster);
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   const commands = node.seen(Kind.command);
   t.strictSame(
     commands.map(({ seq, window }) => [seq, window]),
@@ -100,9 +100,9 @@ t.test('if the session is full, a command is repeated with a new number until it
     'and tells the cluster that nobody waits for the old one',
   );
   await using clocked = new ClockedClient({ timeoutMs: 100 });
-  await clocked.push('a', 1);
+  await clocked.stack('a').push(1);
   clocked.requests.refuseWith = Status.sessionFull;
-  await rejectsInTime(t, clocked, clocked.push('a', 2), 'SESSION_FULL');
+  await rejectsInTime(t, clocked, clocked.stack('a').push(2), 'SESSION_FULL');
 });
 
 t.test('after a lost connection, unanswered commands are sent again in order, and run once', async (t) => {
@@ -120,7 +120,7 @@ t.test('after a lost connection, unanswered commands are sent again in order, an
     if (++silent === 10) link.drop();
   };
   await using client = await open(cluster);
-  const sizes = await Promise.all(Array.from({ length: 50 }, (_, i) => client.push('a', i)));
+  const sizes = await Promise.all(Array.from({ length: 50 }, (_, i) => client.stack('a').push(i)));
   t.strictSame(
     sizes,
     Array.from({ length: 50 }, (_, i) => i + 1),
@@ -147,12 +147,12 @@ t.test('without a session, a command whose answer is lost is not sent again', as
     link.drop();
   });
   await using client = await open(cluster, { session: false });
-  await t.rejects(client.push('a', 1), { code: 'CONNECTION_LOST', outcome: 'unknown' });
-  t.equal(await client.size('a'), 1);
+  await t.rejects(client.stack('a').push(1), { code: 'CONNECTION_LOST', outcome: 'unknown' });
+  t.equal(await client.stack('a').size(), 1);
   t.equal(node.seen(Kind.command).length, 1);
   t.equal(node.seen(Kind.openSession).length, 0);
   node.onFrame = firstCommands(1, (frame, link) => link.respond(frame.requestId, Status.unknown));
-  await t.rejects(client.push('a', 1), { code: 'OUTCOME_UNKNOWN', outcome: 'unknown' });
+  await t.rejects(client.stack('a').push(1), { code: 'OUTCOME_UNKNOWN', outcome: 'unknown' });
   t.equal(node.seen(Kind.command).length, 2);
 });
 
@@ -161,7 +161,7 @@ t.test('without a session, a command that was certainly not applied is sent agai
   t.teardown(() => cluster.close());
   cluster.node(1).onFrame = firstCommands(3, (frame, link) => link.respond(frame.requestId, Status.noLeader));
   await using client = await open(cluster, { session: false });
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   t.equal(cluster.applied.length, 1);
 });
 
@@ -175,8 +175,8 @@ t.test('reads and keyed commands are sent again after a lost connection', async 
   };
   await using client = await open(cluster, { session: false });
   const [exists, size] = await Promise.all([
-    client.exists('a'),
-    client.push('b', 1, { idempotencyKey: 'k' }),
+    client.stack('a').exists(),
+    client.stack('b').push(1, { idempotencyKey: 'k' }),
   ]);
   t.equal(exists, false);
   t.equal(size, 1);
@@ -186,9 +186,9 @@ t.test('without a leader, the client waits and continues when there is one', asy
   const cluster = await FakeCluster.start(3);
   t.teardown(() => cluster.close());
   await using client = await open(cluster);
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   cluster.setLeader(null);
-  const pushing = client.push('a', 2);
+  const pushing = client.stack('a').push(2);
   const follower = cluster.node(client.node!.nodeId);
   const before = follower.seen(Kind.command).length;
   await follower.until(() => follower.seen(Kind.command).length >= before + 2);
@@ -200,30 +200,30 @@ t.test('without a leader until the deadline, a command ends with NO_LEADER', asy
   await using client = new ClockedClient({ timeoutMs: 150 });
   const { cluster } = client.requests;
   cluster.leaderId = null;
-  await rejectsInTime(t, client, client.push('a', 1), 'NO_LEADER');
+  await rejectsInTime(t, client, client.stack('a').push(1), 'NO_LEADER');
   t.equal(cluster.sessionsOpened, 0, 'that was before there was a session');
   cluster.leaderId = 1;
-  const pushing = client.push('a', 1);
+  const pushing = client.stack('a').push(1);
   await client.pass(100);
   t.equal(await pushing, 1);
   cluster.leaderId = null;
-  await rejectsInTime(t, client, client.push('a', 1), 'NO_LEADER');
-  await rejectsInTime(t, client, client.top('a'), 'NO_LEADER');
-  t.equal(await client.top('a', { level: 'local' }), 1, 'a local read needs no leader');
+  await rejectsInTime(t, client, client.stack('a').push(1), 'NO_LEADER');
+  await rejectsInTime(t, client, client.stack('a').top(), 'NO_LEADER');
+  t.equal(await client.stack('a').top({ level: 'local' }), 1, 'a local read needs no leader');
 });
 
 t.test('when the leader dies, others are tried at once and the new leader is found', async (t) => {
   const cluster = await FakeCluster.start(3);
   t.teardown(() => cluster.close());
   await using client = await open(cluster);
-  await client.push('a', 0);
+  await client.stack('a').push(0);
   await onNode(client, 1);
-  const pushes = Array.from({ length: 100 }, (_, i) => client.push('a', i));
+  const pushes = Array.from({ length: 100 }, (_, i) => client.stack('a').push(i));
   const lost = new Promise<void>((resolve) => client.on('disconnect', () => resolve()));
   await Promise.all([lost, cluster.node(1).stop()]);
   cluster.setLeader(3);
   await Promise.all(pushes);
-  t.equal(await client.size('a'), 101);
+  t.equal(await client.stack('a').size(), 101);
   t.equal(cluster.applied.length, 101);
   await onNode(client, 3);
   t.equal(client.leader?.id, 3);
@@ -233,11 +233,11 @@ t.test('the client leaves a node that freezes', async (t) => {
   const cluster = await FakeCluster.start(2);
   t.teardown(() => cluster.close());
   await using client = await open(cluster, { stallMs: 60 });
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   await onNode(client, 1);
   cluster.node(1).onFrame = () => {};
   cluster.node(1).onPreamble = () => {};
-  const pushing = client.push('a', 2);
+  const pushing = client.stack('a').push(2);
   await cluster.node(1).until(() => cluster.node(1).seen(Kind.ping).length > 0);
   cluster.leaderId = 2;
   t.equal(await pushing, 2);
@@ -257,7 +257,7 @@ t.test('the client leaves a node that cannot reach the leader', async (t) => {
     if (frame.kind === Kind.ping || frame.kind === Kind.status) link.answer(frame);
     else link.respond(frame.requestId, Status.noLeader);
   };
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   t.equal(client.node!.nodeId, 3 - first);
 });
 
@@ -267,14 +267,14 @@ t.test('the client stays with a slow node that answers pings', async (t) => {
   const { addresses } = cluster;
   const open = (_: unknown, address: string): TcpChannel => new TcpChannel(address, null);
   await using client = new ClockedClient({ addresses, stallMs: 40, timeoutMs: PATIENCE_MS }, open);
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   const node = cluster.node(client.node!.nodeId);
   let held: (() => void) | undefined;
   node.onFrame = (frame, link) => {
     if (frame.kind === Kind.command) held = () => link.answer(frame);
     else link.answer(frame);
   };
-  const pushing = client.push('a', 2);
+  const pushing = client.stack('a').push(2);
   await node.until(() => held !== undefined);
   while (node.seen(Kind.ping).length < 4) await client.pass(10);
   held!();
@@ -291,6 +291,6 @@ t.test('the client leaves a node that stops', async (t) => {
   });
   const first = client.node!.nodeId;
   cluster.node(first).onFrame = (frame, link) => link.respond(frame.requestId, Status.shuttingDown);
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   t.not(client.node!.nodeId, first);
 });

@@ -26,13 +26,13 @@ t.test('commands run in order, and results have the same order', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await open(cluster);
-  const before = client.push('s', 'before');
+  const before = client.stack('s').push('before');
   const many = client.sendMany<number>([
     [StackOp.push, 's', 'a'],
     [StackOp.push, 't', 'b'],
     [StackOp.push, 's', 'c'],
   ]);
-  const after = client.push('s', 'after');
+  const after = client.stack('s').push('after');
   t.strictSame(await Promise.all([before, many, after]), [1, [2, 1, 3], 4]);
   t.strictSame(await client.sendMany([]), []);
   t.equal(client.outstanding, 0);
@@ -97,7 +97,7 @@ t.test('only the refused command is sent again', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await open(cluster);
-  await client.create('s');
+  await client.stack('s').create();
   const node = cluster.node(1);
   let seen = 0;
   node.onFrame = (frame, link) => {
@@ -114,7 +114,7 @@ t.test('if one command cannot be sent, none is', async (t) => {
   t.teardown(() => cluster.close());
   cluster.maxFrameBytes = 4096;
   await using client = await open(cluster, { maxQueuedBytes: 20_000 });
-  t.equal(await client.push('s', 0), 1);
+  t.equal(await client.stack('s').push(0), 1);
   await t.rejects(client.sendMany([1, () => 0]), { code: 'BAD_OPTION', outcome: 'not_applied' });
   await t.rejects(client.pushMany([...pushes(3), ['s', 'x'.repeat(5000)]]), { code: 'TOO_LARGE' });
   await t.rejects(client.pushMany(pushes(3000)), { code: 'BUSY' });
@@ -122,7 +122,7 @@ t.test('if one command cannot be sent, none is', async (t) => {
   await t.rejects(client.sendMany([1], { idempotencyKey: 'k' } as object), { code: 'BAD_OPTION' });
   await t.rejects(client.sendMany('text' as unknown as string[]), { code: 'BAD_OPTION' });
   t.equal(cluster.applied.length, 1);
-  t.equal(await client.push('s', 1), 2, 'the next call is whole');
+  t.equal(await client.stack('s').push(1), 2, 'the next call is whole');
   t.equal(client.outstanding, 0);
 });
 
@@ -130,7 +130,7 @@ t.test('an aborted signal ends all waiting commands, and finished ones keep thei
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await open(cluster);
-  await client.create('s');
+  await client.stack('s').create();
   const node = cluster.node(1);
   let seen = 0;
   node.onFrame = (frame, link) => {
@@ -140,7 +140,7 @@ t.test('an aborted signal ends all waiting commands, and finished ones keep thei
   const many = errorOf(client.pushMany(pushes(4), { signal: controller.signal }));
   await node.until(() => seen === 4);
   // The answers before have arrived when that of the question has.
-  await client.size('s');
+  await client.stack('s').size();
   controller.abort();
   const { code, outcome, results } = await many;
   t.strictSame([code, outcome], ['ABORTED', 'unknown']);
@@ -150,7 +150,7 @@ t.test('an aborted signal ends all waiting commands, and finished ones keep thei
   );
   t.equal(client.outstanding, 0);
   node.onFrame = (frame, link) => link.answer(frame);
-  t.equal(await client.push('s', 9), 3);
+  t.equal(await client.stack('s').push(9), 3);
   t.equal(node.seen(Kind.command).at(-1)!.window, 0, 'the session waits for no answer any more');
 });
 

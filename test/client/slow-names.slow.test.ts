@@ -23,7 +23,7 @@ t.test('a slow name server does not prevent a connection', async (t) => {
   }) as unknown as typeof lookup;
   const addresses = [`slow.test:${cluster.node(1).port}`];
   await using client = await Client.connect({ addresses, connectTimeoutMs: 60_000 });
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   t.equal(lookups, 1);
 });
 
@@ -72,7 +72,7 @@ for (const isEncrypted of [false, true])
         preferLeader: false,
         tls: isEncrypted && { ca: authority.certificate },
       });
-      t.equal(await client.push('a', 1), 1);
+      t.equal(await client.stack('a').push(1), 1);
       t.equal(frozenDials, 1);
     },
   );

@@ -28,14 +28,14 @@ t.test('an answer that is too large for a follower is requested from the leader 
   const cluster = await FakeCluster.start(2);
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: [cluster.node(1).address] });
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   const node = cluster.node(1);
   let answer: (() => void) | undefined;
   node.interceptCommands((frame, link) => {
     cluster.execute(frame);
     answer = () => link.respond(frame.requestId, Status.unknown, TOLD);
   });
-  const size = client.push('a', 2);
+  const size = client.stack('a').push(2);
   await node.until(() => answer !== undefined);
   const moved = new Promise<void>((resolve) => client.on('connect', () => resolve()));
   cluster.setLeader(2);

@@ -10,11 +10,11 @@ t.test('ten thousand outstanding calls are answered in any order, and after a lo
   // The node answers once it has everything. On a busy machine that may take so long that a client would ask elsewhere.
   const patient = { timeoutMs: 60_000, stallMs: 60_000 };
   await using client = await Client.connect({ addresses: cluster.addresses, ...patient });
-  await client.create('a');
+  await client.stack('a').create();
   const node = cluster.node(1);
   const count = 10_000;
 
-  const sizes = await Promise.all(Array.from({ length: count }, (_, i) => client.push('a', i)));
+  const sizes = await Promise.all(Array.from({ length: count }, (_, i) => client.stack('a').push(i)));
   t.ok(
     sizes.every((size, i) => size === i + 1),
     'in order',
@@ -30,7 +30,7 @@ t.test('ten thousand outstanding calls are answered in any order, and after a lo
     held.push(() => link.respond(frame.requestId, status, body));
     if (held.length === count) for (const answer of held.reverse()) answer();
   };
-  const reversed = await Promise.all(Array.from({ length: count }, (_, i) => client.push('a', i)));
+  const reversed = await Promise.all(Array.from({ length: count }, (_, i) => client.stack('a').push(i)));
   t.ok(
     reversed.every((size, i) => size === count + i + 1),
     'in reverse',
@@ -49,7 +49,7 @@ t.test('ten thousand outstanding calls are answered in any order, and after a lo
     setImmediate(() => link.socket.end());
     node.onFrame = (again, connection) => connection.answer(again);
   };
-  const dropped = await Promise.all(Array.from({ length: count }, (_, i) => client.push('a', i)));
+  const dropped = await Promise.all(Array.from({ length: count }, (_, i) => client.stack('a').push(i)));
   t.ok(
     dropped.every((size, i) => size === 2 * count + i + 1),
     'after a drop',
@@ -75,7 +75,7 @@ t.test('no more requests than allowed are in flight, and the others wait', async
     });
   };
   await using client = await Client.connect({ addresses: cluster.addresses, maxOutstanding: 10 });
-  const calls = Array.from({ length: 200 }, (_, i) => client.push('a', i));
+  const calls = Array.from({ length: 200 }, (_, i) => client.stack('a').push(i));
   t.ok(client.saturated);
   const order: number[] = [];
   for (const call of calls) call.then((size) => order.push(size));
@@ -109,9 +109,9 @@ t.test('bytes in flight are limited, too, but one large request is always sent',
     });
   };
   await using client = await Client.connect({ addresses: cluster.addresses, maxOutstandingBytes: 10_000 });
-  await Promise.all(Array.from({ length: 100 }, () => client.push('a', 'x'.repeat(1000))));
+  await Promise.all(Array.from({ length: 100 }, () => client.stack('a').push('x'.repeat(1000))));
   t.ok(most <= 10_000 && most > 5000);
-  t.equal(await client.push('a', 'x'.repeat(1 << 20)), 101);
+  t.equal(await client.stack('a').push('x'.repeat(1 << 20)), 101);
 });
 
 t.test('a full client refuses calls with BUSY, and they are not applied', async (t) => {
@@ -119,19 +119,19 @@ t.test('a full client refuses calls with BUSY, and they are not applied', async 
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: cluster.addresses, maxQueuedBytes: 10_000 });
   const results = await Promise.allSettled(
-    Array.from({ length: 20 }, () => client.push('a', 'x'.repeat(1000))),
+    Array.from({ length: 20 }, () => client.stack('a').push('x'.repeat(1000))),
   );
   const refused = results.filter(({ status }) => status === 'rejected') as PromiseRejectedResult[];
   t.ok(refused.length >= 10);
   t.match(refused[0]!.reason, { code: 'BUSY', outcome: 'not_applied' });
-  t.equal(await client.size('a'), 20 - refused.length);
+  t.equal(await client.stack('a').size(), 20 - refused.length);
 });
 
 t.test('the memory of a call counts, too, and not only its request', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: cluster.addresses, maxQueuedBytes: 100_000 });
-  const results = await Promise.allSettled(Array.from({ length: 1000 }, (_, i) => client.push('a', i)));
+  const results = await Promise.allSettled(Array.from({ length: 1000 }, (_, i) => client.stack('a').push(i)));
   const done = results.filter(({ status }) => status === 'fulfilled').length;
   t.ok(done > 100 && done < 200, `${done} at a time`);
 });
@@ -141,8 +141,8 @@ t.test('a request that is larger than the node accepts is refused by the client'
   t.teardown(() => cluster.close());
   cluster.maxFrameBytes = 2000;
   await using client = await Client.connect({ addresses: cluster.addresses });
-  await t.rejects(client.push('a', 'x'.repeat(2000)), { code: 'TOO_LARGE', outcome: 'not_applied' });
-  t.equal(await client.push('a', 'x'.repeat(1000)), 1);
+  await t.rejects(client.stack('a').push('x'.repeat(2000)), { code: 'TOO_LARGE', outcome: 'not_applied' });
+  t.equal(await client.stack('a').push('x'.repeat(1000)), 1);
 });
 
 t.test('values of all sizes arrive unchanged, whatever is sent with them', async (t) => {
@@ -153,10 +153,10 @@ t.test('values of all sizes arrive unchanged, whatever is sent with them', async
     { length: 60 },
     (_, i) => 'é'.repeat(Math.floor(1.25 ** i)).slice(0, 300_000) + i,
   );
-  await Promise.all(values.map((value) => client.push('a', value)));
-  t.strictSame((await client.popMany('a', 8)).length > 0, true);
+  await Promise.all(values.map((value) => client.stack('a').push(value)));
+  t.strictSame((await client.stack('a').popMany(8)).length > 0, true);
   const rest: unknown[] = [];
-  for (let value = await client.pop('a'); value !== undefined; value = await client.pop('a'))
+  for (let value = await client.stack('a').pop(); value !== undefined; value = await client.stack('a').pop())
     rest.push(value);
   t.strictSame(rest.reverse(), values.slice(0, rest.length));
 });
@@ -168,16 +168,19 @@ t.test('no request is lost if a connection accepts no data', async (t) => {
   // Forty megabytes take a busy machine longer than the default allows.
   const patient = { stallMs: 60_000, timeoutMs: 60_000 };
   await using client = await Client.connect({ addresses: cluster.addresses, ...patient });
-  await client.create('a');
+  await client.stack('a').create();
   for (const link of node.links) link.socket.pause();
   const big = 'x'.repeat(100_000);
-  const calls = Array.from({ length: 400 }, (_, i) => client.push('a', i % 20 === 0 ? i : big));
-  const late = await client.push('a', 'late', { timeoutMs: 60 }).catch((error: unknown) => error);
+  const calls = Array.from({ length: 400 }, (_, i) => client.stack('a').push(i % 20 === 0 ? i : big));
+  const late = await client
+    .stack('a')
+    .push('late', { timeoutMs: 60 })
+    .catch((error: unknown) => error);
   t.match(late, { code: 'TIMEOUT' });
   for (const link of node.links) link.socket.resume();
   await Promise.all(calls);
   t.equal(cluster.applied.filter(({ body }) => body.length < 20).length >= 20, true);
-  t.equal(await client.size('a'), cluster.applied.length - 1);
+  t.equal(await client.stack('a').size(), cluster.applied.length - 1);
   t.equal(
     node.seen(Kind.command).every(({ seq, session }) => seq > 0 && session === 1),
     true,
@@ -194,7 +197,7 @@ for (const bytes of [1, 5000]) {
     const calls: Promise<number>[] = [];
     for (let i = 0; i < 1000; i++) {
       await client.whenWritable();
-      calls.push(client.push('a', value));
+      calls.push(client.stack('a').push(value));
     }
     t.strictSame(
       await Promise.all(calls),
@@ -208,6 +211,6 @@ t.test('a client with a limit of 0 refuses every call, and is ready when it is e
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: cluster.addresses, maxQueuedBytes: 1 });
   await client.whenWritable();
-  await t.rejects(client.push('a', 1), { code: 'BUSY', outcome: 'not_applied' });
+  await t.rejects(client.stack('a').push(1), { code: 'BUSY', outcome: 'not_applied' });
   await client.whenWritable();
 });

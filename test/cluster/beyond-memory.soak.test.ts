@@ -36,7 +36,7 @@ t.test(
         await Promise.all(Array.from({ length: 20 }, (_, i) => call(n + i)));
     };
     await inGroups((n) =>
-      Promise.all([client.push('s', valueOf(n)), map.put(`${n}`, valueOf(n)), queue.push(valueOf(n))]),
+      Promise.all([client.stack('s').push(valueOf(n)), map.put(`${n}`, valueOf(n)), queue.push(valueOf(n))]),
     );
     const codes = (await client.admin.explain()).findings.map(({ code }) => code);
     t.strictSame(
@@ -64,7 +64,7 @@ t.test(
     node.start();
     const holds = (value: unknown, n: number): void =>
       assert.ok(valueOf(n).equals(value as Buffer), `value ${n}`);
-    await inGroups(async (n) => holds(await client.pop('s'), count - 1 - n));
+    await inGroups(async (n) => holds(await client.stack('s').pop(), count - 1 - n));
     await inGroups(async (n) => holds(await map.get(`${n}`), n));
     await inGroups(async (n) => {
       const job = (await queue.take({ leaseMs: 300_000 }))!;

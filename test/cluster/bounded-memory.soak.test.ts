@@ -48,14 +48,14 @@ t.test('a hundred thousand pushes that nobody commits wait outside, and none is 
   const clients = await Promise.all(
     Array.from({ length: 8 }, () => cluster.client({ timeoutMs: 120_000, stallMs: 60_000 })),
   );
-  for (const client of clients) await client.push('warm', 1);
+  for (const client of clients) await client.stack('warm').push(1);
   const others = cluster.nodes.filter((node) => node !== leader);
   for (const node of others) node.freeze();
   const growth = await watchMemory(leader);
 
   const value = 'v'.repeat(1500);
   const pushes = clients.flatMap((client) =>
-    Array.from({ length: 12_500 }, () => client.push('jobs', value)),
+    Array.from({ length: 12_500 }, () => client.stack('jobs').push(value)),
   );
   await until('a leader that takes no more', async () => (await gauge(leader, 'cordwood_saturated')) === 1);
   let queued = -1;
@@ -70,7 +70,7 @@ t.test('a hundred thousand pushes that nobody commits wait outside, and none is 
 
   for (const node of others) node.thaw();
   await Promise.all(pushes);
-  t.equal(await clients[0]!.size('jobs'), 100_000);
+  t.equal(await clients[0]!.stack('jobs').size(), 100_000);
   await until('an empty queue', async () => (await gauge(leader, 'cordwood_queued_bytes')) === 0);
 });
 
@@ -78,7 +78,7 @@ t.test('clients that ask for gigabytes and read nothing', async (t) => {
   const cluster = await TestCluster.start(t, { nodes: 1 });
   const node = cluster.node(1);
   const client = await cluster.client();
-  await client.push('large', 'v'.repeat(64 << 10));
+  await client.stack('large').push('v'.repeat(64 << 10));
   const out = new ByteWriter();
   const body = encodeValue([StackOp.top, 'large']);
   for (let id = 1; id <= 2000; id++) encodeQuery(out, id, ReadLevel.linearizable, body);
@@ -95,8 +95,8 @@ t.test('clients that ask for gigabytes and read nothing', async (t) => {
   }
   await until('answers that pile up', async () => (await gauge(node, 'cordwood_unsent_bytes')) > MIB);
   // Whoever reads is served as before.
-  for (let i = 0; i < 200; i++) await client.push('jobs', i);
-  t.equal(await client.size('jobs'), 200);
+  for (let i = 0; i < 200; i++) await client.stack('jobs').push(i);
+  t.equal(await client.stack('jobs').size(), 200);
   const unsent = await gauge(node, 'cordwood_unsent_bytes');
   const asked = READERS * 2000 * (64 << 10);
   // Beyond 8 MiB nothing more is read from a connection; requests that were read already are still answered.
@@ -112,8 +112,8 @@ t.test('a follower that is frozen, then gone, while the others work', async (t) 
   /** About `mib` MiB through the log; the state stays small. */
   const traffic = async (mib: number): Promise<void> => {
     for (let round = 0; round < mib; round++) {
-      await Promise.all(Array.from({ length: 250 }, () => client.push('traffic', value)));
-      await client.popMany('traffic', 250);
+      await Promise.all(Array.from({ length: 250 }, () => client.stack('traffic').push(value)));
+      await client.stack('traffic').popMany(250);
     }
   };
   await traffic(12);
@@ -134,5 +134,5 @@ t.test('a follower that is frozen, then gone, while the others work', async (t) 
   );
   follower.start();
   await cluster.converged();
-  t.equal(await client.size('traffic'), 0);
+  t.equal(await client.stack('traffic').size(), 0);
 });

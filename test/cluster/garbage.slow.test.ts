@@ -88,7 +88,7 @@ t.test('garbage on every port, under load', async (t) => {
   const load = (async () => {
     while (running) {
       const start = performance.now();
-      await client.push('load', ++pushed);
+      await client.stack('load').push(++pushed);
       slowest = Math.max(slowest, performance.now() - start);
       if (pushed % 10 === 0) t.equal((await http(`${cluster.node(1).url}/sSize`, 'load')).status, 200);
     }
@@ -140,7 +140,7 @@ t.test('garbage on every port, under load', async (t) => {
   for (const socket of [...idle, ...bombs]) socket.destroy();
   running = false;
   await load;
-  t.equal(await client.size('load'), pushed);
+  t.equal(await client.stack('load').size(), pushed);
   const [now] = await cluster.converged();
   t.equal(now!.term, before!.term, 'nobody had reason to elect a leader');
   t.comment(`${pushed} pushes meanwhile, the slowest ${slowest.toFixed(0)} ms`);
@@ -163,7 +163,7 @@ t.test('a node is still joined by its peers while strangers fill its peer port',
     );
   other.start();
   await cluster.settled();
-  t.equal(await client.push('joined', 1), 1);
+  t.equal(await client.stack('joined').push(1), 1);
   await cluster.converged();
   for (const socket of strangers) socket.destroy();
 });

@@ -11,12 +11,15 @@ t.test('kill -9 of the leader in the middle of a thousand pipelined pushes', asy
   const sizes: number[] = [];
   let killed: Promise<unknown> | undefined;
   const pushes = Array.from({ length: 1000 }, (_, i) =>
-    client.push('pipelined', i).then((size) => {
-      if (sizes.push(size) === 100) killed = leader.kill();
-    }),
+    client
+      .stack('pipelined')
+      .push(i)
+      .then((size) => {
+        if (sizes.push(size) === 100) killed = leader.kill();
+      }),
   );
   await Promise.all(pushes);
-  t.equal(await client.size('pipelined'), 1000, 'each ran once');
+  t.equal(await client.stack('pipelined').size(), 1000, 'each ran once');
   t.equal(new Set(sizes).size, 1000, 'each was told a size of its own');
   await killed;
   leader.start();

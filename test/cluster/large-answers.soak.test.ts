@@ -21,25 +21,28 @@ t.test('pops at a follower whose answers are more than a frame between nodes hol
   });
   t.teardown(() => client.close());
   const count = 20;
-  for (let i = 0; i < count; i++) await client.push('big', big);
-  const popped = await Promise.all(Array.from({ length: count }, () => client.pop('big')));
+  for (let i = 0; i < count; i++) await client.stack('big').push(big);
+  const popped = await Promise.all(Array.from({ length: count }, () => client.stack('big').pop()));
   t.equal(popped.filter((value) => value === big).length, count);
-  t.equal(await client.size('big'), 0);
+  t.equal(await client.stack('big').size(), 0);
 });
 
 t.test('reads whose answers together are hundreds of megabytes', async (t) => {
   const cluster = await TestCluster.start(t, { args });
   const leader = await cluster.settled();
   const client = await cluster.client({ timeoutMs: 60_000 });
-  await client.push('big', big);
+  await client.stack('big').push(big);
   const before = await leader.rssBytes();
   const term = (await leader.status())!.term;
   // One read of the socket at the node, 25 bytes each.
   let answers = 0;
   const reads = Array.from({ length: 400 }, () =>
-    client.top('big').then((value) => {
-      if (value === big) answers++;
-    }),
+    client
+      .stack('big')
+      .top()
+      .then((value) => {
+        if (value === big) answers++;
+      }),
   );
   const other = await cluster.client();
   let peak = 0;
@@ -47,7 +50,7 @@ t.test('reads whose answers together are hundreds of megabytes', async (t) => {
   let done = false;
   void Promise.allSettled(reads).then(() => (done = true));
   while (!done) {
-    await other.push('small', 1);
+    await other.stack('small').push(1);
     served++;
     peak = Math.max(peak, await leader.rssBytes());
   }

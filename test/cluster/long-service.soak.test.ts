@@ -19,10 +19,10 @@ t.test('three nodes that take a snapshot for every MiB of log', async (t) => {
   const traffic = async (mib: number): Promise<void> => {
     const value = 'v'.repeat(2000);
     for (let round = 0; round < mib; round++) {
-      await Promise.all(Array.from({ length: 500 }, () => client.push('traffic', value)));
-      await client.popMany('traffic', 500);
+      await Promise.all(Array.from({ length: 500 }, () => client.stack('traffic').push(value)));
+      await client.stack('traffic').popMany(500);
     }
-    for (let i = 0; i < 50; i++) await client.push('kept', `kept ${++pushed}`);
+    for (let i = 0; i < 50; i++) await client.stack('kept').push(`kept ${++pushed}`);
   };
   /** The same for all nodes, each asked for its own copy. */
   const contents = async (): Promise<void> => {
@@ -82,13 +82,13 @@ t.test('three nodes that take a snapshot for every MiB of log', async (t) => {
 t.test('one node has lost its disk', async (t) => {
   const cluster = await TestCluster.start(t);
   const client = await cluster.client({ timeoutMs: 60_000 });
-  for (let i = 1; i <= 200; i++) await client.push('kept', `kept ${i}`);
+  for (let i = 1; i <= 200; i++) await client.stack('kept').push(`kept ${i}`);
   const leader = await cluster.settled();
   const victim = cluster.nodes.find((node) => node !== leader)!;
   const third = cluster.nodes.find((node) => node !== leader && node !== victim)!;
   await victim.kill();
   // Acknowledged by the other two: on their disks alone.
-  for (let i = 201; i <= 300; i++) await client.push('kept', `kept ${i}`);
+  for (let i = 201; i <= 300; i++) await client.stack('kept').push(`kept ${i}`);
   rmSync(victim.dataDir, { recursive: true });
   await third.kill();
   victim.start();
@@ -121,16 +121,16 @@ function sizeOf(dir: string): number {
 
 /** The stack `kept`, bottom first, by pushing nothing: popped in one step and pushed back. */
 async function allOf(client: Client): Promise<unknown[]> {
-  const values = (await client.popMany('kept', 100_000)).reverse();
-  await client.pushMany('kept', values);
+  const values = (await client.stack('kept').popMany(100_000)).reverse();
+  await client.stack('kept').pushMany(values);
   return values;
 }
 
 /** What one node has in its own memory: local reads, so the values are looked at from the top, one by one. */
 async function contentOf(cluster: TestCluster, node: TestNode): Promise<unknown[]> {
   const own = await cluster.client({ addresses: [node.address], preferLeader: false });
-  const size = await own.size('kept', { level: 'local' });
-  const top = await own.top('kept', { level: 'local' });
+  const size = await own.stack('kept').size({ level: 'local' });
+  const top = await own.stack('kept').top({ level: 'local' });
   await own.close();
   return kept(size).at(-1) === top ? kept(size) : [size, top];
 }

@@ -11,7 +11,7 @@ t.test('a fourth node joins under load, one is removed, and the joined one resta
   const cluster = await TestCluster.start(t);
   const addr = cluster.addresses.join(',');
   const client = await cluster.client();
-  const load = new Load((number) => client.push('load', number));
+  const load = new Load((number) => client.stack('load').push(number));
   const underLoad = (...args: string[]): Promise<Finished> =>
     load.rush(() => cordwood([...args, '--addr', addr]));
 
@@ -56,7 +56,7 @@ t.test('a fourth node joins under load, one is removed, and the joined one resta
   await until('node 2 to be back', async () => typeof (await cluster.node(2).status())?.leader === 'number');
   const pushed = await load.stop();
   t.ok(pushed > 0);
-  t.equal(await client.size('load'), pushed, 'every push once');
+  t.equal(await client.stack('load').size(), pushed, 'every push once');
   const members = JSON.parse((await cordwood(['members', '--json', '--addr', four.address])).stdout) as {
     members: { id: number }[];
   };
@@ -86,6 +86,6 @@ t.test('an emptied node is refused, and says what to do', async (t) => {
     ),
   );
   const client = await cluster.client();
-  t.equal(await client.push('s', 1), 1, 'the others go on');
+  t.equal(await client.stack('s').push(1), 1, 'the others go on');
   t.equal(status.lastIndex, 0, 'it got nothing');
 });

@@ -17,32 +17,38 @@ t.test('three nodes', async (t) => {
   const healed = async (): Promise<void> => {
     cluster.heal();
     await cluster.converged();
-    size = await client.push('s', 'healed');
-    t.equal(await client.size('s'), size);
+    size = await client.stack('s').push('healed');
+    t.equal(await client.stack('s').size(), size);
   };
 
   await t.test('a leader whose cables are pulled', async (t) => {
     const leader = await cluster.settled();
     const direct = await cluster.client({ addresses: [cluster.addressOf(leader)], preferLeader: false });
-    await direct.push('s', 'before');
+    await direct.stack('s').push('before');
     cluster.split([leader], others(leader), 'hole');
-    const lost = direct.push('s', 'lost?', { timeoutMs: 4_000 }).then(
-      () => 'done',
-      (error: unknown) => (CordwoodError.is(error) ? `${error.code} ${error.outcome}` : String(error)),
-    );
-    const stale = direct.top('s', { timeoutMs: 4_000 }).then(
-      (value) => `stale: ${String(value)}`,
-      (error: unknown) => (CordwoodError.is(error) ? error.outcome : String(error)),
-    );
-    await client.push('s', 'meanwhile');
+    const lost = direct
+      .stack('s')
+      .push('lost?', { timeoutMs: 4_000 })
+      .then(
+        () => 'done',
+        (error: unknown) => (CordwoodError.is(error) ? `${error.code} ${error.outcome}` : String(error)),
+      );
+    const stale = direct
+      .stack('s')
+      .top({ timeoutMs: 4_000 })
+      .then(
+        (value) => `stale: ${String(value)}`,
+        (error: unknown) => (CordwoodError.is(error) ? error.outcome : String(error)),
+      );
+    await client.stack('s').push('meanwhile');
     await cluster.until('the old leader to give up', () => roleOf(leader) !== 'leader');
     t.match(await lost, /^(OUTCOME_UNKNOWN|TIMEOUT) unknown$|^NO_LEADER not_applied$/);
     t.equal(await stale, 'not_applied');
     // The old leader may still forward the push that timed out, but it cannot take effect after its client's next write.
     cluster.heal();
-    await direct.push('s', 'after');
+    await direct.stack('s').push('after');
     const values: unknown[] = [];
-    while ((await client.size('s')) > 0) values.unshift(await client.pop('s'));
+    while ((await client.stack('s').size()) > 0) values.unshift(await client.stack('s').pop());
     const late = (await lost).endsWith('unknown') && values.includes('lost?') ? ['lost?'] : [];
     t.strictSame(values, ['before', 'meanwhile', ...late, 'after']);
     await healed();
@@ -52,7 +58,7 @@ t.test('three nodes', async (t) => {
     const leader = await cluster.settled();
     for (const other of others(leader)) cluster.link(other, leader).state = 'hole';
     await cluster.until('it gives up, though its heartbeats arrive', () => roleOf(leader) !== 'leader');
-    t.ok((await client.push('s', 'by another leader')) > 0);
+    t.ok((await client.stack('s').push('by another leader')) > 0);
     t.ok(others(leader).some((node) => roleOf(node) === 'leader'));
     await healed();
   });
@@ -60,7 +66,7 @@ t.test('three nodes', async (t) => {
   await t.test('a leader that hears and is not heard', async (t) => {
     const leader = await cluster.settled();
     for (const other of others(leader)) cluster.link(leader, other).state = 'hole';
-    await client.push('s', 'by another leader');
+    await client.stack('s').push('by another leader');
     await cluster.until('it gives up', () => roleOf(leader) !== 'leader');
     t.ok(others(leader).some((node) => roleOf(node) === 'leader'));
     await healed();
@@ -73,7 +79,7 @@ t.test('three nodes', async (t) => {
     for (const state of ['hole', 'cut'] as const) {
       cluster.split([follower], others(follower), state);
       await cluster.until('it looks for a leader', () => roleOf(follower) === 'preCandidate');
-      await client.push('s', 'without it');
+      await client.stack('s').push('without it');
       // Long enough for several campaigns: each must come to nothing.
       await cluster.elapse(4);
       await healed();
@@ -104,7 +110,7 @@ t.test('three nodes', async (t) => {
       cluster.link(follower, leader).strand();
       cluster.link(leader, follower).strand();
       cluster.link(other, follower).state = 'hole';
-      await client.push('s', 'without it');
+      await client.stack('s').push('without it');
       await healed();
       t.equal((await cluster.converged()).length, 3);
       t.equal(follower.status().leader, (await cluster.settled()).id);
@@ -121,9 +127,9 @@ t.test('three nodes', async (t) => {
         addresses: [cluster.addressOf(follower)],
         preferLeader: false,
       });
-      const before = await direct.push('s', 'before');
+      const before = await direct.stack('s').push('before');
       cluster.link(follower, leader).strand(Lane.data);
-      t.equal(await direct.push('s', 'behind'), before + 1);
+      t.equal(await direct.stack('s').push('behind'), before + 1);
       await healed();
     },
   );
@@ -134,8 +140,8 @@ t.test('three nodes', async (t) => {
     for (const a of cluster.nodes)
       for (const b of others(a)) cluster.link(a, b).delayMs = ELECTION_TIMEOUT_MS / 5;
     const before = size;
-    await Promise.all(Array.from({ length: 500 }, (_, i) => client.push('s', i)));
-    t.equal(await client.size('s'), before + 500);
+    await Promise.all(Array.from({ length: 500 }, (_, i) => client.stack('s').push(i)));
+    t.equal(await client.stack('s').size(), before + 500);
     t.equal(leader.status().term, term, 'slow is not dead');
     await healed();
   });
@@ -146,9 +152,9 @@ t.test('a bridge: one node between two pairs that do not see each other', async 
   const client = await cluster.client();
   const [a, b, bridge, c, d] = cluster.nodes as [RaftNode, RaftNode, RaftNode, RaftNode, RaftNode];
   cluster.split([a, b], [c, d], 'hole');
-  await client.push('s', 'over the bridge');
+  await client.stack('s').push('over the bridge');
   const settledTerm = async (): Promise<number> => {
-    await client.push('s', 'again');
+    await client.stack('s').push('again');
     return Math.max(...cluster.nodes.map((node) => node.status().term));
   };
   await until('an end of elections', async () => {
@@ -156,7 +162,7 @@ t.test('a bridge: one node between two pairs that do not see each other', async 
     await cluster.elapse(4);
     return (await settledTerm()) === term;
   });
-  t.ok((await client.size('s')) > 2);
+  t.ok((await client.stack('s').size()) > 2);
   cluster.heal();
   await cluster.converged();
   t.equal(bridge.status().leader, (await cluster.settled()).id);

@@ -50,7 +50,7 @@ t.test('names, IPv6, a fourth node, a new address, a backup and a recovery', asy
   const addr = nodes.map(({ address }) => address).join(',');
   const client = await Client.connect({ addresses: addr.split(','), timeoutMs: 30_000 });
   t.teardown(() => client.close());
-  await client.push('s', 'first');
+  await client.stack('s').push('first');
 
   const four = make(4, addresses.join(','), '.', '--join');
   four.start();
@@ -85,7 +85,7 @@ t.test('names, IPv6, a fourth node, a new address, a backup and a recovery', asy
       addresses: restored.map(({ address }) => address),
       timeoutMs: PATIENCE_MS,
     });
-    t.equal(await fresh.top('s'), 'first');
+    t.equal(await fresh.stack('s').top(), 'first');
     await fresh.close();
     await Promise.all(restored.map((node) => node.kill()));
   });
@@ -101,7 +101,7 @@ t.test('names, IPv6, a fourth node, a new address, a backup and a recovery', asy
     await until('node 2 to wait', async () => (await two.status())?.config.members.length === 0);
     t.match(await ok('member', 'add', '2', addresses[1]!, '--addr', alone.address), /Voters: 1, 2$/m);
     const fresh = await Client.connect({ addresses: [alone.address], timeoutMs: PATIENCE_MS });
-    t.equal(await fresh.top('s'), 'first');
+    t.equal(await fresh.stack('s').top(), 'first');
     await fresh.close();
   });
 });

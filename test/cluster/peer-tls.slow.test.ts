@@ -89,7 +89,7 @@ t.test('no plain byte follows a handshake, when acks, resets and a snapshot coin
   let pushed = 0;
   const pushMany = async (): Promise<void> => {
     for (let i = 0; i < 50; i++, pushed += 4) {
-      const calls = Promise.all([1, 2, 3, 4].map(() => client.push('jobs', value)));
+      const calls = Promise.all([1, 2, 3, 4].map(() => client.stack('jobs').push(value)));
       calls.catch(() => undefined);
       const fault = await Promise.race([firstFault, calls]);
       // The nodes may never work together again, so this must end here.
@@ -110,5 +110,5 @@ t.test('no plain byte follows a handshake, when acks, resets and a snapshot coin
   await until('node 3 to have everything', () =>
     Promise.resolve(cluster.node(3).status().appliedIndex >= cluster.node(1).status().commitIndex || null),
   );
-  t.equal(await client.size('jobs'), pushed);
+  t.equal(await client.stack('jobs').size(), pushed);
 });

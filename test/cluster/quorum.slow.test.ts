@@ -12,7 +12,7 @@ t.test('five nodes', async (t) => {
   /** What must be on the stack, bottom first: every push is awaited. */
   const expected: string[] = [];
   const push = async (value: string): Promise<void> => {
-    t.equal(await client.push('kept', value), expected.push(value));
+    t.equal(await client.stack('kept').push(value), expected.push(value));
   };
 
   await t.test('any two of them dead', async (t) => {
@@ -23,10 +23,10 @@ t.test('five nodes', async (t) => {
     for (const [i, [a, b]] of pairs.entries()) {
       await Promise.all((i === 0 ? [a, b] : [b]).map((node) => node.kill()));
       await push(`with ${a.id} and ${b.id} dead`);
-      t.equal(await client.pop('kept'), expected.pop());
+      t.equal(await client.stack('kept').pop(), expected.pop());
       await push(`again with ${a.id} and ${b.id} dead`);
-      t.equal(await client.top('kept'), expected.at(-1));
-      t.equal(await client.size('kept'), expected.length);
+      t.equal(await client.stack('kept').top(), expected.at(-1));
+      t.equal(await client.stack('kept').size(), expected.length);
       a.start();
       if (i === pairs.length - 1) b.start();
       // It is back before the next one goes: three at a time are too many.
@@ -42,7 +42,7 @@ t.test('five nodes', async (t) => {
     await Promise.all(dead.map((node) => node.kill()));
     const attempts = ['unserved 1', 'unserved 2', 'unserved 3'];
     const results = await Promise.allSettled(
-      attempts.map((value) => client.push('kept', value, { timeoutMs: 2_500 })),
+      attempts.map((value) => client.stack('kept').push(value, { timeoutMs: 2_500 })),
     );
     const maybe: string[] = [];
     results.forEach((result, i) => {
@@ -54,7 +54,7 @@ t.test('five nodes', async (t) => {
       t.match(error.code, /^(TIMEOUT|NO_LEADER|OUTCOME_UNKNOWN)$/);
       if (error.outcome === 'unknown') maybe.push(attempts[i]!);
     });
-    await t.rejects(client.top('kept', { timeoutMs: 1_000 }), {
+    await t.rejects(client.stack('kept').top({ timeoutMs: 1_000 }), {
       name: 'CordwoodError',
       outcome: 'not_applied',
     });
@@ -62,11 +62,11 @@ t.test('five nodes', async (t) => {
 
     dead[1]!.start();
     await cluster.settled();
-    const size = await client.size('kept');
+    const size = await client.stack('kept').size();
     const extra = size - expected.length;
     t.ok(extra >= 0 && extra <= maybe.length, `${extra} of ${maybe.length} unknown pushes took place`);
     // What was unknown is known now: at the top, in any order, and never what was said not to have been applied.
-    for (let i = 0; i < extra; i++) t.ok(maybe.includes(String(await client.pop('kept'))));
+    for (let i = 0; i < extra; i++) t.ok(maybe.includes(String(await client.stack('kept').pop())));
     await push('served again');
     for (const node of cluster.nodes) if (!node.alive) node.start();
     await cluster.settled();
@@ -77,10 +77,13 @@ t.test('five nodes', async (t) => {
     const acknowledged = new Set<string>();
     // The nodes die in the middle of this.
     const pushes = more.map((value) =>
-      client.push('flood', value, { timeoutMs: PATIENCE_MS }).then((size) => {
-        acknowledged.add(`${size} ${value}`);
-        if (acknowledged.size === 500) for (const node of cluster.nodes) void node.kill();
-      }),
+      client
+        .stack('flood')
+        .push(value, { timeoutMs: PATIENCE_MS })
+        .then((size) => {
+          acknowledged.add(`${size} ${value}`);
+          if (acknowledged.size === 500) for (const node of cluster.nodes) void node.kill();
+        }),
     );
     await Promise.race([Promise.all(pushes), ...cluster.nodes.map((node) => node.exited)]);
     await Promise.all(cluster.nodes.map((node) => node.exited));
@@ -88,14 +91,14 @@ t.test('five nodes', async (t) => {
     await cluster.startAll();
     await Promise.all(pushes);
     t.equal(acknowledged.size, more.length, 'every push was acknowledged in the end, with a session');
-    t.equal(await client.size('flood'), more.length, 'and took place once');
-    const bottomFirst = (await client.popMany('flood', more.length)).reverse();
+    t.equal(await client.stack('flood').size(), more.length, 'and took place once');
+    const bottomFirst = (await client.stack('flood').popMany(more.length)).reverse();
     t.strictSame(
       new Set(bottomFirst.map((value, i) => `${i + 1} ${String(value)}`)),
       acknowledged,
       'each at the place that was acknowledged',
     );
-    t.strictSame((await client.popMany('kept', 1000)).reverse(), expected);
+    t.strictSame((await client.stack('kept').popMany(1000)).reverse(), expected);
   });
 });
 

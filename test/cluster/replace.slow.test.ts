@@ -50,7 +50,7 @@ t.test('a node that lost its directory is replaced by one command, under load', 
   const addr = addresses.join(',');
   const client = await Client.connect({ addresses, timeoutMs: 30_000 });
   t.teardown(() => client.close());
-  const pushes = new Load((number) => client.push('load', number));
+  const pushes = new Load((number) => client.stack('load').push(number));
   await pushes.rush(() => pushes.more(100).then(() => three.kill()));
   rmSync(three.dataDir, { recursive: true });
   three.start();
@@ -82,7 +82,7 @@ t.test('a node that lost its directory is replaced by one command, under load', 
   });
   const count = await pushes.stop();
   t.strictSame(
-    await client.popMany('load', count + 1),
+    await client.stack('load').popMany(count + 1),
     Array.from({ length: count }, (_, i) => count - 1 - i),
   );
   t.equal((await one.status())?.config.voters.length, 3);

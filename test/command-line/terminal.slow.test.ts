@@ -28,30 +28,30 @@ const print = async (isTerminal: boolean, ...args: string[]): Promise<string> =>
   (await host.run(args, { CORDWOOD_ADDR: server.address }, isTerminal)).stdout;
 
 t.test('names are escaped on a terminal, without changing JSON', async (t) => {
-  await client.push(HOSTILE, 1);
+  await client.stack(HOSTILE).push(1);
   for (const isTerminal of [true, false]) {
     t.equal(await print(isTerminal, 'list'), `1\t${SHOWN}\n`);
     const json = await print(isTerminal, 'list', '--json');
     t.notMatch(json, /[^\P{Cc}\n]|\u202e/u);
     t.strictSame(JSON.parse(json), { stacks: [{ name: HOSTILE, size: 1 }] });
   }
-  await client.drop(HOSTILE);
+  await client.stack(HOSTILE).drop();
 });
 
 t.test('a value is escaped on a terminal, and unchanged in a pipe', async (t) => {
   const value = `one\r\n\ttwo ${HOSTILE}`;
-  await client.push('s', value);
+  await client.stack('s').push(value);
   t.equal(await print(true, 'top', 's'), `one\r\n\ttwo ${SHOWN}\n`);
   t.equal(await print(true, 'top', 's', '--raw'), `one\r\n\ttwo ${SHOWN}`);
   t.equal(await print(true, 'pop', 's', '--count', '1'), `one\r\n\ttwo ${SHOWN}\n`);
-  await client.push('s', value);
+  await client.stack('s').push(value);
   t.equal(await print(false, 'top', 's'), `${value}\n`);
   t.equal(await print(false, 'pop', 's', '--raw'), value);
 });
 
 t.test('nc escapes values in the same way', async (t) => {
   const value = HOSTILE.replace('\r', '');
-  await client.push('nc', value);
+  await client.stack('nc').push(value);
   for (const [isTTY, shown] of [
     [true, SHOWN.replace('\\u000d', '')],
     [false, value],

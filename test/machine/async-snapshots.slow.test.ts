@@ -145,7 +145,7 @@ t.test("a wrapper may keep and modify the chunks of the package's machines", asy
   });
   const cases: [StateMachine, (client: Client, value: string) => Promise<unknown>][] = [
     [builtInMachine(), (client, value) => client.map('m').put(value.slice(0, 9), value)],
-    [new StackMachine(), (client, value) => client.push('s', value)],
+    [new StackMachine(), (client, value) => client.stack('s').push(value)],
     [rows, (client, value) => client.send(['add', value])],
   ];
   const dir = testDir(t);

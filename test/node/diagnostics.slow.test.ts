@@ -49,14 +49,14 @@ t.test('a cluster publishes elections, roles, connections, snapshots and slow wr
     t.strictSame(new Set(connected.filter(({ node }) => node === id).map(({ peer }) => peer)).size, 2);
 
   const client = Client.local(leader);
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   leader.snapshot();
   const taken = await until('a snapshot', () => snapshots.find(({ node }) => node === leader.id));
   t.ok(taken.index > 0 && taken.term > 0);
 
   const follower = cluster.nodes.find((node) => node !== leader)!;
   cluster.gate(follower.id).stall();
-  await client.push('s', 2);
+  await client.stack('s').push(2);
   await cluster.elapse(0.5);
   cluster.gate(follower.id).goOn();
   const write = await until('a slow write', () => slow.find(({ node }) => node === follower.id));
@@ -88,7 +88,7 @@ t.test('refused requests and client connections are published', async (t) => {
 
   await cluster.stop(leader.id === 1 ? 2 : 1, { transfer: false });
   await until('the majority to be missed', () => leader.leader === null);
-  await t.rejects(client.push('s', 1, { timeoutMs: 1000 }));
+  await t.rejects(client.stack('s').push(1, { timeoutMs: 1000 }));
   t.match(refused[0], { node: leader.id, code: 'NO_LEADER', count: 1 });
 
   await server.close();

@@ -249,7 +249,7 @@ t.test('JSON without a content type is read alike, and a file is stored as it is
   await ask(port, '/v1/stacks/alike/push', { body });
   await ask(port, '/v1/maps/alike/k', { method: 'PUT', body });
   await ask(port, '/v1/queues/alike/push', { body });
-  const stored = [client.top('alike'), client.map('alike').get('k')];
+  const stored = [client.stack('alike').top(), client.map('alike').get('k')];
   t.strictSame(
     [...(await Promise.all(stored)), (await client.queue('alike').take())?.value],
     Array(3).fill({ id: 7 }),

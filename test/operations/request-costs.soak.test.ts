@@ -39,10 +39,10 @@ t.test('a load of 1 GB into nodes of 256 MiB', { skip }, async (t) => {
   const values = Array.from({ length: 100 }, (_, n) => String(n).padEnd(1000, '.'));
   let sent = 0;
   const load = async (): Promise<void> => {
-    while (sent++ < 10_000) await client.pushMany('s', values);
+    while (sent++ < 10_000) await client.stack('s').pushMany(values);
   };
   await Promise.all(Array.from({ length: 64 }, load));
-  t.equal(await client.size('s'), 1_000_000);
+  t.equal(await client.stack('s').size(), 1_000_000);
   for (const node of cluster.nodes) {
     const peakMib = peakMibOf(node);
     t.ok(peakMib <= 256, `node ${node.id} has used at most ${peakMib} MiB`);

@@ -14,8 +14,8 @@ const KINDS = [
   {
     words: 'pop left',
     path: 'stacks/left/pop',
-    add: () => client.push('left', 'taken'),
-    take: () => client.pop('left'),
+    add: () => client.stack('left').push('taken'),
+    take: () => client.stack('left').pop(),
   },
   {
     words: 'queue take left',

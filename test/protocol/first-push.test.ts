@@ -18,5 +18,5 @@ t.test('a node answers the push that opens PROTOCOL.md with exactly the bytes sh
   const received = Buffer.concat((await socket.toArray()) as Buffer[]);
   t.equal(received[4], 0x80, 'the first frame is a welcome');
   t.equal(received.subarray(-response!.length).toString('hex'), response!.toString('hex'));
-  t.equal(await Client.local(node).pop('oak'), 10);
+  t.equal(await Client.local(node).stack('oak').pop(), 10);
 });

@@ -25,7 +25,7 @@ for (const stopped of ['server', 'node'] as const) {
       });
       const local = Client.local(holding.real, { timeoutMs: 60_000 });
       await Promise.all(Array.from({ length: 25_000 }, (_, n) => local.map('m').put(`k${n}`, 1)));
-      await local.push('s', 'oak');
+      await local.stack('s').push('oak');
       // Neither of these may delay the close.
       const waiting = ask(server.port, '/v1/stacks/empty/pop', { body: '{"waitMs":50000}' });
       const [events] = (await once(get(`http://${server.address}/v1/maps/other?watch`), 'response')) as [
@@ -62,7 +62,7 @@ for (const stopped of ['server', 'node'] as const) {
         listen: { port: 0 },
         limits: { commandTimeoutMs: 60_000 },
       });
-      await Client.local(holding.real).pushMany('s', ['oak', 'oak', 'oak']);
+      await Client.local(holding.real).stack('s').pushMany(['oak', 'oak', 'oak']);
       holding.hold();
       const replies = Promise.all([
         ask(server.port, '/sPop', { body: 's' }).then(({ text }) => text),
@@ -102,6 +102,9 @@ for (const stopped of ['server', 'node'] as const) {
     await Promise.all(clients.map(({ closed }) => closed));
     for (const { text } of clients) t.equal(text, '+PONG\r\n');
     if (stopped === 'server')
-      t.strictSame([await local.exists('behind'), (await local.lock('l').state()).waiting], [false, 0]);
+      t.strictSame(
+        [await local.stack('behind').exists(), (await local.lock('l').state()).waiting],
+        [false, 0],
+      );
   });
 }

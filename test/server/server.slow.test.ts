@@ -16,9 +16,9 @@ t.test('one port serves both protocols', async (t) => {
   const { server, port } = await open(t);
   const client = await Client.connect({ addresses: [server.address], preferLeader: false });
   t.teardown(() => client.close());
-  t.equal(await client.push('both', 'binary'), 1);
+  t.equal(await client.stack('both').push('binary'), 1);
   t.equal((await ask(port, '/sPush', { body: 'both,http' })).text, '2\n');
-  t.equal(await client.pop('both'), 'http');
+  t.equal(await client.stack('both').pop(), 'http');
   t.equal((await ask(port, '/sPop', { body: 'both' })).text, 'binary\n');
   t.equal(server.connections.binary, 1);
 });
@@ -50,11 +50,11 @@ t.test('the server of a stopped node closes, so that its clients use another one
   const client = await Client.connect({ addresses, preferLeader: false });
   t.teardown(() => client.close());
   const [mine, other] = client.node!.address === addresses[0] ? [first, second] : [second, first];
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   const left = new Promise<void>((resolve) => client.on('disconnect', () => resolve()));
   mine.node.end();
   await left;
-  t.equal(await client.push('s', 2), 1, 'which is another cluster here');
+  t.equal(await client.stack('s').push(2), 1, 'which is another cluster here');
   t.equal(other.server.connections.binary, 1);
 });
 
@@ -338,7 +338,7 @@ t.test('a client that does not read its answers is no longer read, and then disc
   await client.frame(2);
   client.socket.pause();
   client.socket.write(Buffer.concat(Array.from({ length: 16_000 }, (_, i) => topFrame(i, 'slow reader'))));
-  for (let i = 1; i <= 200; i++) t.equal(await other.push('other', i), i);
+  for (let i = 1; i <= 200; i++) t.equal(await other.stack('other').push(i), i);
   while (server.connections.binary > 1) await new Promise(setImmediate);
   t.ok(node.detached > 0, 'and the node knows');
   await other.close();

@@ -14,7 +14,7 @@ t.test('a part that nodes get one by one is activated once, and replicas stay eq
     machine: () => combine({ name: 'stack', base: new StackMachine(), parts: [new Notes()] }),
     step: async ({ client, rng }) => {
       const key = `k${Math.floor(rng.next() * 5)}`;
-      if (rng.next() < 0.5) await client.push('s', key);
+      if (rng.next() < 0.5) await client.stack('s').push(key);
       else await client.send([NoteOp.put, key, 'text', Math.floor(rng.next() * 300)]);
     },
     last: async ({ client }) => {

@@ -22,7 +22,7 @@ class Rig extends Simulation {
 
   async connect(options: SimClientOptions = {}): Promise<Client> {
     const client = this.client({ timeoutMs: 60_000, ...options });
-    await this.time(client.push('first', 1));
+    await this.time(client.stack('first').push(1));
     await this.run(100);
     client.on('connect', () => this.changesMs.push(this.nowMs));
     return client;
@@ -67,8 +67,8 @@ for (const nodes of [3, 5]) {
         rig.impairClients({ bytesPerMs: BYTES_PER_MS, delayMs });
         const value = 'x'.repeat(bytes);
         const wireMs = (count * bytes) / BYTES_PER_MS + 2 * delayMs;
-        const upMs = await rig.time(Promise.all(clients.map((client) => client.push('s', value))));
-        const popped = Promise.all(clients.map((client) => client.pop('s')));
+        const upMs = await rig.time(Promise.all(clients.map((client) => client.stack('s').push(value))));
+        const popped = Promise.all(clients.map((client) => client.stack('s').pop()));
         for (const ms of [upMs, await rig.time(popped)])
           t.ok(ms >= wireMs && ms < 1.25 * wireMs, `${ms} of ${wireMs} ms`);
         t.ok((await popped).every((each) => each === value));
@@ -82,7 +82,7 @@ for (const nodes of [3, 5]) {
       const client = await rig.connect();
       await rig.run(137 * seed);
       rig.partition(rig.leader!.id);
-      const sizes = Promise.all([1, 2, 3].map((value) => client.push('s', value)));
+      const sizes = Promise.all([1, 2, 3].map((value) => client.stack('s').push(value)));
       const ms = await rig.time(sizes);
       t.ok(ms <= 2000, `seed ${seed}: ${ms} ms`);
       t.strictSame(await sizes, [1, 2, 3]);
@@ -99,7 +99,7 @@ t.test(
       const client = rig.client();
       await rig.run(200);
       rig.partition(rig.leader!.id, (rig.leader!.id % 5) + 1);
-      const ms = await rig.time(client.push('s', 1));
+      const ms = await rig.time(client.stack('s').push(1));
       t.ok(ms <= 2500, `seed ${seed}: ${ms} ms`);
     }
   },
@@ -114,7 +114,7 @@ t.test('a client wakes the idle followers of a partitioned leader, and writes wi
       await rig.run(12_000 + 600 * seed);
       t.ok(rig.leader!.core.quiescent);
       rig.partition(rig.leader!.id);
-      const ms = await rig.time(client.push('s', 1));
+      const ms = await rig.time(client.stack('s').push(1));
       t.ok(ms <= 2000, `${nodes} nodes, seed ${seed}: ${ms} ms`);
     }
 });
@@ -122,8 +122,8 @@ t.test('a client wakes the idle followers of a partitioned leader, and writes wi
 t.test('a waiting client lets a cluster stay idle, and a slow commit opens no connection', async (t) => {
   const rig = new Rig(3);
   const client = await rig.connect();
-  await rig.time(client.pop('first'));
-  const popped = client.pop('first', { waitMs: 50_000 });
+  await rig.time(client.stack('first').pop());
+  const popped = client.stack('first').pop({ waitMs: 50_000 });
   await rig.run(12_000);
   t.ok(rig.nodes.every(({ core }) => core.quiescent));
   // A leader with such a slow disk would transfer its leadership, and the client would follow.
@@ -134,7 +134,7 @@ t.test('a waiting client lets a cluster stay idle, and a slow commit opens no co
     rig.events.after(ms, () => {
       connections = Math.max(connections, rig.network.pipes.filter(({ near }) => isClient(near)).length);
     });
-  t.ok((await rig.time(client.push('first', 2))) > 500);
+  t.ok((await rig.time(client.stack('first').push(2))) > 500);
   await rig.time(popped);
   t.equal(connections, 1);
 });
@@ -143,7 +143,7 @@ t.test('a large request does not delay the change from a frozen leader', async (
   const rig = new Rig(3);
   const client = await rig.connect();
   rig.leader!.pause();
-  const ms = await rig.time(client.push('s', 'x'.repeat(200_000)));
+  const ms = await rig.time(client.stack('s').push('x'.repeat(200_000)));
   t.ok(ms < 1800, `${ms} ms`);
   await rig.run(100);
   t.equal(rig.network.pipes.filter(({ near }) => isClient(near)).length, 1, 'no spare connection stays');
@@ -152,7 +152,7 @@ t.test('a large request does not delay the change from a frozen leader', async (
 t.test('an upload survives a pause of its link, but not the end of its connection', async (t) => {
   const rig = new Rig(3);
   const client = await rig.connect();
-  const pushed = client.push('s', 'x'.repeat(1_000_000));
+  const pushed = client.stack('s').push('x'.repeat(1_000_000));
   rig.impairClients({ maxPacketBytes: 1400 });
   await rig.run(1000);
   rig.network.heal();
@@ -171,7 +171,7 @@ t.test('the pause grows with each fruitless change of node, and a result resets 
   for (let round = 0; round < 2; round++) {
     rig.impairClients({ maxPacketBytes: 1400 });
     rig.changesMs.splice(0, Infinity, rig.nowMs);
-    const pushed = client.push('s', 'x'.repeat(2000));
+    const pushed = client.stack('s').push('x'.repeat(2000));
     await rig.run(13_000);
     const stalls = rig.changesMs.slice(1).map((ms, i) => Math.floor((ms - rig.changesMs[i]!) / 500));
     t.strictSame(stalls, [1, 2, 4, 8, 8]);

@@ -58,7 +58,7 @@ t.test('inner pages, values of several slabs and stacks are repaired', async (t)
   const large = Buffer.alloc(1_200_000, 'abcdefg');
   await cluster.done<unknown>([
     ...upTo(300).map((n) => cluster.client.map('m').put(keyOf(n).padStart(400, '-'), n)),
-    ...upTo(20).map((n) => cluster.client.push('s', valueOf(n))),
+    ...upTo(20).map((n) => cluster.client.stack('s').push(valueOf(n))),
     cluster.client.map('m').put('large', large),
   ]);
   await cluster.saveAll();
@@ -76,13 +76,13 @@ t.test('commands that need rotten pages on all nodes run once', async (t) => {
   const cluster = new DamagedCluster(3);
   const { client } = cluster;
   const names = ['a', 'b', 'c'];
-  await cluster.done(names.flatMap((name) => upTo(12).map((n) => client.push(name, valueOf(n)))));
+  await cluster.done(names.flatMap((name) => upTo(12).map((n) => client.stack(name).push(valueOf(n)))));
   await cluster.saveAll();
   for (const node of cluster.nodes)
     t.ok(rot(node, ({ key, span }) => span !== null && key[0] !== names[node.id - 1]!.charCodeAt(0)) > 2);
   for (let n = 11; n >= 0; n--) {
     const values = await cluster.done(
-      names.map((name) => client.pop(name)),
+      names.map((name) => client.stack(name).pop()),
       false,
     );
     t.ok(values.every((value) => valueOf(n).equals(value as Buffer)));
@@ -95,11 +95,11 @@ t.test('commands that need rotten pages on all nodes run once', async (t) => {
 t.test('a peer goes back to the entry before a command that took the value', async (t) => {
   asIfLarge(t);
   const cluster = new DamagedCluster(3);
-  await cluster.done(upTo(12).map((n) => cluster.client.push('s', valueOf(n))));
+  await cluster.done(upTo(12).map((n) => cluster.client.stack('s').push(valueOf(n))));
   await cluster.saveAll();
   const { leader } = cluster;
   rot(cluster.nodes[leader.id % 3]!, ({ span }) => span !== null);
-  await cluster.done(upTo(6).map(() => cluster.client.pop('s')));
+  await cluster.done(upTo(6).map(() => cluster.client.stack('s').pop()));
   await cluster.healed();
   t.ok(cluster.count('rewinds') >= 2);
   t.strictSame([cluster.count('snapshots installed'), cluster.count('terms led')], [0, 1]);
@@ -140,16 +140,21 @@ for (const nodes of [1, 3]) {
   t.test(`a command whose data is damaged on all of ${nodes} is refused by all`, async (t) => {
     const cluster = new DamagedCluster(nodes);
     const { client } = cluster;
-    await cluster.done(upTo(12).flatMap((n) => [client.push('bad', valueOf(n)), client.push('good', n)]));
+    await cluster.done(
+      upTo(12).flatMap((n) => [client.stack('bad').push(valueOf(n)), client.stack('good').push(n)]),
+    );
     await cluster.saveAll();
     for (const node of cluster.nodes) rot(node, ({ key, span }) => span !== null && key.length === 3);
     const calls = ['good', 'bad', 'good', 'bad', 'good'].map((name) =>
-      client.pop(name).catch((error: unknown) => (error as { code: string }).code),
+      client
+        .stack(name)
+        .pop()
+        .catch((error: unknown) => (error as { code: string }).code),
     );
     t.strictSame(await cluster.done(calls, false), [11, 'DATA_LOST', 10, 'DATA_LOST', 9]);
     for (const node of cluster.nodes) node.crash(true);
-    t.strictSame(await cluster.done([client.size('bad'), client.size('good')]), [12, 9]);
-    await cluster.one(client.drop('bad'));
+    t.strictSame(await cluster.done([client.stack('bad').size(), client.stack('good').size()]), [12, 9]);
+    await cluster.one(client.stack('bad').drop());
     await cluster.healed();
   });
 }
@@ -252,15 +257,15 @@ t.test('a scan of a slow disk makes the node wait for a few reads only', async (
 t.test('repeats of a command that needs lost data cost no further rewind', async (t) => {
   const cluster = new DamagedCluster(1);
   const { client } = cluster;
-  await cluster.done(upTo(4).map((n) => client.push('bad', valueOf(n))));
+  await cluster.done(upTo(4).map((n) => client.stack('bad').push(valueOf(n))));
   await cluster.saveAll();
   rot(cluster.leader, ({ span }) => span !== null);
-  for (let i = 0; i < 5; i++) await t.rejects(cluster.one(client.pop('bad')), { code: 'DATA_LOST' });
+  for (let i = 0; i < 5; i++) await t.rejects(cluster.one(client.stack('bad').pop()), { code: 'DATA_LOST' });
   t.equal(cluster.count('rewinds'), 1);
   t.match(await cluster.lostInBackup(), { 0: /of the stack "bad"/ });
-  await cluster.one(client.drop('bad'));
-  await cluster.one(client.push('bad', 1));
-  t.equal(await cluster.one(client.pop('bad')), 1);
+  await cluster.one(client.stack('bad').drop());
+  await cluster.one(client.stack('bad').push(1));
+  t.equal(await cluster.one(client.stack('bad').pop()), 1);
 });
 
 t.test('page files that are missing at a start are repaired like other damage', async (t) => {

@@ -8,7 +8,7 @@ t.test('a node that the cluster refuses follows no leader, and its clients use o
   for (let seed = 1; seed <= 16; seed++) {
     const simulation = new SimulatedCluster({ seed, machine: stacksOnly, conditions: { maxDelayMs: 20 } });
     const client = simulation.client({ timeoutMs: 5000 });
-    void client.push('jobs', seed);
+    void client.stack('jobs').push(seed);
     await simulation.until('a push', () => (simulation.leader?.raft?.core.commitIndex ?? 0) > 2, 5000);
     const wiped = simulation.followers[0]!;
     for (const node of simulation.nodes) {
@@ -25,7 +25,7 @@ t.test('a node that the cluster refuses follows no leader, and its clients use o
     t.equal(wiped.raft?.core.leader, 0, `seed ${seed}: it follows nobody`);
 
     let size = -1;
-    const asked = simulation.client({ timeoutMs: 5000 }).size('jobs');
+    const asked = simulation.client({ timeoutMs: 5000 }).stack('jobs').size();
     void asked.then((found) => (size = found));
     await simulation.until('an answer', () => size === 1, 5000);
   }

@@ -45,7 +45,10 @@ class Cluster {
   /** Starts a write through a follower that is always fit. */
   push(bytes = 1): void {
     const client = this.simulation.clientAt(3);
-    client.push('s', new Uint8Array(bytes)).catch(() => undefined);
+    client
+      .stack('s')
+      .push(new Uint8Array(bytes))
+      .catch(() => undefined);
   }
 
   fillDisk(id: number): void {

@@ -22,7 +22,7 @@ for (const isDamaged of [false, true])
     const away = cluster.nodes[leader.id % 3]!;
     if (isDamaged) t.ok(rotValue(away, 3));
     away.crash(true);
-    await cluster.one(client.push('s', 1));
+    await cluster.one(client.stack('s').push(1));
     await cluster.one(client.admin.vacuum());
     for (const node of cluster.nodes) if (node !== away) t.ok(rotValue(node, 7));
     await t.rejects(cluster.one(client.map('v').get(keyOf(7))), { code: 'DATA_LOST' });
@@ -108,12 +108,12 @@ t.test('a half changed state without a snapshot is saved after a restart', async
   const cluster = new DamagedCluster(3);
   const { client, simulation } = cluster;
   await cluster.one(client.map('v').put(keyOf(7), VALUE));
-  await cluster.one(client.push('s', VALUE));
+  await cluster.one(client.stack('s').push(VALUE));
   await cluster.churn(10);
   await simulation.run(500);
   const away = cluster.nodes[cluster.leader.id % 3]!;
   t.ok(rot(away, (_, { content }) => content.layout === 'stacks'));
-  const popped = client.pop('s');
+  const popped = client.stack('s').pop();
   await simulation.until('the damage', () => away.raft!.state.pager.lost !== null, 5000);
   restore();
   const others = cluster.nodes.filter((node) => node !== away);
@@ -151,7 +151,7 @@ for (const wayOut of ['space', 'an empty file'])
       replaceSmallFile(away.storage.disk, 'data', name!, new Uint8Array(0));
       away.start();
     }
-    await cluster.one(client.push('s', 2));
+    await cluster.one(client.stack('s').push(2));
     t.ok(wayOut === 'space' ? hasSavedValue(away) : adviceOf(away) === undefined);
   });
 
@@ -178,7 +178,7 @@ for (const why of ['is in quarantine', 'has not caught up'])
 
 t.test('unknown damage in a stack does not fail the first attempt', async (t) => {
   const cluster = new DamagedCluster(3);
-  await cluster.one(cluster.client.push('cold', valueOf(1)));
+  await cluster.one(cluster.client.stack('cold').push(valueOf(1)));
   await cluster.withValues(20);
   const away = await leaveBehind(cluster);
   crashAndRot(away, valueOf(1).subarray(0, 1000));

@@ -48,7 +48,7 @@ for (const [nodes, bad, good, owner] of [
     t.match(findingOf(cluster, /are suspended, because/), `timers of ${owner} are suspended`);
     const rewinds = cluster.count('rewinds');
     for (const node of cluster.nodes) node.crash(true);
-    t.strictSame(await cluster.done([client.push('s', 2)]), [1]);
+    t.strictSame(await cluster.done([client.stack('s').push(2)]), [1]);
     t.equal(cluster.count('rewinds'), rewinds);
 
     t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 3 }, left: { length: 0 } });
@@ -179,7 +179,7 @@ for (const nodes of [1, 3])
 
     await cluster.saveAll();
     for (const node of cluster.nodes) node.crash(true);
-    await cluster.done([client.push('s', 1)]);
+    await cluster.done([client.stack('s').push(1)]);
     const rewinds = cluster.count('rewinds');
     await simulation.run(100_000);
     t.equal(cluster.count('rewinds'), rewinds, 'the pause is in the snapshot, and the leader renews it');
@@ -232,7 +232,7 @@ for (const [nodes, offset] of [
     const cluster = new DamagedCluster(nodes);
     const { client } = cluster;
     const values = upTo(40).map((n) => keyOf(n).padEnd(300));
-    await cluster.done(values.map((value) => client.push('s', value)));
+    await cluster.done(values.map((value) => client.stack('s').push(value)));
     await cluster.saveAll();
     for (const node of cluster.nodes) {
       t.equal(
@@ -241,13 +241,13 @@ for (const [nodes, offset] of [
       );
       node.crash(false);
     }
-    await t.rejects(cluster.done([client.popMany('s', 40)]), { code: 'DATA_LOST' });
+    await t.rejects(cluster.done([client.stack('s').popMany(40)]), { code: 'DATA_LOST' });
     t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
     // Each takes 305 bytes, and a slab 4096.
     const left = values.filter((_, n) => 305 * (n + 1) <= offset || 305 * n >= offset + 4096);
-    await cluster.one(client.push('s', 'new'));
+    await cluster.one(client.stack('s').push('new'));
     await cluster.healed();
-    t.strictSame(await cluster.one(client.popMany('s', 50)), [...left, 'new'].reverse());
+    t.strictSame(await cluster.one(client.stack('s').popMany(50)), [...left, 'new'].reverse());
   });
 
 t.test('a lost page of a collection is discarded', async (t) => {
@@ -282,7 +282,7 @@ t.test('a lost page of a collection is discarded', async (t) => {
 
 async function withMemberDown(): Promise<{ cluster: DamagedCluster; away: number }> {
   const cluster = new DamagedCluster(3);
-  await cluster.done(upTo(4).map((n) => cluster.client.push('s', valueOf(n))));
+  await cluster.done(upTo(4).map((n) => cluster.client.stack('s').push(valueOf(n))));
   await cluster.done(upTo(4).map((n) => cluster.client.queue('q').push(valueOf(n))));
   await cluster.saveAll();
   const away = cluster.nodes.find((node) => node !== cluster.leader)!;
@@ -296,23 +296,26 @@ t.test(
   async (t) => {
     const { cluster } = await withMemberDown();
     const { client } = cluster;
-    await t.rejects(cluster.one(client.top('s')), { code: 'DATA_LOST' });
+    await t.rejects(cluster.one(client.stack('s').top()), { code: 'DATA_LOST' });
     await t.rejects(cluster.one(client.queue('q').job(1)), { code: 'DATA_LOST' });
     const rewinds = cluster.count('rewinds');
-    await t.rejects(cluster.one(client.pop('s')), { code: 'DATA_LOST', outcome: 'not_applied' });
+    await t.rejects(cluster.one(client.stack('s').pop()), { code: 'DATA_LOST', outcome: 'not_applied' });
     await t.rejects(cluster.one(client.admin.discardLost()), { code: 'UNREACHABLE' });
-    t.equal(await cluster.one(client.push('other', 1)), 1);
+    t.equal(await cluster.one(client.stack('other').push(1)), 1);
     t.equal(cluster.count('rewinds'), rewinds);
     await cluster.put(1);
     await cluster.healed();
-    t.ok(valueOf(3).equals((await cluster.one(client.pop('s'))) as Buffer));
+    t.ok(valueOf(3).equals((await cluster.one(client.stack('s').pop())) as Buffer));
   },
 );
 
 t.test('removing the member that is down gives up no command that it may have run', async (t) => {
   const { cluster, away } = await withMemberDown();
   const { client, simulation } = cluster;
-  client.pop('s').catch(() => undefined);
+  client
+    .stack('s')
+    .pop()
+    .catch(() => undefined);
   await simulation.run(300);
   // After a restart, nobody can vouch that the member has not run the command.
   for (const node of cluster.nodes.filter(({ id }) => id !== away)) {

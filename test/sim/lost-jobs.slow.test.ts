@@ -41,13 +41,13 @@ for (const [nodes, options] of [
       t.equal(rotJob(node, ids[1]!), 1);
       node.crash(false);
     }
-    await cluster.done([cluster.client.push('s', 1)]);
+    await cluster.done([cluster.client.stack('s').push(1)]);
     t.strictSame(await drain(cluster), ids.toSpliced(1, 1));
     t.match(await cluster.one(queue.stats()), { waiting: 0, delayed: 1, taken: 0 });
 
     await cluster.saveAll();
     for (const node of cluster.nodes) node.crash(true);
-    await cluster.done([cluster.client.push('s', 1)]);
+    await cluster.done([cluster.client.stack('s').push(1)]);
     await cluster.simulation.run(2000);
     t.match(
       cluster.leader.raft!.explain().findings.find(({ code }) => code === 'DATA_LOST'),
@@ -73,7 +73,7 @@ t.test(
       rotJob(node, ids[1]!);
       node.crash(false);
     }
-    await cluster.done([cluster.client.push('s', 1)]);
+    await cluster.done([cluster.client.stack('s').push(1)]);
     const done: number[] = [];
     const stop = new AbortController();
     const worker = queue.work(({ id }) => void done.push(id), { concurrency: 4, signal: stop.signal });
@@ -138,14 +138,14 @@ for (const nodes of [1, 3])
   t.test(`a sector in each page file of ${nodes} nodes costs nothing`, async (t) => {
     const cluster = new DamagedCluster(nodes);
     const { client } = cluster;
-    await cluster.done([client.push('other', 1)]);
+    await cluster.done([client.stack('other').push(1)]);
     for (const node of cluster.nodes) {
       node.hasPageParity = true;
       node.crash(false);
     }
     const values = upTo(40).map((n) => keyOf(n).padEnd(300));
     await cluster.done<unknown>(
-      values.flatMap((value) => [client.push('s', value), client.queue('q').push(value)]),
+      values.flatMap((value) => [client.stack('s').push(value), client.queue('q').push(value)]),
     );
     await cluster.saveAll();
     for (const node of cluster.nodes) {
@@ -154,7 +154,7 @@ for (const nodes of [1, 3])
         for (const at of upTo(4096)) node.storage.disk.corrupt(path, at, 1 + (at % 200));
       node.storage.tainted = true;
     }
-    t.strictSame(await cluster.done([client.popMany('s', 40)]), [values.toReversed()]);
+    t.strictSame(await cluster.done([client.stack('s').popMany(40)]), [values.toReversed()]);
     t.equal((await drain(cluster)).length, 40);
     t.ok(cluster.leader.raft!.state.pager.files!.corrector.count > 0);
     t.equal(cluster.count('rewinds'), 0);

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { coreChaos, coreRepairChaos } from '../../lib/testing/cores/core-chaos.ts';
-import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
+import { coreChaos, coreRepairChaos } from './cores/core-chaos.ts';
+import { stackChaos } from './support/stack-chaos.ts';
 import { fullDiskChaos, rotChaos } from './support/disk-chaos.ts';
 import { mapChaos } from './support/map-chaos.ts';
 import { waitingScenario } from './support/waiting-scenario.ts';

@@ -17,7 +17,10 @@ async function withRottenLog(): Promise<SimulatedCluster> {
   let count = 0;
   // Rot that a snapshot covers costs nothing, so the log must continue behind the last one.
   while (count < 100 || entriesBehindSnapshot(sick) < 8) {
-    client.push('jobs', `${count++}:${'x'.repeat(500)}`).catch(() => undefined);
+    client
+      .stack('jobs')
+      .push(`${count++}:${'x'.repeat(500)}`)
+      .catch(() => undefined);
     await simulation.run(count < 100 ? 6 : 500);
   }
   const { storage } = sick;

@@ -9,8 +9,8 @@ const REST_MS = 20_000;
 
 /** What a client may ask of a node that needs its leader for it, or tells who leads. */
 const questions: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
-  push: (client) => client.push('s', 'v'),
-  read: (client) => client.size('s'),
+  push: (client) => client.stack('s').push('v'),
+  read: (client) => client.stack('s').size(),
   status: (client) => client.status(),
   'change of members': (client) => client.admin.promote(1),
 };

@@ -102,6 +102,6 @@ t.test('no backup has refusals of entries that it lacks', async (t) => {
   const index = raft.state.appliedIndex + 1;
   raft.state.refusals.recorded = { commands: [{ index, offset: 0 }], forgottenIndex: 0 };
   await t.rejects(cluster.one(raft.backup({ timeoutMs: 100 })), { code: 'BUSY' });
-  await t.rejects(cluster.one(cluster.client.push('s', 1)), { code: 'DATA_LOST' });
+  await t.rejects(cluster.one(cluster.client.stack('s').push(1)), { code: 'DATA_LOST' });
   (await cluster.one(raft.backup())).close();
 });

@@ -29,10 +29,13 @@ async function start(t: Test, nodes = 3, slowerMs = 0.45) {
     writes();
     for (let i = 0; i < count; i++) {
       const sentMs = simulation.nowMs;
-      void client.push('s', sent++).then(() => {
-        longestMs = Math.max(longestMs, simulation.nowMs - sentMs);
-        answered++;
-      });
+      void client
+        .stack('s')
+        .push(sent++)
+        .then(() => {
+          longestMs = Math.max(longestMs, simulation.nowMs - sentMs);
+          answered++;
+        });
       // The call leaves in a microtask, and no virtual time may pass before that.
       await Promise.resolve();
       await simulation.run(gapMs);
@@ -95,7 +98,9 @@ t.test('a read at the spare follower does not wait for its batch', async (t) => 
   const readers = simulation.nodes.map(({ id }) => simulation.clientAt(id));
   const { spare } = await followers();
   let size: number | undefined;
-  void readers[spare.id - 1]!.size('s').then((answer) => (size = answer));
+  void readers[spare.id - 1]!.stack('s')
+    .size()
+    .then((answer) => (size = answer));
   await Promise.resolve();
   await simulation.run(3);
   t.equal(size, sent());
@@ -143,7 +148,10 @@ t.test('the needed follower applies in batches, unless somebody reads from it', 
   const reader = simulation.client({ addresses: [clientAddressOf(follower.id)], preferLeader: false });
   let size: number | undefined;
   await stream(3);
-  void reader.size('s').then((answer) => (size = answer));
+  void reader
+    .stack('s')
+    .size()
+    .then((answer) => (size = answer));
   await Promise.resolve();
   await simulation.run(3);
   t.equal(size, sent());

@@ -27,8 +27,8 @@ async function leaveSecrets(cluster: PagedCluster): Promise<void> {
   await cluster.done<unknown>([
     ...upTo(60).map((n) => map.put(`key ${n}`, n % 2 === 0 ? secretOf(bytesOf(n)) : 'x'.repeat(bytesOf(n)))),
     map.put('large', secretOf(280_000)),
-    ...upTo(8).map((n) => client.push('s', n < 3 ? n : secretOf(100))),
-    ...[10, 5000].map((bytes) => client.pushMany(`t${bytes}`, [secretOf(100), 'x'.repeat(bytes)])),
+    ...upTo(8).map((n) => client.stack('s').push(n < 3 ? n : secretOf(100))),
+    ...[10, 5000].map((bytes) => client.stack(`t${bytes}`).pushMany([secretOf(100), 'x'.repeat(bytes)])),
     client.queue('q').push(secretOf(100)),
     merged.put('k', secretOf(100)),
   ]);
@@ -37,7 +37,7 @@ async function leaveSecrets(cluster: PagedCluster): Promise<void> {
   await cluster.done<unknown>([
     ...upTo(30).map((n) => map.delete(`key ${2 * n}`)),
     map.put('large', 'x'.repeat(270_000)),
-    ...upTo(5).map(() => client.pop('s')),
+    ...upTo(5).map(() => client.stack('s').pop()),
     ...[10, 5000].map((bytes) => client.stack(`t${bytes}`).trim(1)),
     client.queue('q').drop(),
     merged.delete('k'),
@@ -73,8 +73,8 @@ for (const [cache, seed] of [
     for (const node of nodes) await cluster.save(node);
     t.strictSame(nodes.map(grep), [[], [], []], 'nothing comes back from memory');
     for (const node of nodes) node.crash(true);
-    t.strictSame(await cluster.done(upTo(4).map(() => client.pop('s'))), [2, 1, 0, undefined]);
-    t.strictSame(await cluster.done([client.pop('t10'), client.pop('t5000')]), [
+    t.strictSame(await cluster.done(upTo(4).map(() => client.stack('s').pop())), [2, 1, 0, undefined]);
+    t.strictSame(await cluster.done([client.stack('t10').pop(), client.stack('t5000').pop()]), [
       'x'.repeat(10),
       'x'.repeat(5000),
     ]);

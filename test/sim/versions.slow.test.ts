@@ -25,7 +25,7 @@ t.test('a rolling upgrade through two versions, node by node, under load', async
   let running = true;
   const load = (async () => {
     while (running) {
-      await client.push('jobs', pushed);
+      await client.stack('jobs').push(pushed);
       pushed++;
     }
   })();
@@ -41,7 +41,7 @@ t.test('a rolling upgrade through two versions, node by node, under load', async
   running = false;
   await simulation.run(1000);
   await load;
-  const size = client.size('jobs');
+  const size = client.stack('jobs').size();
   await simulation.run(500);
   t.equal(await size, pushed);
   t.ok((simulation.counts.get('connections of another version') ?? 0) > 0);
@@ -61,7 +61,7 @@ t.test('a node that is too old for the cluster is refused, and the cluster keeps
   t.ok(leader && leader.id !== 3, 'the two that understand each other lead');
   const { term } = leader!.core;
   const client = simulation.client();
-  const pushed = client.push('jobs', 1);
+  const pushed = client.stack('jobs').push(1);
   await simulation.run(3000);
   await pushed;
   t.equal(simulation.leader!.core.term, term, 'the third does not depose the leader');

@@ -16,13 +16,13 @@ let cameLate = 0;
 
 function push({ client, record }: Worker, stack: string): Promise<unknown> {
   const value = `v${++values}`;
-  return record({ kind: 'push', stack, value }, () => client.push(stack, value));
+  return record({ kind: 'push', stack, value }, () => client.stack(stack).push(value));
 }
 
 function pop({ client, rng, record }: Worker, stack: string): Promise<unknown> {
   const waitMs = Math.floor(rng.next() * 500);
   return record({ kind: 'pop', stack }, async () => {
-    const value = (await client.pop(stack, { waitMs })) as string | undefined;
+    const value = (await client.stack(stack).pop({ waitMs })) as string | undefined;
     // Nothing was sent, or it found nothing.
     if (value === undefined) throw new CordwoodError('TIMEOUT', 'no value came');
     taken++;
@@ -41,12 +41,14 @@ t.test('of several clients that wait for values, each value goes to exactly one'
     },
     last: async (actor) => {
       const { client, record } = actor;
-      const waiting = client.pop('at last', { waitMs: 60_000, timeoutMs: 60_000 });
-      await client.push('at last', 1);
+      const waiting = client.stack('at last').pop({ waitMs: 60_000, timeoutMs: 60_000 });
+      await client.stack('at last').push(1);
       if ((await waiting) === 1) cameLate++;
       for (const stack of ['s0', 's1']) {
         await push(actor, stack);
-        await record({ kind: 'drain', stack }, async () => (await client.popMany(stack, 10_000)).join(' '));
+        await record({ kind: 'drain', stack }, async () =>
+          (await client.stack(stack).popMany(10_000)).join(' '),
+        );
       }
     },
     model: stackModel,

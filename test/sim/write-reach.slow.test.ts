@@ -34,7 +34,8 @@ function push(simulation: SimulatedCluster): () => boolean {
   let isDone = false;
   void simulation
     .client({ timeoutMs: 60_000 })
-    .push('jobs', 1)
+    .stack('jobs')
+    .push(1)
     .then(() => (isDone = true));
   return () => isDone;
 }
@@ -72,7 +73,8 @@ t.test('a leader stays, and answers reads, if no other node reaches more nodes',
     let size = -1;
     void simulation
       .client()
-      .size('jobs')
+      .stack('jobs')
+      .size()
       .catch(() => 0)
       .then((found) => (size = found));
     await simulation.until('a read', () => size === 0, 5000);

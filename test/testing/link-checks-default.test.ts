@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
+import { stackChaos } from '../sim/support/stack-chaos.ts';
 
 const SWITCH = Symbol.for('cordwood.simulatesLinkChecks');
 

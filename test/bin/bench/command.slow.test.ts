@@ -39,7 +39,7 @@ const cluster = await TestCluster.start(t, {
 const client = await cluster.client({ namespace: 'shop', timeoutMs: 60_000 });
 const host = new CommandHost();
 t.teardown(() => host.close());
-await client.push('bench-other', 'not part of any benchmark');
+await client.stack('bench-other').push('not part of any benchmark');
 
 const CONNECTION = ['--addr', cluster.addresses.join(','), '--namespace', 'shop'];
 const BENCH = 'bench --warm-up 0 --concurrency 4 --timeout 60s'.split(' ');
@@ -120,7 +120,7 @@ t.test('a closed pipe stops the run, and the data is removed', async (t) => {
 
 t.test('a value that disappears fails the verification', async (t) => {
   const { child, finished, name } = await startEndless();
-  await client.pop(name);
+  await client.stack(name).pop();
   child.kill('SIGTERM');
   t.match(await finished, { code: 1, stdout: /FAILED: 1 acknowledged write lost/ });
   t.strictSame(await storedNames(), ['bench-other']);

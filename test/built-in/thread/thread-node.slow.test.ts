@@ -115,7 +115,7 @@ t.test('a node in a thread does what any node does', async (t) => {
       .add(5);
     t.equal(await client.counter('visits').add(), 1);
     const sizes = await Promise.all(
-      Array.from({ length: 40 }, () => client.push('s', Buffer.alloc(100_000))),
+      Array.from({ length: 40 }, () => client.stack('s').push(Buffer.alloc(100_000))),
     );
     t.strictSame(
       sizes,

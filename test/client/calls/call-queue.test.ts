@@ -18,7 +18,7 @@ async function setUp(t: Test, options: object = {}): Promise<{ client: Client; n
     await client.close();
     await cluster.close();
   });
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   return { client, node: cluster.node(1) };
 }
 
@@ -38,9 +38,9 @@ t.test('reads that any node can answer do not wait for calls that need a leader'
   node.onFrame = withoutLeader;
   const given = { timeoutMs: 2000 };
   const waiting = [
-    client.size('a', given),
-    client.size('a', { ...given, level: 'bounded' }),
-    client.push('a', 2, given),
+    client.stack('a').size(given),
+    client.stack('a').size({ ...given, level: 'bounded' }),
+    client.stack('a').push(2, given),
     client.admin.remove(9, given),
   ];
   for (const call of waiting) call.catch(() => {});
@@ -54,7 +54,7 @@ t.test('reads that any node can answer do not wait for calls that need a leader'
       refused(Kind.command, 0) > 2 &&
       refused(Kind.admin, 0) > 1,
   );
-  t.equal(await client.size('a', { level: 'local' }), 1);
+  t.equal(await client.stack('a').size({ level: 'local' }), 1);
   t.match(await client.status(), { role: 'leader' });
   t.match(await client.admin.members(), { leader: null });
   t.match(await client.admin.explain(), { leader: null });
@@ -74,7 +74,7 @@ t.test('a slow change that was refused before delays neither reads nor other cha
   };
   const adding = client.admin.add({ id: 4, address: '127.0.0.1:1' });
   await node.until(() => held.length === 1);
-  t.equal(await client.size('a'), 1);
+  t.equal(await client.stack('a').size(), 1);
   t.equal(await client.admin.transferLeadershipTo(2), 2);
   held[0]!();
   t.match(await adding, { done: true });
@@ -83,12 +83,12 @@ t.test('a slow change that was refused before delays neither reads nor other cha
 t.test('the error of a call has its own reason and not that of other calls', async (t) => {
   const { client, node } = await setUp(t);
   node.onFrame = withoutLeader;
-  const first = client.size('a', { level: 'bounded', maxStalenessMs: 1, timeoutMs: 3000 });
+  const first = client.stack('a').size({ level: 'bounded', maxStalenessMs: 1, timeoutMs: 3000 });
   first.catch(() => {});
   const bounded = (): number => node.frames.filter(({ flags }) => flags === ReadLevel.bounded).length;
   await node.until(() => bounded() > 1);
   // Of what happened long enough ago the node could tell it.
-  await t.rejects(client.size('a', { level: 'bounded', maxStalenessMs: 60_000, timeoutMs: 60 }), {
+  await t.rejects(client.stack('a').size({ level: 'bounded', maxStalenessMs: 60_000, timeoutMs: 60 }), {
     code: 'TIMEOUT',
     outcome: 'not_applied',
   });
@@ -96,9 +96,9 @@ t.test('the error of a call has its own reason and not that of other calls', asy
 
 t.test('without a leader, all commands fail with NO_LEADER, whether they were sent or not', async (t) => {
   await using client = new ClockedClient();
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   client.requests.refuseWith = Status.noLeader;
-  const calls = [1, 2, 3].map((i) => client.push('a', i, { timeoutMs: 150 }));
+  const calls = [1, 2, 3].map((i) => client.stack('a').push(i, { timeoutMs: 150 }));
   const told = {
     code: 'NO_LEADER',
     outcome: 'not_applied',

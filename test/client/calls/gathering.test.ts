@@ -13,7 +13,7 @@ t.test('calls that fail together have separate errors', async (t) => {
   t.teardown(() => cluster.close());
   cluster.leaderId = null;
   await using client = await ClockedClient.of(cluster, { timeoutMs: 80 });
-  const calls = Array.from({ length: 5 }, (_, i) => client.push('s', i));
+  const calls = Array.from({ length: 5 }, (_, i) => client.stack('s').push(i));
   const [ends] = await Promise.all([Promise.allSettled(calls), client.pass(120)]);
   const errors = new Set(ends.map((end) => (end.status === 'rejected' ? (end.reason as unknown) : null)));
   t.equal(errors.size, 5);
@@ -27,14 +27,14 @@ t.test('an answered command of a batch has ended, whatever happens to the others
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: cluster.addresses });
-  await client.create('s');
+  await client.stack('s').create();
   const node = cluster.node(1);
   const held: (() => void)[] = [];
   node.onFrame = (frame, link) => {
     if (frame.kind === Kind.command && held.length < 3) held.push(() => link.answer(frame));
     else link.answer(frame);
   };
-  const calls = Array.from({ length: 6 }, (_, i) => client.push('s', i));
+  const calls = Array.from({ length: 6 }, (_, i) => client.stack('s').push(i));
   t.strictSame(await Promise.all(calls.slice(3)), [1, 2, 3]);
   t.equal(client.outstanding, 3);
   for (const answer of held) answer();
@@ -46,7 +46,7 @@ t.test('a call with its own options does not join a batch', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   await using client = await Client.connect({ addresses: cluster.addresses });
-  await client.create('s');
+  await client.stack('s').create();
   const node = cluster.node(1);
   let isDeaf = true;
   node.onFrame = (frame, link) => {
@@ -54,11 +54,11 @@ t.test('a call with its own options does not join a batch', async (t) => {
   };
   const controller = new AbortController();
   const [first, second, hurried, watched, last] = [
-    client.push('s', 1),
-    client.push('s', 2),
-    client.push('s', 3, { timeoutMs: 50 }),
-    client.push('s', 4, { signal: controller.signal }),
-    client.push('s', 5),
+    client.stack('s').push(1),
+    client.stack('s').push(2),
+    client.stack('s').push(3, { timeoutMs: 50 }),
+    client.stack('s').push(4, { signal: controller.signal }),
+    client.stack('s').push(5),
   ];
   await t.rejects(hurried, { code: 'TIMEOUT' });
   const aborted = t.rejects(watched, { code: 'ABORTED' });
@@ -73,10 +73,10 @@ t.test('drain ends if its calls fail in one batch with calls that were made afte
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   const client = await Client.connect({ addresses: cluster.addresses });
-  const calls = [client.push('s', 1), client.push('s', 2)];
+  const calls = [client.stack('s').push(1), client.stack('s').push(2)];
   let isDrained = false;
   void client.drain().then(() => (isDrained = true));
-  const ends = Promise.allSettled([...calls, client.push('s', 3)]);
+  const ends = Promise.allSettled([...calls, client.stack('s').push(3)]);
   await client.close();
   await ends;
   await client.drain();

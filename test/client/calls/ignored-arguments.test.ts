@@ -68,7 +68,7 @@ t.test('an ignored argument is reported once, and the write runs as before', asy
 
 t.test('pushMany accepts a Set', async (t) => {
   await client.stack('set').pushMany(new Set([1, 2]));
-  await client.pushMany('set', new Set([3]));
+  await client.stack('set').pushMany(new Set([3]));
   t.strictSame(await client.stack('set').range(), [3, 2, 1]);
   await client.queue('set').pushMany(new Set([1]));
   await client.queue('set', { schema }).pushMany(new Set([2]));

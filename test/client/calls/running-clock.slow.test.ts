@@ -50,7 +50,7 @@ t.test('connecting, a first command and the wait for a job outlast a blocked thr
   const timeoutMs = 1000;
   const blocked = <T>(call: Promise<T>): Promise<T> => (block(timeoutMs + 100), call);
   await using client = await blocked(Client.connect({ addresses, timeoutMs, connectTimeoutMs: timeoutMs }));
-  t.equal(await blocked(client.push('stack', 1)), 1);
+  t.equal(await blocked(client.stack('stack').push(1)), 1);
   const queue = client.queue('sums');
   const stop = new AbortController();
   const worker = queue.work(() => (block(timeoutMs + 100), 5), { signal: stop.signal });

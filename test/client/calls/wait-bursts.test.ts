@@ -45,10 +45,10 @@ for (const [role, node] of Object.entries({ leader, follower })) {
 t.test('a burst does not overtake earlier waiters', async (t) => {
   await using early = Client.local(follower);
   await using late = Client.local(leader);
-  const pops = range(10).map(() => early.pop(t.name, WAIT));
+  const pops = range(10).map(() => early.stack(t.name).pop(WAIT));
   await waiting(10);
-  await late.pushMany(t.name, range(10));
-  const rivals = await Promise.all(range(20).map(() => late.pop(t.name, { waitMs: 0 })));
+  await late.stack(t.name).pushMany(range(10));
+  const rivals = await Promise.all(range(20).map(() => late.stack(t.name).pop({ waitMs: 0 })));
   t.strictSame(
     rivals.filter((value) => value !== undefined),
     [],

@@ -21,7 +21,7 @@ async function delayedCall(t: Ending, call: MakeCall, answerMs: number, refusal 
   const client = new ClockedClient(SETTINGS);
   t.teardown(() => void client.close());
   const node = client.requests;
-  const pushed = client.pushMany('s', ['a', 'b', 'c']);
+  const pushed = client.stack('s').pushMany(['a', 'b', 'c']);
   await client.pass(50);
   await pushed;
   node.setLeader(null);
@@ -49,9 +49,9 @@ const ofServer =
 
 t.test('a pop with the default timeout has that long for its response', async (t) => {
   const calls: [string, MakeCall, unknown][] = [
-    ['pop', (client) => client.pop('s'), 'c'],
-    ['with a signal', (client) => client.pop('s', { signal: new AbortController().signal }), 'c'],
-    ['popMany', (client) => client.popMany('s', 2), ['c', 'b']],
+    ['pop', (client) => client.stack('s').pop(), 'c'],
+    ['with a signal', (client) => client.stack('s').pop({ signal: new AbortController().signal }), 'c'],
+    ['popMany', (client) => client.stack('s').popMany(2), ['c', 'b']],
     ["a server's pop", ofServer({ timeoutMs: TIMEOUT_MS }), 2],
     ['with another default', ofServer({ timeoutMs: TIMEOUT_MS + 1 }), 2],
   ];
@@ -60,13 +60,13 @@ t.test('a pop with the default timeout has that long for its response', async (t
 });
 
 t.test('the timeout of a pop is extended only once', async (t) => {
-  const { result, afterMs } = await delayedCall(t, (client) => client.pop('s'), 1500);
+  const { result, afterMs } = await delayedCall(t, (client) => client.stack('s').pop(), 1500);
   t.equal(result, 'TIMEOUT unknown');
   t.ok(afterMs >= OUTAGE_MS + TIMEOUT_MS && afterMs < 2 * TIMEOUT_MS, `after ${afterMs} ms of virtual time`);
 });
 
 t.test('a pop that is refused after its own deadline is not sent again', async (t) => {
-  t.match(await delayedCall(t, (client) => client.pop('s'), 400, Status.noLeader), {
+  t.match(await delayedCall(t, (client) => client.stack('s').pop(), 400, Status.noLeader), {
     result: 'NO_LEADER not_applied',
     copies: 1,
   });
@@ -74,11 +74,11 @@ t.test('a pop that is refused after its own deadline is not sent again', async (
 
 t.test('an explicit timeout, and that of every other call, is a hard limit', async (t) => {
   const calls: Record<string, MakeCall> = {
-    timeoutMs: (client) => client.pop('s', { timeoutMs: TIMEOUT_MS }),
+    timeoutMs: (client) => client.stack('s').pop({ timeoutMs: TIMEOUT_MS }),
     'X-Timeout-Ms': ofServer({ timeoutMs: TIMEOUT_MS, [IS_TIMEOUT_GIVEN]: true }),
-    'a pop with a key': (client) => client.pop('s', { idempotencyKey: 'k' }),
+    'a pop with a key': (client) => client.stack('s').pop({ idempotencyKey: 'k' }),
     'a move': (client) => client.stack('s').move('t'),
-    'a push': (client) => client.push('s', 1),
+    'a push': (client) => client.stack('s').push(1),
   };
   for (const [name, call] of Object.entries(calls)) {
     const { result, afterMs } = await delayedCall(t, call, 900);
@@ -92,9 +92,14 @@ t.test('of a batch, only the pops get more time', async (t) => {
     const outcomeOf = (call: Promise<unknown>) =>
       call.catch((error: unknown) => (error as CordwoodError).code);
     // Once this one has been refused, the others stay in the client, as one batch.
-    void outcomeOf(client.push('other', 0));
+    void outcomeOf(client.stack('other').push(0));
     await new Promise<void>((resolve) => client.runtime.timer(100, resolve));
-    const batch = [client.push('other', 1), client.pop('s'), client.push('other', 2), client.pop('s')];
+    const batch = [
+      client.stack('other').push(1),
+      client.stack('s').pop(),
+      client.stack('other').push(2),
+      client.stack('s').pop(),
+    ];
     return Promise.all(batch.map(outcomeOf));
   };
   t.strictSame((await delayedCall(t, calls, 900)).result, ['TIMEOUT', 'c', 'TIMEOUT', 'b']);

@@ -18,7 +18,7 @@ async function start(settings: Partial<ClientOptions> = {}) {
   const waitsMs: number[] = [];
   const push = async (): Promise<void> => {
     const sentMs = simulation.nowMs;
-    await client.push('s', 1);
+    await client.stack('s').push(1);
     waitsMs.push(simulation.nowMs - sentMs);
   };
   /** Lets microtasks run between any two events. */
@@ -93,7 +93,12 @@ t.test('a close sends the commands that linger', async (t) => {
   await run(6);
   const outcomes: string[] = [];
   const ended = (error: CordwoodError): void => void outcomes.push(error.outcome);
-  await stream(3, () => client.push('s', 1).then(() => undefined, ended));
+  await stream(3, () =>
+    client
+      .stack('s')
+      .push(1)
+      .then(() => undefined, ended),
+  );
   await client.close();
   await run(1);
   t.strictSame(outcomes, ['unknown', 'unknown'], 'after a pause, the first one has left at once');

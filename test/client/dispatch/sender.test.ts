@@ -26,7 +26,7 @@ async function open(t: Test, options: object = {}): Promise<Switch> {
   leader.onPreamble = (link) => dials.push(link);
   const client = await Client.connect({ addresses: [follower.address], ...options });
   t.teardown(() => client.close());
-  await client.push('a', 0);
+  await client.stack('a').push(0);
   const held: (() => void)[] = [];
   follower.onFrame = (frame, link) => {
     if (frame.kind === Kind.command) held.push(() => link.answer(frame));
@@ -51,11 +51,11 @@ const seqs = ({ applied }: FakeCluster): number[] => applied.map(({ seq }) => se
 
 t.test('commands do not overtake earlier ones that still go through a follower', async (t) => {
   const { cluster, client, follower, leader, held, takeOver } = await open(t, { stallMs: 10_000 });
-  const before = [client.push('a', 1), client.push('a', 2)];
+  const before = [client.stack('a').push(1), client.stack('a').push(2)];
   await follower.until(() => held.length === 2);
   await takeOver();
-  const after = [client.push('a', 3), client.push('a', 4)];
-  t.equal(await client.size('a'), 1, 'reads do not wait');
+  const after = [client.stack('a').push(3), client.stack('a').push(4)];
+  t.equal(await client.stack('a').size(), 1, 'reads do not wait');
   t.equal(leader.seen(Kind.command).length, 0);
   held[0]!();
   t.equal(await before[0], 2);
@@ -68,21 +68,21 @@ t.test('commands do not overtake earlier ones that still go through a follower',
 
 t.test('commands that a healthy follower loses go to the leader before later ones', async (t) => {
   const { cluster, client, follower, leader, held, takeOver } = await open(t, { stallMs: 60 });
-  const before = [client.push('a', 1), client.push('a', 2)];
+  const before = [client.stack('a').push(1), client.stack('a').push(2)];
   await follower.until(() => held.length === 2);
   await takeOver();
-  t.strictSame(await Promise.all([...before, client.push('a', 3)]), [2, 3, 4]);
+  t.strictSame(await Promise.all([...before, client.stack('a').push(3)]), [2, 3, 4]);
   t.strictSame(seqs(cluster), [1, 2, 3, 4]);
   t.equal(leader.seen(Kind.command).length, 3);
 });
 
 t.test('a connection that ends during a switch returns its commands in order', async (t) => {
   const { cluster, client, follower, held, takeOver } = await open(t);
-  const before = [client.push('a', 1), client.push('a', 2)];
+  const before = [client.stack('a').push(1), client.stack('a').push(2)];
   await follower.until(() => held.length === 2);
   await takeOver();
-  const after = client.push('a', 3);
-  t.equal(await client.size('a'), 1);
+  const after = client.stack('a').push(3);
+  t.equal(await client.stack('a').size(), 1);
   follower.dropAll();
   t.strictSame(await Promise.all([...before, after]), [2, 3, 4]);
   t.strictSame(seqs(cluster), [1, 2, 3, 4]);
@@ -90,10 +90,10 @@ t.test('a connection that ends during a switch returns its commands in order', a
 
 t.test('a command that must not be repeated delays the others only while its node is silent', async (t) => {
   const { client, follower, held, takeOver } = await open(t, { stallMs: 60, session: false });
-  const lost = client.push('a', 1);
+  const lost = client.stack('a').push(1);
   await follower.until(() => held.length === 1);
   await takeOver();
-  t.equal(await client.push('a', 2), 2);
+  t.equal(await client.stack('a').push(2), 2);
   t.equal(client.outstanding, 1);
   held[0]!();
   t.equal(await lost, 3, 'and its answer is taken when it comes');
@@ -101,10 +101,10 @@ t.test('a command that must not be repeated delays the others only while its nod
 
 t.test('commands that wait for a switch end at their deadline and did not run', async (t) => {
   const { cluster, client, follower, held, takeOver } = await open(t, { stallMs: 10_000 });
-  const before = client.push('a', 1);
+  const before = client.stack('a').push(1);
   await follower.until(() => held.length === 1);
   await takeOver();
-  await t.rejects(client.push('a', 2, { timeoutMs: 100 }), { code: 'TIMEOUT', outcome: 'not_applied' });
+  await t.rejects(client.stack('a').push(2, { timeoutMs: 100 }), { code: 'TIMEOUT', outcome: 'not_applied' });
   held[0]!();
   t.equal(await before, 2);
   t.equal(cluster.applied.length, 2);

@@ -182,7 +182,7 @@ t.test('the status of a node that was left behind does not bind the client to it
   await client.status();
   t.equal(client.clusterId, 'old');
   await living.node(1).listen();
-  t.equal(await client.push('left behind', 1, { timeoutMs: 60_000 }), 1);
+  t.equal(await client.stack('left behind').push(1, { timeoutMs: 60_000 }), 1);
   t.equal(client.clusterId, 'living');
 });
 

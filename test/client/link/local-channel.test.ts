@@ -9,12 +9,12 @@ expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 t.test('a client of a node in the same process works', async (t) => {
   const node = new FakeRequests();
   const client = Client.local(node);
-  t.equal(await client.push('a', 'x'), 1);
+  t.equal(await client.stack('a').push('x'), 1);
   t.equal(client.clusterId, 'local');
   t.strictSame(client.leader, { id: 1, address: '' });
-  const sizes = await Promise.all(Array.from({ length: 5000 }, (_, i) => client.push('a', i)));
+  const sizes = await Promise.all(Array.from({ length: 5000 }, (_, i) => client.stack('a').push(i)));
   t.ok(sizes.every((size, i) => size === i + 2));
-  t.equal(await client.pop('a'), 4999);
+  t.equal(await client.stack('a').pop(), 4999);
   t.equal(node.cluster.applied.length, 5002);
   await client.close();
   await client.close();
@@ -26,10 +26,13 @@ t.test('a client of a node in the same process works', async (t) => {
 t.test('a saturated node gets no more requests', async (t) => {
   const node = new FakeRequests();
   await using client = Client.local(node);
-  await client.create('a');
+  await client.stack('a').create();
   node.saturated = true;
-  const calls = Array.from({ length: 100 }, (_, i) => client.push('a', 'x'.repeat(50_000) + i));
-  const timedOut = await client.push('a', 'late', { timeoutMs: 50 }).catch((error: unknown) => error);
+  const calls = Array.from({ length: 100 }, (_, i) => client.stack('a').push('x'.repeat(50_000) + i));
+  const timedOut = await client
+    .stack('a')
+    .push('late', { timeoutMs: 50 })
+    .catch((error: unknown) => error);
   t.match(timedOut, { code: 'TIMEOUT' });
   t.equal(node.cluster.applied.length, 1);
   node.makeRoom();
@@ -48,9 +51,9 @@ t.test('a saturated node gets no more requests', async (t) => {
 t.test('a saturated node does not keep closed clients in memory', async (t) => {
   const node = new FakeRequests();
   const client = Client.local(node, { session: false });
-  await client.create('a');
+  await client.stack('a').create();
   node.saturated = true;
-  await t.rejects(client.push('a', 1, { timeoutMs: 20 }), { code: 'TIMEOUT' });
+  await t.rejects(client.stack('a').push(1, { timeoutMs: 20 }), { code: 'TIMEOUT' });
   t.equal(node.roomWaiters, 1);
   await client.close();
   t.equal(node.roomWaiters, 0);
@@ -61,14 +64,14 @@ t.test('a local client learns of new leaders, and waiting calls continue', async
   const node = client.requests;
   const leaders: unknown[] = [];
   client.on('leader', (leader) => leaders.push(leader));
-  await client.create('a');
+  await client.stack('a').create();
   node.refuseWith = Status.noLeader;
   node.setLeader(null);
   await Promise.all([
-    t.rejects(client.push('a', 1), { code: 'NO_LEADER', outcome: 'not_applied' }),
+    t.rejects(client.stack('a').push(1), { code: 'NO_LEADER', outcome: 'not_applied' }),
     client.pass(100),
   ]);
-  const pushing = client.push('a', 1, { timeoutMs: 5000 });
+  const pushing = client.stack('a').push(1, { timeoutMs: 5000 });
   node.refuseWith = 0;
   node.setLeader({ id: 2, address: 'elsewhere:1' });
   t.equal(await pushing, 1);
@@ -80,27 +83,27 @@ t.test('a node that refuses requests for a while does not make its client block 
   const node = client.requests;
   // The leader's address is a second one that the client can try, and it leads to the same node.
   node.setLeader({ id: 2, address: 'elsewhere:1' });
-  await client.create('a');
+  await client.stack('a').create();
   let connections = 0;
   client.on('connect', () => {
     if (++connections === 100) node.refuseWith = 0;
   });
   node.refuseWith = Status.shuttingDown;
   await Promise.all([
-    t.rejects(client.size('a', { timeoutMs: 100 }), { code: 'SHUTTING_DOWN' }),
+    t.rejects(client.stack('a').size({ timeoutMs: 100 }), { code: 'SHUTTING_DOWN' }),
     client.pass(140),
   ]);
   t.ok(connections < 100, `${connections} connections`);
   node.refuseWith = 0;
-  const [size] = await Promise.all([client.size('a'), client.pass(500)]);
+  const [size] = await Promise.all([client.stack('a').size(), client.pass(500)]);
   t.equal(size, 0);
 });
 
 t.test('closing completes the commands in flight', async (t) => {
   const node = new FakeRequests();
   const client = Client.local(node);
-  await client.create('a');
-  const pushing = client.push('a', 1);
+  await client.stack('a').create();
+  const pushing = client.stack('a').push(1);
   await Promise.resolve();
   await client.close();
   t.equal(client.outstanding, 0);
@@ -114,28 +117,29 @@ t.test('a node closes its clients with it, and does not keep those closed before
   const kept = Client.local(node);
   for (let i = 0; i < 10; i++) {
     const client = Client.local(node);
-    await client.push('a', i);
+    await client.stack('a').push(i);
     await client.close();
   }
   t.equal(waiting.length, 1, 'a wait for each would keep each');
   node.answers = () => false;
-  const pushing = kept.push('a', 1);
+  const pushing = kept.stack('a').push(1);
   await Promise.resolve();
   waiting[0]!();
   await t.rejects(pushing, { code: 'CLOSED' });
-  await t.rejects(kept.size('a'), { code: 'CLOSED' });
+  await t.rejects(kept.stack('a').size(), { code: 'CLOSED' });
 });
 
 t.test('a node without room for a long time does not count as a dead connection', async (t) => {
   const node = new FakeRequests();
   await using client = Client.local(node, { session: false, stallMs: 20 });
-  await client.create('a');
+  await client.stack('a').create();
   let connects = 0;
   client.on('connect', () => connects++);
   node.saturated = true;
-  const calls = [1, 2, 3].map((i) => client.push('a', i));
+  const calls = [1, 2, 3].map((i) => client.stack('a').push(i));
   // Many times what a silent connection is given.
-  for (let i = 0; i < 3; i++) await t.rejects(client.size('a', { timeoutMs: 100 }), { code: 'TIMEOUT' });
+  for (let i = 0; i < 3; i++)
+    await t.rejects(client.stack('a').size({ timeoutMs: 100 }), { code: 'TIMEOUT' });
   node.makeRoom();
   t.strictSame(await Promise.all(calls), [1, 2, 3]);
   t.equal(connects, 0);

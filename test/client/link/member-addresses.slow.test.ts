@@ -37,9 +37,9 @@ t.test('a client that logs in at one address continues elsewhere when that port 
   const open: OpenChannel = (address) =>
     new TcpChannel(address === addressOf(leader.id) ? server.address : address);
   await using client = await Client.connect({ addresses: [server.address], token, timeoutMs: 60_000 }, open);
-  t.equal(await client.push('a', 1), 1);
+  t.equal(await client.stack('a').push(1), 1);
   await server.close();
-  t.equal(await client.push('a', 2), 2);
+  t.equal(await client.stack('a').push(2), 2);
   t.not(client.node?.nodeId, leader.id);
 });
 

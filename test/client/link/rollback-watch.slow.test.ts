@@ -43,22 +43,22 @@ for (const hasOldSession of [true, false])
       await serve(old, async (node) => {
         client = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: 20_000 });
         t.teardown(() => client.close());
-        await (hasOldSession ? client : Client.local(node)).push('s', 'old');
+        await (hasOldSession ? client : Client.local(node)).stack('s').push('old');
       });
       fs.cpSync(dataDir, `${dataDir}-older`, { recursive: true });
       await serve({}, async () => {
         await activate();
-        for (let i = 0; i < 5; i++) await client.push('s', 'lost');
+        for (let i = 0; i < 5; i++) await client.stack('s').push('lost');
       });
       fs.rmSync(dataDir, { recursive: true });
       fs.renameSync(`${dataDir}-older`, dataDir);
       await serve(old, async () => {
-        t.equal(await client.push('s', 'new'), 2);
+        t.equal(await client.stack('s').push('new'), 2);
         t.ok(client.partCalls.level('engine') < ORDER_LEVEL);
       });
       await serve({}, async () => {
         await activate();
-        t.strictSame(await Promise.all([client.push('s', 'a'), client.push('s', 'b')]), [3, 4]);
+        t.strictSame(await Promise.all([client.stack('s').push('a'), client.stack('s').push('b')]), [3, 4]);
       });
     },
   );

@@ -61,7 +61,10 @@ async function redialMs(
   await pass(2 * STEP_MS);
   for (let call = 0; call < plan.calls; call++) {
     const aborter = new AbortController();
-    const ended = client.push('a', Buffer.alloc(plan.bytes), { signal: aborter.signal }).catch(() => null);
+    const ended = client
+      .stack('a')
+      .push(Buffer.alloc(plan.bytes), { signal: aborter.signal })
+      .catch(() => null);
     await pass(plan.abortMs);
     aborter.abort();
     await ended;

@@ -44,7 +44,7 @@ for (const options of [{ tls }, {}])
     const addresses = [await impatientOnce(t, port)];
     stallAfterDial(t);
     await using client = await Client.connect({ addresses, ...options });
-    t.equal(await client.push('s', 1), 1);
+    t.equal(await client.stack('s').push(1), 1);
   });
 
 t.test('a stalled client still learns that a node has no TLS', async (t) => {
@@ -76,6 +76,6 @@ t.test('a client that was too late for its login dials again', async (t) => {
     token,
     timeoutMs: PATIENCE_MS,
   });
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   t.ok(logins > 1);
 });

@@ -25,22 +25,22 @@ t.test('a client logs in before anything else, and then finds the leader', async
   const cluster = await clusterWith(t, 'required', 2);
   cluster.setLeader(2);
   await using client = await Client.connect({ addresses: [cluster.addresses[0]!], token: 'cw_good' });
-  t.equal(await client.push('s', 1), 1);
-  while (client.node?.nodeId !== 2) await client.push('s', 1);
+  t.equal(await client.stack('s').push(1), 1);
+  while (client.node?.nodeId !== 2) await client.stack('s').push(1);
   for (const node of cluster.nodes) t.equal(node.frames[0]?.kind, Kind.login);
 });
 
 t.test('no token is sent to a node that does not require one', async (t) => {
   const cluster = await clusterWith(t, undefined);
   await using client = await Client.connect({ addresses: cluster.addresses, token: 'cw_good' });
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   t.equal(cluster.node(1).seen(Kind.login).length, 0);
 });
 
 t.test('a client without a token uses a node that does not require one', async (t) => {
   const cluster = await clusterWith(t, 'optional');
   await using client = await Client.connect({ addresses: cluster.addresses });
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
 });
 
 t.test('a client that is refused gets an error with the next step', async (t) => {
@@ -67,7 +67,7 @@ t.test('a login that finds the node busy is tried again', async (t) => {
     else link.respond(frame.requestId, Status.busy, busy);
   };
   await using client = await Client.connect({ addresses: cluster.addresses, token: 'cw_good' });
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   t.equal(node.seen(Kind.login).length, 3);
 });
 
@@ -76,11 +76,11 @@ t.test('a replaced token takes effect without a restart', async (t) => {
   writeFileSync(tokenFile, 'cw_good\n');
   const cluster = await clusterWith(t, 'required');
   await using client = await Client.connect({ addresses: cluster.addresses, tokenFile, timeoutMs: 60_000 });
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   // Somebody takes the token away before the new one is there.
   cluster.tokens.delete('cw_good');
   cluster.node(1).dropAll();
-  const pushed = client.push('s', 2);
+  const pushed = client.stack('s').push(2);
   await cluster.node(1).until(() => cluster.node(1).seen(Kind.login).length >= 3);
   cluster.tokens.add('cw_new');
   writeFileSync(tokenFile, 'cw_new\n');
@@ -90,12 +90,12 @@ t.test('a replaced token takes effect without a restart', async (t) => {
 t.test('a call of a client that is refused ends with the reason', async (t) => {
   const cluster = await clusterWith(t, 'required');
   await using client = await Client.connect({ addresses: cluster.addresses, token: 'cw_good' });
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   cluster.tokens.clear();
   const disconnected = new Promise((resolve) => client.on('disconnect', resolve));
   cluster.node(1).dropAll();
   await disconnected;
-  const pushed = client.push('s', 2, { timeoutMs: 500 });
+  const pushed = client.stack('s').push(2, { timeoutMs: 500 });
   await t.rejects(pushed, {
     code: 'UNAUTHENTICATED',
     outcome: 'not_applied',
@@ -120,10 +120,10 @@ t.test('a token is never sent where others could read it, and the errors say so'
   // Where a login is optional the client continues without, as it did before the node asked for any.
   cluster.auth = 'optional';
   await using client = await Client.connect(options, open);
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   cluster.node(1).onFrame = ({ requestId }, link) => {
     link.respond(requestId, Status.unauthorized, encodeValue({ code, message: 'this needs a login' }));
   };
-  await t.rejects(client.push('s', 1), { code, message, outcome: 'not_applied' });
+  await t.rejects(client.stack('s').push(1), { code, message, outcome: 'not_applied' });
   t.equal(cluster.node(1).seen(Kind.login).length, 0);
 });

@@ -50,9 +50,9 @@ const secure = (cluster: FakeCluster): string[] => cluster.addresses.map((addres
 t.test('a client uses an encrypted cluster like any other', async (t) => {
   const cluster = await clusterWith(t, server());
   await using client = await Client.connect({ addresses: cluster.addresses, tls: { ca } });
-  t.equal(await client.push('s', 'x'.repeat(100_000)), 1);
-  t.equal(((await client.pop('s')) as string).length, 100_000);
-  const sizes = await Promise.all(Array.from({ length: 2000 }, (_, i) => client.push('s', i)));
+  t.equal(await client.stack('s').push('x'.repeat(100_000)), 1);
+  t.equal(((await client.stack('s').pop()) as string).length, 100_000);
+  const sizes = await Promise.all(Array.from({ length: 2000 }, (_, i) => client.stack('s').push(i)));
   t.equal(sizes.at(-1), 2000);
   t.ok(
     cluster.node(1).links.size === 1 &&
@@ -67,7 +67,7 @@ t.test('the file of the authorities is read in whichever encoding it was saved',
     writeFileSync(file, save(`the cluster\n${createAuthority('another', 100).certificate}${ca}`));
     for (const given of [file, save(ca)]) {
       await using client = await Client.connect({ addresses: cluster.addresses, tls: { ca: given } });
-      t.ok((await client.push('s', 1)) > 0, way);
+      t.ok((await client.stack('s').push(1)) > 0, way);
     }
   }
 });
@@ -87,7 +87,7 @@ t.test(
       );
       const cluster = await clusterWith(t, { cert, key, maxVersion: 'TLSv1.2' });
       await using client = await Client.connect({ addresses: cluster.addresses, tls: { ca } });
-      t.equal(await client.push('s', 1), 1, curve);
+      t.equal(await client.stack('s').push(1), 1, curve);
     }
   },
 );
@@ -106,12 +106,12 @@ t.test('addresses that nodes announce are also dialled with TLS', async (t) => {
   const cluster = await clusterWith(t, server(), 3);
   cluster.setLeader(2);
   await using client = await Client.connect({ addresses: [secure(cluster)[0]!], tls: { ca } });
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   await cluster
     .node(2)
     .until(() => cluster.node(2).seen(Kind.command).length + cluster.node(1).seen(Kind.command).length > 0);
   cluster.setLeader(3);
-  while (client.node?.nodeId !== 3) await client.push('s', 1);
+  while (client.node?.nodeId !== 3) await client.stack('s').push(1);
   t.equal(client.node.address, cluster.node(3).address);
 });
 
@@ -119,7 +119,7 @@ t.test('a node certificate is also accepted for the node name in it', async (t) 
   const named = server({ hosts: ['elsewhere.example'], uris: [nodeUri('shop', 1)] });
   const cluster = await clusterWith(t, named);
   await using client = await Client.connect({ addresses: secure(cluster), tls: { ca } });
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
 });
 
 t.test('a server with the wrong identity gets no data, and the error names the next step', async (t) => {
@@ -185,14 +185,14 @@ t.test('a client certificate is sent, and its files are read again for each conn
     link.sendRaw(link.node.welcome());
   };
   await using client = await Client.connect({ addresses: secure(cluster), tls: { certs } });
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   write('bob');
   cluster.node(1).dropAll();
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   // A file that cannot be used does not replace the last one that could.
   writeFileSync(path.join(certs, 'tls.crt'), 'half of i');
   cluster.node(1).dropAll();
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   t.strictSame(
     seen,
     ['ann', 'bob', 'bob'].map((user) => `URI:${userUri('shop', user)}`),

@@ -36,7 +36,10 @@ const KINDS: Readonly<Record<string, Kind>> = {
       return job.value;
     },
   },
-  stack: { add: (client, n) => client.push('s', valueOf(n)), remove: (client) => client.pop('s') },
+  stack: {
+    add: (client, n) => client.stack('s').push(valueOf(n)),
+    remove: (client) => client.stack('s').pop(),
+  },
 };
 
 /** Resolves to whether the call was accepted. */

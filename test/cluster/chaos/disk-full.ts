@@ -27,7 +27,7 @@ function say(text: string): void {
 /** The error code of a push; null: it was taken. */
 async function pushed(client: Client, stack: string, value: unknown): Promise<string | null> {
   try {
-    await client.push(stack, value);
+    await client.stack(stack).push(value);
     return null;
   } catch (error) {
     if (!CordwoodError.is(error)) throw error;
@@ -51,7 +51,7 @@ async function overHttp(cluster: TestCluster): Promise<void> {
 
 async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
   const client = await cluster.client();
-  await client.create('jobs');
+  await client.stack('jobs').create();
   let count = 0;
   const push = async (pushes: number): Promise<void> => {
     for (let i = 0; i < pushes; i++) {
@@ -83,20 +83,20 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
     return code === 'DISK_FULL';
   });
   await overHttp(cluster);
-  assert.equal(await client.size('jobs'), count);
-  assert.equal(await client.top('jobs'), `value ${count - 1}`);
+  assert.equal(await client.stack('jobs').size(), count);
+  assert.equal(await client.stack('jobs').top(), `value ${count - 1}`);
 
   say('an election and a kill -9 with full disks');
   await second.kill();
   const third = await cluster.settled(second);
-  assert.equal(await client.size('jobs'), count);
+  assert.equal(await client.stack('jobs').size(), count);
   assert.equal(await pushed(client, 'jobs', 'x'), 'DISK_FULL');
   second.start();
   await cluster.settled();
   await third.kill();
   third.start();
   await cluster.settled();
-  assert.equal(await client.size('jobs'), count);
+  assert.equal(await client.stack('jobs').size(), count);
 
   say('room again: service resumes by itself');
   for (const id of IDS) disks.empty(id);
@@ -115,11 +115,11 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
         pushes++;
         const code = await pushed(client, 'filler', filler);
         assert.equal(code, null, `${code ?? ''} after ${pushes} pushes`);
-        await client.pop('filler');
+        await client.stack('filler').pop();
       }
     }),
   );
-  assert.equal(await client.size('jobs'), count);
+  assert.equal(await client.stack('jobs').size(), count);
   say(`${pushes * filler.length} bytes went through disks of ${values.mib} MiB; ${count} values are there`);
 
   say('a state too large for the disks is refused, and what is there stays');
@@ -132,12 +132,12 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
     assert.ok(large * filler.length < Number(values.mib) << 20, 'more than there is room for');
   }
   say(`refused after ${large * filler.length} bytes`);
-  assert.equal(await client.size('large'), large);
+  assert.equal(await client.stack('large').size(), large);
   for (const node of cluster.nodes) await node.kill();
   for (const node of cluster.nodes) node.start();
   await cluster.settled();
-  assert.equal(await client.size('large'), large);
-  assert.equal(await client.top('jobs'), `value ${count - 1}`);
+  assert.equal(await client.stack('large').size(), large);
+  assert.equal(await client.stack('jobs').top(), `value ${count - 1}`);
   await pause(0);
 }
 

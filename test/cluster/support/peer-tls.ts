@@ -39,7 +39,7 @@ export async function changeTlsAndBack(t: Test, count: number): Promise<void> {
   let [pushed, isOver] = [0, false];
   const push = async (): Promise<void> => {
     while (!isOver) {
-      await client.push('jobs', pushed++);
+      await client.stack('jobs').push(pushed++);
       await pause(20);
     }
   };
@@ -59,5 +59,5 @@ export async function changeTlsAndBack(t: Test, count: number): Promise<void> {
   }
   isOver = true;
   await load;
-  t.equal(await client.size('jobs'), pushed, 'every push is there, once');
+  t.equal(await client.stack('jobs').size(), pushed, 'every push is there, once');
 }

@@ -95,7 +95,7 @@ export async function checkSlowPeer(t: Test, row: SlowPeer): Promise<void> {
   });
   await until('node 1 to lead', () => client.admin.transferLeadershipTo(1).catch(() => false));
   if (row.isLearner === true) await client.admin.set({ voters: [1, 2], learners: [3] });
-  for (let n = 0; n < BALLAST_MB; n++) await client.push('ballast', Buffer.alloc(1e6, n));
+  for (let n = 0; n < BALLAST_MB; n++) await client.stack('ballast').push(Buffer.alloc(1e6, n));
 
   if (row.fault === 'slow') link.bytesPerSecond = SLOW_BYTES_PER_SECOND;
   else far.freeze();

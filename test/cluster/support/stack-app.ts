@@ -16,10 +16,11 @@ process.stdin.once('data', () => (pauseMs = 0));
 let pushes = 0;
 const push = (stack: string) => async (): Promise<string> => {
   const value = `${name}:${pushes++}`;
-  await client.push(stack, value);
+  await client.stack(stack).push(value);
   return `${stack} ${value}`;
 };
-const pop = async (): Promise<string> => `popped ${String(await client.pop('work', { waitMs: 600_000 }))}`;
+const pop = async (): Promise<string> =>
+  `popped ${String(await client.stack('work').pop({ waitMs: 600_000 }))}`;
 
 async function repeat(step: () => Promise<string>): Promise<void> {
   try {

@@ -34,14 +34,11 @@ async function keyedPush(url: string): Promise<string> {
 }
 
 t.test('a backup under load', async (t) => {
-  await client.pushMany(
-    's',
-    Array.from({ length: COUNT }, (_, i) => i),
-  );
+  await client.stack('s').pushMany(Array.from({ length: COUNT }, (_, i) => i));
   t.equal(await keyedPush(cluster.nodes[0]!.url), '1\n');
   let stop = false;
   const load = (async () => {
-    for (let i = 0; !stop; i++) await client.push('load', i);
+    for (let i = 0; !stop; i++) await client.stack('load').push(i);
   })();
   const made = await cordwood(['backup', file, '--addr', addr, '--json']);
   stop = true;
@@ -162,14 +159,14 @@ t.test('three directories made one by one are one new cluster with the same stac
   const fresh = await Client.connect({ addresses: [one.address, two.address], timeoutMs: PATIENCE_MS });
   t.teardown(() => fresh.close());
   t.not(fresh.clusterId, client.clusterId);
-  t.equal(await fresh.size('keyed'), 1);
+  t.equal(await fresh.stack('keyed').size(), 1);
   t.strictSame(
-    await fresh.popMany('s', COUNT),
+    await fresh.stack('s').popMany(COUNT),
     Array.from({ length: COUNT }, (_, i) => COUNT - 1 - i),
   );
-  t.equal(await fresh.push('s', 'goes on'), 1);
+  t.equal(await fresh.stack('s').push('goes on'), 1);
   // Its session would be somebody else's here.
-  await t.rejects(client.push('s', 'from the past', { timeoutMs: 300 }), { name: 'CordwoodError' });
+  await t.rejects(client.stack('s').push('from the past', { timeoutMs: 300 }), { name: 'CordwoodError' });
 
   // Node 3 was forgotten: it comes up with its old directory.
   cluster.node(3).start();
@@ -185,7 +182,7 @@ t.test('three directories made one by one are one new cluster with the same stac
   await two.kill();
   await one.kill();
   one.start();
-  t.equal(await fresh.size('s'), 1, 'after a crash it is all there');
+  t.equal(await fresh.stack('s').size(), 1, 'after a crash it is all there');
 
   await t.test(
     'one whose snapshot rots, and with it who the members are, is mended by the others',

@@ -13,7 +13,7 @@ import { testDir } from '../../support/test-dir.ts';
 
 const old = await TestCluster.start(t, { nodes: 1 });
 const backup = path.join(old.dir, 'a.backup');
-await (await old.client()).push('s', 'kept');
+await (await old.client()).stack('s').push('kept');
 t.equal((await cordwood(['backup', backup, '--addr', old.addresses.join()])).code, 0);
 
 /** Restores the backup into the directories of the first `restored` of these nodes, which do not run yet. */

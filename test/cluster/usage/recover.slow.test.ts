@@ -15,10 +15,7 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
   const cluster = await TestCluster.start(t);
   const client = await cluster.client();
   for (let i = 0; i < COUNT; i += 500)
-    await client.pushMany(
-      's',
-      Array.from({ length: 500 }, (_, k) => i + k),
-    );
+    await client.stack('s').pushMany(Array.from({ length: 500 }, (_, k) => i + k));
   const clusterId = client.clusterId;
   const { nodes } = cluster;
   const before = await cluster.converged();
@@ -77,10 +74,10 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
   t.teardown(() => fresh.close());
   t.not(fresh.clusterId, clusterId);
   t.strictSame(
-    await fresh.popMany('s', COUNT),
+    await fresh.stack('s').popMany(COUNT),
     Array.from({ length: COUNT }, (_, i) => COUNT - 1 - i),
   );
-  t.equal(await fresh.push('s', 'goes on'), 1);
+  t.equal(await fresh.stack('s').push('goes on'), 1);
   t.strictSame((await alone.status())!.config.voters, [1]);
 
   // A lost node is found again, and told where the new one is.
@@ -99,5 +96,5 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
 
   await alone.kill();
   alone.start();
-  t.equal(await fresh.size('s'), 1, 'the new cluster is there after a crash');
+  t.equal(await fresh.stack('s').size(), 1, 'the new cluster is there after a crash');
 });

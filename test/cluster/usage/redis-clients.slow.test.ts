@@ -72,7 +72,7 @@ t.test('redis-benchmark', { skip: await lacks('redis-benchmark', '--version') },
     stdout: /LPUSH: [\d.]+ requests per second/,
     stderr: /^$/,
   });
-  t.equal(await (await cluster.client()).size('mylist'), 3200);
+  t.equal(await (await cluster.client()).stack('mylist').size(), 3200);
 });
 
 // Debian's redis-py belongs to Debian's Python, which need not be the first on the PATH.

@@ -240,16 +240,16 @@ t.test(
     await reload();
     const fired = (alert: string): Promise<unknown> =>
       until(alert, async () => (await prometheus.fired()).includes(alert));
-    for (let i = 0; i < 8; i++) await operator.push('ballast', 'x'.repeat(1_000_000));
+    for (let i = 0; i < 8; i++) await operator.stack('ballast').push('x'.repeat(1_000_000));
     await fired('shop CordwoodNamespaceAlmostFull');
     t.strictSame(shop.failures, [], 'the first alert comes in time');
-    await operator.push('ballast', 'x'.repeat(2_500_000));
+    await operator.stack('ballast').push('x'.repeat(2_500_000));
     await Promise.all([
       fired('shop CordwoodNamespaceFull'),
       blog.progress(),
       until('refusals', () => shop.failures.length > 0),
     ]);
-    await operator.drop('ballast');
+    await operator.stack('ballast').drop();
     await goOn();
     const refused = shop.failures.length;
 

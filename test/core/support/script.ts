@@ -7,8 +7,8 @@ import {
   type NodeId,
   type SnapshotMeta,
 } from '../../../lib/core/types.ts';
-import { CoreDisk } from '../../../lib/testing/cores/core-disk.ts';
-import { formatMessage } from '../../../lib/testing/cores/packet.ts';
+import { CoreDisk } from '../../sim/cores/core-disk.ts';
+import { formatMessage } from '../../../lib/testing/packet.ts';
 import { ModelLog, type ModelEntry } from '../../../lib/testing/checks/model-log.ts';
 
 /**

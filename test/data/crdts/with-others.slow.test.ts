@@ -40,7 +40,7 @@ t.test('a voter whose memory is full stops their growth', async (t) => {
   });
   const leader = await cluster.leader();
   await using client = Client.local(leader);
-  for (let i = 0; i < 5; i++) await client.push('big', Buffer.alloc(MIB));
+  for (let i = 0; i < 5; i++) await client.stack('big').push(Buffer.alloc(MIB));
   await client.merged.map('m').put('k', 1);
   rams[leader.id % 3]!.live.buffers = 150 * MIB;
   await until('the leader to know', () =>

@@ -39,14 +39,14 @@ t.test('an app moves with all that it was told, its keys and its fencing tokens'
   };
 
   const shared = await serve('127.0.0.1:0', at('shared'), auth);
-  await shared.blog.push('orders', 'of the blog');
+  await shared.blog.stack('orders').push('of the blog');
   const order = await shared.shop.counter('numbers').add(1, { idempotencyKey: 'order-1' });
   const held = await shared.shop.lock('report').acquire();
   await held.release();
   let answered = 0;
   const load = t.rejects(
     async () => {
-      for (;;) answered = await shared.shop.push('orders', 1);
+      for (;;) answered = await shared.shop.stack('orders').push(1);
     },
     { code: 'UNAUTHORIZED', outcome: 'not_applied' },
   );
@@ -63,7 +63,7 @@ t.test('an app moves with all that it was told, its keys and its fencing tokens'
   await cordwood('namespace drop shop', shared.env);
 
   t.ok(answered > 0);
-  t.equal(await own.shop.size('orders'), answered);
+  t.equal(await own.shop.stack('orders').size(), answered);
   t.equal(await own.shop.counter('numbers').add(1, { idempotencyKey: 'order-1' }), order);
   const next = await own.shop.lock('report').acquire();
   t.ok(next.token > held.token);

@@ -30,7 +30,7 @@ async function findings(code: RegExp): Promise<string[]> {
 t.test('a drop is audited with its outcome, and can be withheld, in every API', async (t) => {
   const careful = await shared.user('careful', { mayDropNamespaces: false });
   const names = ['one', 'two', 'three'];
-  for (const namespace of names) t.equal(await (await careful.connect({ namespace })).push('s', 1), 1);
+  for (const namespace of names) t.equal(await (await careful.connect({ namespace })).stack('s').push(1), 1);
   const refusal = { code: 'UNAUTHORIZED', message: /may not drop namespaces/ };
   await t.rejects((await careful.connect()).send([NamespaceOp.drop, 'one']), refusal);
   t.match(errorOf(await careful.http('/v1/namespaces/two?namespace=two', { method: 'DELETE' })), refusal);
@@ -38,9 +38,9 @@ t.test('a drop is audited with its outcome, and can be withheld, in every API', 
 
   const client = await operator.connect();
   const [before, , after] = await Promise.all([
-    client.push('s', 1),
+    client.stack('s').push(1),
     client.send([NamespaceOp.drop, 'one']),
-    client.push('s', 2),
+    client.stack('s').push(2),
   ]);
   t.strictSame([before, after], [1, 2], 'the commands around it run');
   await t.rejects(client.send([NamespaceOp.drop, 'none']), { code: 'NOT_FOUND' });
@@ -77,7 +77,7 @@ t.test(
       return redis;
     };
     const client = await operator.connect();
-    await client.push('orders', 'of production');
+    await client.stack('orders').push('of production');
     for (const username of ['+staging', 'operator+staging']) {
       const redis = open(username);
       await redis.lpush('orders', 'of staging');
@@ -127,7 +127,7 @@ t.test(
     await t.rejects(numbered.on('error', () => undefined).lpush('orders', 'stray'), { message: /db option/ });
     file.strict = undefined;
     await shared.reload();
-    t.equal(await client.size('orders'), 1);
+    t.equal(await client.stack('orders').size(), 1);
     t.match(await (await shop.resp()).say(`auth +blog ${shop.token}`), /^-NOPERM/);
   },
 );
@@ -146,20 +146,20 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
   ]);
   file.namespaces = { shop: { maxBytes: 10_000 } };
   await shared.reload();
-  await client.push('large', 'x'.repeat(8500));
+  await client.stack('large').push('x'.repeat(8500));
   t.match(await findings(/^QUOTA/), [/^QUOTA_LOW the namespace shop has used 8\d %/]);
   await t.rejects(client.cache('pages', { ttlMs: 1_000 }).set('home', 1), {
     code: 'MEMORY_FULL',
     message: /close to its quota/,
   });
-  await client.push('large', 'x'.repeat(2000));
+  await client.stack('large').push('x'.repeat(2000));
   t.match(await findings(/^QUOTA/), [/^QUOTA_FULL the namespace shop is full/]);
-  await t.rejects(client.push('large', 1), { code: 'MEMORY_FULL' });
+  await t.rejects(client.stack('large').push(1), { code: 'MEMORY_FULL' });
   const warnings: unknown[] = [];
   process.on('warning', (warning) => warnings.push((warning as { code?: string }).code));
   t.equal(await client.cache('pages', { ttlMs: 1_000 }).fetch('home', () => 1), 1);
   await until('a warning', () => warnings.includes('CORDWOOD_CACHE_FULL'));
-  await client.drop('large');
+  await client.stack('large').drop();
   t.strictSame(await findings(/^QUOTA/), []);
   await client.queue('invoices').push(1);
   t.match((await (await operator.connect()).admin.work()).queues, [{ name: 'invoices', namespace: 'shop' }]);

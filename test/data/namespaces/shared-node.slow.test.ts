@@ -82,33 +82,33 @@ t.test('a session belongs to the user that has opened it', async (t) => {
 t.test('an idempotency key holds within its namespace, in every API', async (t) => {
   const once = { idempotencyKey: 'order-1' };
   const clients = await Promise.all([shop, blog, old].map((user) => user.connect()));
-  for (const [i, client] of clients.entries()) t.equal(await client.push('keyed', `v${i}`, once), 1);
+  for (const [i, client] of clients.entries()) t.equal(await client.stack('keyed').push(`v${i}`, once), 1);
   t.equal(
     (await shop.http('/v1/stacks/keyed/push', post('v0', { 'idempotency-key': 'order-1' }))).text,
     '{"size":1}\n',
   );
   t.equal(await (await blog.resp()).say('push keyed v1 --key order-1'), ':1');
-  t.equal(await (await operator.connect({ namespace: 'shop' })).push('keyed', 'v0', once), 1);
+  t.equal(await (await operator.connect({ namespace: 'shop' })).stack('keyed').push('v0', once), 1);
   for (const [i, client] of [...clients, ...clients].entries())
     t.equal(await client.transaction((tx) => (tx.counter('tx').add(i), i), { idempotencyKey: 'tx' }), i % 3);
   const stored = Buffer.from(new Scope({ namespace: 'shop' }).keyOf(Buffer.from('order-1'))).toString();
   t.equal(stored, '\0ns:nIXRM04jsMi5O1eYzePV_7XaX-yIWceEeFmIEDf6e2w', 'keys outlive upgrades');
-  t.equal(await clients[2]!.push('keyed', 'x', { idempotencyKey: stored }), 2);
+  t.equal(await clients[2]!.stack('keyed').push('x', { idempotencyKey: stored }), 2);
 });
 
 t.test('waits and watches see only their namespace', async (t) => {
   const [inShop, inBlog] = await Promise.all([shop.connect(), blog.connect()]);
   const pops = [
-    inShop.pop('waited', { waitMs: 60_000 }),
+    inShop.stack('waited').pop({ waitMs: 60_000 }),
     shop.http('/v1/stacks/waited/pop?waitMs=50000', { method: 'POST' }),
   ] as const;
   const after = await inShop.map('watched').put('k', 'first');
   const changes = inShop.map('watched').watch('', { after });
   const change = changes.next();
   await waiting(2);
-  await inBlog.pushMany('waited', ['blog', 'blog']);
+  await inBlog.stack('waited').pushMany(['blog', 'blog']);
   await inBlog.map('watched').put('k', 'blog');
-  await inShop.pushMany('waited', ['shop', 'shop']);
+  await inShop.stack('waited').pushMany(['shop', 'shop']);
   await inShop.map('watched').put('k', 'shop');
   t.strictSame([await pops[0], (await pops[1]).text], ['shop', '{"value":"shop"}\n']);
   t.match((await change).value, { key: 'k', value: 'shop' });
@@ -151,7 +151,7 @@ t.test('a node without namespaces is not taken for one that has them', async (t)
   const plain = await startServer({ node: new FakeNode(), listen: { port: 0 } });
   t.teardown(() => plain.close());
   await using client = await Client.connect({ addresses: [plain.address], namespace: 'shop' });
-  await t.rejects(client.push('s', 1), { code: 'UNSUPPORTED', outcome: 'not_applied' });
+  await t.rejects(client.stack('s').push(1), { code: 'UNSUPPORTED', outcome: 'not_applied' });
 });
 
 t.test('a full namespace refuses growth and can be emptied, and no other notices', async (t) => {
@@ -163,37 +163,37 @@ t.test('a full namespace refuses growth and can be emptied, and no other notices
     outcome: 'not_applied',
     message: /namespace small has reached its quota/,
   };
-  await client.push('s', 'x'.repeat(10_000), { idempotencyKey: 'big' });
-  await t.rejects(client.push('s', 1), full);
+  await client.stack('s').push('x'.repeat(10_000), { idempotencyKey: 'big' });
+  await t.rejects(client.stack('s').push(1), full);
   await t.rejects(client.map('m').put('k', 1, { idempotencyKey: '\0give-back:1' }), full);
   await t.rejects((await operator.connect({ namespace: 'small' })).counter('c').add(1), full);
   t.match(errorOf(await user.http('/v1/stacks/s/push', post(1))), full);
   t.match(await (await user.resp()).say('lpush s 1'), /MEMORY_FULL/);
   t.equal(
-    await client.push('s', 'x'.repeat(10_000), { idempotencyKey: 'big' }),
+    await client.stack('s').push('x'.repeat(10_000), { idempotencyKey: 'big' }),
     1,
     'a repeat gets its answer',
   );
-  t.equal(await (await blog.connect()).push('s', 'x'.repeat(20_000)), 1);
+  t.equal(await (await blog.connect()).stack('s').push('x'.repeat(20_000)), 1);
   const { text } = await operator.http('/metrics');
   t.match(text, /^cordwood_namespace_bytes\{namespace="small"\} 10\d\d\d$/m);
   t.match(text, /^cordwood_namespace_quota_bytes\{namespace="small"\} 10000$/m);
   t.match(text, /^cordwood_namespace_commands_total\{namespace="small"\} 1$/m);
-  await client.pop('s');
-  t.equal(await client.push('s', 1), 1);
+  await client.stack('s').pop();
+  t.equal(await client.stack('s').push(1), 1);
   t.match(JSON.parse((await operator.http('/v1/namespaces?prefix=sm')).text), {
     namespaces: [{ name: 'small', commands: 3 }],
   });
   t.equal((await operator.http('/v1/namespaces/small', { method: 'DELETE' })).status, 200);
-  t.equal(await client.exists('s'), false);
+  t.equal(await client.stack('s').exists(), false);
 });
 
 t.test('when only shrinks, waits and watches end', async (t) => {
   const only = [{ kind: 'stacks', prefix: 'kept' }, { kind: 'stacks', prefix: 'lost' }, { kind: 'maps' }];
   const user = await shared.user('worker', { namespace: 'shop', only });
   const [client, resp, owner] = [await user.connect(), await user.resp(), await shop.connect()];
-  const kept = client.pop('kept', { waitMs: 60_000 });
-  const lost = t.rejects(client.pop('lost', { waitMs: 60_000 }), denied);
+  const kept = client.stack('kept').pop({ waitMs: 60_000 });
+  const lost = t.rejects(client.stack('lost').pop({ waitMs: 60_000 }), denied);
   const overHttp = user.http('/v1/stacks/lost/pop?waitMs=50000', { method: 'POST' });
   const overResp = resp.say('blpop lost 0');
   const after = await owner.map('secret').put('k', 1);
@@ -213,25 +213,25 @@ t.test('when only shrinks, waits and watches end', async (t) => {
   await Promise.all([lost, watch, streamed]);
   t.equal((await overHttp).status, 403);
   t.match(await overResp, /^-NOPERM/);
-  await owner.push('lost', 'stays');
-  await owner.push('kept', 'comes');
-  t.strictSame([await kept, await owner.pop('lost')], ['comes', 'stays']);
+  await owner.stack('lost').push('stays');
+  await owner.stack('kept').push('comes');
+  t.strictSame([await kept, await owner.stack('lost').pop()], ['comes', 'stays']);
   t.match(await resp.say('lpush lost 1', 'lpush kept 1'), /^-NOPERM .* :1$/);
 });
 
 t.test('when the namespace changes, connections end, and nothing runs in the wrong one', async (t) => {
   const user = await shared.user('mover', { namespace: 'here' });
   const [client, resp] = [await user.connect(), await user.resp()];
-  await client.push('s', 'here');
+  await client.stack('s').push('here');
   resp.socket.write(Buffer.concat([encode('blpop', 'w', '0'), encode('lpush', 's', 'queued')]));
   await waiting(1);
   const disconnected = new Promise((resolve) => client.on('disconnect', resolve));
   file.users['mover']!.namespace = 'there';
   await shared.reload();
   await Promise.all([resp.closed, disconnected]);
-  t.equal(await client.push('s', 'there'), 1);
+  t.equal(await client.stack('s').push('there'), 1);
   for (const namespace of ['here', 'there'])
-    t.strictSame(await Client.local(node, { namespace }).popMany('s', 9), [namespace]);
+    t.strictSame(await Client.local(node, { namespace }).stack('s').popMany(9), [namespace]);
 });
 
 t.test('audit lines name the namespace, and what was refused', async (t) => {
@@ -282,11 +282,11 @@ t.test('a follower passes on the largest command, and serves a new session at on
     preferLeader: false,
     timeoutMs: 60_000,
   });
-  t.strictSame(await Promise.all([1, 2, 3].map((n) => client.push('s', n))), [1, 2, 3]);
+  t.strictSame(await Promise.all([1, 2, 3].map((n) => client.stack('s').push(n))), [1, 2, 3]);
   const largest = (extra: number): Buffer =>
     Buffer.alloc(Limits.maxFrameBytes - WRITE_HEADER_BYTES - 9 + extra);
-  t.equal(await client.push('s', largest(0)), 4);
-  await t.rejects(client.push('s', largest(1)), { code: 'TOO_LARGE' });
+  t.equal(await client.stack('s').push(largest(0)), 4);
+  await t.rejects(client.stack('s').push(largest(1)), { code: 'TOO_LARGE' });
 });
 
 t.test('the --auth file', async (t) => {

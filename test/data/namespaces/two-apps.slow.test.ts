@@ -89,7 +89,7 @@ t.test('each ships its own orders once, and none of the other', async (t) => {
   for (const [i, client] of clients.entries()) {
     const { ordered } = shops[i]!;
     t.equal(await client.counter('sold').get(), ordered.length);
-    t.strictSame((await client.popMany('shipped', ordered.length + 1)).sort(), ordered.toSorted());
+    t.strictSame((await client.stack('shipped').popMany(ordered.length + 1)).sort(), ordered.toSorted());
   }
   t.equal(await operator.counter('sold').get(), 0, 'default has sold nothing');
 });

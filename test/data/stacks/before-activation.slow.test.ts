@@ -47,7 +47,7 @@ const finalizations = ({ logs }: NodeCluster) =>
 t.test('the command that finalizes an upgrade is named once, without its values', async (t) => {
   const cluster = await upgradedCluster(t);
   await using client = Client.local(await cluster.leader());
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   t.strictSame(finalizations(cluster), []);
   t.strictSame([await client.stack('secret').trim(1), await client.stack('s').clear()], [0, 1]);
   t.match(finalizations(cluster), [

@@ -27,10 +27,10 @@ t.test('the recipe for Redis clients loses nothing when ioredis resends its comm
   const consume = recipeFor('30s');
   const user = await shared.user('redis', { namespace: 'redis' });
   const client = await user.connect();
-  await client.pushMany('work', ['value-1', 'value-2', 'value-3']);
-  await client.push('work/ann/left', 'value-4');
-  await client.create('work/ann/empty');
-  await client.push('work/anna/other', 'not hers');
+  await client.stack('work').pushMany(['value-1', 'value-2', 'value-3']);
+  await client.stack('work/ann/left').push('value-4');
+  await client.stack('work/ann/empty').create();
+  await client.stack('work/anna/other').push('not hers');
 
   // The connection is cut instead of the first reply to each command that carries a value.
   const answered = new Set<string>();
@@ -63,11 +63,11 @@ t.test('the recipe for Redis clients loses nothing when ioredis resends its comm
 t.test('the recipe finds a value that an old move takes after its start', async (t) => {
   const user = await shared.user('vanished', { namespace: 'vanished' });
   const client = await user.connect();
-  await client.push('work', 'first');
+  await client.stack('work').push('first');
   const redis = new Redis(shared.server.port, '127.0.0.1', { password: user.token });
   const seen: string[] = [];
   const handle = (value: string): unknown =>
-    seen.push(value) === 1 && client.push('work/ann/old', 'stranded');
+    seen.push(value) === 1 && client.stack('work/ann/old').push('stranded');
   const ended = recipeFor('50ms')(redis, 'ann', handle).catch((error: unknown) => error);
   await until(
     'both values are deleted',
@@ -89,9 +89,9 @@ t.test(
   async (t) => {
     const user = await shared.user('python', { namespace: 'python' });
     const client = await user.connect();
-    await client.pushMany('work', ['ash', '', 'oak']);
-    await client.push('work/ann/left', 'left');
-    await client.push('work/anna/other', 'not hers');
+    await client.stack('work').pushMany(['ash', '', 'oak']);
+    await client.stack('work/ann/left').push('left');
+    await client.stack('work/anna/other').push('not hers');
     const recipe = fences('docs/redis.md').find(({ language }) => language === 'python')!.code;
     const connect = /# (r = .*)/.exec(recipe)![1]!;
     const program = `
@@ -120,7 +120,7 @@ consume(r, "ann", handle)`;
 
 t.test('the call for node-redis returns the value, or null', async (t) => {
   const user = await shared.user('node-redis', { namespace: 'node-redis' });
-  await (await user.connect()).push('work', 'oak');
+  await (await user.connect()).stack('work').push('oak');
   const redis = createClient({
     socket: { host: '127.0.0.1', port: shared.server.port },
     password: user.token,
@@ -136,8 +136,8 @@ t.test('a worker needs exactly the permissions that the manual lists', async (t)
   const listed = /^"only": (\[[^]*?^\])/m.exec(readDocument('docs/stacks.md'))![1]!;
   const only = JSON.parse(listed) as { operations: string[] }[];
   const owner = await (await shared.user('owner', { namespace: 'shop' })).connect();
-  await owner.pushMany('logs', ['rotten', 'oak']);
-  await owner.push(`logs/taken/w-${'0'.repeat(24)}/1`, 'abandoned');
+  await owner.stack('logs').pushMany(['rotten', 'oak']);
+  await owner.stack(`logs/taken/w-${'0'.repeat(24)}/1`).push('abandoned');
   const workerWith = async (name: string, entries: unknown) =>
     (
       await (await shared.user(name, { namespace: 'shop', only: entries } as Partial<UserEntry>)).connect()

@@ -32,11 +32,11 @@ t.test('an iterator shows one moment, or fails', async (t) => {
 });
 
 t.test('HTTP links the pages of a range', async (t) => {
-  await client.pushMany('pages', ['a', 'b\n', { c: 1 }, 'd']);
+  await client.stack('pages').pushMany(['a', 'b\n', { c: 1 }, 'd']);
   const first = await ask(port, '/v1/stacks/pages/range?start=1&limit=2&format=text');
   t.equal(first.text, '{"c":1}\nb\\n\n');
   const next = /^<(.*)>/.exec(String(first.headers['link']))![1]!;
-  await client.push('pages', 'e');
+  await client.stack('pages').push('e');
   t.equal((await ask(port, next)).text, 'a\n');
   await client.stack('pages').trim(2);
   t.equal((await ask(port, next)).status, 412);
@@ -77,8 +77,8 @@ t.test('a refused or mistaken call changes nothing', async (t) => {
 });
 
 t.test('a move wakes a waiting pop', async (t) => {
-  const waiting = other.pop('target', { waitMs: 600_000 });
-  await client.push('source', 'x');
+  const waiting = other.stack('target').pop({ waitMs: 600_000 });
+  await client.stack('source').push('x');
   t.equal(await client.stack('source').move('target'), 'x');
   t.equal(await waiting, 'x');
 });
@@ -88,7 +88,7 @@ t.test('random transactions see their own changes, and commit what they saw', as
   /** Top first. */
   const model: Record<string, number[]> = { a: [], b: [] };
   let last = 0;
-  for (const name in model) await client.create(name);
+  for (const name in model) await client.stack(name).create();
   for (let round = 0; round < 150; round++) {
     await client.transaction(
       async (tx) => {

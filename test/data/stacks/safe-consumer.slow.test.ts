@@ -25,7 +25,7 @@ async function stopInEveryOrder(t: Test, isWorker: boolean): Promise<void> {
   for (const [seed, order] of ordersOf([1, 2, 3, 'consumers'] as const).entries()) {
     const simulation = new SimulatedCluster({ seed });
     const auditor = simulation.client({ timeoutMs: 30_000 });
-    await simulation.settle(auditor.pushMany('work', VALUES));
+    await simulation.settle(auditor.stack('work').pushMany(VALUES));
     let moves = 0;
     const done = new Set<string>();
     /** Returns the function that ends the consumers. Their timeout is so short that many calls run after it. */

@@ -3,7 +3,7 @@ import { type TypeSamples } from '../../operations/support/type-samples.ts';
 
 export const samples: TypeSamples = {
   of: 'stacks',
-  make: (client, name) => client.pushMany(name, ['a', 'b', 'c']),
+  make: (client, name) => client.stack(name).pushMany(['a', 'b', 'c']),
   look: [Stacks.size, Stacks.top, Stacks.range],
   lists: [[Stacks.list, (item) => `create ${item}`]],
 };

@@ -19,7 +19,7 @@ import { consumeOne } from './support/safe-consumer.ts';
 import { contentsOf } from './support/workers.ts';
 
 const push = (value: string): Request<unknown> => ({
-  client: (client, options) => client.push('s', value, options),
+  client: (client, options) => client.stack('s').push(value, options),
   http: ['POST', '/v1/stacks/s/push', { value }],
   resp: ['push', 's', value],
   read: (fields) => fields['size'] ?? fields['value'],
@@ -102,7 +102,7 @@ const hangingUp = (name: RawApiName): Workload => ({
           if (reply === undefined) ledger.excuseLossIf(hasLostNode);
           return reply;
         };
-        const fill = () => ledger.send(program, (value) => client.push('s', value));
+        const fill = () => ledger.send(program, (value) => client.stack('s').push(value));
         await program.repeat(fill, () => ledger.take(program, leave));
       },
       verify: (program) => drain(program, ledger),
@@ -135,7 +135,9 @@ const moving = (name: ApiName): Workload => ({
           return () => program.attempt(() => consumeOne(client, own, move, work), 'NOT_FOUND');
         });
         const fill = () =>
-          ledger.send(program, (item) => client.push('s', item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))));
+          ledger.send(program, (item) =>
+            client.stack('s').push(item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))),
+          );
         await program.repeat(() => Promise.all([fill(), fill()]), ...consumers);
       },
       async verify(program) {
@@ -143,7 +145,7 @@ const moving = (name: ApiName): Workload => ({
         const left: string[] = [];
         for await (const { name: stack } of client.stacks()) {
           left.push(...(await client.stack<string>(stack).range()).map((value) => value.trimEnd()));
-          await client.drop(stack);
+          await client.stack(stack).drop();
         }
         assert.equal(new Set(left).size, left.length, 'no value is stored twice');
         for (const item of left) ledger.receive(program, item, true);
@@ -185,7 +187,9 @@ const working: Workload = {
         const client = await program.connect();
         await untilUpgraded(program, client);
         const fill = () =>
-          ledger.send(program, (item) => client.push('s', item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))));
+          ledger.send(program, (item) =>
+            client.stack('s').push(item.padEnd(pick(program.rng, [0, 0, 0, 20_000]))),
+          );
         await Promise.all([
           work(program, client, program.stopping, pick(program.rng, [1, 4, 30])),
           program.repeat(() => Promise.all([fill(), fill(), fill()])),
@@ -212,7 +216,7 @@ const working: Workload = {
           ledger.receive(program, item);
         }
         ledger.check();
-        await Promise.all([client.drop('s'), client.drop('s/failed')]);
+        await Promise.all([client.stack('s').drop(), client.stack('s/failed').drop()]);
       },
     };
   },
@@ -262,7 +266,7 @@ const history: Workload = {
       async verify(program) {
         const client = await program.connect();
         for (const [name, values] of final) assert.deepEqual(await client.stack(name).range(), values);
-        for await (const { name } of client.stacks()) await client.drop(name);
+        for await (const { name } of client.stacks()) await client.stack(name).drop();
       },
     };
   },

@@ -61,16 +61,20 @@ t.test('the stacks of two namespaces have separate lines', async (t) => {
   await waiting(1);
   const foreign = other.stack('twin').move('got', LONG);
   await waiting(2);
-  await other.push('twin', 'theirs');
+  await other.stack('twin').push('theirs');
   t.equal(await foreign, 'theirs');
-  await client.push('twin', 'ours');
+  await client.stack('twin').push('ours');
   t.equal(await own, 'ours');
 });
 
 t.test('a move wakes those who wait on its target', async (t) => {
-  const chain = [client.stack('a').move('b', LONG), client.stack('b').move('c', LONG), client.pop('c', LONG)];
+  const chain = [
+    client.stack('a').move('b', LONG),
+    client.stack('b').move('c', LONG),
+    client.stack('c').pop(LONG),
+  ];
   await waiting(3);
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   t.strictSame(await Promise.all(chain), [1, 1, 1]);
 });
 
@@ -83,18 +87,18 @@ t.test('a move that gets nothing changes nothing', async (t) => {
   stopping.abort();
   await t.rejects(aborted, { code: 'ABORTED', outcome: 'not_applied' });
   await waiting(0);
-  t.strictSame([await client.exists('none'), await client.exists('nowhere')], [false, false]);
+  t.strictSame([await client.stack('none').exists(), await client.stack('nowhere').exists()], [false, false]);
 });
 
 t.test('a move onto its own stack does not delay the next waiter', async (t) => {
-  await client.push('same', 1);
+  await client.stack('same').push(1);
   for (let n = 0; n < 3; n++) t.equal(await client.stack('same').move('same', { waitMs: 0 }), 1);
 });
 
 t.test('a move that is repeated with its key gets its first result', async (t) => {
   const move = (idempotencyKey: string) => client.stack('keyed').move('kept', { waitMs: 10, idempotencyKey });
   t.equal(await move('early'), undefined);
-  await client.pushMany('keyed', [1, 2]);
+  await client.stack('keyed').pushMany([1, 2]);
   t.strictSame([await move('early'), await move('late'), await move('late')], [undefined, 2, 2]);
   t.strictSame(await client.stack('kept').range(), [2]);
 });
@@ -107,18 +111,18 @@ t.test('a move waits in a pipe, and the next line may supply its value', async (
   input.end('push piped 7\n');
   t.equal(await done, 0);
   t.equal(await text(output.end()), '7\n1\n');
-  t.equal(await client.size('mine'), 1);
+  t.equal(await client.stack('mine').size(), 1);
 });
 
 t.test('a leader that cannot let a move wait refuses it, and the error mentions the upgrade', async (t) => {
   const machineOf = () => Object.assign(new StackMachine(), { stock: () => null });
   const older = await NodeCluster.start(t, 1, { machineOf });
   await using own = Client.local(await older.leader());
-  await own.push('s', 1);
+  await own.stack('s').push(1);
   await t.rejects(own.stack('s').move('t', LONG), {
     code: 'UNSUPPORTED',
     outcome: 'not_applied',
     message: /cannot wait.*During an upgrade/,
   });
-  t.equal(await own.size('s'), 1);
+  t.equal(await own.stack('s').size(), 1);
 });

@@ -41,7 +41,7 @@ t.test('a pop waits although the longest timeout is below the default one', asyn
 t.test('a pop waits over HTTP at a follower', async (t) => {
   const answer = pop('{"waitMs":30000}');
   await waiting(1);
-  await client.push('jobs', { id: 1 });
+  await client.stack('jobs').push({ id: 1 });
   t.match(await answer, { status: 200, text: '{"value":{"id":1}}\n' });
   t.match(await pop('{"waitMs":10}'), { status: 204, text: '' });
   t.match(
@@ -62,33 +62,37 @@ t.test('a disconnected HTTP client takes nothing', async (t) => {
   await waiting(1);
   socket.destroy();
   await waiting(0);
-  await client.push('jobs', 'still there');
-  t.equal(await client.pop('jobs'), 'still there');
+  await client.stack('jobs').push('still there');
+  t.equal(await client.stack('jobs').pop(), 'still there');
 });
 
 t.test('a pop that waited in vain takes nothing when it is repeated with its key', async (t) => {
   for (const key of ['vain', 'k'.repeat(255)]) {
     const again = (): ReturnType<typeof pop> => pop('{"waitMs":10}', { 'idempotency-key': key });
     t.equal((await again()).status, 204);
-    await client.push('jobs', 'for others');
+    await client.stack('jobs').push('for others');
     t.equal((await again()).status, 204, 'it gets the first answer');
-    t.equal(await client.pop('jobs'), 'for others');
-    t.equal(await client.pop('jobs', { waitMs: 10, idempotencyKey: key }), undefined, 'in the library, too');
+    t.equal(await client.stack('jobs').pop(), 'for others');
+    t.equal(
+      await client.stack('jobs').pop({ waitMs: 10, idempotencyKey: key }),
+      undefined,
+      'in the library, too',
+    );
   }
-  await client.push('jobs', 1, { idempotencyKey: 'push' });
+  await client.stack('jobs').push(1, { idempotencyKey: 'push' });
   t.equal(
     (await pop('{"waitMs":10}', { 'idempotency-key': 'push' })).status,
     422,
     'a key of another command',
   );
-  t.equal(await client.pop('jobs'), 1);
+  t.equal(await client.stack('jobs').pop(), 1);
 });
 
 t.test('a pop waits in the shell', async (t) => {
   const env = { CORDWOOD_ADDR: server.address };
   const popped = host.run(['pop', 'jobs', '--wait', '30'], env);
   await waiting(1);
-  await client.push('jobs', 'for the shell');
+  await client.stack('jobs').push('for the shell');
   t.match(await popped, { code: 0, stdout: 'for the shell\n' });
   t.match(await host.run(['pop', 'jobs', '--wait', '1'], env), { code: 1, stderr: /EMPTY/ });
   t.match(await host.run(['pop', 'jobs', '--wait', '1', '--count', '2'], env), {
@@ -110,7 +114,7 @@ t.test('a wait at the end of a slowly read chunk of a file delays the next line'
   const input = createReadStream('', { fd: 0, fs: { read, close } });
   await converse(client, input, output, { timeout: 5000, window: 16 }, false);
   t.match(await text(output.end()), /^ERR EMPTY .*\n1\n$/);
-  await client.drop('filed');
+  await client.stack('filed').drop();
 });
 
 t.test('a pop waits in a pipe', async (t) => {

@@ -26,7 +26,7 @@ t.test('values are handled top first, for one entry each, and an idle worker onl
   t.strictSame(seen, values.toReversed());
   t.ok(entries <= values.length + 6, `${entries} entries`);
   t.ok((await cluster.entriesIn(60_000)) <= 12);
-  await cluster.settle(client.push('s', 'late'));
+  await cluster.settle(client.stack('s').push('late'));
   await cluster.until('the waiting worker has the value', () => seen.at(-1) === 'late', 100);
   t.strictSame(await stop(worker), { s: [] });
 });
@@ -37,12 +37,7 @@ t.test('a worker waits for a stack that does not exist, and fills exactly its sl
   const handle = () => new Promise((resolve) => ends.push(resolve));
   const worker = client.stack('s').work(handle, { signal, concurrency: 50, leaseMs: 1000 });
   await cluster.run(1000);
-  await cluster.settle(
-    client.pushMany(
-      's',
-      Array.from({ length: 60 }, (_, n) => n),
-    ),
-  );
+  await cluster.settle(client.stack('s').pushMany(Array.from({ length: 60 }, (_, n) => n)));
   await cluster.run(10_000);
   t.equal(ends.length, 50, 'also after several leases');
   const stopped = stop(worker);
@@ -54,7 +49,7 @@ t.test('a value whose handler has not succeeded moves to the failed ones', async
   const { cluster, client, signal, stop } = await start(['generator', 'rejects', 'fine', 'throws']);
   // JavaScript cannot decode a map with a list as its key.
   const encoded = Uint8Array.of(0x81, 0x90, 1);
-  await cluster.settle(client.pushEncoded('s', encoded));
+  await cluster.settle(client.stack('s').pushEncoded(encoded));
   const errors: unknown[] = [];
   const worker = client.stack('s').work(
     (value) => {
@@ -71,8 +66,8 @@ t.test('a value whose handler has not succeeded moves to the failed ones', async
     ['SyntaxError', 'rejects'],
     ['TypeError', 'generator'],
   ]);
-  t.strictSame(await cluster.settle(client.popMany('s/failed', 3)), ['generator', 'rejects', 'throws']);
-  t.strictSame([...(await cluster.settle(client.popEncoded('s/failed')))!], [...encoded]);
+  t.strictSame(await cluster.settle(client.stack('s/failed').popMany(3)), ['generator', 'rejects', 'throws']);
+  t.strictSame([...(await cluster.settle(client.stack('s/failed').popEncoded()))!], [...encoded]);
   t.strictSame(await stop(worker), { s: [], 's/failed': [] });
 });
 
@@ -97,8 +92,8 @@ t.test("a dead worker's values return in their order, and other stacks stay", as
     `s/taken/x/taken/${ID}/1`,
     `s2/taken/${ID}/1`,
   ];
-  for (const name of others) await cluster.settle(client.push(name, 'own'));
-  await cluster.settle(client.create(`s/taken/${ID}/7`));
+  for (const name of others) await cluster.settle(client.stack(name).push('own'));
+  await cluster.settle(client.stack(`s/taken/${ID}/7`).create());
   const victim = cluster.client();
   let held = 0;
   void victim.stack('s').work(() => (held++, never()), { concurrency: 3, leaseMs: 2000 });
@@ -170,11 +165,11 @@ t.test('a worker waits, ever more slowly, while the stacks are at their limit', 
     combine({ name: 'stack', base: new StackMachine({ maxStacks: 2 }), parts: [new LockPart()] });
   const cluster = await SimulatedCluster.start({ machine });
   const client = cluster.client();
-  await cluster.settle(Promise.all([client.push('s', 'a'), client.create('other')]));
+  await cluster.settle(Promise.all([client.stack('s').push('a'), client.stack('other').create()]));
   const stopping = new AbortController();
   const worker = client.stack('s').work(() => stopping.abort(), { signal: stopping.signal });
   t.ok((await cluster.entriesIn(20_000)) < 25);
-  await cluster.settle(Promise.all([client.drop('other'), worker]));
+  await cluster.settle(Promise.all([client.stack('other').drop(), worker]));
   t.strictSame(await cluster.settle(contentsOf(client)), { s: [] });
 });
 
@@ -235,7 +230,7 @@ t.test('a worker outlasts an outage that is longer than its lease, also at its s
   const worker = client.stack('s').work((value) => void seen.push(value), { signal });
   await outage();
   await outage();
-  await cluster.settle(client.push('s', 'b'));
+  await cluster.settle(client.stack('s').push('b'));
   await cluster.run(1000);
   t.strictSame(seen, ['a', 'b']);
   t.strictSame(await stop(worker), { s: [] });
@@ -249,7 +244,7 @@ t.test('a worker polls a leader at which a move cannot wait', async (t) => {
   const worker = stack.work((value) => void seen.push(value), { signal, concurrency: 10 });
   await cluster.run(1000);
   t.ok((await cluster.entriesIn(2000)) <= 11);
-  await cluster.settle(client.push('s', 'b'));
+  await cluster.settle(client.stack('s').push('b'));
   await cluster.run(1000);
   t.strictSame(seen, ['a', 'b']);
   t.strictSame(await stop(worker), { s: [] });
@@ -259,7 +254,7 @@ t.test('a close finishes quick handlers, and moves back the values of the others
   const node = await startOneNode(t);
   await using auditor = Client.local(node);
   const client = Client.local(node);
-  await client.pushMany('s', ['untaken', 'hangs', 'listens', 'throws', 'quick']);
+  await client.stack('s').pushMany(['untaken', 'hangs', 'listens', 'throws', 'quick']);
   const ends = new Map<unknown, (result?: unknown) => void>();
   const worker = client.stack('s').work(
     (value, context) =>
@@ -284,7 +279,7 @@ t.test('a close finishes quick handlers, and moves back the values of the others
 
 t.test('what cannot work is refused before a value is taken', async (t) => {
   await using client = Client.local(await startOneNode(t));
-  await client.push('s', 'a');
+  await client.stack('s').push('a');
   const stack = client.stack('s');
   for (const options of [
     { concurrency: 0 },

@@ -61,16 +61,16 @@ t.test('at a node without views, nothing inconsistent reaches the caller', async
     result: [1, 1],
   });
 
-  await client.push('tasks', 'first');
+  await client.stack('tasks').push('first');
   let runs = 0;
   const task = await client.transaction(async (tx) => {
     await tx.stack('tasks').size();
     if (runs++ > 0) return tx.stack('tasks').pop();
-    await client.pop('tasks');
+    await client.stack('tasks').pop();
     return tx
       .stack('tasks')
       .pop()
-      .finally(() => client.push('tasks', 'second'));
+      .finally(() => client.stack('tasks').push('second'));
   });
-  t.strictSame([task, await client.size('tasks')], ['second', 0]);
+  t.strictSame([task, await client.stack('tasks').size()], ['second', 0]);
 });

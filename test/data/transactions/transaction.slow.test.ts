@@ -60,12 +60,15 @@ t.test('additions and pushes alone never conflict', async (t) => {
     tx.queue('blind').push(1);
   };
   await Promise.all(Array.from({ length: 100 }, () => client.transaction(add)));
-  t.strictSame([runs, await client.counter('blind').get(), await client.size('blind')], [100, 100, 100]);
+  t.strictSame(
+    [runs, await client.counter('blind').get(), await client.stack('blind').size()],
+    [100, 100, 100],
+  );
 });
 
 t.test('a transaction sees its own changes, and nobody else does before it commits', async (t) => {
   await client.map('own').transact({ changes: ['a', 'c', '\uffff'].map((key) => ({ key, value: key })) });
-  await client.pushMany('own', [1, 'x'.repeat(10_000), 3]);
+  await client.stack('own').pushMany([1, 'x'.repeat(10_000), 3]);
   await client.counter('own').add(5);
   await client.transaction(async (tx) => {
     const [map, stack, counter, queue] = [tx.map('own'), tx.stack('own'), tx.counter('own'), tx.queue('own')];
@@ -100,7 +103,7 @@ t.test('a transaction sees its own changes, and nobody else does before it commi
       [1, 5, 'a'],
     );
   });
-  t.strictSame([await client.popMany('own', 9), await client.counter('own').get()], [[9, 1], 1]);
+  t.strictSame([await client.stack('own').popMany(9), await client.counter('own').get()], [[9, 1], 1]);
   t.strictSame(
     (await all(client.map('own').list())).map(({ value }) => value),
     ['new', { n: 1 }, '\uffff', 0],
@@ -135,14 +138,14 @@ t.test('a transaction runs again if what it has read has changed, and only then'
   t.equal(
     await attemptsWith(
       (tx) => tx.stack('range').top(),
-      () => client.push('range', 1),
+      () => client.stack('range').push(1),
     ),
     2,
   );
   t.equal(
     await attemptsWith(
       (tx) => tx.stack('range').top(),
-      () => client.push('range', 2),
+      () => client.stack('range').push(2),
     ),
     2,
   );
@@ -233,7 +236,7 @@ t.test('a repeat with the key gets the first result, even if the function would 
   t.equal(await client.transaction(buy('keyed')), 1);
   t.equal(await client.transaction(buy('keyed'), options), 2);
   t.equal(await client.counter('keyed').get(), 2);
-  await t.rejects(client.push('keyed', 1, options), { code: 'KEY_REUSED' });
+  await t.rejects(client.stack('keyed').push(1, options), { code: 'KEY_REUSED' });
 });
 
 t.test('past a limit, the error is clear and nothing has changed', async (t) => {

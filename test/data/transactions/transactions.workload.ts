@@ -56,7 +56,7 @@ const shop: Workload = {
         for (const id of answered) assert(orders.has(id), `order ${id} was answered and is lost`);
         await Promise.all([
           mail.drop(),
-          client.drop('sent'),
+          client.stack('sent').drop(),
           client.map('orders').clear(),
           client.map('stock').clear(),
         ]);
@@ -105,7 +105,7 @@ const reports: Workload = {
         assert.deepEqual(torn, []);
         await Promise.all([
           client.map('accounts').clear(),
-          client.drop('coins'),
+          client.stack('coins').drop(),
           client.counter('vault').delete(),
         ]);
       },
@@ -157,7 +157,11 @@ const inbox: Workload = {
         assert.equal(new Set(keys).size, keys.length, 'an entry was taken twice');
         for (const key of keys) added.delete(key);
         assert.deepEqual([...added], [], 'entries are lost');
-        await Promise.all([client.map('inbox').clear(), client.map('notices').clear(), client.drop('taken')]);
+        await Promise.all([
+          client.map('inbox').clear(),
+          client.map('notices').clear(),
+          client.stack('taken').drop(),
+        ]);
       },
     };
   },

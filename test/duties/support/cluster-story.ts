@@ -56,10 +56,10 @@ const client = await Client.connect({
 });
 
 // A push is answered with the new size of its stack. So the response N belongs to the entry that contains `value-N`.
-let size = await client.pushMany('traced', new Array<number>(1000).fill(0));
+let size = await client.stack('traced').pushMany(new Array<number>(1000).fill(0));
 async function push(): Promise<void> {
   const expected = ++size;
-  assert.equal(await client.push('traced', `value-${expected}`), expected);
+  assert.equal(await client.stack('traced').push(`value-${expected}`), expected);
 }
 
 async function pushOverHttp({ url }: TestNode): Promise<void> {
@@ -94,8 +94,8 @@ await pushTen();
 const second = await settled();
 await second.kill();
 for (let i = 0; i < 10; i++) {
-  if (i > 1) await client.pop('filler');
-  await client.push('filler', 'x'.repeat(450_000));
+  if (i > 1) await client.stack('filler').pop();
+  await client.stack('filler').push('x'.repeat(450_000));
 }
 await pushTen();
 second.start();

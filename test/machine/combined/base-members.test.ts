@@ -5,7 +5,7 @@ import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { SlabPool } from '../../../lib/bytes/slab-pool.ts';
-import { MEMBER_FORMS, OF_PARTS } from '../../../lib/machine/published/member-forms.ts';
+import { OPTIONAL_MEMBERS } from '../../../lib/machine/combined/wrap-machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -101,8 +101,8 @@ const PROBES: Record<keyof StateMachine, (machine: Required<StateMachine>) => un
 };
 
 t.test('combine keeps every member of its base', async (t) => {
-  const unprobed = Object.keys(MEMBER_FORMS).filter((member) => !(member in PROBES));
-  t.strictSame(unprobed, [...OF_PARTS]);
+  const unprobed = Object.keys(OPTIONAL_MEMBERS).filter((member) => !(member in PROBES));
+  t.strictSame(unprobed, ['ops', 'join', 'stepsOf']);
   for (const [member, probe] of Object.entries(PROBES)) {
     const [alone, within]: [unknown[], unknown[]] = [[], []];
     const combined = combine({ name: 'notes', base: complete(within), parts: [new CounterPart()] });

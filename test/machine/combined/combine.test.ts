@@ -202,10 +202,10 @@ t.test('stacks are a part like any other, and a combined base keeps its parts', 
     machine: combine({ name: 'shop', base: inner, parts: [new MapPart()] }),
   });
   const { client } = node;
-  await client.push('plates', 'blue');
+  await client.stack('plates').push('blue');
   await client.map('prices').put('plate', 3);
   t.strictSame(
-    [await client.pop('plates'), await client.map('prices').get('plate'), await client.send('greet')],
+    [await client.stack('plates').pop(), await client.map('prices').get('plate'), await client.send('greet')],
     ['blue', 3, 'hello'],
   );
   const other = defineMachine({ name: 'other', collections: {}, commands: {} });

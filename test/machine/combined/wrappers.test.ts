@@ -16,8 +16,6 @@ import {
   wrapMachine,
 } from '../../../lib/machine/index.ts';
 import { snapshotOfNamespace } from '../../../lib/machine/combined/namespace-snapshot.ts';
-import { adapt } from '../../../lib/machine/published/adapt.ts';
-import { MEMBER_FORMS } from '../../../lib/machine/published/member-forms.ts';
 import { lacksMakesRoom, versionsOf } from '../../../lib/machine/questions.ts';
 import { ask, holdersOf, route } from '../../../lib/machine/router.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -25,12 +23,6 @@ import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { workMonitorOf } from '../../../lib/work-health/work-monitor.ts';
-
-const NAMES_OF_0_2 = [
-  ...'name version apply query snapshot restore'.split(' '),
-  ...Object.keys(MEMBER_FORMS),
-  ...'attach versions nested topicOf supplies prefetch lacksMakesRoom work'.split(' '),
-];
 
 function memberOf(inner: object, key: string | symbol): unknown {
   const value: unknown = Reflect.get(inner, key);
@@ -40,13 +32,6 @@ function memberOf(inner: object, key: string | symbol): unknown {
 const WRAPPERS: Record<string, (inner: StateMachine) => StateMachine> = {
   wrapMachine: (inner) => wrapMachine(inner, { apply: (...args) => inner.apply(...args) }),
   'a proxy': (inner) => new Proxy(inner, { get: (_, key) => memberOf(inner, key) }),
-  'a proxy that takes keys for texts': (inner) =>
-    new Proxy(inner, { get: (_, key) => memberOf(inner, (key as string).trim()) }),
-  'a list of all names of version 0.2.0': (inner) =>
-    Object.defineProperties(
-      {} as StateMachine,
-      Object.fromEntries(NAMES_OF_0_2.map((name) => [name, { get: () => memberOf(inner, name) }])),
-    ),
 };
 
 const requestOf = (value: unknown): [Uint8Array, number, number] => {
@@ -108,10 +93,10 @@ for (const [kind, wrap] of Object.entries(WRAPPERS)) {
     const topic = new ReplicatedState(builtInMachine()).topicOf(...take);
     t.type(topic, 'number');
     t.equal(new ReplicatedState(wrap(builtInMachine())).topicOf(...take), topic);
-    t.match(versionsOf(adapt(wrap(shop()))), [{ version: 2, commands: ['add'] }]);
+    t.match(versionsOf(wrap(shop())), [{ version: 2, commands: ['add'] }]);
     const combined = combine({ name: 'shop', base: wrap(shop()), parts: [new MapPart()] });
     t.match(versionsOf(combined), [{ version: 2 }]);
-    t.ok(lacksMakesRoom(adapt(wrap(combined)), ...requestOf(['add'])));
+    t.ok(lacksMakesRoom(wrap(combined), ...requestOf(['add'])));
   });
 }
 
@@ -131,7 +116,7 @@ t.test('one namespace of a wrapped machine can be backed up alone', async (t) =>
   const machine = wrapMachine(builtInMachine(), {});
   const node = await (await NodeCluster.start(t, 1, { machineOf: () => machine })).leader();
   for (const namespace of ['blog', 'shop'])
-    await Client.local(node, { namespace }).push(`of ${namespace}`, 1);
+    await Client.local(node, { namespace }).stack(`of ${namespace}`).push(1);
   const view = snapshotOfNamespace(machine, node.status().config.features!, 'blog');
   let saved = '';
   for (const chunk of view.chunks()) saved += Buffer.from(chunk).toString('latin1');

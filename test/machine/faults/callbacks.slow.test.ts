@@ -11,7 +11,7 @@ import {
   type StateMachine,
   wrapMachine,
 } from '../../../lib/index.ts';
-import { MEMBER_FORMS } from '../../../lib/machine/published/member-forms.ts';
+import type { OPTIONAL_MEMBERS } from '../../../lib/machine/combined/wrap-machine.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { spaceUseOf } from '../../../lib/machine/questions.ts';
@@ -79,7 +79,7 @@ t.test('a wait that returns no duration is reported', async (t) => {
   t.strictSame(callbackFaults(cluster), ['CALLBACK_FAILED waits.nan', 'CALLBACK_FAILED waits.yes']);
 });
 
-type Member = keyof typeof MEMBER_FORMS;
+type Member = keyof typeof OPTIONAL_MEMBERS;
 type Provoke = (cluster: SimulatedCluster) => unknown;
 
 const add: Provoke = (cluster) => cluster.send('add');

@@ -136,14 +136,14 @@ t.test('every interface says that the command of a dropped response was applied'
   await client.stack('s').pushMany(['1', '2', '3', '4'].map((digit) => digit.repeat(6000)));
   const activate = () => client.admin.activateFeatures({ idempotencyKey: 'admin' });
   await activate();
-  for (const idempotencyKey of 'abc') await client.pop('s', { idempotencyKey });
+  for (const idempotencyKey of 'abc') await client.stack('s').pop({ idempotencyKey });
 
   const error = { code: 'RESPONSE_DROPPED', outcome: 'unknown', message: /was applied/ };
-  await t.rejects(client.pop('s', { idempotencyKey: 'a' }), error);
-  await t.rejects(client.pop('s', { idempotencyKey: 'a', waitMs: 5000 }), error);
+  await t.rejects(client.stack('s').pop({ idempotencyKey: 'a' }), error);
+  await t.rejects(client.stack('s').pop({ idempotencyKey: 'a', waitMs: 5000 }), error);
   await t.rejects(activate(), error);
   const together = await Promise.allSettled(
-    ['c', 'c', 'b', 'c'].map((idempotencyKey) => client.pop('s', { idempotencyKey })),
+    ['c', 'c', 'b', 'c'].map((idempotencyKey) => client.stack('s').pop({ idempotencyKey })),
   );
   const kept = { value: '2'.repeat(6000) };
   t.match(together, [kept, kept, { reason: error }, kept]);
@@ -156,7 +156,7 @@ t.test('every interface says that the command of a dropped response was applied'
   const [input, output] = [Readable.from([Buffer.from(`pop ${words.join(' ')}\n`)]), new PassThrough()];
   t.equal(await converse(client, input, output, { timeout: 5000, window: 16 }, false), 4);
   t.match(await text(output.end()), line);
-  t.equal(await client.size('s'), 1);
+  t.equal(await client.stack('s').size(), 1);
   t.match((await ask(port, '/metrics')).text, /^cordwood_idempotency_key_oldest_age_seconds\S* [\d.]*[1-9]/m);
 });
 
@@ -170,7 +170,7 @@ t.test('a repeated start of a workflow run with its own ID needs no response', a
   await flow.start(null, own);
   await flow.start(null, { idempotencyKey: 'generated' });
   await client.stack('s').pushMany(['1', '2', '3'].map((digit) => digit.repeat(6000)));
-  for (const idempotencyKey of 'abc') await client.pop('s', { idempotencyKey });
+  for (const idempotencyKey of 'abc') await client.stack('s').pop({ idempotencyKey });
 
   t.equal(await flow.start(null, own), own.id);
   t.strictSame(await flow.tryStart(null, { ...own, reuseId: true }), { id: own.id, started: false });

@@ -61,7 +61,7 @@ const lateRetries: Workload = {
     },
     async verify(program) {
       const client = await program.connect();
-      for await (const { name } of client.stacks()) await client.drop(name);
+      for await (const { name } of client.stacks()) await client.stack(name).drop();
     },
   }),
 };

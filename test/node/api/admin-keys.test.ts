@@ -41,8 +41,8 @@ t.test(
     t.strictSame((await cluster.settled()).status().config.voters, [1, 2, 3, 4]);
 
     await t.rejects(client.admin.remove(4, once), { code: 'KEY_REUSED', outcome: 'not_applied' });
-    await t.rejects(client.push('jobs', 1, once), { code: 'KEY_REUSED' });
-    await client.push('jobs', 1, { idempotencyKey: 'push' });
+    await t.rejects(client.stack('jobs').push(1, once), { code: 'KEY_REUSED' });
+    await client.stack('jobs').push(1, { idempotencyKey: 'push' });
     await t.rejects(client.admin.remove(4, { idempotencyKey: 'push' }), { code: 'KEY_REUSED' });
   },
 );

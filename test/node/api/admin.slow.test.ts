@@ -129,7 +129,7 @@ t.test('leadership is transferred to the requested node and no other', async (t)
     code: 'UNREACHABLE',
     outcome: 'not_applied',
   });
-  t.equal(await client.push('s', 1), 1, 'and writes go on');
+  t.equal(await client.stack('s').push(1), 1, 'and writes go on');
 });
 
 t.test('a failed transfer has an unknown outcome, because the target may still take over', async (t) => {

@@ -22,7 +22,7 @@ const client = Client.local(cluster.node(1), { timeoutMs: 60_000 });
 t.teardown(() => client.close());
 const PATIENT = { timeoutMs: 60_000 };
 const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
-await client.pushMany('s', numbers(0, 500));
+await client.stack('s').pushMany(numbers(0, 500));
 
 /** The backup as a file on a disk of its own. */
 async function fileOf(backup: Backup): Promise<MemoryDisk> {
@@ -42,7 +42,7 @@ async function* chunksOf(file: BackupFile): AsyncGenerator<Uint8Array> {
 t.test('any node can make a backup that contains everything acknowledged before', async (t) => {
   for (const node of cluster.nodes) {
     // Whoever did not push it hears of it later: the backup must wait for that.
-    await client.push('mark', node.id);
+    await client.stack('mark').push(node.id);
     const backup = await node.backup(PATIENT);
     const file = BackupFile.open(await fileOf(backup), 'd/b');
     t.match(file.origin, { clusterId: 'test', nodeId: node.id, machine: 'stack', machineVersion: 1 });
@@ -62,7 +62,7 @@ t.test('a backup shows one moment while the node continues, even during a snapsh
   const leader = await cluster.leader();
   const backup = await leader.backup(PATIENT);
   leader.snapshot();
-  for (const value of numbers(500, 900)) await client.push('s', value);
+  for (const value of numbers(500, 900)) await client.stack('s').push(value);
   const file = BackupFile.open(await fileOf(backup), 'd/b');
   const state = new ReplicatedState(new StackMachine());
   await state.restore(chunksOf(file));

@@ -36,7 +36,9 @@ async function rotten(nodes: number, keepMs: number, features?: readonly string[
     return index;
   };
   await shipped();
-  await cluster.done([0, 1, 2, 3].flatMap((n) => [client.push('bad', valueOf(n)), client.push('good', n)]));
+  await cluster.done(
+    [0, 1, 2, 3].flatMap((n) => [client.stack('bad').push(valueOf(n)), client.stack('good').push(n)]),
+  );
   for (const node of simulation.nodes) await cluster.save(node);
   await shipped();
   for (const node of simulation.nodes) rot(node, ({ key, span }) => span !== null && key.length === 3);
@@ -50,12 +52,15 @@ for (const nodes of [1, 3])
       const { client, cluster, shipped, simulation, store } = await rotten(nodes, 86_400_000);
       store.before = () => Promise.reject(new Error('it answers 503'));
       const calls = ['good', 'bad', 'good'].map((name) =>
-        client.pop(name).catch((error: unknown) => (error as { code: string }).code),
+        client
+          .stack(name)
+          .pop()
+          .catch((error: unknown) => (error as { code: string }).code),
       );
       t.strictSame(await cluster.done(calls, false), [3, 'DATA_LOST', 2]);
       for (const node of simulation.nodes) node.crash(true);
       store.before = () => undefined;
-      await cluster.done([client.push('good', 9)]);
+      await cluster.done([client.stack('good').push(9)]);
       const index = await shipped();
       const { answersHash, machine, revision, timeMs } = await stateAt(
         await findRestorePoint(store.repository(), { index }),
@@ -65,7 +70,7 @@ for (const nodes of [1, 3])
       askMachine(machine, query, 0, query.length, out, { index, revision, timeMs });
       t.equal(decodeValue(out.take()), 4);
 
-      await cluster.done([client.drop('bad')]);
+      await cluster.done([client.stack('bad').drop()]);
       const point = await findRestorePoint(store.repository(), { index: await shipped() });
       t.equal((await stateAt(point)).hash(), cluster.leader.raft!.state.hash());
     },
@@ -79,12 +84,13 @@ for (const restarts of [false, true])
     const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000, features);
     t.equal(cluster.leader.raft!.state.engineLevel, REFUSALS_LEVEL - 1);
     store.before = () => Promise.reject(new Error('it answers 503'));
-    await cluster.done([client.push('good', 8)]);
+    await cluster.done([client.stack('good').push(8)]);
     await simulation.run(500);
-    for (let i = 0; i < 2; i++) await t.rejects(cluster.done([client.pop('bad')]), { code: 'DATA_LOST' });
+    for (let i = 0; i < 2; i++)
+      await t.rejects(cluster.done([client.stack('bad').pop()]), { code: 'DATA_LOST' });
     if (restarts) await cluster.save(cluster.leader).then(() => cluster.leader.crash(true));
     store.before = () => undefined;
-    await cluster.done([client.push('good', 9)]);
+    await cluster.done([client.stack('good').push(9)]);
     const point = await findRestorePoint(store.repository(), { index: await shipped() });
     t.equal(point.history.generation, restarts ? 2 : 1, 'entries whose refusals are unknown are not shipped');
     if (!restarts) t.equal((await stateAt(point)).answersHash, cluster.leader.raft!.state.answersHash);
@@ -93,19 +99,19 @@ for (const restarts of [false, true])
 await t.test('a shipped take of a job whose value is lost in a crash', async (t) => {
   const { client, cluster, shipped, store } = await rotten(1, 86_400_000);
   const [queue, lost] = [client.queue('q'), Buffer.alloc(3000, 'lost ')];
-  await cluster.done<unknown>([client.drop('bad'), queue.push(lost)]);
+  await cluster.done<unknown>([client.stack('bad').drop(), queue.push(lost)]);
   await cluster.save(cluster.leader);
   const [job] = await cluster.done([queue.take()]);
   await cluster.done([job!.ack()]);
   await shipped();
   crashAndRot(cluster.leader, lost);
-  await cluster.done([client.push('good', 9)]);
+  await cluster.done([client.stack('good').push(9)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
   t.equal(point.history.generation, 1);
   t.equal((await stateAt(point)).revision, cluster.leader.raft!.state.revision);
 
   cluster.leader.crash(true);
-  await cluster.done([client.push('good', 10)]);
+  await cluster.done([client.stack('good').push(10)]);
   const later = await findRestorePoint(store.repository(), { index: await shipped() });
   t.equal(later.history.name, point.history.name);
 });
@@ -115,8 +121,8 @@ await t.test('a shipped command that version 0.3.0 has undone ends the history',
   const lost = Buffer.alloc(100, 'lost ');
   // The piece has an earlier refusal, too.
   store.before = () => Promise.reject(new Error('it answers 503'));
-  await t.rejects(cluster.done([client.pop('bad')]), { code: 'DATA_LOST' });
-  await cluster.done([client.drop('bad')]);
+  await t.rejects(cluster.done([client.stack('bad').pop()]), { code: 'DATA_LOST' });
+  await cluster.done([client.stack('bad').drop()]);
   await simulation.run(500);
   await cluster.done([client.queue('q').push(lost)]);
   await cluster.save(cluster.leader);
@@ -126,7 +132,7 @@ await t.test('a shipped command that version 0.3.0 has undone ends the history',
   // That version refuses a command whether or not it was answered.
   t.capture(AnsweredCommands.prototype, 'unansweredThrough', ({ index }: { index: number }) => index);
   crashAndRot(cluster.leader, lost);
-  await cluster.done([client.push('good', 9)]);
+  await cluster.done([client.stack('good').push(9)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
   t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 2);
   t.equal(point.history.generation, 2);
@@ -138,7 +144,7 @@ await t.test('a restore does not run the timers that the cluster could not', asy
   await cluster.save(cluster.leader);
   t.ok(rot(cluster.leader, (_, { owner }) => owner === '"map"') > 0);
   await simulation.run(4000);
-  await cluster.done([client.push('good', 1)]);
+  await cluster.done([client.stack('good').push(1)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
   const [{ refusals, revision }, own] = [await stateAt(point), cluster.leader.raft!.state];
   t.ok(refusals.recorded.commands.length > 0);
@@ -150,7 +156,7 @@ await t.test('the last whole base outlasts those with gaps, and a restore begins
   const repository = store.repository();
   const gapsAfter = async (seconds: number): Promise<boolean[]> => {
     for (let i = 0; i < seconds; i++) {
-      await cluster.done([client.push('good', i)]);
+      await cluster.done([client.stack('good').push(i)]);
       await simulation.run(1000);
     }
     return (await listExtents(repository))[0]!.bases.map(({ gaps }) => gaps !== undefined);
@@ -171,7 +177,7 @@ await t.test('the last whole base outlasts those with gaps, and a restore begins
   holed.objects.delete(store.namesIn('log').at(-8)!);
   t.ok((await findRestorePoint(holed.repository(), {})).gaps > 0, 'unless its log has a hole');
 
-  await cluster.done([client.drop('bad')]);
+  await cluster.done([client.stack('bad').drop()]);
   t.notOk((await gapsAfter(6)).includes(true));
   t.ok((await listExtents(repository))[0]!.bases[0]!.index > index, 'it expires when nothing is lost');
   t.strictSame(findings(), ['BACKUP_CURRENT']);

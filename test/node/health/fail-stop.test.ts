@@ -131,7 +131,7 @@ t.test('a node that fails during the transfer before its close stops at once', a
     nodes.find((node) => node.status().role === 'leader' && nodes.every((n) => n.leader?.id === node.id)),
   );
   const client = Client.local(leader);
-  await client.push('a', 1);
+  await client.stack('a').push(1);
   await client.close();
   const other = 3 - leader.id;
   // The other one is asked to take over, and has no disk to vote on.
@@ -149,13 +149,13 @@ t.test('a client in the process of a closed node gets the outcome not_applied', 
   const { nodes } = await setUp(t, 1);
   const [node] = nodes as [RaftNode];
   const old = Client.local(node);
-  t.equal(await old.push('a', 1), 1);
+  t.equal(await old.stack('a').push(1), 1);
   await node.close();
   const expected = { code: 'CLOSED', outcome: 'not_applied' };
-  await t.rejects(old.push('a', 2, { timeoutMs: 100 }), expected);
+  await t.rejects(old.stack('a').push(2, { timeoutMs: 100 }), expected);
   const late = Client.local(node);
-  await t.rejects(late.push('a', 2, { timeoutMs: 100 }), expected);
-  await t.rejects(late.top('a', { timeoutMs: 100 }), expected);
+  await t.rejects(late.stack('a').push(2, { timeoutMs: 100 }), expected);
+  await t.rejects(late.stack('a').top({ timeoutMs: 100 }), expected);
   await Promise.all([old.close(), late.close()]);
 });
 
@@ -170,7 +170,7 @@ t.test('an error of the core after a disk event stops the node and not the proce
   };
   const client = Client.local(node, { timeoutMs: 5000 });
   t.teardown(() => client.close());
-  await t.rejects(client.push('s', 1));
+  await t.rejects(client.stack('s').push(1));
   await node.closed;
   t.equal(node.failure, broken);
   t.strictSame(errors, []);

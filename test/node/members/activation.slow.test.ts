@@ -51,8 +51,12 @@ t.test('a follower passes on all answers to a run of which the leader refuses a 
     return leader.id !== 3;
   });
   await using client = Client.local(cluster.node(3), { timeoutMs: 30_000 });
-  await client.push('s', 1);
-  const calls = [client.push('s', 2), client.send([NoteOp.put, 'a', 'text', 1e9]), client.push('s', 3)];
+  await client.stack('s').push(1);
+  const calls = [
+    client.stack('s').push(2),
+    client.send([NoteOp.put, 'a', 'text', 1e9]),
+    client.stack('s').push(3),
+  ];
   t.match(await Promise.allSettled(calls), [{ value: 3 }, { status: 'rejected' }, { value: 4 }]);
 });
 

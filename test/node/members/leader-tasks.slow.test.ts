@@ -84,7 +84,7 @@ for (const hasOldMembers of [false, true])
       const late = [submitFenced(old, undefined, 'unfenced'), submitFenced(old, term, 'late')];
       await cluster.run(100);
       t.strictSame(late, [[Status.ok], [Status.refused]], 'also when the node leads again');
-      t.equal(await cluster.settle(cluster.defaultClient.size('log')), 3);
+      t.equal(await cluster.settle(cluster.defaultClient.stack('log').size()), 3);
     },
   );
 

@@ -29,12 +29,7 @@ async function stocked(seed: number, options: SimulatedClusterOptions = {}) {
     ...options,
   });
   const auditor = simulation.client({ timeoutMs: 30_000 });
-  await simulation.settle(
-    auditor.pushMany(
-      's',
-      Array.from({ length: STOCK }, (_, n) => n),
-    ),
-  );
+  await simulation.settle(auditor.stack('s').pushMany(Array.from({ length: STOCK }, (_, n) => n)));
   await simulation.run(ELECTION_MS / 2);
   const leader = simulation.leader!;
   const followers = simulation.followers as [SimNode, SimNode, ...SimNode[]];
@@ -54,7 +49,7 @@ async function stocked(seed: number, options: SimulatedClusterOptions = {}) {
     }
     await simulation.until('a leader', () => simulation.leader?.core.termCommitted === true, 20_000);
     await simulation.run(ELECTION_MS / 2);
-    return STOCK - (await simulation.settle(auditor.size('s')));
+    return STOCK - (await simulation.settle(auditor.stack('s').size()));
   };
   return { simulation, leader, followers, clientAt, stop, removed };
 }
@@ -62,7 +57,7 @@ async function stocked(seed: number, options: SimulatedClusterOptions = {}) {
 /** Pops until a pop fails. */
 async function consume(client: Client, ledger: unknown[]): Promise<string> {
   try {
-    for (;;) ledger.push(await client.pop('s'));
+    for (;;) ledger.push(await client.stack('s').pop());
   } catch (error) {
     return (error as CordwoodError).outcome;
   }
@@ -103,7 +98,7 @@ for (const way of ['stops', 'crashes'])
     else other.crash(false);
     await simulation.run(100);
     t.equal(
-      await simulation.settle(client.pop('s')),
+      await simulation.settle(client.stack('s').pop()),
       STOCK - 1,
       'a follower that is only nearly full stores pops',
     );
@@ -115,14 +110,14 @@ for (const way of ['stops', 'crashes'])
       outcome: 'not_applied',
       message: new RegExp(`full on node ${full.id}`),
     };
-    await t.rejects(simulation.settle(client.pop('s')), refusal);
-    await t.rejects(simulation.settle(client.pop('s', { idempotencyKey: 'k' })), refusal);
+    await t.rejects(simulation.settle(client.stack('s').pop()), refusal);
+    await t.rejects(simulation.settle(client.stack('s').pop({ idempotencyKey: 'k' })), refusal);
     const unordered = client.command(POP, { isUnordered: true });
     await t.rejects(simulation.settle(unordered), refusal);
     t.match(leader.raft!.explain(), { healthy: false, summary: new RegExp(`full on node ${full.id}`) });
     t.equal(leader.raft!.status().diskFull, false);
 
-    const retried = client.pop('s', { timeoutMs: 30_000 });
+    const retried = client.stack('s').pop({ timeoutMs: 30_000 });
     await simulation.run(100);
     other.start();
     t.equal(
@@ -176,7 +171,7 @@ t.test('a command of an older client is not refused, and one that has run gets i
     frames.push(Uint8Array.from(bytes.subarray(start, end)));
     submit(bytes, start, end, sink);
   };
-  await simulation.settle(clientAt(leader).pop('s'));
+  await simulation.settle(clientAt(leader).stack('s').pop());
   await simulation.settle(Promise.all(followers.map(stop)));
   const responsesTo = async (frame: Uint8Array): Promise<Uint8Array> => {
     const out = new ByteWriter();
@@ -218,7 +213,7 @@ t.test('a follower whose leader is frozen stops after an election timeout', asyn
 async function returnLate({ simulation, stop }: Awaited<ReturnType<typeof stocked>>, late: SimNode) {
   await simulation.settle(stop(late));
   const loader = simulation.client();
-  for (let n = 0; n < 20; n++) await simulation.settle(loader.push('ballast', new Uint8Array(50_000)));
+  for (let n = 0; n < 20; n++) await simulation.settle(loader.stack('ballast').push(new Uint8Array(50_000)));
   simulation.network.faults.add({ affects: (_, to) => to === late.id, bytesPerMs: 50 });
   return () => late.start();
 }
@@ -245,7 +240,7 @@ for (const way of [
     const start = await returnLate(cluster, late);
     const [stays, leaves] = way === 'the leader stops' ? [other, leader] : [leader, other];
     const client = clientAt(stays);
-    const ledger: unknown[] = [await simulation.settle(client.pop('s'))];
+    const ledger: unknown[] = [await simulation.settle(client.stack('s').pop())];
     if (way !== 'it returns after the stop') start();
     await simulation.run(ELECTION_MS);
     if (way === 'the other disk is full') {
@@ -261,10 +256,10 @@ for (const way of [
     if (way === 'it returns after the stop') await simulation.run(3 * ELECTION_MS).then(start);
     await simulation.settle(Promise.all(consumers));
     t.strictSame([...outcomes], ['not_applied']);
-    await t.rejects(simulation.settle(client.pop('s')), {
+    await t.rejects(simulation.settle(client.stack('s').pop()), {
       message: new RegExp(`until node ${late.id} can catch up`),
     });
-    ledger.push(await simulation.settle(client.pop('s', { timeoutMs: 60_000 })));
+    ledger.push(await simulation.settle(client.stack('s').pop({ timeoutMs: 60_000 })));
     t.equal(await removed(), ledger.length);
   });
 
@@ -300,13 +295,13 @@ t.test('pops that wait for a stopped majority lose no value, whenever it returns
   for (const seed of [1, 2, 3]) {
     const { simulation, leader, followers, clientAt, stop, removed } = await stocked(seed);
     const client = clientAt(leader);
-    const ledger: unknown[] = [await simulation.settle(client.pop('s'))];
+    const ledger: unknown[] = [await simulation.settle(client.stack('s').pop())];
     await simulation.settle(Promise.all(followers.map(stop)));
     simulation.network.faults.add({ affects: (from, to) => from < 1000 && to < 1000, delayMs: 60 });
     const pops: Promise<unknown>[] = [];
     for (let ms = 0; ms < 5000; ms += 20) {
       if (ms === 2500) followers[0].start();
-      const pop = client.pop('s', seed === 3 ? { waitMs: 1 } : undefined);
+      const pop = client.stack('s').pop(seed === 3 ? { waitMs: 1 } : undefined);
       pops.push(
         pop.then(
           (value) => {

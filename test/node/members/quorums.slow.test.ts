@@ -24,8 +24,8 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
 
   const followers = voters.filter((id) => id !== leader.id);
   for (const id of followers.slice(0, 3)) await cluster.stop(id, { transfer: false });
-  await client.push('s', 'a');
-  t.equal(await client.top('s'), 'a');
+  await client.stack('s').push('a');
+  t.equal(await client.stack('s').top(), 'a');
   const { healthy, findings } = leader.explain();
   t.ok(healthy);
   // A busy computer adds a finding between these.
@@ -46,7 +46,7 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   await cluster.startNode(followers[2]!);
   const next = Client.local(await cluster.settled(), { timeoutMs: 10_000 });
   t.teardown(() => next.close());
-  t.equal(await next.top('s'), 'a', 'nothing is lost');
+  t.equal(await next.stack('s').top(), 'a', 'nothing is lost');
 });
 
 t.test('with 4 copies of 5 and two nodes down, writes wait until the number is reduced', async (t) => {
@@ -56,15 +56,15 @@ t.test('with 4 copies of 5 and two nodes down, writes wait until the number is r
   await cluster.meet();
   const client = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => client.close());
-  await client.push('s', 'a');
+  await client.stack('s').push('a');
   await client.admin.set({ copies: 4 });
   for (const id of voters.filter((id) => id !== leader.id).slice(0, 2))
     await cluster.stop(id, { transfer: false });
-  const write = client.push('s', 'b');
+  const write = client.stack('s').push('b');
   await cluster.until('the write to wait', () =>
     leader.explain().findings.some(({ message }) => /not yet durable on 4 nodes/.test(message)),
   );
-  t.equal(await client.top('s'), 'a', 'reads go on');
+  t.equal(await client.stack('s').top(), 'a', 'reads go on');
   t.match(leader.explain(), {
     healthy: false,
     summary:
@@ -72,7 +72,7 @@ t.test('with 4 copies of 5 and two nodes down, writes wait until the number is r
   });
   await client.admin.set({ copies: 'majority' });
   await write;
-  t.equal(await client.top('s'), 'b');
+  t.equal(await client.stack('s').top(), 'b');
   t.equal(leader.status().leader, leader.id);
 });
 
@@ -82,7 +82,7 @@ t.test('a leader that was elected with too few voters for a write can reduce the
   await cluster.meet();
   const first = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => first.close());
-  await first.push('s', 'a');
+  await first.stack('s').push('a');
   await first.admin.set({ copies: 4 });
   const follower = voters.find((id) => id !== leader.id)!;
   await cluster.stop(follower, { transfer: false });
@@ -99,8 +99,8 @@ t.test('a leader that was elected with too few voters for a write can reduce the
     message: /first entry of its term: writes are blocked: .*: cordwood member set --copies majority$/,
   });
   await client.admin.set({ copies: 'majority' });
-  t.equal(await client.top('s'), 'a');
-  await client.push('s', 'b');
+  t.equal(await client.stack('s').top(), 'a');
+  await client.stack('s').push('b');
   t.ok(next.explain().healthy);
 });
 
@@ -119,7 +119,7 @@ t.test('a write is stored in two zones', async (t) => {
     { zone: 'a' },
   );
   for (const id of far) cluster.gate(id).stall();
-  const write = client.push('s', 'a');
+  const write = client.stack('s').push('a');
   await cluster.until('the write to wait for a zone', () =>
     leader
       .explain()

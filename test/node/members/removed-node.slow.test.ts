@@ -19,8 +19,11 @@ const server = await startServer({ node, listen: { port: 0 }, limits });
 t.teardown(() => server.close());
 const used = Client.local(node, { timeoutMs: HOUR_MS });
 t.teardown(() => used.close());
-await used.create('s');
-const waiting = used.pop('s', { waitMs: HOUR_MS }).catch((error: unknown) => error);
+await used.stack('s').create();
+const waiting = used
+  .stack('s')
+  .pop({ waitMs: HOUR_MS })
+  .catch((error: unknown) => error);
 await until('the pop waits', () => node.metrics().takers === 1);
 const others = cluster.nodes.filter((other) => other !== node);
 
@@ -65,11 +68,14 @@ t.test('its callers are refused at once', async (t) => {
   await using fresh = Client.local(node, { timeoutMs: HOUR_MS });
   for (const client of [used, fresh]) {
     const pushes = Array.from({ length: 1_000 }, (_, i) =>
-      client.push('s', i).catch((error: unknown) => error),
+      client
+        .stack('s')
+        .push(i)
+        .catch((error: unknown) => error),
     );
     t.match(await pushes[0], refusal);
     t.match((await Promise.all(pushes)).at(-1), refusal);
-    await t.rejects(client.size('s'), refusal);
+    await t.rejects(client.stack('s').size(), refusal);
     await t.rejects(client.admin.transferLeadershipTo(), refusal);
     t.equal((await client.status()).id, node.id, 'questions about the node are answered');
   }
@@ -107,7 +113,7 @@ t.test('a client with another address continues there', async (t) => {
     addresses: [server.address, member.address],
     timeoutMs: HOUR_MS,
   });
-  const pushed = client.push('s', 1);
+  const pushed = client.stack('s').push(1);
   const locked = client.lock('window').acquire();
   const ended = caught(client.workflow('trip').result('1'));
   const again = await startServer({ node: others[0]!, listen: { port: port! } });

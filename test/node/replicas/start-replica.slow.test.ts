@@ -428,7 +428,9 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   const replicas = new Replicas(t, one!);
   const refused = (settings: Settings, message: RegExp): Promise<unknown> =>
     t.rejects(replicas.start(settings), { code: 'WRONG_CLUSTER', message });
-  await Client.local(await replicas.start(), { timeoutMs: 30_000 }).push('orders', 'real');
+  await Client.local(await replicas.start(), { timeoutMs: 30_000 })
+    .stack('orders')
+    .push('real');
   await replicas.stopAll();
   await replicas.start({ clusterName: 'production' });
   const staging = { ...two, clusterName: 'staging' };
@@ -440,7 +442,12 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
 
   const copy = new Replicas(t, staging);
   cpSync(replicas.dataDir, copy.dataDir, { recursive: true });
-  t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
+  t.equal(
+    await Client.local(await copy.start(), { timeoutMs: 30_000 })
+      .stack('orders')
+      .top(),
+    'real',
+  );
   await copy.stopAll();
 
   await refused({ clusterName: 'renamed' }, /"production"/);
@@ -451,7 +458,12 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
 
   // A copy, as an earlier version has left it.
   rmSync(path.join(copy.dataDir, 'places'), { recursive: true });
-  t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
+  t.equal(
+    await Client.local(await copy.start(), { timeoutMs: 30_000 })
+      .stack('orders')
+      .top(),
+    'real',
+  );
   await copy.stopAll();
 
   await replicas.start({ clusterName: 'renamed' });

@@ -189,7 +189,7 @@ t.test('idle workers, pops, watchers and other waits are not checked when a queu
   for (let i = 0; i < 50; i++) void client.queue(`idle ${i}`).work(() => undefined, { signal });
   const lock = await done(client.lock('l').acquire({ ttlMs: 600_000 }));
   const others = [
-    client.pop('s', { waitMs: 60_000 }),
+    client.stack('s').pop({ waitMs: 60_000 }),
     client.map('m').watch('', { signal }).next(),
     simulation
       .client()
@@ -206,6 +206,6 @@ t.test('idle workers, pops, watchers and other waits are not checked when a queu
   t.hasStrict(calls, { stock: 0, waitMs: 0 });
   await done((await done(slow.take()))!.finish('done'));
   t.strictSame(new Set(await done(Promise.all(results))), new Set(['done']));
-  await done(Promise.all([client.push('s', 1), client.map('m').put('k', 2), lock.release()]));
+  await done(Promise.all([client.stack('s').push(1), client.map('m').put('k', 2), lock.release()]));
   t.hasStrict(await done(Promise.all(others)), [1, { value: { value: 2 } }, true]);
 });

@@ -21,10 +21,13 @@ t.teardown(() => client.close());
 /** Resolves when pushes are refused with `code`, or accepted if it is null. */
 function untilPushes(code: string | null): Promise<unknown> {
   const refusal = (): Promise<unknown> =>
-    client.push('probe', 1).then(
-      () => null,
-      (error: unknown) => (error as { code: string }).code,
-    );
+    client
+      .stack('probe')
+      .push(1)
+      .then(
+        () => null,
+        (error: unknown) => (error as { code: string }).code,
+      );
   return until(`pushes to end with ${code}`, async () => (await refusal()) === code);
 }
 
@@ -43,45 +46,45 @@ function popAndLeave(name: string): Promise<unknown> {
 
 t.test('with a full memory, a popped value goes back, and a repeat gets its first answer', async (t) => {
   const once = { idempotencyKey: 'order' };
-  await client.push('orders', 'only one', once);
+  await client.stack('orders').push('only one', once);
   ram.fill();
   await untilPushes('MEMORY_FULL');
   t.equal(await popAndLeave('orders'), CALLER_LEFT);
-  t.equal(await client.top('orders'), 'only one');
-  t.equal(await client.push('orders', 'only one', once), 1);
-  await t.rejects(client.push('orders', 'another', once), { code: 'KEY_REUSED' });
-  await t.rejects(client.push('orders', 'another', { idempotencyKey: 'new' }), { code: 'MEMORY_FULL' });
+  t.equal(await client.stack('orders').top(), 'only one');
+  t.equal(await client.stack('orders').push('only one', once), 1);
+  await t.rejects(client.stack('orders').push('another', once), { code: 'KEY_REUSED' });
+  await t.rejects(client.stack('orders').push('another', { idempotencyKey: 'new' }), { code: 'MEMORY_FULL' });
   ram.empty();
   await untilPushes(null);
 });
 
 t.test('a client that calls its writes give-backs gets only a few past a full memory', async (t) => {
   const claim = (n: number): Promise<unknown> =>
-    client.push('flood', new Uint8Array(1 << 19), { idempotencyKey: GIVE_BACK_KEY_PREFIX + n });
+    client.stack('flood').push(new Uint8Array(1 << 19), { idempotencyKey: GIVE_BACK_KEY_PREFIX + n });
   ram.fill();
   await untilPushes('MEMORY_FULL');
   for (let n = 0; n < 15; n++) await claim(n);
   await t.rejects(claim(15), { code: 'MEMORY_FULL', outcome: 'not_applied' });
   const popping = popAndLeave('flood');
-  await until('the pop', async () => (await client.size('flood')) === 14);
+  await until('the pop', async () => (await client.stack('flood').size()) === 14);
   ram.empty();
   t.equal(await popping, CALLER_LEFT);
-  t.equal(await client.size('flood'), 15, 'a true give-back has waited for room');
+  t.equal(await client.stack('flood').size(), 15, 'a true give-back has waited for room');
 });
 
 t.test('with a disk that takes nothing, it goes back as soon as there is room', async (t) => {
   const once = { idempotencyKey: 'parcel' };
-  await client.push('parcels', 'only one', once);
+  await client.stack('parcels').push('only one', once);
   const { lastIndex } = node.status();
   cluster.gate(1).stall();
   const popping = popAndLeave('parcels');
   await until('the pop to be in the log', () => node.status().lastIndex > lastIndex);
   setFree(cluster, 1, FULL_DISK_BYTES);
   cluster.gate(1).goOn();
-  await until('the pop', async () => (await client.size('parcels')) === 0);
+  await until('the pop', async () => (await client.stack('parcels').size()) === 0);
   await untilPushes('DISK_FULL');
-  t.equal(await client.push('parcels', 'only one', once), 1);
+  t.equal(await client.stack('parcels').push('only one', once), 1);
   setFree(cluster, 1, 100 * MIN_FREE_BYTES);
   t.equal(await popping, CALLER_LEFT);
-  t.equal(await client.size('parcels'), 1);
+  t.equal(await client.stack('parcels').size(), 1);
 });

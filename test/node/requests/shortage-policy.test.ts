@@ -45,15 +45,18 @@ for (const [kind, refusal] of Object.entries(KINDS))
     const keyed = await before.queue('keyed').push(text(200), { key: 'k' });
     await before.counter('c').add(1);
     await before.map('m').put('a', text(200));
-    await before.push('s', text(300));
-    await before.pushMany('backlog', [1, 2, 3, 4, 5]);
+    await before.stack('s').push(text(300));
+    await before.stack('backlog').pushMany([1, 2, 3, 4, 5]);
     if (kind === 'memory') ram.fill();
     if (kind === 'disk') setFree(cluster, 1, MIN_FREE_BYTES - 1);
     await until('a refusal', () =>
-      client.push('probe', 1).then(
-        () => false,
-        () => true,
-      ),
+      client
+        .stack('probe')
+        .push(1)
+        .then(
+          () => false,
+          () => true,
+        ),
     );
     const full = { ...refusal, outcome: 'not_applied' };
     const queue = client.queue('q');
@@ -118,7 +121,10 @@ for (const [kind, refusal] of Object.entries(KINDS))
         if (value === 3) throw new Error('rotten');
       };
       await client.stack('backlog').work(handle, { signal: stopping.signal, onError: () => undefined });
-      t.strictSame([await client.size('backlog'), await client.stack('backlog/failed').range()], [0, [3]]);
+      t.strictSame(
+        [await client.stack('backlog').size(), await client.stack('backlog/failed').range()],
+        [0, [3]],
+      );
     });
 
     t.test('an app can start, also with a queue that is new', async (t) => {
@@ -126,7 +132,7 @@ for (const [kind, refusal] of Object.entries(KINDS))
         await t.resolves(client.queue(name).set({ maxTries: 3 }));
         await t.resolves(client.queue(name).schedule('old', { everyMs: 3_600_000 }, null));
       }
-      await t.resolves(client.create('stack'));
+      await t.resolves(client.stack('stack').create());
       t.ok(await (await client.lock('migration').acquire()).release());
     });
   });
@@ -183,7 +189,7 @@ t.test('the margin and the reserve decide as the table says', async (t) => {
 t.test("all commands of a stack's worker pass the narrow margin of a disk, unlike other locks", async (t) => {
   const node = await startOneNode(t);
   await using client = Client.local(node);
-  await client.pushMany('s', ['fails', 'succeeds']);
+  await client.stack('s').pushMany(['fails', 'succeeds']);
   const usesOf = new Set<SpaceUse | null>();
   const useOf = (command: unknown[]): SpaceUse | null => {
     const bytes = encodeValue(command);

@@ -12,17 +12,17 @@ t.test('a full disk stops the growth of young keys, and keeps those that it has'
   Object.assign(state.limits, { maxKeys: 10 });
   await using client = Client.local(node);
   await client.stack('s').pushMany(Array.from({ length: 6000 }, (_, n) => 5999 - n));
-  const pop = (n: number) => client.pop('s', { idempotencyKey: `${n}`.padEnd(250) });
+  const pop = (n: number) => client.stack('s').pop({ idempotencyKey: `${n}`.padEnd(250) });
   const popFrom = (first: number) => Promise.all(Array.from({ length: 200 }, (_, n) => pop(first + n)));
   const findings = () => node.explain().findings.filter(({ code }) => code === 'KEYS_FORGOTTEN_EARLY');
 
   for (let n = 0; n < 2000; n += 200) await popFrom(n);
   t.intercept(SpaceGuard.prototype, 'refusal', { get: () => 'the disk of the leader is nearly full' });
-  await t.rejects(client.push('s', 0), { code: 'DISK_FULL' });
+  await t.rejects(client.stack('s').push(0), { code: 'DISK_FULL' });
   t.strictSame([await pop(0), await pop(0), findings()], [0, 0, []]);
 
   for (let n = 2000; n < 6000; n += 200) await popFrom(n);
-  t.strictSame([await client.size('s'), await pop(4100)], [0, 4100]);
+  t.strictSame([await client.stack('s').size(), await pop(4100)], [0, 4100]);
   t.ok(node.metrics().idempotencyKeys!.count < 3500);
   t.match(findings(), [{ message: /free space on the disks/ }]);
 });

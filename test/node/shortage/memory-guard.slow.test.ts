@@ -30,7 +30,7 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
   const leader = await cluster.leader();
   await using client = Client.local(leader);
   // So much that the memory of the process can be that of the data.
-  for (let i = 0; i < 5; i++) await client.push('big', Buffer.alloc(MIB));
+  for (let i = 0; i < 5; i++) await client.stack('big').push(Buffer.alloc(MIB));
   const other = cluster.node((leader.id % 3) + 1);
   const ram = rams[other.id - 1]!;
   t.equal(ram.collections, 0, 'far from the limit, nothing is collected');
@@ -41,20 +41,20 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
 
   ram.live.buffers = 120 * MIB;
   await until('the warning', () => codesOf(other).includes('MEMORY_LOW'));
-  await client.push('s', 1);
+  await client.stack('s').push(1);
 
   ram.live.buffers = 150 * MIB;
   await until('the leader to know', () => codesOf(leader).includes('MEMORY_FULL'));
-  await t.rejects(client.push('s', 2), {
+  await t.rejects(client.stack('s').push(2), {
     ...FULL,
     message: new RegExp(`memory of node ${other.id} is full`),
   });
   await using newcomer = Client.local(other);
-  t.equal(await newcomer.pop('s'), 1);
+  t.equal(await newcomer.stack('s').pop(), 1);
 
   ram.live.buffers = 0;
   await until('room', () => !codesOf(leader).includes('MEMORY_FULL'));
-  t.equal(await client.push('s', 3), 1);
+  t.equal(await client.stack('s').push(3), 1);
 });
 
 t.test('a learner whose memory is full stops nobody but itself', async (t) => {
@@ -70,12 +70,12 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
   await until('the leader to hear all voters', () => leader.explain().healthy);
   const learner = cluster.node((leader.id % 3) + 1);
   await client.admin.set({ voters: [1, 2, 3].filter((id) => id !== learner.id), learners: [learner.id] });
-  for (let i = 0; i < 10; i++) await client.push('big', Buffer.alloc(MIB));
+  for (let i = 0; i < 10; i++) await client.stack('big').push(Buffer.alloc(MIB));
   let hasReported = false;
   hearReports(cluster, leader.id, (_, { memoryFull }) => (hasReported ||= memoryFull === true));
   rams[learner.id - 1]!.live.buffers = 150 * MIB;
   await until('the leader to know', () => hasReported);
-  t.equal(await client.push('s', 1), 1);
+  t.equal(await client.stack('s').push(1), 1);
   t.equal(learner.failure, null);
   rams[learner.id - 1]!.live.buffers = 300 * MIB;
   await until('the learner to stop', () => learner.failure);
@@ -83,7 +83,7 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
     code: 'MEMORY_FULL',
     message: /does not fit into this learner's memory of 400 MiB/,
   });
-  t.equal(await client.push('s', 2), 2);
+  t.equal(await client.stack('s').push(2), 2);
 });
 
 t.test('the last of the reserve is kept for short commands', async (t) => {
@@ -111,14 +111,14 @@ t.test('sessions that their clients have left behind are closed when memory is s
   ram.limitBytes = () => 8 * MIB;
   const node = await (await NodeCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 50 })).leader();
   await using client = Client.local(node);
-  await client.push('s', 1);
+  await client.stack('s').push(1);
   const frames = new ByteWriter(1024);
   for (let i = 0; i < 1000; i++) encodeOpenSession(frames, i);
   node.submit(frames.buffer, 0, frames.position, { out: new ByteWriter(1024), flush: () => undefined });
   await until('the sessions', () => node.state.sessionCount === 1001);
   ram.imposedFill = 0.9;
   await until('most of them to be closed', () => node.state.sessionCount < 200);
-  t.equal(await client.push('s', 2), 2);
+  t.equal(await client.stack('s').push(2), 2);
 });
 
 const inHeap = (namesRoom = true): StateMachine =>
@@ -150,8 +150,8 @@ t.test('the memory of the program around a small state counts only once', async 
 const KINDS = {
   'a state in buffers': {
     machineOf: (): StateMachine => new Unpaged(),
-    add: (client: Client) => client.push('s', Buffer.alloc(MIB / 2)),
-    clear: (client: Client) => client.drop('s'),
+    add: (client: Client) => client.stack('s').push(Buffer.alloc(MIB / 2)),
+    clear: (client: Client) => client.stack('s').drop(),
   },
   'a state in the heap': {
     machineOf: () => inHeap(),
@@ -204,10 +204,10 @@ t.test(
     };
     const node = await (await NodeCluster.start(t, 1, options)).leader();
     await using client = Client.local(node);
-    for (let i = 0; i < 8; i++) await client.push('big', Buffer.alloc(MIB));
+    for (let i = 0; i < 8; i++) await client.stack('big').push(Buffer.alloc(MIB));
     ram.live = { heap: 150 * MIB, buffers: 20 * MIB };
     await until('a look', () => node.metrics().memory!.heldBytes === 170 * MIB);
-    t.equal(await client.push('s', 1), 1);
+    t.equal(await client.stack('s').push(1), 1);
     t.notOk(codesOf(node).includes('MEMORY_LOW'));
   },
 );

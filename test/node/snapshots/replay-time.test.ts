@@ -27,7 +27,7 @@ async function startSlowNode(
 
 async function push(cluster: NodeCluster, count: number, bytes: number): Promise<void> {
   await using client = Client.local(cluster.node(1), { timeoutMs: 600_000 });
-  for (let i = 0; i < count; i++) await client.push('s', new Uint8Array(bytes));
+  for (let i = 0; i < count; i++) await client.stack('s').push(new Uint8Array(bytes));
 }
 
 async function snapshotIndexAfterRestart(cluster: NodeCluster): Promise<number> {

@@ -130,7 +130,7 @@ t.test('a cluster that began with the default machine adds commands of its own',
   const first = await start(builtInMachine());
   t.equal(first.node.state.effects, null, 'the built-in data types need no checks');
   await first.client.queue('mails').push('hello');
-  await first.client.push('plates', 1);
+  await first.client.stack('plates').push(1);
   await t.rejects(first.calls.send('order', WITHOUT_COUPON), REFUSED);
   await close();
   await t.rejects(start(shop(1)), { code: 'INCOMPATIBLE_VERSION', message: /builtInMachine\(\{ parts/ });
@@ -140,6 +140,6 @@ t.test('a cluster that began with the default machine adds commands of its own',
     const { client, calls } = await start(builtInMachine({ parts: [shop(2)] }));
     t.strictSame([await calls.ask('cents', 'a'), await calls.ask('cents', 'b')], [null, 7]);
     t.equal((await client.queue('mails').status())?.waiting, 1);
-    t.equal(await client.top('plates'), 1);
+    t.equal(await client.stack('plates').top(), 1);
   }
 });

@@ -88,7 +88,7 @@ t.test('a node whose vote becomes durable while its services start still leads',
   const simulation = new SimulatedCluster({ nodes: 1, machine });
   await simulation.run(20_000);
   t.equal(termAtStart, 1, 'the node has voted during the start');
-  const pushed = simulation.client().push('woodpile', 'oak').catch(String);
+  const pushed = simulation.client().stack('woodpile').push('oak').catch(String);
   await simulation.run(20_000);
   t.equal(await pushed, 1);
 });

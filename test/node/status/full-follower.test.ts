@@ -20,7 +20,10 @@ t.test('the leader names the disk of a follower that refuses entries', async (t)
   const pushWithFree = async (freeBytes: number): Promise<void> => {
     full!.storage.fill(freeBytes);
     await simulation.run(2000);
-    client.push('s', 1).catch(() => undefined);
+    client
+      .stack('s')
+      .push(1)
+      .catch(() => undefined);
     await simulation.run(1000);
   };
 

@@ -77,12 +77,17 @@ withoutRounds({ teardown: () => undefined });
 const cluster = new DamagedCluster(3);
 const { client, nodes, simulation } = cluster;
 const [away, others] = [nodes[0]!, nodes.slice(1)];
-await cluster.one(client.pushMany('a', Array(3).fill(Buffer.alloc(3000, 'job'))));
+await cluster.one(client.stack('a').pushMany(Array(3).fill(Buffer.alloc(3000, 'job'))));
 await cluster.withValues(20);
 away.crash(true);
 await simulation.run(2500);
 for (const node of others) rot(node, (_, { content }) => content.layout === 'stacks');
-await cluster.one(client.pop('a').catch(() => undefined));
+await cluster.one(
+  client
+    .stack('a')
+    .pop()
+    .catch(() => undefined),
+);
 fs.writeFileSync('out/amended-index', `${cluster.leader.core.config.amendment!.index}`);
 away.start();
 await cluster.healed();

@@ -30,8 +30,8 @@ export async function startBystander(t: Test, client: Client): Promise<Bystander
   const runRound = async (n: number): Promise<void> => {
     const sinceMs = performance.now();
     const value = String(n).padEnd(VALUE_BYTES, '.');
-    await client.push('bystander', value);
-    if ((await client.pop('bystander')) !== value) fail(`the pop of round ${n} got another value`);
+    await client.stack('bystander').push(value);
+    if ((await client.stack('bystander').pop()) !== value) fail(`the pop of round ${n} got another value`);
     await queue.push(n);
     if ((await entries.get('self')) !== 'here') fail(`the entry was missing in round ${n}`);
     slowestMs = Math.max(slowestMs, Math.round(performance.now() - sinceMs));

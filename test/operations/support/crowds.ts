@@ -72,7 +72,7 @@ const allowedMib = (callers: number, bytesEach: number, limitMib = LIMIT_MIB): n
   limitMib + Math.round((2 * callers * bytesEach) / 2 ** 20);
 
 async function pushNumbered(client: Client, count: number): Promise<void> {
-  for (let n = 0; n < count; n++) await client.push('s', { id: `<${n}>`, ...record(2 * MB) });
+  for (let n = 0; n < count; n++) await client.stack('s').push({ id: `<${n}>`, ...record(2 * MB) });
 }
 
 /** Returns 200 slow consumers of a record of 2 MB. If they are `woken`, the values arrive after their requests. */
@@ -108,7 +108,7 @@ function query(request: unknown[], level: ReadLevel = ReadLevel.linearizable): B
 function readersOf(value: unknown, count = 1): Crowd['prepare'] {
   const repeated = (request: Buffer): Buffer => Buffer.concat(times(count, () => request));
   return async (client) => {
-    await client.push('s', value);
+    await client.stack('s').push(value);
     return {
       binary: repeated(topFrame(1, 's')),
       HTTP: repeated(http('GET /v1/stacks/s/top?format=text')),
@@ -132,7 +132,7 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
     reads: 'late',
     async prepare(client) {
       const values = times(1000, (n) => String(n).padEnd(1000, '.'));
-      for (let part = 0; part < 10; part++) await client.pushMany('s', values);
+      for (let part = 0; part < 10; part++) await client.stack('s').pushMany(values);
       return {
         binary: query([StackOp.range, 's', 0, -1, wholeRangeLimit(10_000)]),
         HTTP: http('GET /v1/stacks/s/range?whole=true'),
@@ -170,7 +170,7 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
     callers: 500,
     answerBytes: 1,
     async prepare(client) {
-      await client.create('s');
+      await client.stack('s').create();
       const json = JSON.stringify(record(500_000));
       return {
         binary: pushFrame(1, 's', record(500_000)),
@@ -190,7 +190,7 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
     consumes: true,
     limitMib: 256,
     async prepare(client) {
-      for (let n = 0; n < 60; n++) await client.push('s', `<${n}>`.padEnd(4 * MB, 'x'));
+      for (let n = 0; n < 60; n++) await client.stack('s').push(`<${n}>`.padEnd(4 * MB, 'x'));
       return { RESP: Buffer.concat([BLOCKING_MOVES[1], encode('LPUSH', 'behind', 'x')]) };
     },
   },
@@ -295,14 +295,22 @@ export async function checkCrowd(
   const isUnbounded = crowd.isUnbounded === true || writesFirst;
   if (crowd.consumes === true) await checkUnsent(t, node, isUnbounded ? Infinity : limitMib / 4);
   t.equal((await fetch(`${node.url}/healthz`)).status, 200, 'the node is healthy meanwhile');
-  t.equal(await client.push('other', 1), 1, 'a small request is served meanwhile');
+  t.equal(await client.stack('other').push(1), 1, 'a small request is served meanwhile');
   await bystander.nextRound();
   for (const socket of sockets) socket.resume();
   const outcomes = await Promise.all(answers);
   t.strictSame([...new Set(outcomes)], ['OK'], 'every caller gets its answer');
   if (crowd.consumes === true) checkLedger(t, ledger, crowd.callers);
   if (writesFirst)
-    await until('the pushes', async () => (await client.size('out').catch(() => 0)) === 4 * crowd.callers);
+    await until(
+      'the pushes',
+      async () =>
+        (await client
+          .stack('out')
+          .size()
+          .catch(() => 0)) ===
+        4 * crowd.callers,
+    );
   await bystander.check();
   const bytesEach = Math.max(crowd.answerBytes, pushes.length);
   // The formula of docs/sizing.md for many large pops and moves.
@@ -338,7 +346,7 @@ export async function checkConsumers(t: Test, kind: 'stack' | 'queue'): Promise<
   else for (let n = 0; n < 200; n++) await producer.queue('s').push({ id: `<${n}>`, ...record(2 * MB) });
   const bystander = await startBystander(t, await cluster.client());
   const take = async (client: Client): Promise<unknown> =>
-    kind === 'stack' ? client.pop('s') : (await client.queue('s').take({ leaseMs: 600_000 }))!.value;
+    kind === 'stack' ? client.stack('s').pop() : (await client.queue('s').take({ leaseMs: 600_000 }))!.value;
   const ledger = await Promise.all(
     clients.map(async (client) => ((await take(client)) as { id: string }).id),
   );
@@ -353,7 +361,7 @@ export async function checkProducers(t: Test): Promise<void> {
   const clients = await Promise.all(times(150, () => cluster.client({ timeoutMs: 120_000 })));
   const bystander = await startBystander(t, await cluster.client());
   const value = record(3 * MB);
-  const sizes = await Promise.all(clients.map((client) => client.push('s', value)));
+  const sizes = await Promise.all(clients.map((client) => client.stack('s').push(value)));
   t.strictSame(
     sizes.toSorted((a, b) => a - b),
     times(150, (n) => n + 1),

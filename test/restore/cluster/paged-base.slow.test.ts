@@ -37,7 +37,7 @@ await t.test('a base that is restored as page files has everything, and the log 
   const store = new MemoryStore();
   await run({ dataDir: `${dir}/old` }, async (client) => {
     await Promise.all(NUMBERS.map((n) => client.map('m').put(`${n}`, valueOf(n))));
-    await Promise.all([client.push('s', 1), client.queue('q').push('job'), client.counter('c').add(3)]);
+    await Promise.all([client.stack('s').push(1), client.queue('q').push('job'), client.counter('c').add(3)]);
   });
   await run({ dataDir: `${dir}/old`, backupTo: { store } }, async (client, node) => {
     await shipped(node);
@@ -61,7 +61,7 @@ await t.test('a base that is restored as page files has everything, and the log 
   await run({ dataDir: `${dir}/new` }, async (client) => {
     const values = await Promise.all(NUMBERS.map((n) => client.map('m').get(`${n}`)));
     t.ok(values.every((value, n) => valueOf(n).equals(value as Buffer)));
-    const others = [client.pop('s'), client.counter('c').get(), client.queue('q').take()];
+    const others = [client.stack('s').pop(), client.counter('c').get(), client.queue('q').take()];
     t.match(await Promise.all(others), [1, 7, { value: 'job' }]);
   });
 

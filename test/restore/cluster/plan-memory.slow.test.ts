@@ -18,7 +18,9 @@ await t.test('a plan is left out if the container has no room for it', async (t)
 
 await t.test('a plan is left out if data other than jobs would fill the heap', async (t) => {
   for (let round = 0; round < 20; round++)
-    await Promise.all(Array.from({ length: 5000 }, (_, n) => client.push(`${round}/${n}`.padEnd(200), 0)));
+    await Promise.all(
+      Array.from({ length: 5000 }, (_, n) => client.stack(`${round}/${n}`.padEnd(200)).push(0)),
+    );
   t.match(await limitedRewind(app, 4096, 48), {
     isWritten: true,
     plan: null,

@@ -78,7 +78,7 @@ t.test('restore, start and recover write as the owner of the directory above', {
     ),
   );
   await using client = await Client.connect({ addresses: [`127.0.0.1:${port}`], timeoutMs: PATIENCE_MS });
-  await client.push('woodpile', 'birch');
+  await client.stack('woodpile').push('birch');
   await until('the backup', async () => (await run(['inspect', continuous])).code === 0);
   await client.close();
   node.child.kill('SIGTERM');

@@ -15,14 +15,14 @@ const leftOut = (verb: string, count: number): RegExp =>
   );
 
 const client = clientOf('shop');
-await client.push('s', 'waiting');
-await client.push('quiet', 'waiting');
-for (const serial of [1, 2]) await client.push(`${TAKEN}/${serial}`, `taken ${serial}`);
+await client.stack('s').push('waiting');
+await client.stack('quiet').push('waiting');
+for (const serial of [1, 2]) await client.stack(`${TAKEN}/${serial}`).push(`taken ${serial}`);
 // None of these holds a value of `s` that is in progress.
-await client.create(`${TAKEN}/3`);
+await client.stack(`${TAKEN}/3`).create();
 for (const name of ['s/failed', 's/taken/mine', `s/taken/x/${TAKEN.slice(2)}/1`])
-  await client.push(name, 'other');
-await clientOf('other').push(`${TAKEN}/4`, 'other');
+  await client.stack(name).push('other');
+await clientOf('other').stack(`${TAKEN}/4`).push('other');
 const everything = await contentsOf(client);
 
 await t.test('an export says how many it omits, and its remedy includes them', async (t) => {
@@ -38,7 +38,7 @@ await t.test('an export says how many it omits, and its remedy includes them', a
 
 await t.test('a stack whose name is too long for a worker is exported', async (t) => {
   const name = 'x'.repeat(1024);
-  await clientOf('long').push(name, 1);
+  await clientOf('long').stack(name).push(1);
   const flags = ['--namespace', 'long', '--stack', name];
   t.match(await cordwood('export', path.join(dir, 'long'), ...flags), { code: 0 });
 });
@@ -74,11 +74,11 @@ await t.test('so does a restore, also in a dry run', async (t) => {
 
 await t.test('a drop leaves them alone, so its undo neither loses nor repeats one', async (t) => {
   const own = clientOf('dropped');
-  await own.pushMany('s', ['waiting', 'taken']);
+  await own.stack('s').pushMany(['waiting', 'taken']);
   const stopping = new AbortController();
   const handle = async (): Promise<void> => {
     stopping.abort();
-    await own.drop('s');
+    await own.stack('s').drop();
     await undo((await deletions('dropped'))[0]!);
     stopping.signal.throwIfAborted();
   };

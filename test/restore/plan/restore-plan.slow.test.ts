@@ -105,17 +105,17 @@ await t.test('a replacement and a rewind list the jobs that they repeat, also in
 await t.test('only a merge adds to counters and stacks that exist, and it names them', async (t) => {
   const client = clientOf('sums');
   const names = ['untouched', 'spent', 'deleted'];
-  for (const name of names) await Promise.all([client.counter(name).add(500), client.push(name, 1)]);
+  for (const name of names) await Promise.all([client.counter(name).add(500), client.stack(name).push(1)]);
   const to = node.status().commitIndex;
   await Promise.all([
     client.counter('spent').add(-500),
-    client.pop('spent'),
+    client.stack('spent').pop(),
     client.counter('deleted').delete(),
-    client.drop('deleted'),
+    client.stack('deleted').drop(),
   ]);
   const entries = await deletions('sums');
   const look = (): Promise<unknown> =>
-    Promise.all(names.flatMap((name) => [client.counter(name).get(), client.size(name)]));
+    Promise.all(names.flatMap((name) => [client.counter(name).get(), client.stack(name).size()]));
   t.match((await restore(to, 'sums')).stderr, /^(?!.*--merge).*--only-missing/);
   for (const _ of [1, 2])
     t.match(await restore(to, 'sums', '--only-missing'), { code: 0, stderr: /^(?![^]*warning)/ });
@@ -130,9 +130,13 @@ await t.test('only a merge adds to counters and stacks that exist, and it names 
 await t.test('an interrupted --only-missing completes the stacks that it has begun', async (t) => {
   const client = clientOf('halves');
   const queue = client.queue('pay');
-  await Promise.all([client.push('kept', 1), client.pushMany('lost', [1, 2]), queue.pushMany([1, 2])]);
+  await Promise.all([
+    client.stack('kept').push(1),
+    client.stack('lost').pushMany([1, 2]),
+    queue.pushMany([1, 2]),
+  ]);
   const to = node.status().commitIndex;
-  await Promise.all([client.drop('lost'), queue.drop(), queue.set({ maxJobs: 1 })]);
+  await Promise.all([client.stack('lost').drop(), queue.drop(), queue.set({ maxJobs: 1 })]);
   await deletions('halves');
   t.match(await restore(to, 'halves', '--only-missing'), { stderr: /Some data may have been restored/ });
   await queue.set({ maxJobs: 9 });
@@ -141,7 +145,7 @@ await t.test('an interrupted --only-missing completes the stacks that it has beg
     stderr: /stack kept exists.*\n.*stack lost is restored/,
   });
   t.strictSame(
-    [await client.size('kept'), await client.size('lost'), (await queue.status())!.waiting],
+    [await client.stack('kept').size(), await client.stack('lost').size(), (await queue.status())!.waiting],
     [1, 2, 2],
   );
   for await (const { name } of client.counters(PROGRESS_PREFIX)) t.fail(`${name} is left`);

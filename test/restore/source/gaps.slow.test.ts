@@ -31,8 +31,8 @@ await damaged.done<unknown>([
   ...upTo(150).map((n) => old.map('keys').put(keyOf(n), n)),
   ...upTo(5).map((n) => old.queue('jobs').push(valueOf(n))),
   // This value of two bytes is dropped again, so the stack begins inside its lowest slab.
-  old.push('undo', 0),
-  ...upTo(60).map((n) => old.push('undo', valueOf(n), { maxSize: 60, dropOldest: true })),
+  old.stack('undo').push(0),
+  ...upTo(60).map((n) => old.stack('undo').push(valueOf(n), { maxSize: 60, dropOldest: true })),
   ...['a', 'b', 'c'].map((id) => flow(old).start(valueOf(1), { id })),
 ]);
 await damaged.save(damaged.leader);
@@ -116,7 +116,7 @@ await t.test('a restore of a part lists the gaps, and copies all around them', a
   t.strictSame(numbers(taken.map((job) => job?.value)), [0, 1, 3, 4, undefined]);
   const lowest = Number(/\d+/.exec(lost[3]!));
   t.ok(lowest < 60);
-  t.strictSame(numbers(await client.popMany('undo', 60)), upTo(60).slice(lowest).reverse());
+  t.strictSame(numbers(await client.stack('undo').popMany(60)), upTo(60).slice(lowest).reverse());
   const runs = await Promise.all(['a', 'b', 'c'].map((id) => flow(client).inspect(id)));
   t.strictSame(
     runs.map((run) => run?.state),

@@ -47,7 +47,7 @@ await client.map('other').put('secret', 'of another app');
 await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
 await client.merged.counter('views').add(7);
 await shop.map('carts').put('ann', ['tea'], { ttlMs: 3_600_000 });
-await shop.pushMany('undo', [1, 2, 3]);
+await shop.stack('undo').pushMany([1, 2, 3]);
 await shop.counter('visits').add(12);
 const mails = shop.queue('mails');
 await mails.set({ maxTries: 9 });
@@ -142,14 +142,14 @@ await t.test(
       stderr:
         /the queue mails: .*limit of 3 jobs.*repeat the command, which continues the restore without adding duplicates/,
     });
-    t.equal(await busy.pop('undo'), 3, 'a client takes what has arrived');
+    t.equal(await busy.stack('undo').pop(), 3, 'a client takes what has arrived');
     t.match(await into('--to', String(Number(before) - 1), ...args), {
       code: 1,
       stderr: `from entry ${before} was interrupted, and nothing was changed`,
     });
     await queue.set({ maxJobs: 50 });
     t.match(await into('--to', before, ...args), { code: 0, stdout: /queue mails: 4 jobs/ });
-    t.strictSame([await busy.popMany('undo', 9), await busy.counter('visits').get()], [[2, 1], 12]);
+    t.strictSame([await busy.stack('undo').popMany(9), await busy.counter('visits').get()], [[2, 1], 12]);
     t.match(await queue.status(), {
       waiting: 2,
       delayed: 1,
@@ -198,7 +198,7 @@ await t.test('a namespace comes back under another name', async (t) => {
     stderr: /^(cordwood: plan: .*\n)+cordwood: warning: 3 jobs .* as a copy.*\(2, 3, 4\)\n$/,
   });
   t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
-  t.strictSame(await copy.popMany('undo', 5), [3, 2, 1]);
+  t.strictSame(await copy.stack('undo').popMany(5), [3, 2, 1]);
   t.equal(await copy.counter('visits').get(), 12);
   const queue = copy.queue('mails');
   t.match(await queue.status(), { waiting: 2, delayed: 1, taken: 0, failed: 1, settings: { maxTries: 9 } });

@@ -32,8 +32,8 @@ await t.test('deletions in one entry are told apart, and see the commands before
   await Promise.all([
     ...[queue.push('before'), queue.drop(), queue.push('after')],
     ...[
-      client.push('pile', 1),
-      client.drop('pile'),
+      client.stack('pile').push(1),
+      client.stack('pile').drop(),
       client.counter('n').add(5),
       client.counter('n').delete(),
     ],
@@ -49,7 +49,7 @@ await t.test('deletions in one entry are told apart, and see the commands before
   for (const entry of [...entries, ...entries]) await undo(entry);
   t.match(await queue.status(), { waiting: 2 });
   t.strictSame(
-    [await client.popMany('pile', 9), await client.counter('n').get(), await client.map('m').get('a')],
+    [await client.stack('pile').popMany(9), await client.counter('n').get(), await client.map('m').get('a')],
     [[1], 5, 1],
   );
   t.match(await client.queue('cron').schedules(), [{ name: 'daily' }]);
@@ -62,7 +62,7 @@ await t.test('deletions in one entry are told apart, and see the commands before
 
 await t.test('a drop whose first copies came before their turn is undone once, from any copy', async (t) => {
   const client = clientOf('early');
-  await client.push('pile', 1);
+  await client.stack('pile').push(1);
   const submit = async (write: Write) => {
     const [bytes, out] = [frame(write), new ByteWriter()];
     await new Promise<void>((flush) => node.submit(bytes, 0, bytes.length, { out, flush }));
@@ -85,7 +85,7 @@ await t.test('a drop whose first copies came before their turn is undone once, f
   t.strictSame(await deletions('early'), [third.entry]);
   t.match(await undo(first.entry), { outcome: 'undone' });
   t.match(await undo(third.entry), { outcome: 'undoneBefore' });
-  t.strictSame(await client.popMany('pile', 9), [3, 2, 1]);
+  t.strictSame(await client.stack('pile').popMany(9), [3, 2, 1]);
 });
 
 await t.test('an undo that was interrupted adds nothing twice', async (t) => {
@@ -396,7 +396,7 @@ await t.test('the latest trims are listed with the command that restores the sta
   const [, command, to] = /trim s 1 .*\n.*\n +cordwood (restore .* --to (\d+) .*)/.exec(stdout)!;
   t.match(await cordwood('undo', url, String(Number(to) + 1), '--yes'), { code: 1, stderr: command });
   await cordwood(...command!.split(' '));
-  t.strictSame([await client.popMany('s-restored', 9), await stack.popMany(9)], [[3, 2, 1], [3]]);
+  t.strictSame([await client.stack('s-restored').popMany(9), await stack.popMany(9)], [[3, 2, 1], [3]]);
 });
 
 await t.test(
@@ -404,7 +404,7 @@ await t.test(
   async (t) => {
     const client = clientOf('worked');
     const stopping = new AbortController();
-    await client.pushMany('s', numbers(20));
+    await client.stack('s').pushMany(numbers(20));
     await client.stack('s').work((n) => n === 0 && stopping.abort(), { signal: stopping.signal });
     t.strictSame(await deletions('worked'), []);
     const taken = client.stack(`s/taken/w-${'0'.repeat(24)}/1`);

@@ -39,7 +39,7 @@ const overHttp: readonly Take[] = [
   post((name) => `/v1/queues/${name}/take`),
 ];
 const withClient: readonly Take[] = [
-  ({ client, name }, waitMs) => client.pop(name, { waitMs }),
+  ({ client, name }, waitMs) => client.stack(name).pop({ waitMs }),
   async ({ client, name }, waitMs) => (await client.queue(name).take({ waitMs }))?.value,
 ];
 const withNc: readonly Take[] = [
@@ -69,7 +69,7 @@ async function enter(t: Test, ways: readonly Take[]): Promise<{ server: Server; 
     t.teardown(() => client.close());
     const headers = { authorization: `Bearer ${token}` };
     // From here on, the client has a session, and so has the one of the server.
-    await client.push(`${name}-warm`, 1);
+    await client.stack(`${name}-warm`).push(1);
     t.equal((await ask(server.port, '/sPop', { body: `${name}-warm`, headers })).text, '1\n');
     return { name, server, client, token, headers };
   });
@@ -77,7 +77,7 @@ async function enter(t: Test, ways: readonly Take[]): Promise<{ server: Server; 
 }
 
 async function fill({ name }: Pick<Taker, 'name'>): Promise<void> {
-  await local.push(name, name);
+  await local.stack(name).push(name);
   await local.queue(name).push(name);
 }
 
@@ -135,7 +135,7 @@ for (const [title, end] of Object.entries({ ...losses, 'the server stops': stop 
     for (const answer of await Promise.all(taken)) t.match(answer, { code, outcome: 'not_applied' });
     for (const taker of takers) {
       await fill(taker);
-      t.equal(await local.pop(taker.name), taker.name);
+      t.equal(await local.stack(taker.name).pop(), taker.name);
       t.match(await local.queue(taker.name).take(), { value: taker.name });
     }
   });
@@ -144,10 +144,10 @@ for (const [title, end] of Object.entries({ ...losses, 'the server stops': stop 
 t.test('a signal ends a wait, and no command that has begun', async (t) => {
   const client = Client.local(node);
   t.teardown(() => client.close());
-  await client.push('signalled', 'value');
+  await client.stack('signalled').push('value');
   const ending = new AbortController();
   holding.hold();
-  const popped = client.pop('signalled', { waitMs: 60_000, signal: ending.signal });
+  const popped = client.stack('signalled').pop({ waitMs: 60_000, signal: ending.signal });
   await holding.untilHeld(1);
   ending.abort();
   holding.release();
@@ -155,7 +155,7 @@ t.test('a signal ends a wait, and no command that has begun', async (t) => {
 
   const leaving = new AbortController();
   const before = real.metrics().takers;
-  const waiting = client.pop('signalled', { waitMs: 60_000, signal: leaving.signal });
+  const waiting = client.stack('signalled').pop({ waitMs: 60_000, signal: leaving.signal });
   await until('it to wait', () => real.metrics().takers === before + 1);
   leaving.abort();
   await t.rejects(waiting, { code: 'ABORTED', outcome: 'not_applied' });

@@ -50,7 +50,7 @@ t.test('a watch of a map ends when its caller loses the right', async (t) => {
   t.match(await first, { value: { value: 'public' } });
   const next = events.next();
   next.catch(() => undefined);
-  await client.push('s', 'behind the question of the watch');
+  await client.stack('s').push('behind the question of the watch');
   await narrow('watcher', ['write']);
   await local.map('m').put('k', 'secret');
   await t.rejects(next, { code: 'UNAUTHORIZED' });
@@ -90,7 +90,7 @@ t.test('a request with a slow body is refused when its caller has lost the right
   socket.write('no');
   await once(socket, 'close');
   t.match(told, /HTTP\/1\.1 403 /);
-  t.equal(await local.exists('slow'), false);
+  t.equal(await local.stack('slow').exists(), false);
 });
 
 t.test('a caller that loses the right while it waits does not get the lock', async (t) => {

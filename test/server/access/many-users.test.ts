@@ -12,7 +12,9 @@ t.test('the idle consumers of one app do not keep the requests of another from b
   const shop = await (await shared.user('shop', { namespace: 'shop' })).connect();
   const stop = new AbortController();
   const pops = Promise.allSettled(
-    Array.from({ length: 60 }, (_, i) => greedy.pop(`reply/${i}`, { waitMs: 600_000, signal: stop.signal })),
+    Array.from({ length: 60 }, (_, i) =>
+      greedy.stack(`reply/${i}`).pop({ waitMs: 600_000, signal: stop.signal }),
+    ),
   );
   await until('all wait', () => node.metrics().takers === 60);
   await t.resolves(shop.map('pages').put('home', 'x'.repeat(10_000)));

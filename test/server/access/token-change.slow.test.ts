@@ -30,7 +30,10 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
   };
   const lasting = [
     app.queue('mail').work(() => seen.jobs++, { signal }),
-    app.pop('inbox', { waitMs: 600_000, signal }).then(() => seen.popped++),
+    app
+      .stack('inbox')
+      .pop({ waitMs: 600_000, signal })
+      .then(() => seen.popped++),
     watch(),
   ].map((one) => one.catch(note));
   await until('all wait', () => node.metrics().takers >= 3);
@@ -39,7 +42,7 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
       seen.runs = 0;
       await Promise.all([
         other.queue('mail').push(1),
-        other.push('inbox', 1),
+        other.stack('inbox').push(1),
         other.map('prices').put('tea', 1),
       ]);
       await until('all go on', () => errors.length > 0 || Object.values(seen).every((count) => count > 0));
@@ -71,7 +74,7 @@ for (const [name, isInTime] of [
       await shared.reload();
       await left;
       if (!isInTime) {
-        await t.rejects(app.size('inbox', { timeoutMs: 500 }), { code: 'UNAUTHENTICATED' });
+        await t.rejects(app.stack('inbox').size({ timeoutMs: 500 }), { code: 'UNAUTHENTICATED' });
         const options = { timeoutMs: 500 };
         const together = [1, 2, 3].map(() => app.counter('calls').add(1, options).catch(isRetryable));
         t.strictSame(
@@ -88,7 +91,10 @@ for (const [name, isInTime] of [
 t.test('a client whose token cannot change is told at once that it is shut out', async (t) => {
   const app = await (await shared.user('gone')).connect();
   const ended = [
-    t.rejects(app.pop('inbox', { waitMs: 600_000 }), { code: 'UNAUTHENTICATED', outcome: 'not_applied' }),
+    t.rejects(app.stack('inbox').pop({ waitMs: 600_000 }), {
+      code: 'UNAUTHENTICATED',
+      outcome: 'not_applied',
+    }),
     t.rejects(
       app.queue('mail').work(() => undefined),
       { code: 'UNAUTHENTICATED' },

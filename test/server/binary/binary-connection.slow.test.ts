@@ -26,7 +26,7 @@ t.teardown(async () => {
 
 /** Another client is served as if nothing were the matter. */
 async function othersAreServed(t: Test): Promise<void> {
-  t.equal(await honest.push('honest', pushed), ++pushed);
+  t.equal(await honest.stack('honest').push(pushed), ++pushed);
 }
 const kinds = [
   0, 0x0f, 0x10, 0x11, 0x12, 0x13, 0x14, 0x15, 0x1f, 0x20, 0x21, 0x22, 0x23, 0x80, 0x90, 0x9f, 0xff,

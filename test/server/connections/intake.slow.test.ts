@@ -196,6 +196,6 @@ t.test('with --audit-strict, only changes and backups are refused if they cannot
   t.equal((await ask(strict.port, '/v1/members')).status, 200);
   const client = await Client.connect({ addresses: [strict.address] });
   t.teardown(() => client.close());
-  t.equal(await client.push('jobs', 2), 3, 'a server without --auth is open to all');
+  t.equal(await client.stack('jobs').push(2), 3, 'a server without --auth is open to all');
   await t.rejects(client.admin.remove(7, { dryRun: true }), /audit log/);
 });

@@ -44,14 +44,17 @@ for (const [count, isEncrypted, total] of [
     await Promise.all(
       clients.map(async (client, i) => {
         client.on('connect', () => changes++);
-        t.strictSame(await Promise.all([client.push(`s${i}`, 'small'), client.push(`s${i}`, value)]), [1, 2]);
+        t.strictSame(
+          await Promise.all([client.stack(`s${i}`).push('small'), client.stack(`s${i}`).push(value)]),
+          [1, 2],
+        );
       }),
     );
     // The number of progress notices depends on the speed of the host.
     link.down.bytes = 0;
     await Promise.all(
       clients.map(async (client, i) => {
-        t.ok((await client.pop(`s${i}`)) === value);
+        t.ok((await client.stack(`s${i}`).pop()) === value);
         await client.close();
       }),
     );
@@ -86,8 +89,8 @@ t.test('nc, backup and import do not time out while earlier commands use the lin
 t.test('a call that times out during its upload says how much was sent', async (t) => {
   const link = await narrowLink(t, (await serveOneNode(t)).port, 100_000);
   await using client = await Client.connect({ addresses: [link.address], ...PATIENT });
-  await client.push('s', 'first');
-  await t.rejects(client.push('s', textOf(1_000_000), { timeoutMs: 1000 }), {
+  await client.stack('s').push('first');
+  await t.rejects(client.stack('s').push(textOf(1_000_000), { timeoutMs: 1000 }), {
     code: 'TIMEOUT',
     outcome: 'unknown',
     message: /during its upload, after [1-9]\d{2,5} of 1000041 bytes were sent; the request may still run/,
@@ -130,7 +133,7 @@ for (const isEncrypted of [false, true])
       const limits = { closeGraceMs: 50, pauseOutputBytes: 64 << 20 };
       const { node, port } = await serveOneNode(t, { limits, ...(isEncrypted && { tls: { cert, key } }) });
       await using client = Client.local(node, PATIENT);
-      await client.push('s', 'x'.repeat(3_000_000));
+      await client.stack('s').push('x'.repeat(3_000_000));
       const link = await narrowLink(t, port, 20_000_000);
       const answer = await (isEncrypted ? sayEncrypted : raw)(
         link.port,

@@ -57,7 +57,7 @@ t.test('parallel reads wait for memory, and each gets its answer', async (t) => 
     limits: { ...limits, maxTotalOutputBytes: 16 << 20 },
   });
   const events = times(20_000, event);
-  await Client.local(node).pushMany('s', events.toReversed());
+  await Client.local(node).stack('s').pushMany(events.toReversed());
   const { paused, resume } = pauseConversions(t);
   const clients = times(4, () => new RespClient(port));
   const resp = clients.map((client, n) => client.say(n % 2 === 0 ? 'LRANGE s 0 -1' : 'range s'));
@@ -118,17 +118,16 @@ t.test(
 t.test('a pipeline of large reads proceeds only as fast as its client reads', async (t) => {
   const output = { pauseOutputBytes: 1 << 20, maxOutputBytes: 4 << 20 };
   const { node, server, port } = await serveOneNode(t, { limits: { ...limits, ...output } });
-  await Client.local(node).pushMany(
-    's',
-    times(1000, () => 'x'.repeat(1000)),
-  );
+  await Client.local(node)
+    .stack('s')
+    .pushMany(times(1000, () => 'x'.repeat(1000)));
   const client = new RespClient(port);
   let bytes = 0;
   client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
   client.socket.pause().write(Buffer.concat(times(100, () => encode('LRANGE', 's', '0', '999'))));
   await until('a full socket', () => memoryOf(server).output.bytes > 1 << 20);
   // Each of these takes an iteration of the event loop, in which another reply could be converted.
-  for (let i = 0; i < 50; i++) await Client.local(node).size('s');
+  for (let i = 0; i < 50; i++) await Client.local(node).stack('s').size();
   client.socket.resume();
   const wanted = 100 * ('*1000\r\n'.length + 1000 * ('$1000\r\n\r\n'.length + 1000));
   await until('the replies', () => bytes === wanted || client.socket.destroyed);
@@ -138,14 +137,8 @@ t.test('a pipeline of large reads proceeds only as fast as its client reads', as
 t.test('a range past the limit is refused from its first answer, without any conversion', async (t) => {
   const { node, port } = await serveOneNode(t, { limits });
   const local = Client.local(node, { timeoutMs: 60_000 });
-  await local.pushMany(
-    'many',
-    times(1_100_000, () => 0),
-  );
-  await local.pushMany(
-    'escapes',
-    times(300, () => ['\0'.repeat(10_000)]),
-  );
+  await local.stack('many').pushMany(times(1_100_000, () => 0));
+  await local.stack('escapes').pushMany(times(300, () => ['\0'.repeat(10_000)]));
   const slices = t.capture(
     ListCursor.prototype,
     'writeSlice',
@@ -193,10 +186,9 @@ t.test('a repeated read that has grown to several pages does not wait for its ow
 for (const range of ['0 -1', '0 999'])
   t.test(`a pipeline of large ranges ${range} begins with one read`, async (t) => {
     const { node, port } = await serveOneNode(t, { limits });
-    await Client.local(node).pushMany(
-      's',
-      times(500, () => 'x'.repeat(1000)),
-    );
+    await Client.local(node)
+      .stack('s')
+      .pushMany(times(500, () => 'x'.repeat(1000)));
     const { paused, resume } = pauseConversions(t);
     const queries = t.capture(StackMachine.prototype, 'query', Reflect.get(StackMachine.prototype, 'query'));
     const replies = new RespClient(port).say(...times(8, () => `LRANGE s ${range}`));
@@ -223,11 +215,7 @@ t.test('pipelined pops with a count wait for the reply to the previous one', asy
 t.test('a closing server waits for a client that reads its popped values late', async (t) => {
   const { node, server, port } = await serveOneNode(t, { limits });
   const local = Client.local(node, { timeoutMs: 60_000 });
-  for (let i = 0; i < 5; i++)
-    await local.pushMany(
-      's',
-      times(3000, () => 'x'.repeat(1000)),
-    );
+  for (let i = 0; i < 5; i++) await local.stack('s').pushMany(times(3000, () => 'x'.repeat(1000)));
   const client = new RespClient(port);
   let bytes = 0;
   client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
@@ -251,7 +239,7 @@ t.test('a closing server waits for a client that reads its popped values late', 
 t.test('the node answers others between the slices of a reply', async (t) => {
   const { node, port } = await serveOneNode(t, { limits });
   const events = times(100_000, event);
-  await Client.local(node, { timeoutMs: 60_000 }).pushMany('s', events);
+  await Client.local(node, { timeoutMs: 60_000 }).stack('s').pushMany(events);
   const slices = t.capture(
     ListCursor.prototype,
     'writeSlice',

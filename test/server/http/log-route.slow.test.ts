@@ -120,8 +120,8 @@ t.test('log summarizes a batch, and --commands lists its commands', async (t) =>
   const leader = await single.leader();
   await using open = await startServer({ node: leader, listen: { port: 0 } });
   await using client = Client.local(leader);
-  await client.push('s', 'opens the session');
-  await Promise.all(['a', 'b', 'c'].map((value) => client.push('s', value)));
+  await client.stack('s').push('opens the session');
+  await Promise.all(['a', 'b', 'c'].map((value) => client.stack('s').push(value)));
   const log = async (...flags: string[]): Promise<string> =>
     (await cordwood(['log', ...flags, '--addr', open.address, '--timeout', '60s'])).stdout;
   t.match(await log(), /^ +\d+ +1A +3 commands: push s a; push s b; push s c$/m);

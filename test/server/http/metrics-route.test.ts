@@ -50,9 +50,9 @@ t.test('the metrics of a node and its server have the format of Prometheus', asy
 
   const client = await Client.connect({ addresses: [server.address] });
   t.teardown(() => client.close());
-  for (let i = 0; i < 10; i++) await client.push('a', i);
-  await client.pop('a');
-  await client.top('a');
+  for (let i = 0; i < 10; i++) await client.stack('a').push(i);
+  await client.stack('a').pop();
+  await client.stack('a').top();
   t.equal((await fetch(`${url}/sPop`, { method: 'POST', body: 'nothing' })).status, 404);
   t.equal((await fetch(`${url}/sPop/what/ever`, { method: 'PATCH' })).status, 404);
   leader.snapshot();

@@ -118,7 +118,7 @@ async function open(
   const server = await startServer({ node, listen: { port: 0 }, limits: { closeGraceMs: 500, ...limits } });
   t.teardown(() => server.close());
   const client = await Client.connect({ addresses: [server.address], preferLeader: false });
-  await client.push('large', 'x'.repeat(MIB));
+  await client.stack('large').push('x'.repeat(MIB));
   await client.close();
   await until('the end of that client', () => server.connections.total === 0);
   const { output } = (server as unknown as ServerState).memory;
@@ -190,7 +190,7 @@ class StuckConnection extends Duplex {
 t.test('replies that were all requested at once are counted before they are kept', async (t) => {
   const node = new FakeNode();
   const setUp = Client.local(node, {});
-  await setUp.push('large', 'x'.repeat(MIB));
+  await setUp.stack('large').push('x'.repeat(MIB));
   await setUp.close();
   const limits = { stallTimeoutMs: FOR_EVER_MS, maxTotalOutputBytes: 4.5 * MIB, closeGraceMs: 100 };
   const log = new ServerLog(undefined);

@@ -22,8 +22,8 @@ function holdPopped({ pops }: RequestMemory, stack: string): () => void {
 
 t.test('pops of large values wait while clients have yet to read many', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  await client.pushMany('s', ['a', 'b', 'c', 'd', 'e']);
-  await client.push('h', 'x');
+  await client.stack('s').pushMany(['a', 'b', 'c', 'd', 'e']);
+  await client.stack('h').push('x');
   const release = holdPopped(memory, 's');
   memory.pops.note('h', MIB);
   const [left, leftHttp] = [new RespClient(port), new RespClient(port)];
@@ -42,11 +42,11 @@ t.test('pops of large values wait while clients have yet to read many', async (t
     ':1 $1 x',
     'other stacks do not wait',
   );
-  t.equal(await client.size('s'), 5);
+  t.equal(await client.stack('s').size(), 5);
   release();
   t.equal(await resp, '$1 e :5', 'the pipeline keeps its order');
   t.equal((await http).text, 'x\n');
-  t.equal(await client.size('s'), 5, 'those who left have popped nothing');
+  t.equal(await client.stack('s').size(), 5, 'those who left have popped nothing');
 });
 
 t.test('a pop that waits for memory is refused at its timeout, and at a stop', async (t) => {
@@ -60,18 +60,18 @@ t.test('a pop that waits for memory is refused at its timeout, and at a stop', a
   t.ok(next?.isWaiting, 'refusals do not make the values count as small');
   next?.release();
   release();
-  await impatient.client.push('s', 'a');
+  await impatient.client.stack('s').push('a');
   t.equal(await blocking, '*2 $1 s $1 a', 'a blocking pop has its own timeout');
 
   const { node, server, port, client, memory } = await serveSmallNode(t);
-  await client.push('s', 'a');
+  await client.stack('s').push('a');
   t.teardown(holdPopped(memory, 's'));
   const [resp, http] = [new RespClient(port).say('LPOP s'), ask(port, '/sPop', { body: 's' })];
   await until('two pops to wait', () => memory.waiting === 2);
   await server.close();
   t.match(await resp, /^-BUSY .*\(not_applied\)/);
   t.equal((await http).status, 503);
-  t.equal(await Client.local(node).size('s'), 1);
+  t.equal(await Client.local(node).stack('s').size(), 1);
 });
 
 t.test('few pops start together while values are large, and all while they are small', async (t) => {
@@ -97,11 +97,11 @@ t.test('the first pops of large values wait over HTTP and RESP, but not in the l
   const { server, port, client, memory } = await serveSmallNode(t);
   const tenant = await Client.connect({ addresses: [server.address], timeoutMs: 60_000, namespace: 'a' });
   t.teardown(() => tenant.close());
-  for (let n = 0; n < 3; n++) await client.push('s', large(n));
+  for (let n = 0; n < 3; n++) await client.stack('s').push(large(n));
   await client.queue('q').push(large(3));
   await client.queue('ranked').push(large(4), { priority: 1 });
-  await tenant.push('t', large(5));
-  await client.push('small', 'x');
+  await tenant.stack('t').push(large(5));
+  await client.stack('small').push('x');
   const { release } = memory.pops.keep(64 * MIB);
   const post = (path: string): Promise<string> =>
     ask(port, path, { method: 'POST' }).then(({ text }) => text);
@@ -119,9 +119,9 @@ t.test('the first pops of large values wait over HTTP and RESP, but not in the l
     await until(`${values.length} pops to wait`, () => memory.waiting === values.length);
   }
   t.equal(await new RespClient(port).say('LPOP small'), '$1 x', 'small values do not wait');
-  await client.push('s', large(6));
-  t.ok((await client.pop('s')) === large(6), 'the library does not wait');
-  t.strictSame([await client.size('s'), await tenant.size('t')], [3, 1]);
+  await client.stack('s').push(large(6));
+  t.ok((await client.stack('s').pop()) === large(6), 'the library does not wait');
+  t.strictSame([await client.stack('s').size(), await tenant.stack('t').size()], [3, 1]);
   release();
   const numbers = (await Promise.all(values)).map((value) => /(\d)\.{299999}/.exec(value)?.[1]);
   t.equal(numbers.toSorted().join(''), '012345');
@@ -130,7 +130,7 @@ t.test('the first pops of large values wait over HTTP and RESP, but not in the l
 
 t.test('moves of large values wait like pops, and move each value once', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  for (let n = 0; n < 4; n++) await client.push('s', large(n));
+  for (let n = 0; n < 4; n++) await client.stack('s').push(large(n));
   await client.stack('s').move('s');
   const { release } = memory.pops.keep(64 * MIB);
   const post = (query: string): Promise<string> =>
@@ -141,12 +141,20 @@ t.test('moves of large values wait like pops, and move each value once', async (
     post(''),
     post('&waitMs=60000'),
   ]);
-  await until('all to wait', async () => memory.waiting === 4 || (await client.size('s').catch(() => 0)) < 4);
+  await until(
+    'all to wait',
+    async () =>
+      memory.waiting === 4 ||
+      (await client
+        .stack('s')
+        .size()
+        .catch(() => 0)) < 4,
+  );
   t.equal(memory.waiting, 4);
   release();
   const numbers = (await moves).map((value) => /(\d)\.{299999}/.exec(value)?.[1]);
   t.equal(numbers.toSorted().join(''), '0123');
-  t.equal(await client.size('taken'), 4);
+  t.equal(await client.stack('taken').size(), 4);
 });
 
 t.test('an acknowledgement does not wait behind a take that waits for memory', async (t) => {
@@ -164,7 +172,7 @@ t.test('an acknowledgement does not wait behind a take that waits for memory', a
 for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
   t.test(`${urgent} does not wait behind several moves that wait for memory`, async (t) => {
     const { port, client, memory } = await serveSmallNode(t);
-    for (let n = 0; n < 5; n++) await client.push('s', large(n));
+    for (let n = 0; n < 5; n++) await client.stack('s').push(large(n));
     await client.stack('s').move('s');
     const worker = new RespClient(port);
     await worker.say('locks acquire leader app --ttl 1h', 'LPUSH taken x');
@@ -173,19 +181,19 @@ for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
     const moves = [0, 1, 2].map((n) => `LMOVE s own/${n} LEFT LEFT`);
     worker.socket.write([...moves, 'LLEN s', 'no such command', ''].join('\r\n'));
     await until('the first move to wait', () => memory.waiting === 1);
-    t.equal(await client.size('s'), 5, 'other commands behind it are no reason to hurry');
+    t.equal(await client.stack('s').size(), 5, 'other commands behind it are no reason to hurry');
     worker.socket.write(`${urgent}\r\nLPOP s\r\nLPOP s\r\n`);
     await until(
       'the pop behind it to wait',
-      async () => (await client.size('s')) === 2 && memory.waiting === 1,
+      async () => (await client.stack('s').size()) === 2 && memory.waiting === 1,
     );
-    t.equal(await client.size('s'), 2);
+    t.equal(await client.stack('s').size(), 2);
     release();
   });
 
 t.test('pops that have skipped the line do not delay those in it', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  await client.push('s', large(0));
+  await client.stack('s').push(large(0));
   const [running, skipping] = [0, 1].map(() => memory.pops.turn('jobs', false, () => 64 * MIB)!);
   t.teardown(skipping!.release);
   const bystander = new RespClient(port).say('LPOP s');
@@ -220,7 +228,7 @@ t.test('of a crowd of workers, only some skip the line, and the others keep thei
 for (const protocol of ['RESP', 'HTTP'])
   t.test(`the turn of a pop ends with its conversion, ${protocol}`, async (t) => {
     const { port, client, memory } = await serveSmallNode(t);
-    await client.push('s', { text: large(0) });
+    await client.stack('s').push({ text: large(0) });
     const { conversions, pops } = memory;
     const run = conversions.run.bind(conversions);
     const starts: (() => void)[] = [];
@@ -241,7 +249,7 @@ for (const protocol of ['RESP', 'HTTP'])
 
 t.test('the wait for memory counts towards the wait for a value', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  await client.create('s');
+  await client.stack('s').create();
   const release = holdPopped(memory, 's');
   const polls = Promise.all([
     new RespClient(port).say('BLPOP s 0.2'),
@@ -261,16 +269,13 @@ t.test('the wait for memory counts towards the wait for a value', async (t) => {
 
 t.test('blocking pops that find the stack emptied by others keep no memory', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  await client.push('s', 'x'.repeat(3_000_000));
+  await client.stack('s').push('x'.repeat(3_000_000));
   const { release } = memory.pops.keep(64 * MIB);
   const consumers = Array.from({ length: 30 }, () => new RespClient(port));
   const replies = Promise.all(consumers.map((consumer) => consumer.say('BLPOP s 0')));
   await until('all to wait', () => memory.waiting === 30);
   release();
   await until('the memory to be free', () => isFree(memory));
-  await client.pushMany(
-    's',
-    Array.from({ length: 29 }, () => 'y'),
-  );
+  await client.stack('s').pushMany(Array.from({ length: 29 }, () => 'y'));
   t.equal((await replies).filter((reply) => reply === '*2 $1 s $1 y').length, 29);
 });

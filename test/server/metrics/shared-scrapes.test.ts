@@ -24,7 +24,7 @@ t.test('concurrent scrapes share renderings, and none is older than its request'
 
   for (let stacks = 1; stacks <= 5; stacks++) {
     const earlier = ask(port, '/metrics');
-    await client.push(`stack ${stacks}`, 1);
+    await client.stack(`stack ${stacks}`).push(1);
     t.match((await ask(port, '/metrics')).text, `\ncordwood_machine_stacks ${stacks}\n`);
     await earlier;
   }

@@ -44,7 +44,7 @@ t.test('StatsD gets the same metrics as Prometheus', async (t) => {
   const server = await startServer({ node, listen: { port: 0 }, statsd });
   t.teardown(() => server.close());
   const client = await Client.connect({ addresses: [server.address] });
-  await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.push('a', i)));
+  await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.stack('a').push(i)));
   const flushes = daemon.counters.get('cordwood.up') ?? 0;
   await until('more flushes', () => daemon.counters.get('cordwood.up')! > flushes + 2);
   t.equal(daemon.counters.get('cordwood.machine_push_total'), 1_000);

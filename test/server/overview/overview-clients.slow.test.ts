@@ -20,7 +20,7 @@ t.test('the overview shows clients by name, failed logins and reloads', async (t
   const headers = { authorization: `Bearer ${token}` };
   const untilSo = (what: string, isSo: (overview: Overview) => boolean): Promise<Overview> =>
     until(what, async () => {
-      await client.push('orders', 1);
+      await client.stack('orders').push(1);
       const overview = JSON.parse((await ask(server.port, '/v1/overview', { headers })).text) as Overview;
       return isSo(overview) ? overview : null;
     });

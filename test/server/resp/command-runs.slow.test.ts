@@ -55,7 +55,7 @@ async function serve(t: Test, values: readonly unknown[], options: Partial<Serve
   t.teardown(() => local.close());
   // This activates moves, and pops that drop an emptied stack.
   await local.stack('s').trim(0);
-  await Promise.all(values.map((value) => local.push('s', value)));
+  await Promise.all(values.map((value) => local.stack('s').push(value)));
   const server = await startServer({ node, listen: { port: 0 }, ...options });
   t.teardown(() => closeServer(server));
   return { holding, gate, commands, local, server, open: () => connect(t, server.port) };
@@ -161,7 +161,7 @@ for (const [bytes, lost] of [
       holding.release();
       // This follows the pops in the same session.
       await open().say('LPUSH session 2');
-      return local.size('s');
+      return local.stack('s').size();
     });
     t.equal(size, 50 - lost);
   });
@@ -203,10 +203,10 @@ t.test('pops behind a missing reply stop at the same number of replies', async (
       },
     );
     const replies = redis.say('LPUSH other 1', ...pops(1100));
-    await until('the pops', async () => (await local.size('s')) <= 1100 - 1023);
+    await until('the pops', async () => (await local.stack('s').size()) <= 1100 - 1023);
     // Further pops would have left before this.
     await open().say('LPOP other', 'LPOP other');
-    const size = await local.size('s');
+    const size = await local.stack('s').size();
     resolve();
     delayed.restore();
     t.strictSame(valuesIn(await replies), newest(1100));
@@ -254,7 +254,11 @@ for (const isAudited of [false, true])
           const key = `${name} ${action} ${outcome}`;
           if (action === 'pop' || action === 'request') popsBy[key] = (popsBy[key] ?? 0) + count;
         }
-        return { replies: replies.match(/-NO[A-Z]+|\+OK|<\d+>|\$-1/g), size: await local.size('s'), popsBy };
+        return {
+          replies: replies.match(/-NO[A-Z]+|\+OK|<\d+>|\$-1/g),
+          size: await local.stack('s').size(),
+          popsBy,
+        };
       });
       const refused = times(5, () => '-NOPERM');
       const byLogin = [refused, newest(20, 5), times(5, () => '$-1'), refused];
@@ -286,7 +290,7 @@ t.test('runs at a follower deliver each value once and in order when the leader 
   const leader = await cluster.settled();
   const node = cluster.nodes.find(({ id }) => id !== leader.id)!;
   await using local = Client.local(node, { timeoutMs: 60_000 });
-  await local.pushMany('s', times(3000, valueOf));
+  await local.stack('s').pushMany(times(3000, valueOf));
   const server = await startServer({ node, listen: { port: 0 } });
   t.teardown(() => closeServer(server));
   const redis = connect(t, server.port);

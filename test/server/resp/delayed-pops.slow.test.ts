@@ -33,7 +33,7 @@ async function delayTakes(t: Test) {
     },
   });
   await using local = Client.local(holding.real);
-  for (const name of TAKES.keys()) await local.pushMany(String(name), ['a', 'b', 'c']);
+  for (const name of TAKES.keys()) await local.stack(String(name)).pushMany(['a', 'b', 'c']);
   await local.queue('jobs').push('job');
   // This activates moves.
   await local.stack('0').trim(3);

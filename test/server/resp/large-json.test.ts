@@ -31,20 +31,20 @@ t.test('large JSON is converted by another thread, and keeps its place in the pi
   );
   await until('the conversion', () => waitingJsonBytes() > 0);
   t.equal(await replies, ':1 :4 :5 :5');
-  t.strictSame(await client.popMany('order', 5), ['last', large, 7, large, 'first']);
+  t.strictSame(await client.stack('order').popMany(5), ['last', large, 7, large, 'first']);
 });
 
 t.test('many small values, keys and mistakes work as in a small command', async (t) => {
   const words = large.map((item) => JSON.stringify(item));
   const keyed = encode('push', '--json-value', '--key', 'once', 'many', ...words);
   t.equal(await resp.say(keyed, keyed), ':10000 :10000');
-  t.strictSame(await client.popMany('many', 10_000), [...large].reverse());
+  t.strictSame(await client.stack('many').popMany(10_000), [...large].reverse());
   t.match(
     await resp.say(encode('push', '--json-value', 'many', json, '{')),
     /^-MALFORMED the value is not JSON/,
   );
   t.match(await resp.say(encode('map', 'put', '--json-value', 'many', json)), /^-MALFORMED usage/);
-  t.equal(await client.size('many'), 0);
+  t.equal(await client.stack('many').size(), 0);
 });
 
 t.test('a large value among other columns has the same text as a small one', async (t) => {

@@ -50,7 +50,7 @@ t.test('typed lines', async (t) => {
 t.test('the body of a request from a web page does not run', async (t) => {
   for (const head of ['push /page x HTTP/1.1\r\n', 'ping\r\nHost: a\r\n'])
     t.match(await typed(port, `${head}\r\npush page 1\r\n`), /HTTP request[^\n]*\n$/);
-  t.strictSame([await local.exists('page'), await local.exists('/page')], [false, false]);
+  t.strictSame([await local.stack('page').exists(), await local.stack('/page').exists()], [false, false]);
 });
 
 t.test('every operation is a command', async (t) => {
@@ -82,7 +82,7 @@ t.test('replies are numbers, values, lists or records', async (t) => {
     await client.say('SET a', 'GET a', 'HDEL a', 'KEYS a', 'INCR a', 'XREAD a', 'SADD a'),
     /^(-ERR [^;]+; use [^;]+;[^-]+){7}$/,
   );
-  await local.push('r', { a: [1] });
+  await local.stack('r').push({ a: [1] });
   t.equal(await client.say('pop r'), '$9 {"a":[1]}');
 });
 
@@ -90,7 +90,7 @@ t.test('values arrive as text or bytes, on the fast path and beside it', async (
   const values = ['', 'größe', '--key', 'x'.repeat(200), 'y'.repeat(100_000), Buffer.of(0xff, 0, 13, 10)];
   for (const name of ['v', 'vä', '--v']) {
     await open(t).say(...values.map((value) => encode('LPUSH', name, value)));
-    const stored = await local.popMany(name, 10);
+    const stored = await local.stack(name).popMany(10);
     t.strictSame(
       stored.map((one) => (typeof one === 'string' ? one : Buffer.from(one as Uint8Array))),
       values.toReversed(),
@@ -120,7 +120,7 @@ t.test('Redis commands on stacks', async (t) => {
     t.equal(await client.say('LPUSH l a', `BLPOP l ${seconds}`), ':1 *2 $1 l $1 a', seconds);
   for (const wrong of ['BLPOP l -1', 'BLPOP l soon', 'LPOP l -1', 'LPOP', 'LLEN'])
     t.match(await client.say(wrong), /^-MALFORMED/);
-  for (let i = 0; i < 5; i++) await local.push('l', 'x'.repeat(600_000));
+  for (let i = 0; i < 5; i++) await local.stack('l').push('x'.repeat(600_000));
   t.match((await client.say('LPOP l 4')).slice(0, 20), /^\*4 /, 'a count is more than one pop can return');
   t.match(await client.say('LLEN l', 'INFO'), /^:1 .* redis_version:\d+\.\d+\.\d+ /);
 });
@@ -156,12 +156,12 @@ t.test('a waiting pop gets the next value, and loses none with its connection', 
   reset.socket.resetAndDestroy();
   await ended.closed;
   t.match(ended.text, /^-ABORTED .*\(not_applied\)\r\n$/);
-  await local.push('w', 'v');
+  await local.stack('w').push('v');
   t.equal(await stays.say(), '*2 $1 w $1 v');
 });
 
 t.test('a value that is taken while its client leaves goes back', async (t) => {
-  await local.push('g', 'v');
+  await local.stack('g').push('v');
   for (let turns = 0; turns < 30; turns++) {
     const client = open(t);
     await client.say();
@@ -169,8 +169,8 @@ t.test('a value that is taken while its client leaves goes back', async (t) => {
     for (let i = 0; i < turns; i++) await new Promise(setImmediate);
     client.socket.end();
     await client.closed;
-    if (client.text.startsWith('*2')) await local.push('g', 'v');
-    t.equal(await local.size('g'), 1);
+    if (client.text.startsWith('*2')) await local.stack('g').push('v');
+    t.equal(await local.stack('g').size(), 1);
   }
 });
 
@@ -178,7 +178,8 @@ t.test('pipelined pops keep their order when their responses fill the session', 
   const numbers = Array.from({ length: 48 }, (_, i) => i);
   const redis = new Redis(port, '127.0.0.1');
   t.teardown(() => redis.disconnect());
-  for (const i of numbers.toReversed()) await local.push('full', Buffer.alloc(i < 12 ? 2 << 20 : 20_000, i));
+  for (const i of numbers.toReversed())
+    await local.stack('full').push(Buffer.alloc(i < 12 ? 2 << 20 : 20_000, i));
   await redis.ping();
   // The first pop gets a log entry of its own, so its reply makes room for a further pop before any refusal has arrived.
   const first = redis.lpopBuffer('full');
@@ -206,12 +207,12 @@ t.test('a server that closes ends the waits', async (t) => {
 t.test('a client that does not read its replies is not served', async (t) => {
   const server = await startServer({ node, listen: { port: 0 }, limits: { pauseOutputBytes: 1 << 20 } });
   t.teardown(() => server.close());
-  await local.push('big', 'x'.repeat(200_000));
+  await local.stack('big').push('x'.repeat(200_000));
   const client = open(t, server.port);
   client.socket.pause();
   client.socket.write(`${'top big\n'.repeat(400)}push after 1\n`);
-  for (let i = 0; i < 50; i++) await local.top('big');
-  t.equal(await local.exists('after'), false);
+  for (let i = 0; i < 50; i++) await local.stack('big').top();
+  t.equal(await local.stack('after').exists(), false);
   let bytes = 0;
   client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
   client.socket.resume();
@@ -244,7 +245,7 @@ t.test('tokens, rights and the audit log', async (t) => {
   file.users['writer']!.rights = ['read'];
   file.write();
   await server.reload();
-  await local.push('lost', 1);
+  await local.stack('lost').push(1);
   t.match(await waiter.say('LLEN lost'), /^-NOPERM .* :1$/, 'a wait ends with the right');
   delete file.users['writer'];
   file.write();
@@ -268,7 +269,12 @@ t.test('a rate slows a client down', async (t) => {
   await until('the limit', async () =>
     limited.test(await (await fetch(`http://${server.address}/metrics`)).text()),
   );
-  t.ok((await local.size('rate').catch(() => 0)) < 2000);
+  t.ok(
+    (await local
+      .stack('rate')
+      .size()
+      .catch(() => 0)) < 2000,
+  );
   client.socket.resetAndDestroy();
 });
 

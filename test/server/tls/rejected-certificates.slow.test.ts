@@ -62,9 +62,9 @@ t.test('with an expired certificate, a connection can only log in', async (t) =>
   await t.rejects(connect(userCertificate('shop', authority, -2)), { message: /is valid only from/ });
 
   await using withToken = await connect(expired, { token });
-  t.equal(await withToken.push('s', 1), 1);
+  t.equal(await withToken.stack('s').push(1), 1);
   await using valid = await connect(userCertificate('shop'));
-  t.equal(await valid.size('s'), 1, 'the token leads to the same namespace');
+  t.equal(await valid.stack('s').size(), 1, 'the token leads to the same namespace');
 
   const open = await encrypted(port, expired);
   const statusOf = async (request: string): Promise<string> =>
@@ -87,7 +87,7 @@ t.test('a certificate that never named a user of this cluster remains anonymous'
   ];
   for (const [i, own] of others.entries()) {
     await using client = await connect(own);
-    t.equal(await client.push('s', 1), i + 1);
+    t.equal(await client.stack('s').push(1), i + 1);
   }
 });
 
@@ -98,7 +98,7 @@ t.test('the connections of a retired CA end, and no others', async (t) => {
   await using retired = await connect(outdated);
   await using current = await connect(userCertificate('shop'));
   await using withToken = await connect(outdated, { token });
-  for (const client of [retired, current, withToken]) await client.push('s', 1);
+  for (const client of [retired, current, withToken]) await client.stack('s').push(1);
   const [http, resp, unused, kept] = [
     await encrypted(port, outdated),
     await encrypted(port, outdated),
@@ -115,13 +115,13 @@ t.test('the connections of a retired CA end, and no others', async (t) => {
   const reason = /the certificate of shop comes from a CA that has been removed/;
   t.match(await answerOf(unused, push(LAST)), reason, 'its handshake was before the reload');
   await until('the connections have ended', () => http.destroyed && resp.destroyed);
-  await t.rejects(retired.push('s', 1, { timeoutMs: 1_000 }), {
+  await t.rejects(retired.stack('s').push(1, { timeoutMs: 1_000 }), {
     code: 'UNAUTHENTICATED',
     outcome: 'not_applied',
   });
   await t.rejects(connect(outdated), { code: 'UNAUTHENTICATED', message: reason }, 'it is not anonymous');
-  t.equal(await current.push('s', 1), 7);
-  t.equal(await withToken.push('s', 1), 8);
+  t.equal(await current.stack('s').push(1), 7);
+  t.equal(await withToken.stack('s').push(1), 8);
   t.equal(await answerOf(kept, 'LPUSH s 1\r\n'), ':9\r\n');
   kept.destroy();
 });
@@ -133,13 +133,13 @@ t.test('a client whose files were renewed in time loses no call with its old con
   const options = { addresses: [server.address], tls: { certs: own }, timeoutMs: PATIENCE_MS };
   await using consumer = await Client.connect(options);
   await using producer = await Client.connect(options);
-  await consumer.create('awaited');
-  const waiting = consumer.pop('awaited', { waitMs: PATIENCE_MS });
+  await consumer.stack('awaited').create();
+  const waiting = consumer.stack('awaited').pop({ waitMs: PATIENCE_MS });
   waiting.catch(() => undefined);
   await until('the pop waits', () => node.metrics().takers === 1);
   let [pushed, isDone] = [0, false];
   const load = Array.from({ length: 8 }, async () => {
-    for (; !isDone; pushed++) await producer.push('s', 1);
+    for (; !isDone; pushed++) await producer.stack('s').push(1);
   });
   writeCertificates(own, userCertificate('shop'));
   writeCertificates(certs, nodeCertificate());
@@ -148,8 +148,8 @@ t.test('a client whose files were renewed in time loses no call with its old con
   await Promise.race([...load, until('the load continues', () => pushed > before + 100)]);
   isDone = true;
   await Promise.all(load);
-  t.equal(await producer.size('s'), pushed);
-  await producer.push('awaited', 'value');
+  t.equal(await producer.stack('s').size(), pushed);
+  await producer.stack('awaited').push('value');
   t.equal(await waiting, 'value');
 });
 
@@ -173,7 +173,7 @@ t.test(
     await server.reload();
     t.equal(await pushed(), ':2\r\n');
     await using client = await connect(chain);
-    t.equal(await client.push('s', 1), 3);
+    t.equal(await client.stack('s').push(1), 3);
 
     writeCertificates(certs, nodeCertificate());
     await server.reload();

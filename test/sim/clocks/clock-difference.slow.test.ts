@@ -60,12 +60,12 @@ for (const hours of [-25, 25]) {
     const next = await cluster.follower(hours * HOUR_MS);
     next.start();
     await simulation.run(1000);
-    t.equal(await cluster.simulation.settle(idle.push('jobs', 1)), 1);
-    t.equal(await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })), 1);
+    t.equal(await cluster.simulation.settle(idle.stack('jobs').push(1)), 1);
+    t.equal(await cluster.simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })), 1);
 
     await cluster.lead(next);
     t.equal(
-      await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })),
+      await cluster.simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })),
       1,
       'the key is remembered',
     );
@@ -77,7 +77,7 @@ for (const hours of [-25, 25]) {
 t.test('sessions and keys survive a leader that has just started, with a clock 25 h ahead', async (t) => {
   const cluster = new Cluster();
   const client = cluster.simulation.client();
-  t.equal(await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })), 1);
+  t.equal(await cluster.simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })), 1);
   await cluster.simulation.run(1000);
   const next = await cluster.follower(25 * HOUR_MS);
   next.start();
@@ -85,7 +85,7 @@ t.test('sessions and keys survive a leader that has just started, with a clock 2
   await cluster.simulation.run(1000);
   await cluster.lead(next);
   t.equal(
-    await cluster.simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })),
+    await cluster.simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })),
     1,
     'the key is remembered',
   );
@@ -99,8 +99,8 @@ t.test("the cluster's clock does not go back if a leader has all its data from a
   const client = simulation.client();
   const next = await cluster.follower(-25 * HOUR_MS);
   await simulation.run(3000);
-  await cluster.simulation.settle(client.push('jobs', 'x'.repeat(40_000)));
-  for (let i = 2; i < 5; i++) await cluster.simulation.settle(client.push('jobs', i));
+  await cluster.simulation.settle(client.stack('jobs').push('x'.repeat(40_000)));
+  for (let i = 2; i < 5; i++) await cluster.simulation.settle(client.stack('jobs').push(i));
   simulation.leader!.raft!.snapshot();
   await simulation.run(500);
   next.start();
@@ -113,7 +113,7 @@ t.test("the cluster's clock does not go back if a leader has all its data from a
   t.equal(next.raft!.status().firstIndex, leader!.core.lastIndex + 1);
 
   await cluster.lead(next);
-  await cluster.simulation.settle(client.push('jobs', 5));
+  await cluster.simulation.settle(client.stack('jobs').push(5));
   const times = cluster.times[leader!.id]!;
   t.strictSame(times, times.toSorted(), 'no command runs before the one before it');
   await client.close();

@@ -10,24 +10,24 @@ for (const hours of [-25, -2, 2, 25]) {
     const simulation = await SimulatedCluster.start({ machine: stacksOnly, callLimitMs: 5000 });
     const leader = simulation.leader!;
     const client = simulation.client();
-    t.equal(await simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })), 1);
-    t.equal(await simulation.settle(client.push('jobs', 1)), 1);
+    t.equal(await simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })), 1);
+    t.equal(await simulation.settle(client.stack('jobs').push(1)), 1);
 
     leader.jumpWallClock(hours * HOUR_MS);
     await simulation.run(1000);
-    t.equal(await simulation.settle(client.push('other', 1)), 1, 'time goes on');
+    t.equal(await simulation.settle(client.stack('other').push(1)), 1, 'time goes on');
     t.equal(
-      await simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })),
+      await simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })),
       1,
       'the key is remembered',
     );
-    t.equal(await simulation.settle(client.push('jobs', 2)), 2, 'and so is the session');
+    t.equal(await simulation.settle(client.stack('jobs').push(2)), 2, 'and so is the session');
     t.equal(simulation.leader, leader, 'and it leads on');
 
     leader.crash(false);
     await simulation.untilLeader();
-    t.equal(await simulation.settle(client.push('once', 1, { idempotencyKey: 'k' })), 1);
-    t.equal(await simulation.settle(client.push('jobs', 3)), 3);
+    t.equal(await simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })), 1);
+    t.equal(await simulation.settle(client.stack('jobs').push(3)), 3);
     await client.close();
   });
 }

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '../../support/tap.ts';
-import * as sound from '../../../lib/testing/cores/core-chaos.ts';
+import * as sound from '../cores/core-chaos.ts';
 import { root } from '../../support/root.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { loadChanged } from '../support/changed-sources.ts';

@@ -16,7 +16,10 @@ export async function damagedVoter(seed: number): Promise<void> {
   const push = async (count: number): Promise<void> => {
     for (let i = 0; i < count; i++) {
       let isDone = false;
-      void client.push('s', i).then(() => (isDone = true));
+      void client
+        .stack('s')
+        .push(i)
+        .then(() => (isDone = true));
       await simulation.until('a push', () => isDone, 30_000);
     }
   };

@@ -1,7 +1,7 @@
 // @shares-process
 // MIT 6.5840, lab 3D: snapshots. Own words, own core.
 import t from '../../support/tap.ts';
-import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
+import type { CoreNode } from '../cores/core-node.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 import { Lab, unreliable } from '../support/lab.ts';
 

@@ -19,7 +19,7 @@ async function callerAt(
   node: SimNode,
 ): Promise<(operation: Operation, fields?: Fields) => ReturnType<typeof runOperation>> {
   const client = run.clientOf(node, TIMEOUT_MS);
-  await run.finish(client.push('session', 1));
+  await run.finish(client.stack('session').push(1));
   const call = { timeoutMs: TIMEOUT_MS, isAnswerDelayed: () => node.raft!.isAwaitingTransfer };
   return (operation, fields) => runOperation(client, { operation, fields: { name: 's', ...fields } }, call);
 }
@@ -28,7 +28,7 @@ t.test('a follower waits for popped values while they arrive', async (t) => {
   const run = await LinkRun.start({ seed: 1, nodes: 3 });
   const follower = run.followers[0]!;
   const call = await callerAt(run, follower);
-  await run.finish(run.clientOf(run.leader).pushMany('s', ['moved', 'small', LARGE]));
+  await run.finish(run.clientOf(run.leader).stack('s').pushMany(['moved', 'small', LARGE]));
   await run.simulation.run(1000);
   t.notOk(follower.raft!.isAwaitingTransfer);
   run.impair([run.leader], [follower], NARROW);

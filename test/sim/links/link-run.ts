@@ -74,7 +74,8 @@ export class LinkRun {
   /** Starts the push of a value that needs full-sized packets. */
   pushLarge(node: SimNode, bytes = 2000): void {
     this.clientOf(node)
-      .push('ballast', new Uint8Array(bytes))
+      .stack('ballast')
+      .push(new Uint8Array(bytes))
       .catch(() => undefined);
   }
 
@@ -96,17 +97,23 @@ export class LinkRun {
     const reads = [simulation.nowMs];
     for (let ms = 0; ms < forMs; ms += CALL_INTERVAL_MS) {
       const value = ++this.#values;
-      writer.push('s', value).then(
-        () => {
-          this.#acknowledged.push(value);
-          writes.push(simulation.nowMs);
-        },
-        () => undefined,
-      );
-      reader.size('s').then(
-        () => reads.push(simulation.nowMs),
-        () => undefined,
-      );
+      writer
+        .stack('s')
+        .push(value)
+        .then(
+          () => {
+            this.#acknowledged.push(value);
+            writes.push(simulation.nowMs);
+          },
+          () => undefined,
+        );
+      reader
+        .stack('s')
+        .size()
+        .then(
+          () => reads.push(simulation.nowMs),
+          () => undefined,
+        );
       await simulation.run(CALL_INTERVAL_MS);
     }
     const gapOf = (times: number[]): number =>
@@ -140,7 +147,7 @@ export class LinkRun {
       );
       assert.ok(await this.isReady(node), `node ${node.id} is ready after the fault`);
     }
-    const stored = await this.finish(simulation.client().popMany('s', 10_000));
+    const stored = await this.finish(simulation.client().stack('s').popMany(10_000));
     assert.equal(new Set(stored).size, stored.length, 'no value is stored twice');
     assert.deepEqual(
       this.#acknowledged.filter((value) => !stored.includes(value)),

@@ -10,10 +10,15 @@ import { WRONG_MTU } from './outages.ts';
 /** Returns a function that makes one read at `node`, and resolves to its latency. */
 async function readerAt(run: LinkRun, node: SimNode): Promise<() => Promise<number>> {
   const client = run.clientOf(node, 20_000);
-  await run.finish(client.size('s'));
+  await run.finish(client.stack('s').size());
   return async () => {
     const sinceMs = run.simulation.nowMs;
-    return run.finish(client.size('s').then(() => run.simulation.nowMs - sinceMs));
+    return run.finish(
+      client
+        .stack('s')
+        .size()
+        .then(() => run.simulation.nowMs - sinceMs),
+    );
   };
 }
 

@@ -50,6 +50,8 @@ for (const seed of [19400062, 19400096])
     await run.simulation.run(run.simulation.random.between(0, 4000));
     run.impair(run.followers, [run.leader], WRONG_MTU);
     // The client's own node is cut off first. It moves to the leader just as that node steps down.
-    await t.resolves(run.finish(run.clientOf(run.followers[0]!, 5500).push('ballast', new Uint8Array(2000))));
+    await t.resolves(
+      run.finish(run.clientOf(run.followers[0]!, 5500).stack('ballast').push(new Uint8Array(2000))),
+    );
     await t.resolves(run.heal());
   });

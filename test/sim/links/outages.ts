@@ -28,7 +28,7 @@ export const outages: Readonly<Record<string, (run: LinkRun) => Promise<void>>> 
   },
   async 'the leader cannot receive full-sized packets'(run) {
     run.impair(run.followers, [run.leader], WRONG_MTU);
-    await run.finish(run.clientOf(run.followers[0]!, 6000).push('ballast', new Uint8Array(2000)));
+    await run.finish(run.clientOf(run.followers[0]!, 6000).stack('ballast').push(new Uint8Array(2000)));
     // The push can succeed while the impaired node still leads.
     const hasNewLeader = (): boolean => run.followers.some((node) => node === run.simulation.leader);
     await run.simulation.until('another node leads', hasNewLeader, 6000);
@@ -56,7 +56,7 @@ export const outages: Readonly<Record<string, (run: LinkRun) => Promise<void>>> 
       assert.ok(await run.isReady(run.followers[1]!));
     }
     // The node refuses writes, so its clients find another one.
-    await run.finish(run.clientOf(sick, 3000).push('ballast', 1));
+    await run.finish(run.clientOf(sick, 3000).stack('ballast').push(1));
     assert.equal(run.elections, 0);
   },
   'the data connection to a follower goes silent': (run) => silentConnection(run, Lane.data, true),

@@ -26,8 +26,8 @@ for (const nodes of [3, 5]) {
     for (const node of simulation.nodes) run.impair([node], simulation.nodes, NARROW);
     const client = run.clientOf(follower, 100_000);
     const beganMs = simulation.nowMs;
-    t.equal(await run.finish(client.push('large', new Uint8Array(VALUE_BYTES))), 1);
-    t.equal(((await run.finish(client.pop('large'))) as Uint8Array).length, VALUE_BYTES);
+    t.equal(await run.finish(client.stack('large').push(new Uint8Array(VALUE_BYTES))), 1);
+    t.equal(((await run.finish(client.stack('large').pop())) as Uint8Array).length, VALUE_BYTES);
     t.equal(Math.round(run.sentBytes(follower, leader) / VALUE_BYTES), 1);
     t.equal(Math.round(run.sentBytes(leader, follower) / VALUE_BYTES), 2, 'the entry and the response');
     t.ok(simulation.nowMs - beganMs < (1.5 * (nodes + 1) * VALUE_BYTES) / NARROW.bytesPerMs);
@@ -96,7 +96,7 @@ t.test('packet loss that occurs only during bursts of traffic does not depose th
   const client = run.clientOf(leader, 60_000);
   for (let burst = 0; burst < 6; burst++) {
     run.impair([leader], run.followers, { bytesPerMs: 1250, lossRate: 0.05 });
-    await run.finish(client.push('ballast', new Uint8Array(300_000)));
+    await run.finish(client.stack('ballast').push(new Uint8Array(300_000)));
     simulation.network.heal();
     await run.serve(run.followers[0]!, 1600);
   }
@@ -162,7 +162,7 @@ for (const [name, { bytes, begin }] of Object.entries(overloads))
           const client = run.clientOf(simulation.nodes[i % nodes]!, 60_000);
           const push = async (): Promise<void> => {
             const sinceMs = simulation.nowMs;
-            await client.push('load', new Uint8Array(bytes));
+            await client.stack('load').push(new Uint8Array(bytes));
             latenciesMs.push(simulation.nowMs - sinceMs);
             void push();
           };
@@ -185,7 +185,7 @@ async function withMissedSnapshot(): Promise<LinkRun> {
   const client = run.clientOf(leader);
   const value = (): Uint8Array =>
     Uint8Array.from({ length: VALUE_BYTES / 20 }, () => 256 * simulation.random.next());
-  for (let i = 0; i < 20; i++) await run.finish(client.push('large', value()));
+  for (let i = 0; i < 20; i++) await run.finish(client.stack('large').push(value()));
   await simulation.run(3000);
   return run;
 }

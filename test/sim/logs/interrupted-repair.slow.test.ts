@@ -16,8 +16,8 @@ for (const [when, bytesPerMs] of [
     const cluster = await SimulatedCluster.start({ seed: 1, machine: stacksOnly, options });
     const client = cluster.client({ timeoutMs: 30_000 });
     const values = Array.from({ length: VALUES }, (_, n) => String(n).padEnd(VALUE_BYTES, '.'));
-    for (const value of values) await cluster.settle(client.push('s', value));
-    for (let n = 0; n < 5; n++) await cluster.settle(client.push('small', n));
+    for (const value of values) await cluster.settle(client.stack('s').push(value));
+    for (let n = 0; n < 5; n++) await cluster.settle(client.stack('small').push(n));
     await cluster.run(10);
 
     const leader = cluster.leader!;
@@ -40,5 +40,5 @@ for (const [when, bytesPerMs] of [
     leader.start();
 
     await cluster.until('the repair', () => followers.every(({ core }) => !core.quarantined), 60_000);
-    for (const value of values.toReversed()) t.ok((await cluster.settle(client.pop('s'))) === value);
+    for (const value of values.toReversed()) t.ok((await cluster.settle(client.stack('s').pop())) === value);
   });

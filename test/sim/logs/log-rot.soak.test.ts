@@ -24,7 +24,7 @@ async function run(seed: number): Promise<void> {
   const load = { isOn: true, running: 3, pushed: 0 };
   const push = async (): Promise<void> => {
     while (load.isOn) {
-      await client.push('s', Buffer.alloc(below(random, 900), 'x'));
+      await client.stack('s').push(Buffer.alloc(below(random, 900), 'x'));
       load.pushed++;
       await new Promise<void>((resolve) => simulation.events.after(below(random, 20), resolve));
     }
@@ -58,7 +58,10 @@ async function run(seed: number): Promise<void> {
   load.isOn = false;
   await simulation.until('the last pushes', () => isHealed() && load.running === 0, 60_000);
   let size = -1;
-  void client.size('s').then((found) => (size = found));
+  void client
+    .stack('s')
+    .size()
+    .then((found) => (size = found));
   await simulation.until('the size', () => size >= 0, 10_000);
   assert.equal(size, load.pushed);
 }

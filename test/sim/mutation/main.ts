@@ -4,7 +4,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type * as Chaos from '../../../lib/testing/cores/core-chaos.ts';
+import type * as Chaos from '../cores/core-chaos.ts';
 import { programOptions } from '../../support/program-options.ts';
 import { root } from '../../support/root.ts';
 import { loadChanged, sourceOf } from '../support/changed-sources.ts';

@@ -68,13 +68,13 @@ type Stream = (write: (n: number) => Promise<WriteOutcome>) => Promise<void>;
 
 const interfaces = {
   remote: (cluster, stream) =>
-    onFollower(cluster, (client) => stream((n) => outcomeOf(client.push('remote', n))), {
+    onFollower(cluster, (client) => stream((n) => outcomeOf(client.stack('remote').push(n))), {
       timeoutMs: 20_000,
     }),
   local: ({ deployment, follower }, stream) =>
     deployment.inNode(follower, (node) => {
       const client = Client.local(node);
-      return stream((n) => outcomeOf(client.push('local', n)));
+      return stream((n) => outcomeOf(client.stack('local').push(n)));
     }),
   resp: ({ deployment, follower }, stream) =>
     deployment.within(deployment.newProcess().runtime, async () => {
@@ -103,7 +103,9 @@ function startStream(cluster: Cluster, name: keyof typeof interfaces, pauseMs = 
   const end = async (t: Test, from = 0): Promise<void> => {
     stopping.abort();
     await running;
-    const stored = numbersIn(await cluster.deployment.administer((client) => client.popMany(name, 10_000)));
+    const stored = numbersIn(
+      await cluster.deployment.administer((client) => client.stack(name).popMany(10_000)),
+    );
     t.doesNotThrow(() => ledger.checkOrder(name, stored, from), `${name}: in order`);
     t.doesNotThrow(() => ledger.checkEffects(name, stored), `${name}: once`);
     t.strictSame([...new Set(ledger.outcomes)], ['applied'], `${name}: no failure`);
@@ -196,12 +198,14 @@ t.test('pops between refused pushes get through in order, at the cost of one res
   withCluster({ hasAuth: true, snapshotLogBytes: 64 << 20 }, async (cluster) => {
     const { deployment, leader } = cluster;
     const values = times(500, (n) => n);
-    await deployment.administer((client) => client.pushMany('old', ['ballast', ...values]));
+    await deployment.administer((client) => client.stack('old').pushMany(['ballast', ...values]));
     deployment.auth!.quotas = { default: 1 };
     await deployment.reload();
     await deployment.sleep(1000);
     const pairs = await onFollower(cluster, (client) =>
-      Promise.all(values.map((n) => Promise.all([outcomeOf(client.push('new', n)), client.pop('old')]))),
+      Promise.all(
+        values.map((n) => Promise.all([outcomeOf(client.stack('new').push(n)), client.stack('old').pop()])),
+      ),
     );
     t.strictSame(
       pairs,
@@ -217,9 +221,9 @@ t.test('writes behind pops that fill the session keep their order', (t) => {
   t.teardown(() => Object.assign(defaultSessionLimits, { maxSessionBytes }));
   return withCluster({ snapshotLogBytes: 64 << 20 }, (cluster) =>
     onFollower(cluster, async (client) => {
-      await Promise.all(times(60, (n) => client.push('large', `${n}`.padEnd(4000))));
-      const pops = times(30, () => client.pop('large'));
-      for (; pops.length < 60; await sleep(1)) pops.push(client.pop('large'));
+      await Promise.all(times(60, (n) => client.stack('large').push(`${n}`.padEnd(4000))));
+      const pops = times(30, () => client.stack('large').pop());
+      for (; pops.length < 60; await sleep(1)) pops.push(client.stack('large').pop());
       t.strictSame(
         numbersIn(await Promise.all(pops)),
         times(60, (n) => n),
@@ -232,13 +236,13 @@ t.test('writes behind pops that fill the session keep their order', (t) => {
 t.test('the commands of an expired session move to the next one in order', (t) =>
   withCluster({}, (cluster) =>
     onFollower(cluster, async (client) => {
-      await client.create('s');
+      await client.stack('s').create();
       const [session] = cluster.leader.raft!.state.idleSessions(0, Infinity, 1);
       const bytes = frame({ kind: Kind.closeSession, session: session! });
       const sink = { out: new ByteWriter(), flush: () => undefined };
       const sizes = [];
       for (; sizes.length < 200; await sleep(1))
-        if (sizes.push(client.push('s', 0)) === 50)
+        if (sizes.push(client.stack('s').push(0)) === 50)
           void cluster.deployment.inNode(cluster.leader, async (node) =>
             node.submit(bytes, 0, bytes.length, sink),
           );
@@ -292,7 +296,7 @@ t.test('renewals and a commit pass while the client rewinds behind a delayed wri
   withCluster({ hasAuth: true }, async (cluster) => {
     await onFollower(cluster, async (client) => {
       const held = await client.lock('l').acquire({ ttlMs: 1000 });
-      await client.pushMany('old', ['ballast', 1, 2]);
+      await client.stack('old').pushMany(['ballast', 1, 2]);
       const calls: Promise<unknown>[] = [];
       setTimeout(() => {
         cluster.deployment.auth!.quotas = { default: 1 };
@@ -300,7 +304,11 @@ t.test('renewals and a commit pass while the client rewinds behind a delayed wri
       }, 100);
       const attempts = await withPriority(client, async () => {
         // The second pop returns with `notYet`, and the client then waits for the deletion, which the leader is delaying.
-        calls.push(client.pop('old'), outcomeOf(client.push('new', 0)), client.pop('old'));
+        calls.push(
+          client.stack('old').pop(),
+          outcomeOf(client.stack('new').push(0)),
+          client.stack('old').pop(),
+        );
         await sleep(1);
         calls.push(client.map('m').delete('k'));
         await sleep(1200);

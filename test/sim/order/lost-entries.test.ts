@@ -36,7 +36,7 @@ t.test('a lost entry costs a pipelining client only the writes in that entry', a
   const simulation = await SimulatedCluster.start({ nodes: 1, machine: stacksOnly, options });
   const [client, node] = [simulation.client(), simulation.leader!];
   const pushes = [];
-  for (; pushes.length < 200; await simulation.run(0.25)) pushes.push(client.push('s', 0));
+  for (; pushes.length < 200; await simulation.run(0.25)) pushes.push(client.stack('s').push(0));
   await simulation.until('all answers', () => client.outstanding === 0, 5000);
   const all = await Promise.all(pushes);
   await client.close();

@@ -20,7 +20,7 @@ for (let seed = 1; seed <= 5; seed++) {
     const pushes: Promise<number>[] = [];
     const push = async (count: number): Promise<void> => {
       for (const end = pushes.length + count; pushes.length < end;) {
-        pushes.push(client.push('a', pushes.length));
+        pushes.push(client.stack('a').push(pushes.length));
         await simulation.run(1);
       }
     };

@@ -18,7 +18,7 @@ export function orderChaos(seed: number, options: ScenarioOptions = {}): Promise
     return ledgers.get(name)!.write(async (n) => {
       const how = pick(rng, [undefined, undefined, { timeoutMs: 60 }, { idempotencyKey: `${name} ${n}` }]);
       try {
-        await client.push(name, n, how);
+        await client.stack(name).push(n, how);
         scenario.simulation.count('ordered writes');
         return 'applied';
       } catch (error) {
@@ -49,7 +49,10 @@ export function orderChaos(seed: number, options: ScenarioOptions = {}): Promise
     async last({ client }) {
       await Promise.all(
         Array.from(ledgers, async ([name, ledger]) => {
-          const [, popped] = await Promise.all([client.create(name), client.popMany(name, 10_000)]);
+          const [, popped] = await Promise.all([
+            client.stack(name).create(),
+            client.stack(name).popMany(10_000),
+          ]);
           ledger.checkOrder(`client ${name}`, numbersIn(popped));
           ledger.checkEffects(`client ${name}`, numbersIn(popped));
         }),

@@ -23,7 +23,7 @@ const pipelined: Workload = {
           const outcome = await writer.ledger.write(async (n) => {
             if (client.partCalls.level('engine') >= ORDER_LEVEL) writer.from = Math.min(writer.from, n);
             const value = `${n}`.padEnd(n % 100 === 5 && n < 1000 ? 70_000 : 0);
-            return (await program.attempt(() => client.push(program.name, value))).outcome;
+            return (await program.attempt(() => client.stack(program.name).push(value))).outcome;
           });
           if (outcome === 'applied') program.progress();
         };
@@ -36,10 +36,10 @@ const pipelined: Workload = {
       async verify(program) {
         const client = await program.connect();
         for (const [name, { ledger, from }] of writers) {
-          const stored = numbersIn((await unless('NOT_FOUND', client.popMany(name, 10_000))) ?? []);
+          const stored = numbersIn((await unless('NOT_FOUND', client.stack(name).popMany(10_000))) ?? []);
           ledger.checkOrder(name, stored, from);
           ledger.checkEffects(name, stored);
-          await unless('NOT_FOUND', client.drop(name));
+          await unless('NOT_FOUND', client.stack(name).drop());
         }
       },
     };

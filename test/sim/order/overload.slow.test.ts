@@ -21,7 +21,7 @@ t.test(
       let sent = 0;
       const loop = async (): Promise<void> => {
         for (; sent < WRITES; done++)
-          if (++sent !== (await client.push(`s${i}`, 'x'.repeat(480)))) misplaced++;
+          if (++sent !== (await client.stack(`s${i}`).push('x'.repeat(480)))) misplaced++;
       };
       for (let n = 0; n < IN_FLIGHT; n++) loop().catch((error: unknown) => simulation.fail(error as Error));
     }

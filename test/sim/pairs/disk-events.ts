@@ -172,7 +172,7 @@ export const diskEvents: readonly ClusterEvent[] = [
       const value = valueOf('the last copy');
       const part = value.subarray(0, 2000);
       await deployment.administer(async (client) => {
-        await client.push(MAP, value);
+        await client.stack(MAP).push(value);
         // Otherwise the logs could stand in for the snapshots.
         await client.admin.vacuum();
       });
@@ -190,8 +190,8 @@ export const diskEvents: readonly ClusterEvent[] = [
         await deployment.until('the starts', () => nodes.every(({ raft }) => raft !== null));
       });
       await deployment.administer(async (client) => {
-        assert.ok(value.equals((await client.pop(MAP)) as Buffer));
-        await client.drop(MAP);
+        assert.ok(value.equals((await client.stack(MAP).pop()) as Buffer));
+        await client.stack(MAP).drop();
       });
     },
   },
@@ -231,7 +231,7 @@ export const diskEvents: readonly ClusterEvent[] = [
       await deployment.ready();
       const { nodes, rng } = deployment;
       const value = valueOf('the last copy');
-      await deployment.administer((client) => client.push(MAP, value));
+      await deployment.administer((client) => client.stack(MAP).push(value));
       await withoutCaches(deployment, nodes, async () => {
         const away = pick(rng, nodes);
         deployment.kill(away);
@@ -240,7 +240,7 @@ export const diskEvents: readonly ClusterEvent[] = [
           assert.ok(rot(node, (place, store) => describePlace(store, place).includes(`stack "${MAP}"`)) > 0);
         let popped: unknown;
         const popping = deployment.administer(async (client) => {
-          popped = await client.pop(MAP, { timeoutMs: 20_000 }).catch(String);
+          popped = await client.stack(MAP).pop({ timeoutMs: 20_000 }).catch(String);
         });
         await deployment.sleep(300);
         assert.equal(popped, undefined, 'the pop waits for the member');
@@ -248,7 +248,7 @@ export const diskEvents: readonly ClusterEvent[] = [
         await popping;
         assert.ok(value.equals(popped as never));
       });
-      await deployment.administer((client) => client.drop(MAP));
+      await deployment.administer((client) => client.stack(MAP).drop());
     },
   },
   {

@@ -89,7 +89,7 @@ for (const [changes, upMs, downMs] of [
     await cluster.done([]);
     const untilMs = simulation.nowMs + upMs;
     void (async () => {
-      while (simulation.nowMs < untilMs) await client.push('z', 1);
+      while (simulation.nowMs < untilMs) await client.stack('z').push(1);
     })();
     await simulation.run(upMs);
     nodes[0]!.crash(false);

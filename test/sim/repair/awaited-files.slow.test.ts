@@ -52,6 +52,6 @@ for (const [size, end] of [
       if (end === 'allowed') disk.onCall = () => undefined;
       else disk.rename(`${path}.away`, path);
     t.equal(await cluster.one(client.map('done').get('k')), 'acknowledged');
-    await cluster.one(client.push('s', 1));
+    await cluster.one(client.stack('s').push(1));
     t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 0);
   });

@@ -25,14 +25,14 @@ t.test('a command that waits for a page restricts the node until a member has su
   const all = collectConstraints(t);
   const cluster = new DamagedCluster(3);
   const { client, simulation } = cluster;
-  await cluster.one(client.push('s', valueOf(0)));
+  await cluster.one(client.stack('s').push(valueOf(0)));
   await cluster.saveAll();
   const [away, ...others] = cluster.nodes;
   const { snapshotIndex } = others[0]!.raft!.status();
   away!.crash(true);
   await simulation.run(3000);
   for (const node of others) rot(node, (_, { content }) => content.layout === 'stacks');
-  const popped = codeOf(client.pop('s'));
+  const popped = codeOf(client.stack('s').pop());
   await simulation.run(3000);
 
   const waiting = all.filter(({ isIdle }) => !isIdle);

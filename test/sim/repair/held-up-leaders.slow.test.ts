@@ -69,9 +69,9 @@ t.test('a lost value below a lost page does not keep the snapshot from a node th
   await cluster.saveAll();
   await cluster.one(client.queue('a').take());
   for (const node of nodes) if (node !== leader) await cluster.save(node);
-  await cluster.one(client.push('next', 1));
+  await cluster.one(client.stack('next').push(1));
   restartWithout(cluster, ['a', 'b']);
-  await cluster.one(client.push('other', 1));
+  await cluster.one(client.stack('other').push(1));
 });
 
 t.test('a refusal is saved although a damaged log asks for a later snapshot', async () => {
@@ -162,5 +162,5 @@ t.test('a leader makes way for a peer that has denied a page, and returned to it
     await simulation.run(20);
   }
   HandOver.prototype.turn = handOver;
-  await cluster.one(client.push('other', 1));
+  await cluster.one(client.stack('other').push(1));
 });

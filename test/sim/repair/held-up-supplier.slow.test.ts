@@ -22,7 +22,7 @@ for (const [widens, allCrash] of [
       const { client, nodes } = cluster;
       const map = client.map('v');
       await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
-      for (const n of upTo(40)) await cluster.one(client.push('filler', valueOf(n)));
+      for (const n of upTo(40)) await cluster.one(client.stack('filler').push(valueOf(n)));
       await cluster.one(client.counter('c').add(1));
       await cluster.saveAll();
       const behind = nodes[cluster.leader.id % 3]!;
@@ -65,14 +65,14 @@ for (const [widens, allCrash] of [
 t.test('it also supplies a part of a stack', async (t) => {
   const cluster = new DamagedCluster(2);
   const { client, nodes } = cluster;
-  await cluster.one(client.push('s', valueOf(1)));
-  await cluster.one(client.push('other', valueOf(2)));
+  await cluster.one(client.stack('s').push(valueOf(1)));
+  await cluster.one(client.stack('other').push(valueOf(2)));
   await cluster.saveAll();
-  await cluster.one(client.pop('other'));
+  await cluster.one(client.stack('other').pop());
   const { leader } = cluster;
   await cluster.save(leader);
   for (const node of nodes) crashAndRot(node, valueOf(node === leader ? 1 : 2).subarray(0, 1000));
-  t.ok(valueOf(1).equals((await cluster.done([client.pop('s')]))[0] as Buffer));
+  t.ok(valueOf(1).equals((await cluster.done([client.stack('s').pop()]))[0] as Buffer));
   await cluster.healed();
 });
 
@@ -82,12 +82,12 @@ for (const voters of [[1], [1, 2]])
     const { client, nodes } = cluster;
     const learner = nodes.at(-1)!;
     await cluster.one(client.admin.set({ voters, learners: [learner.id] }));
-    await cluster.one(client.pushMany('s', upTo(4).map(valueOf)));
+    await cluster.one(client.stack('s').pushMany(upTo(4).map(valueOf)));
     await cluster.saveAll();
-    await cluster.one(client.pop('s'));
+    await cluster.one(client.stack('s').pop());
     await cluster.save(learner);
     for (const node of nodes.slice(0, -1)) crashAndRot(node, valueOf(3).subarray(0, 1000));
-    t.ok(valueOf(2).equals((await cluster.done([client.pop('s')]))[0] as Buffer));
-    t.equal(await cluster.one(client.size('s')), 2);
+    t.ok(valueOf(2).equals((await cluster.done([client.stack('s').pop()]))[0] as Buffer));
+    t.equal(await cluster.one(client.stack('s').size()), 2);
     await cluster.healed();
   });

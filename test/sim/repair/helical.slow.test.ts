@@ -25,17 +25,17 @@ async function work({ client }: DamagedCluster, group: number, goesOn: () => boo
     entries[n % KEYS] = valueOf(0, n);
     await Promise.all([
       map.put(keyOf(n % KEYS), valueOf(0, n)),
-      client.push(name, stack.at(-1)),
+      client.stack(name).push(stack.at(-1)),
       queue.push(valueOf(1, n)),
     ]);
     if (n % 2 === 0) continue;
     const job = (await queue.take({ leaseMs: 600_000 }))!;
-    found.push(job.value, await client.pop(name));
+    found.push(job.value, await client.stack(name).pop());
     expected.push(valueOf(1, n >> 1), stack.pop());
     await job.ack();
   }
   for (const n of entries.keys()) found.push(await map.get(keyOf(n)));
-  found.push(...(await client.popMany(name, 1000)));
+  found.push(...(await client.stack(name).popMany(1000)));
   return [found, [...expected, ...entries, ...stack.reverse()]];
 }
 
@@ -95,15 +95,15 @@ t.test('a node that has missed a round catches up with the snapshots of the othe
   const cluster = await new DamagedCluster(3).withValues(10);
   const { client, leader, nodes, simulation } = cluster;
   const away = nodes[leader.id % 3]!;
-  await cluster.one(client.push('s', 1));
+  await cluster.one(client.stack('s').push(1));
   await close(cluster, [away]);
-  await cluster.one(client.push('s', 2));
+  await cluster.one(client.stack('s').push(2));
   away.start();
   await simulation.run(2000);
   t.equal(new Set(nodes.map(storedBy)).size, 1);
 
   const before = nodes.map(storedBy);
-  await cluster.one(client.push('s', 3));
+  await cluster.one(client.stack('s').push(3));
   await simulation.run(5000);
   t.strictSame(nodes.map(storedBy), before, 'and then they take no more');
 });
@@ -112,7 +112,7 @@ t.test('neither a frozen peer nor the lack of a majority prevents a snapshot', a
   const cluster = await new DamagedCluster(3).withValues(10);
   const { client, leader, nodes } = cluster;
   for (const peer of nodes.filter((node) => node !== leader)) {
-    await cluster.one(client.push('s', 1));
+    await cluster.one(client.stack('s').push(1));
     peer.pause();
     await cluster.save(leader);
     t.equal(storedBy(leader), leader.core.lastIndex);

@@ -58,15 +58,15 @@ t.test('a kept state makes room for the replay', async (t) => {
   asIfLarge(t);
   const cluster = new DamagedCluster(3, { options: { snapshotLogBytes: 1 << 30, minFreeBytes: 100_000 } });
   const { client, simulation } = cluster;
-  await cluster.one(client.push('s', 'x'.repeat(3000)));
+  await cluster.one(client.stack('s').push('x'.repeat(3000)));
   await cluster.withValues(20);
   const away = cluster.nodes.find((node) => node !== cluster.leader)!;
   const others = cluster.nodes.filter((node) => node !== away);
   t.ok(rot(away, (_, { content }) => content.layout === 'stacks'));
   away.crash(false);
-  await cluster.one(client.pop('s'));
+  await cluster.one(client.stack('s').pop());
   // More than the cache may exceed its budget by.
-  for (let i = 0; i < 42; i++) await cluster.one(client.push('large', Buffer.alloc(500_000, i)));
+  for (let i = 0; i < 42; i++) await cluster.one(client.stack('large').push(Buffer.alloc(500_000, i)));
   away.start();
   const isBack = ({ raft }: typeof away): boolean => raft!.state.appliedIndex < 10;
   await simulation.until('a rewind', () => others.some(isBack), 10_000);

@@ -13,7 +13,8 @@ const VALUES = 4;
 
 async function withStacks(size: number): Promise<DamagedCluster> {
   const cluster = new DamagedCluster(size);
-  for (const name of STACKS) await cluster.one(cluster.client.pushMany(name, upTo(VALUES).map(valueOf)));
+  for (const name of STACKS)
+    await cluster.one(cluster.client.stack(name).pushMany(upTo(VALUES).map(valueOf)));
   await cluster.saveAll();
   return cluster;
 }
@@ -30,20 +31,20 @@ for (const end of ['started', 'removed'])
     away!.crash(true);
     await simulation.run(3000);
     rotStacks(others);
-    const popped = codeOf(client.pop('a'));
+    const popped = codeOf(client.stack('a').pop());
     await simulation.run(3000);
     t.match(others[0]!.raft!.explain().summary, 'cordwood member remove 1');
     if (end === 'started') away!.start();
     else await cluster.one(simulation.client({ timeoutMs: 60_000 }).admin.remove(1));
     t.equal(await cluster.one(popped), end === 'started' ? 'ok' : 'DATA_LOST');
-    t.equal(await cluster.one(client.push('other', 1)), 1);
+    t.equal(await cluster.one(client.stack('other').push(1)), 1);
   });
 
 t.test('a leader closes an amendment that version 0.3.0 has left open', async (t) => {
   const cluster = await withStacks(3);
   const { leader } = cluster;
   leader.run(() => leader.core.proposeAmendment({ index: leader.core.lastIndex + 1, outcome: null }));
-  t.equal(await cluster.one(codeOf(cluster.client.pop('a'))), 'ok');
+  t.equal(await cluster.one(codeOf(cluster.client.stack('a').pop())), 'ok');
   t.equal(leader.core.config.amendment?.outcome?.length, 0);
   await cluster.verify();
 });
@@ -54,8 +55,9 @@ t.test('the log is kept for the last copy through snapshots, rewinds and restart
   away!.crash(true);
   await cluster.simulation.run(2500);
   rotStacks(others);
-  for (const name of STACKS) await t.rejects(cluster.one(cluster.client.top(name)), { code: 'DATA_LOST' });
-  const pop = (): Promise<unknown> => cluster.one(cluster.client.pop('a', { idempotencyKey: 'once' }));
+  for (const name of STACKS)
+    await t.rejects(cluster.one(cluster.client.stack(name).top()), { code: 'DATA_LOST' });
+  const pop = (): Promise<unknown> => cluster.one(cluster.client.stack('a').pop({ idempotencyKey: 'once' }));
   await t.rejects(pop(), { code: 'DATA_LOST' });
   await cluster.churn(12);
   for (const node of others) {
@@ -66,7 +68,7 @@ t.test('the log is kept for the last copy through snapshots, rewinds and restart
   await cluster.simulation.until('the starts', () => others.every(({ raft }) => raft !== null), 5000);
   await cluster.simulation.run(10);
   for (const { raft } of others) t.ok(raft!.state.pager.bad.count > 0, 'the damage is known at once');
-  await t.rejects(cluster.one(cluster.client.pop('c')), { code: 'DATA_LOST' });
+  await t.rejects(cluster.one(cluster.client.stack('c').pop()), { code: 'DATA_LOST' });
   away!.start();
   await cluster.healed();
   t.equal(cluster.count('snapshots installed'), 0);
@@ -145,7 +147,7 @@ for (const role of ['leader', 'follower'])
     await simulation.run(500);
     rotStacks(others);
     const { revision } = away.raft!.state;
-    const popped = client.pop('a');
+    const popped = client.stack('a').pop();
     while (away.raft!.state.revision === revision) await simulation.run(0.05);
     away.crash(true);
     await simulation.run(6000);
@@ -180,7 +182,7 @@ for (const seed of upTo(SEEDS))
     const pops: Promise<string>[] = [];
     const adds: Promise<unknown>[] = [];
     for (const name of [...STACKS, ...STACKS]) {
-      pops.push(codeOf(client.pop(name)));
+      pops.push(codeOf(client.stack(name).pop()));
       adds.push(client.counter('c').add(1));
       await simulation.run(below(2) * below(5));
     }
@@ -208,7 +210,7 @@ for (const seed of upTo(SEEDS))
         [],
       );
       t.equal(
-        await cluster.one(client.size(name)),
+        await cluster.one(client.stack(name).size()),
         VALUES - own.filter((code) => code === 'ok').length,
         own.join(),
       );

@@ -13,7 +13,7 @@ const partOf = (n: number): Buffer => valueOf(n).subarray(0, 2000);
 const said = ({ raft }: SimNode): string => JSON.stringify(raft!.explain().findings);
 
 async function filled(cluster: DamagedCluster): Promise<DamagedCluster> {
-  await cluster.one(cluster.client.push('s', valueOf(1000)));
+  await cluster.one(cluster.client.stack('s').push(valueOf(1000)));
   await cluster.withValues(COUNT);
   // Otherwise the logs could stand in for the snapshots.
   await cluster.one(cluster.client.admin.vacuum());
@@ -86,7 +86,7 @@ for (const maxPages of [undefined, 16]) {
     t.strictSame(await cluster.unread(COUNT), []);
     putBack!();
     await cluster.healed();
-    t.ok(valueOf(1000).equals((await cluster.one(cluster.client.pop('s'))) as Buffer));
+    t.ok(valueOf(1000).equals((await cluster.one(cluster.client.stack('s').pop())) as Buffer));
   });
 
   t.test(`a single node serves what is left, and the files can come back; ${list}`, async (t) => {
@@ -94,20 +94,20 @@ for (const maxPages of [undefined, 16]) {
     const { client, leader } = cluster;
     const putBack = takeAway(leader, (content) => allButKeysAnd7(content) || content.includes(partOf(1000)));
     await start(cluster, maxPages);
-    t.equal(await cluster.one(codeOf(client.pop('s'))), 'DATA_LOST');
+    t.equal(await cluster.one(codeOf(client.stack('s').pop())), 'DATA_LOST');
     const codes = new Set<string>();
     for (const n of upTo(COUNT / 10))
       codes.add(await cluster.one(codeOf(client.map('v').get(keyOf(10 * n + 7)))));
     t.strictSame([...codes].sort(), ['DATA_LOST', 'ok']);
     t.match(said(leader), 'of node 1 is missing');
-    await cluster.one(client.push('other', 1));
+    await cluster.one(client.stack('other').push(1));
     await cluster.save(leader);
     t.ok((await cluster.lostInBackup())!.length > 16);
     leader.crash(false);
     putBack();
     await start(cluster);
     t.strictSame(await cluster.unread(COUNT), []);
-    t.ok(valueOf(1000).equals((await cluster.one(client.pop('s'))) as Buffer));
+    t.ok(valueOf(1000).equals((await cluster.one(client.stack('s').pop())) as Buffer));
   });
 }
 
@@ -118,7 +118,7 @@ t.test('a member without files takes part in refusals once it has all that is le
   for (const node of nodes.slice(1)) crashAndRot(node, partOf(1000));
   await start(cluster);
   await simulation.run(10_000);
-  t.equal(await cluster.one(codeOf(client.pop('s'))), 'DATA_LOST');
+  t.equal(await cluster.one(codeOf(client.stack('s').pop())), 'DATA_LOST');
   await cluster.put(1);
   await cluster.save(nodes[0]!);
   t.notMatch(said(nodes[0]!), 'QUARANTINED');
@@ -254,7 +254,7 @@ t.test(
     await start(cluster, 16);
     await cluster.simulation.run(15_000);
     t.notOk(cluster.nodes[0]!.raft!.state.pager.bad.isSearching);
-    await cluster.one(cluster.client.push('other', 1));
+    await cluster.one(cluster.client.stack('other').push(1));
     await cluster.save(cluster.nodes[0]!);
     cluster.nodes[0]!.crash(false);
     await start(cluster, 1000);
@@ -269,11 +269,11 @@ for (const outcome of ['mounted', 'moved back', 'given up'])
     const cluster = await new DamagedCluster(3).withValues(20);
     const { client, nodes, simulation } = cluster;
     await cluster.one(client.admin.vacuum());
-    await cluster.one(client.push('new', valueOf(1)));
+    await cluster.one(client.stack('new').push(valueOf(1)));
     const putBacks = nodes.map((node) => takeAway(node, () => true));
     await start(cluster);
     await simulation.run(6000);
-    const calls = [client.push('new', valueOf(2)), client.map('v').put('more', 1)].map(codeOf);
+    const calls = [client.stack('new').push(valueOf(2)), client.map('v').put('more', 1)].map(codeOf);
     await simulation.run(2000);
     for (const node of nodes) t.match(said(node), /mounted.*pages-gone/);
     for (const [i, node] of nodes.entries()) {
@@ -288,5 +288,5 @@ for (const outcome of ['mounted', 'moved back', 'given up'])
     await cluster.done(calls, false);
     await simulation.run(5000);
     t.equal((await cluster.unread(20)).length, outcome === 'given up' ? 20 : 0);
-    for (const n of [2, 1]) t.ok(valueOf(n).equals((await cluster.one(client.pop('new'))) as Buffer));
+    for (const n of [2, 1]) t.ok(valueOf(n).equals((await cluster.one(client.stack('new').pop())) as Buffer));
   });

@@ -27,7 +27,7 @@ const damaged = (nodes: readonly SimNode[]): number[] =>
 t.test('all are in quarantine for an entry that none has', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(10);
   const { client, nodes } = cluster;
-  for (const n of [20, 21, 22]) await cluster.one(client.push('s', valueOf(n)));
+  for (const n of [20, 21, 22]) await cluster.one(client.stack('s').push(valueOf(n)));
   await cluster.simulation.run(100);
   for (const node of nodes) lose(node, node.id);
   for (const node of nodes) wipeEntry(node, [...entriesOnDisk(node).values()].at(-2)!);
@@ -41,17 +41,17 @@ for (const isHeldUp of [false, true])
     const cluster = new DamagedCluster(5);
     const { client, nodes } = cluster;
     const [ahead, behind] = [nodes[0]!, nodes[1]!];
-    await cluster.one(client.push('s', valueOf(30)));
+    await cluster.one(client.stack('s').push(valueOf(30)));
     await cluster.withValues(10);
     await cluster.one(client.map('v').put('new', valueOf(20)));
-    await cluster.one(client.pop('s'));
+    await cluster.one(client.stack('s').pop());
     await cluster.save(ahead);
     for (const node of nodes) node.crash(true);
     lose(ahead, isHeldUp ? 1 : 20);
     lose(behind, isHeldUp ? 30 : 2);
     await runOnly(cluster, [ahead, behind]);
     t.strictSame(damaged([ahead, behind]), isHeldUp ? [2] : [1, 2], 'repair waits for a majority');
-    await cluster.done([client.push('s', 1)]);
+    await cluster.done([client.stack('s').push(1)]);
     await cluster.healed();
     t.strictSame(damaged(nodes), []);
     t.equal(behind.raft!.state.hash(), ahead.raft!.state.hash());
@@ -66,7 +66,7 @@ t.test('a page of keys and one of its values are repaired once a majority return
   await runOnly(cluster, [one, other]);
   const texts = Array.from(one.raft!.state.pager.bad.all(), ({ missing }) => missing?.text);
   t.match(texts, [/Node 3 may have a copy, but does not answer/], 'the data is not declared lost');
-  await cluster.done([cluster.client.push('s', 1)]);
+  await cluster.done([cluster.client.stack('s').push(1)]);
   await cluster.simulation.run(3000);
   await cluster.healed();
   t.strictSame(damaged(cluster.nodes), []);

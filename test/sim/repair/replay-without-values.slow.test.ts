@@ -31,7 +31,7 @@ async function work(cluster: DamagedCluster, count: number): Promise<void> {
 async function restart(cluster: DamagedCluster, lost = LOST): Promise<void> {
   for (const node of cluster.nodes) crashAndRot(node, lost);
   for (const node of cluster.nodes) node.start();
-  await cluster.one(cluster.client.push('s', 1));
+  await cluster.one(cluster.client.stack('s').push(1));
   await cluster.simulation.run(1000);
 }
 

@@ -13,7 +13,7 @@ for (const size of [2, 3])
     });
     const { client, nodes, simulation } = cluster;
     const values = upTo(40).map(valueOf);
-    await cluster.one(client.pushMany('s', values));
+    await cluster.one(client.stack('s').pushMany(values));
     await cluster.saveAll();
     // Each node loses another value, so none is fit to take over.
     for (const node of nodes) {
@@ -26,7 +26,7 @@ for (const size of [2, 3])
     }
     const { term } = cluster.leader.core;
     const sinceMs = simulation.nowMs;
-    const popped = (await cluster.one(client.popMany('s', values.length))) as Buffer[];
+    const popped = (await cluster.one(client.stack('s').popMany(values.length))) as Buffer[];
     t.ok(Buffer.concat(popped).equals(Buffer.concat(values.toReversed())));
     const tookMs = simulation.nowMs - sinceMs;
     t.ok(tookMs < ELECTION_TIMEOUT_MS, `${tookMs} simulated ms`);

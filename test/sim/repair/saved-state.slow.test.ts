@@ -62,7 +62,7 @@ t.test('the empty file lets it go on although the cluster has moved on, and only
   );
   const [, name] = /the empty file data\/(\S+),/.exec(adviceOf(behind)!)!;
   behind.crash(false);
-  await cluster.one(cluster.client.push('s', 1));
+  await cluster.one(cluster.client.stack('s').push(1));
   await cluster.save(cluster.leader);
   replaceSmallFile(behind.storage.disk, 'data', name!, new Uint8Array(0));
   behind.start();

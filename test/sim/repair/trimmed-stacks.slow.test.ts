@@ -10,7 +10,7 @@ const VALUES = upTo(300).map((n) => markOf(n).padEnd(995));
 /** The values 8 and 9 are trimmed, but share a slab with 10 and 11. */
 async function withTrimmedStack(): Promise<DamagedCluster> {
   const cluster = new DamagedCluster(3);
-  await cluster.one(cluster.client.pushMany('s', VALUES));
+  await cluster.one(cluster.client.stack('s').pushMany(VALUES));
   await cluster.one(cluster.client.stack('s').trim(290));
   await cluster.simulation.run(500);
   await cluster.saveAll();

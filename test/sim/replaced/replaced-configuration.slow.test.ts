@@ -20,11 +20,14 @@ t.test('a cut-off leader follows the next one, which its own last configuration 
   await leadBy(1);
   const one = simulation.node(1)!;
   const client = simulation.client();
-  await simulation.settle(client.push('jobs', 0));
+  await simulation.settle(client.stack('jobs').push(0));
 
   simulation.isolate(1, [2, 3]);
   for (let i = 0; i < 12; i++) {
-    client.push('jobs', i).catch(() => undefined);
+    client
+      .stack('jobs')
+      .push(i)
+      .catch(() => undefined);
     await simulation.run(8);
   }
   one.run(() => {

@@ -318,7 +318,10 @@ export const WAITS: Record<string, readonly [Trips, BeginWait]> = {
   ],
   'stack.pop, from a push': [
     [2, 3.5, 3.5],
-    async ({ client, name }, other) => [client.pop(name, { waitMs: 60_000 }), () => other.push(name, 1)],
+    async ({ client, name }, other) => [
+      client.stack(name).pop({ waitMs: 60_000 }),
+      () => other.stack(name).push(1),
+    ],
   ],
   'workflow.result, from an event': [
     [5, 5.5, 5.5],

@@ -32,8 +32,8 @@ async function measure({ nodes, tripMs, syncMs, ratePerS }: Setting) {
   await deployment.run(async () => {
     const raft = await deployment.inNode(await deployment.ready(), async (node) => node);
     const client = Client.local(raft);
-    await client.push('s', 0);
-    for (const call of [() => client.push('s', 1), () => client.top('s')]) {
+    await client.stack('s').push(0);
+    for (const call of [() => client.stack('s').push(1), () => client.stack('s').top()]) {
       const timed = async (): Promise<number> => {
         const sinceMs = simulation.nowMs;
         await call();

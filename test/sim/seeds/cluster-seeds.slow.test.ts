@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { Batcher } from '../../../lib/node/loop/batcher.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import { stackChaos } from '../support/stack-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';
 import { historyChaos } from '../support/history-chaos.ts';
 import { runOf } from '../support/seeds.ts';

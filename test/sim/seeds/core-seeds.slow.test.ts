@@ -1,6 +1,6 @@
 import t from '../../support/tap.ts';
 import { RaftCore } from '../../../lib/core/raft-core.ts';
-import { coreRepairChaos } from '../../../lib/testing/cores/core-chaos.ts';
+import { coreRepairChaos } from '../cores/core-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';
 import { runOf } from '../support/seeds.ts';
 import { checkSeeds } from '../../support/sampled-seeds.ts';

@@ -1,6 +1,6 @@
 // Each kind of data under the faults of the simulator. The runs in support/ say what must be true.
 import t from '../../support/tap.ts';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import { stackChaos } from '../support/stack-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { queueScenario } from '../support/queue-scenario.ts';

@@ -1,6 +1,6 @@
 import '../../support/test-switches.ts';
-import { coreChaos, coreRepairChaos } from '../../../lib/testing/cores/core-chaos.ts';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import { coreChaos, coreRepairChaos } from '../cores/core-chaos.ts';
+import { stackChaos } from '../support/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import { importAll } from '../../support/import-all.ts';
 import type { Pair } from '../pairs/pair-run.ts';

@@ -8,7 +8,7 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
-import { shrink } from '../../../lib/testing/checks/shrink.ts';
+import { shrink } from '../support/shrink.ts';
 import { programOptions } from '../../support/program-options.ts';
 import { type Chunk, type ChunkResult, type Failure, kinds, pairOf, pairsOf } from './kinds.ts';
 import { modulePath } from '../../support/module-path.ts';

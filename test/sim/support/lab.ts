@@ -1,7 +1,7 @@
 import type { NodeId } from '../../../lib/core/types.ts';
 import { Random } from '../../../lib/core/random.ts';
-import { CoreCluster } from '../../../lib/testing/cores/core-cluster.ts';
-import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
+import { CoreCluster } from '../cores/core-cluster.ts';
+import type { CoreNode } from '../cores/core-node.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 
 export const ELECTION_TIMEOUT_MS = 200;

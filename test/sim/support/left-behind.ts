@@ -48,7 +48,7 @@ export async function holdUp(cluster: DamagedCluster): Promise<SimNode> {
 /** These nodes drop their logs, and then lose `VALUE`. */
 export async function loseValue(cluster: DamagedCluster, nodes: readonly SimNode[]): Promise<void> {
   const { client } = cluster;
-  await cluster.one(client.push('s', 1));
+  await cluster.one(client.stack('s').push(1));
   await cluster.one(client.admin.vacuum());
   for (const node of nodes) assert.ok(rotValue(node, 7));
   // Otherwise the page may still be in memory.

@@ -1,5 +1,5 @@
-import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import { coreChaos } from '../cores/core-chaos.ts';
+import { stackChaos } from './stack-chaos.ts';
 import type { Kind } from './seeds.ts';
 
 /** Everything that happens in a run, and its end. */

@@ -1,6 +1,6 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import '../../support/test-switches.ts';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import { stackChaos } from './stack-chaos.ts';
 import { traceOf } from './trace-of.ts';
 import type { Kind } from './seeds.ts';
 

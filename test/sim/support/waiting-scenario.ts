@@ -27,9 +27,9 @@ const SOURCES: readonly {
   readonly take: Take;
 }[] = [
   {
-    put: (client, value) => client.push('stack', value),
+    put: (client, value) => client.stack('stack').push(value),
     take: (client, options) =>
-      (client.pop('stack', options) as Promise<number | undefined>).catch((error: unknown) => {
+      (client.stack('stack').pop(options) as Promise<number | undefined>).catch((error: unknown) => {
         if (CordwoodError.is(error) && error.code === 'NOT_FOUND') return undefined;
         throw error;
       }),

@@ -67,7 +67,7 @@ export class Workload {
   async start(): Promise<void> {
     const { workers, seed } = this.#options;
     const setup = await this.#client({ timeoutMs: 60_000 });
-    for (const stack of this.#stacks) await setup.create(stack);
+    for (const stack of this.#stacks) await setup.stack(stack).create();
     const shared: Partial<Record<Style, Client>> = {
       session: await this.#client({}),
       once: await this.#client({ session: false }),
@@ -200,12 +200,12 @@ function call(
 ): Promise<unknown> {
   switch (kind) {
     case 'push':
-      return client.push(stack, value);
+      return client.stack(stack).push(value);
     case 'pop':
-      return client.pop(stack);
+      return client.stack(stack).pop();
     case 'top':
-      return client.top(stack, { level });
+      return client.stack(stack).top({ level });
     case 'size':
-      return client.size(stack, { level });
+      return client.stack(stack).size({ level });
   }
 }

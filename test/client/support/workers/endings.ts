@@ -133,7 +133,7 @@ export const ENDS: Behaviours = {
     let closed: Promise<void> | undefined;
     const handler: Handler = async (_, { signal }) => {
       closed = own.close();
-      await client.exists('q', { signal });
+      await client.stack('q').exists({ signal });
     };
     await kind.work(own, 'q', handler, { closeGraceMs: HOUR_MS });
     await closed;

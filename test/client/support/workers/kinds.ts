@@ -70,7 +70,11 @@ export const QUEUE: WorkerKind = {
 
 export const STACK: WorkerKind = {
   name: 'stack',
-  add: (client, name, values) => client.pushMany(name, values.toReversed()).then(() => []),
+  add: (client, name, values) =>
+    client
+      .stack(name)
+      .pushMany(values.toReversed())
+      .then(() => []),
   work: (client, name, handler, options) => client.stack(name).work(handler, options),
   take: (client, name, waitMs) => client.stack(name).move(`${name}/own`, { waitMs }),
   async backlog(client, name) {
@@ -98,7 +102,7 @@ export async function isDone(
 ): Promise<boolean> {
   const { waiting, taken, failed } = await kind.backlog(client, name);
   if (waiting.length + taken + failed.length > 0) return false;
-  if (kind === STACK) return (await client.size(name)) === 0;
+  if (kind === STACK) return (await client.stack(name).size()) === 0;
   const { done, failedTries } = (await client.queue(name).stats())!.totals;
   return done === count && failedTries === 0;
 }

@@ -111,7 +111,7 @@ export const RUNNING: Behaviours = {
 
   async 'an outcome shares its entry with the next take, and so do free slots'(t, kind) {
     const { node, client } = await start(t, kind);
-    await client.push('session', 0);
+    await client.stack('session').push(0);
     // On a busy machine, these handlers would seem to compute, and be spread over several turns. The node needs its clock.
     // In the bundled tests, a frame has no file name of its own.
     const now = performance.now.bind(performance);
@@ -169,7 +169,7 @@ export const RUNNING: Behaviours = {
     await Promise.all([
       kind.add(operator, 'busy', ['a', 'b']),
       kind.add(operator, 'new', ['c']),
-      operator.create('backlog'),
+      operator.stack('backlog').create(),
     ]);
     const runs: unknown[] = [];
     const errors: unknown[] = [];
@@ -177,11 +177,11 @@ export const RUNNING: Behaviours = {
     let pushes: Promise<unknown> | undefined;
     const handler: Handler = (value) => {
       if (runs.push(value) > 1) return;
-      pushes = Promise.all(numbers(5000).map((n) => app.push('backlog', n)));
+      pushes = Promise.all(numbers(5000).map((n) => app.stack('backlog').push(n)));
       void kind.work(app, 'new', handler, options);
     };
     void kind.work(app, 'busy', handler, options);
-    await until('the lease has passed', async () => (await operator.size('backlog')) > 350);
+    await until('the lease has passed', async () => (await operator.stack('backlog').size()) > 350);
     shared.file.users['hurried']!.requestsPerSecond = 1_000_000;
     await shared.reload();
     await until(

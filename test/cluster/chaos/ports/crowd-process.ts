@@ -32,7 +32,7 @@ async function obey(message: ToCrowd): Promise<void> {
     for (let left = message.clients; left > 0; left -= share)
       shares.push(connectSome(Math.min(share, left), message.credentials));
     await Promise.all(shares);
-  } else await Promise.all(clients.map((client) => client.push(message.stack, 1)));
+  } else await Promise.all(clients.map((client) => client.stack(message.stack).push(1)));
   tell({ type: 'done', slowestMs: performance.now() - start });
 }
 

@@ -44,7 +44,7 @@ export async function limitedClient(requestsPerSecond: number, calls: number): P
       const times: number[] = [];
       for (let i = 0; i < calls; i++) {
         const start = performance.now();
-        await client.push('calm', i);
+        await client.stack('calm').push(i);
         times.push(performance.now() - start);
       }
       return times.sort((a, b) => a - b)[calls >> 1]!;
@@ -59,7 +59,7 @@ export async function limitedClient(requestsPerSecond: number, calls: number): P
     const greedy = await connect('greedy', cluster.node(1).address);
     let answered = 0;
     const call = async (): Promise<void> => {
-      for (; !isOver; answered++) await greedy.push('greedy', 1);
+      for (; !isOver; answered++) await greedy.stack('greedy').push(1);
     };
     const start = performance.now();
     const load = Promise.all(Array.from({ length: CALLS_AT_A_TIME }, call));

@@ -45,7 +45,7 @@ export async function returningClients(clients: number, processes: number): Prom
       slowestMs,
       laterTerms: term - firstTerm,
       pushes: 2 * share * processes,
-      values: await client.size(STACK),
+      values: await client.stack(STACK).size(),
     };
   } catch (error) {
     throw new Error(`${(error as Error).message}\n${cluster.logs()}`, { cause: error });

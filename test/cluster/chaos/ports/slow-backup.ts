@@ -58,7 +58,7 @@ export async function slowBackup(options: SlowBackupOptions): Promise<SlowBackup
     const pushSome = async (): Promise<void> => {
       while (pushed < options.megabytes) {
         steps.at('values are pushed', pushed * VALUE_BYTES, options.megabytes * VALUE_BYTES);
-        await (pushed++ % 2 === 0 ? client.push('large', value) : queue.push(value));
+        await (pushed++ % 2 === 0 ? client.stack('large').push(value) : queue.push(value));
       }
     };
     await Promise.all(Array.from({ length: PUSHES_AT_A_TIME }, pushSome));
@@ -115,7 +115,8 @@ async function restoredValues(dir: string, file: string): Promise<number> {
   try {
     await until('the restored node to lead', async () => (await node.status())?.role === 'leader', 300_000);
     const client = await Client.connect({ addresses: [node.address], timeoutMs: 60_000 });
-    const size = (await client.size('large')) + ((await client.queue('large').status())?.waiting ?? 0);
+    const size =
+      (await client.stack('large').size()) + ((await client.queue('large').status())?.waiting ?? 0);
     await client.close();
     return size;
   } finally {

@@ -38,7 +38,7 @@ export async function unfinishedHandshakes(connections: number, refusing: number
     const client = await cluster.client({ ...nodes.credentials('app'), timeoutMs: 120_000 });
     const work = (async () => {
       for (; !isOver; answered++) {
-        await client.push('s', answered);
+        await client.stack('s').push(answered);
         grownBytes = Math.max(grownBytes, (await leader.rssBytes()) - before);
       }
     })();

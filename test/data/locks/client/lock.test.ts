@@ -186,7 +186,7 @@ t.test('no change ignores a condition', async (t) => {
   await t.rejects(client.topic('fenced').publish(1, fenced), { code: 'CONFLICT' });
   const refused = { code: 'BAD_OPTION', message: /ifLock|ifRevision/ };
   await t.rejects(map.transact({ changes: [], ifLock: { name: 'other', token: 1 } }, fenced), refused);
-  await t.rejects(client.push('fenced', 1, fenced), refused);
+  await t.rejects(client.stack('fenced').push(1, fenced), refused);
   await t.rejects(client.queue('fenced').push(1, fenced), refused);
   await t.rejects(client.counter('fenced').add(1, fenced), refused);
   await t.rejects(map.clear('a', { ifRevision: 1 } as never), refused);

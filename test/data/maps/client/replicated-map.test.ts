@@ -175,8 +175,8 @@ t.test('a Buffer comes back as a Buffer', async (t) => {
   await client.queue('buffers').push(nested);
   t.strictSame((await client.queue('buffers').take())!.value, nested);
 
-  await client.push('buffers', new Uint8Array([1]));
-  t.strictSame(await client.pop('buffers'), new Uint8Array([1]), 'stacks answer as they always have');
+  await client.stack('buffers').push(new Uint8Array([1]));
+  t.strictSame(await client.stack('buffers').pop(), new Uint8Array([1]), 'stacks answer as they always have');
 });
 
 t.test('a map or a prefix is cleared in pieces, once for each key, and watchers hear of it', async (t) => {

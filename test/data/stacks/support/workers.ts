@@ -28,7 +28,7 @@ interface Started {
 export async function start(values: unknown[]): Promise<Started> {
   const cluster = await SimulatedCluster.start();
   const client = cluster.client();
-  if (values.length > 0) await cluster.settle(client.pushMany('s', values));
+  if (values.length > 0) await cluster.settle(client.stack('s').pushMany(values));
   const stopping = new AbortController();
   const contents = (): Promise<Contents> => cluster.settle(contentsOf(client));
   const stop = async (...workers: Promise<void>[]): Promise<Contents> => {

@@ -78,8 +78,8 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
 
   await t.test('a stack can be shown and dropped', async (t) => {
     const name = '<img src=x onerror=alert(1)>\u202e';
-    await client.push(name, '<script>alert(2)</script>');
-    await client.push('other', 1);
+    await client.stack(name).push('<script>alert(2)</script>');
+    await client.stack('other').push(1);
     await page.reload();
     const found = page.getByRole('list', { name: 'Stacks' }).getByRole('button', { name: '<img' });
     await found.click();
@@ -87,11 +87,11 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     t.equal(await page.getByLabel('Value').count(), 0, 'no value is shown by itself');
     await button('Top').click();
     t.equal(await page.getByLabel('Value').textContent(), '"<script>alert(2)</script>"');
-    await client.pushMany(name, [['a,"]', 1], ...Array(20).keys()]);
+    await client.stack(name).pushMany([['a,"]', 1], ...Array(20).keys()]);
     await button('Show all values').click();
     await page.getByText('Index 19').waitFor();
     t.equal(await page.getByLabel('Value').first().textContent(), '19');
-    await client.push(name, 'later');
+    await client.stack(name).push('later');
     await button('Next page').click();
     await page.getByText('Index 21').waitFor();
     t.strictSame(await page.getByLabel('Value').allTextContents(), [
@@ -120,8 +120,8 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await button('Drop the stack').click();
     await page.getByText('The stack was dropped.').waitFor();
     await page.keyboard.press('Escape');
-    await t.rejects(client.size(name), { code: 'NOT_FOUND' });
-    t.equal(await client.size('other'), 1);
+    await t.rejects(client.stack(name).size(), { code: 'NOT_FOUND' });
+    t.equal(await client.stack('other').size(), 1);
   });
 
   await t.test('when the leader is killed, the next one is shown', async (t) => {

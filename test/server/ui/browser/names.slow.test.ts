@@ -49,7 +49,7 @@ const sticksOut = 'document.documentElement.scrollWidth - innerWidth';
 
 t.test('the first names are listed without a click, and the others on request', { skip }, async (t) => {
   const piles = Array.from({ length: 12 }, (_, i) => `pile-${10 + i}`);
-  await Promise.all(piles.map((name) => client.push(name, 1)));
+  await Promise.all(piles.map((name) => client.stack(name).push(1)));
   const page = await open('reader');
   await page.getByText(/^As of /).waitFor();
   const stacks = page.getByRole('list', { name: 'Stacks' }).getByRole('button');
@@ -206,11 +206,13 @@ t.test(
 );
 
 t.test("no button of a stack's dialog is clipped on a narrow screen", { skip }, async (t) => {
-  await client.pushMany(
-    'a-long-one',
-    Array.from({ length: 300 }, (_, i) => i),
+  await client.stack('a-long-one').pushMany(Array.from({ length: 300 }, (_, i) => i));
+  t.teardown(() =>
+    client
+      .stack('a-long-one')
+      .drop()
+      .then(() => undefined),
   );
-  t.teardown(() => client.drop('a-long-one').then(() => undefined));
   const page = await open('writer');
   const dialog = await look(page, 'Stacks', 'a-long-one');
   const clipped = `[...document.querySelectorAll('dialog button')].filter((button) => {
@@ -293,7 +295,7 @@ t.test('the charts keep a second whose time is a millisecond early', { skip }, a
 });
 
 t.test('stacks come first among the data, one click from the top', { skip }, async (t) => {
-  await Promise.all([client.push('first', 1), client.map('first').put('key', 1)]);
+  await Promise.all([client.stack('first').push(1), client.map('first').put('key', 1)]);
   const page = await open('reader');
   await page.getByText(/^As of /).waitFor();
   const title = page.locator('#names h3').first();

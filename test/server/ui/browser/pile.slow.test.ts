@@ -89,7 +89,7 @@ t.test('the pile follows other clients, and is read only while the log advances'
   const page = await open('admin', '#raft', PHONE);
   await page.getByLabel('Stack name').fill(STRANGE);
   const stack = client.stack(STRANGE);
-  await client.pushMany(STRANGE, [1, 2, [3, { a: ']' }], 2n ** 62n + 1n, STRANGE, 'x'.repeat(500)]);
+  await client.stack(STRANGE).pushMany([1, 2, [3, { a: ']' }], 2n ** 62n + 1n, STRANGE, 'x'.repeat(500)]);
   const lower = `${JSON.stringify(STRANGE)}|4611686018427387905|[3,{"a":"]"}]|2`;
   await shows(page, `"${'x'.repeat(199)}…|${lower}|6 values`);
   t.equal(await page.locator('main img').count(), 0);
@@ -131,7 +131,7 @@ t.test('large values are requested again only when their stack changes', { skip 
   const requests = lengths.length;
   await until(
     'three refreshes',
-    async () => (await client.push('other', 1)) > 0 && lengths.length >= requests + 3,
+    async () => (await client.stack('other').push(1)) > 0 && lengths.length >= requests + 3,
   );
   // On a very slow machine, the pause of 15 s between two checks may have ended.
   const pauses = Math.floor((await page.evaluate<number>('performance.now()')) / 15_000);
@@ -139,11 +139,11 @@ t.test('large values are requested again only when their stack changes', { skip 
   await page.getByText(/^Large values are read less often/).waitFor();
 
   await Promise.all([stack.pop(), stack.push(large('e'))]);
-  for (let i = 0; i < 20; i++) await client.push('other', 1);
+  for (let i = 0; i < 20; i++) await client.stack('other').push(1);
   await shows(page, /^"ex.*\|5 values$/);
   await stack.push('leaf');
   await shows(page, /^"leaf"\|.*\|6 values$/);
-  await client.drop('large');
+  await client.stack('large').drop();
   await shows(page, 'No such stack yet');
   await close(page);
 });
@@ -151,10 +151,10 @@ t.test('large values are requested again only when their stack changes', { skip 
 t.test("a stack's dialog shows its workers, and links to its failed values", { skip }, async (t) => {
   const name = `mail${STRANGE}`;
   const stack = client.stack(name);
-  await client.pushMany(name, ['waiting', 'slow']);
-  await client.pushMany(`${name}/failed`, ['bounced', 'refused']);
-  await client.push(`${name}/taken/by/hand`, 'not of a worker');
-  await client.push(`${name}/taken/w-${'0'.repeat(24)}/7`, 'stranded');
+  await client.stack(name).pushMany(['waiting', 'slow']);
+  await client.stack(`${name}/failed`).pushMany(['bounced', 'refused']);
+  await client.stack(`${name}/taken/by/hand`).push('not of a worker');
+  await client.stack(`${name}/taken/w-${'0'.repeat(24)}/7`).push('stranded');
   const page = await open('admin', '', PHONE);
   const dialog = page.getByRole('dialog');
   const openDialog = (): Promise<void> => page.getByRole('button', { name, exact: true }).click();
@@ -167,7 +167,7 @@ t.test("a stack's dialog shows its workers, and links to its failed values", { s
     `Failed values2${name}/failed`,
   ]);
 
-  await client.drop(`${name}/taken/w-${'0'.repeat(24)}/7`);
+  await client.stack(`${name}/taken/w-${'0'.repeat(24)}/7`).drop();
   const stop = new AbortController();
   let finish = (): void => undefined;
   const finished = new Promise<void>((resolve) => (finish = resolve));
@@ -208,7 +208,7 @@ t.test("a stack's dialog shows its workers, and links to its failed values", { s
 t.test("the pile works in a namespace, and without the node's status", { skip }, async () => {
   const page = await open('tenant', '#stacks/own');
   await shows(page, 'No such stack yet');
-  await client.push('own', 'oak');
+  await client.stack('own').push('oak');
   await shows(page, '"oak"|1 value');
   await page.route('**/v1/status', (route) => route.fulfill({ status: 403, body: 'refused by a proxy' }));
   await page.reload();
@@ -216,7 +216,7 @@ t.test("the pile works in a namespace, and without the node's status", { skip },
   await page.getByLabel('Text to push').fill('ash');
   await page.keyboard.press('Enter');
   await shows(page, '"ash"|"oak"|2 values');
-  await client.pop('own');
+  await client.stack('own').pop();
   await page.getByRole('dialog').getByRole('button', { name: 'Refresh' }).click();
   await shows(page, '"oak"|1 value');
   await close(page);

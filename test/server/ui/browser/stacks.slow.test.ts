@@ -69,7 +69,7 @@ t.test('the Raft page pushes text, and keeps every popped value', { skip }, asyn
   t.equal(await press(raft, 'Top'), `Top of ${STRANGE}${JSON.stringify(STRANGE)}`);
 
   const long = `${'x'.repeat(30_000)}end`;
-  await client.pushMany(STRANGE, [long, 2n ** 62n + 1n]);
+  await client.stack(STRANGE).pushMany([long, 2n ** 62n + 1n]);
   for (let i = 0; i < 4; i++) await press(raft, 'Pop');
   t.match(await press(raft, 'Pop'), /The stack is empty\.$/);
   const values = ['"007"', JSON.stringify(STRANGE), `"${long}"`, '4611686018427387905'];
@@ -93,7 +93,7 @@ t.test(
   'the dialog updates the size, and a value that arrives after it closed is shown',
   { skip },
   async (t) => {
-    await client.push('pile', 'oak');
+    await client.stack('pile').push('oak');
     const page = await open('admin');
     const dialog = await openStack(page, 'pile');
     await dialog.getByLabel('Text to push').fill('birch');
@@ -121,7 +121,7 @@ t.test(
 );
 
 t.test('after a lost response, every retry has the same key', { skip }, async (t) => {
-  await client.pushMany('lossy', ['oak', 'ash']);
+  await client.stack('lossy').pushMany(['oak', 'ash']);
   const page = await open('admin', '#raft');
   const raft = page.locator('#raft');
   await raft.getByLabel('Stack name').fill('lossy');
@@ -163,7 +163,7 @@ t.test('after a lost response, every retry has the same key', { skip }, async (t
 });
 
 t.test('a token without the permission to write gets only Top', { skip }, async (t) => {
-  await client.push('own-pile', 'oak');
+  await client.stack('own-pile').push('oak');
   for (const who of ['reader', 'auditor'] as const) {
     const page = await open(who, who === 'auditor' ? '#raft' : '');
     const place = who === 'auditor' ? page.locator('#raft') : await openStack(page, 'own-pile');

@@ -105,10 +105,13 @@ export class AutopilotRun {
     const answered: number[] = [];
     await this.#pass(1000);
     for (let step = 0; step < STEPS && !this.#hasBegunAnew; step++) {
-      void client.push('jobs', step).then(
-        () => answered.push(step),
-        () => undefined,
-      );
+      void client
+        .stack('jobs')
+        .push(step)
+        .then(
+          () => answered.push(step),
+          () => undefined,
+        );
       this.#disturb();
       await this.#pass(this.#rng.between(0, 2 * STEP_MS));
     }
@@ -124,8 +127,9 @@ export class AutopilotRun {
     let left: unknown[] | undefined;
     const last = simulation.client({ addresses });
     void last
-      .push('jobs', -1)
-      .then(() => last.popMany('jobs', STEPS + 1))
+      .stack('jobs')
+      .push(-1)
+      .then(() => last.stack('jobs').popMany(STEPS + 1))
       .then((values) => (left = values));
     await simulation.until('the last answer', () => left !== undefined, 10_000);
     const missing = answered.filter((value) => !left!.includes(value));

@@ -138,7 +138,7 @@ t.test('a worker keeps its ID, uses no name twice, and releases its lock only at
   await cluster.run(20_000);
   for (const node of cluster.nodes) node.start();
   await cluster.run(10_000);
-  await cluster.settle(client.push('s', 'b'));
+  await cluster.settle(client.stack('s').push('b'));
   await cluster.run(1000);
   t.strictSame(
     targets,
@@ -219,7 +219,7 @@ t.test('a worker says so if its link is too slow for its lease', async (t) => {
 /** Starts a worker that stops at its first value. Its recovery continues only after `resume`. */
 async function stopsAtOnce() {
   const { cluster, client, contents } = await start(['a']);
-  await cluster.settle(client.push(ABANDONED, 'abandoned'));
+  await cluster.settle(client.stack(ABANDONED).push('abandoned'));
   const stopping = new AbortController();
   const { promise: resumed, resolve: resume } = withResolver();
   const { read } = client.partCalls;
@@ -270,7 +270,7 @@ t.test('in an outage, the first recovery does not add its timeout to that of the
 
 t.test('a first recovery that has failed is repeated at once', async (t) => {
   const { cluster, client, signal, stop } = await start([]);
-  await cluster.settle(client.push(ABANDONED, 'abandoned'));
+  await cluster.settle(client.stack(ABANDONED).push('abandoned'));
   let moves = 0;
   const stack = intercepted(client, 's', ([op, name], send) =>
     op === StackOp.move && name === ABANDONED && moves++ === 0 ? refused() : send(),
@@ -286,7 +286,7 @@ for (const moment of ['during the move', 'during onError', 'after a stop'])
     const node = await startOneNode(t);
     await using auditor = Client.local(node);
     const client = Client.local(node);
-    await client.push('s', 'rotten');
+    await client.stack('s').push('rotten');
     const stopping = new AbortController();
     let closed: Promise<void> | undefined;
     const stack = intercepted(client, 's', ([, from, to], send) => {
@@ -303,7 +303,7 @@ for (const moment of ['during the move', 'during onError', 'after a stop'])
       closed ??= client.close();
       await until('the release of the lock', hasLeft);
       await setImmediate();
-      await client.push('alerts', 'sent');
+      await client.stack('alerts').push('sent');
     };
     await stack.work(fail, { onError, signal: stopping.signal, closeGraceMs: HOUR_MS });
     await closed;
@@ -312,7 +312,7 @@ for (const moment of ['during the move', 'during onError', 'after a stop'])
 
 t.test('an onError that hangs takes no slot, and delays a close only for the grace period', async (t) => {
   const client = Client.local(await startOneNode(t));
-  await client.pushMany('s', [1, 2, 3]);
+  await client.stack('s').pushMany([1, 2, 3]);
   let calls = 0;
   void client.stack('s').work(fail, { onError: () => (calls++, never()), closeGraceMs: 50 });
   await until('all values have failed', () => calls === 3);
@@ -323,7 +323,7 @@ t.test('an onError can wait for the close of its own client', async (t) => {
   const node = await startOneNode(t);
   await using auditor = Client.local(node);
   const client = Client.local(node);
-  await client.push('s', 'rotten');
+  await client.stack('s').push('rotten');
   await client.stack('s').work(fail, { onError: () => client.close(), closeGraceMs: 50 });
   t.strictSame(await contentsOf(auditor), { s: [], 's/failed': ['rotten'] });
 });

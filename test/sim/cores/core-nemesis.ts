@@ -1,11 +1,17 @@
-import { isMember } from '../../core/quorum.ts';
-import type { Random } from '../../core/random.ts';
-import type { Config, NodeId } from '../../core/types.ts';
+import { isMember } from '../../../lib/core/quorum.ts';
+import type { Random } from '../../../lib/core/random.ts';
+import type { Config, NodeId } from '../../../lib/core/types.ts';
 import { memberOf, type CoreCluster } from './core-cluster.ts';
 import type { CoreNode } from './core-node.ts';
 import type { CoreRepairs } from './core-repairs.ts';
-import { normalConditions, partition, partitionKinds } from '../faults.ts';
-import { drawQuorum, hasImpatience, hasQuorums, pick, type FaultPlan } from '../scenario.ts';
+import { normalConditions, partition, partitionKinds } from '../../../lib/testing/faults.ts';
+import {
+  drawQuorum,
+  hasImpatience,
+  hasQuorums,
+  pick,
+  type FaultPlan,
+} from '../../../lib/testing/scenario.ts';
 
 /** How many further leaders an impatient operator asks for the same change. */
 const REPEATS = 3;

@@ -1,10 +1,10 @@
-import type { Config, EntryId, NodeId } from '../../core/types.ts';
-import type { CheckedNode } from '../checks/core-checker.ts';
-import type { ModelLog } from '../checks/model-log.ts';
-import { below } from '../scenario.ts';
-import type { World } from '../world.ts';
+import type { Config, EntryId, NodeId } from '../../../lib/core/types.ts';
+import type { CheckedNode } from '../../../lib/testing/checks/core-checker.ts';
+import type { ModelLog } from '../../../lib/testing/checks/model-log.ts';
+import { below } from '../../../lib/testing/scenario.ts';
+import type { World } from '../../../lib/testing/world.ts';
 import type { CoreDisk } from './core-disk.ts';
-import type { Packet } from './packet.ts';
+import type { Packet } from '../../../lib/testing/packet.ts';
 
 /** `CoreNode` implements it. */
 interface RecoveringNode extends CheckedNode {

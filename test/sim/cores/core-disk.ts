@@ -1,11 +1,11 @@
-import type { ConfigAt } from '../../core/config-stack.ts';
-import type { AckOffer } from '../../core/effects.ts';
-import type { Random } from '../../core/random.ts';
-import { type DamagedEnd, type EndReport, endToReport } from '../../core/recovery/log-ends.ts';
-import type { CoreInit, StoredLog } from '../../core/state.ts';
-import type { Config, EntryId, Index, NodeId, SnapshotMeta, Term } from '../../core/types.ts';
-import { ModelDisk, type ModelLog, type ModelWrite } from '../checks/model-log.ts';
-import { below } from '../scenario.ts';
+import type { ConfigAt } from '../../../lib/core/config-stack.ts';
+import type { AckOffer } from '../../../lib/core/effects.ts';
+import type { Random } from '../../../lib/core/random.ts';
+import { type DamagedEnd, type EndReport, endToReport } from '../../../lib/core/recovery/log-ends.ts';
+import type { CoreInit, StoredLog } from '../../../lib/core/state.ts';
+import type { Config, EntryId, Index, NodeId, SnapshotMeta, Term } from '../../../lib/core/types.ts';
+import { ModelDisk, type ModelLog, type ModelWrite } from '../../../lib/testing/checks/model-log.ts';
+import { below } from '../../../lib/testing/scenario.ts';
 
 export interface CoreWrite extends ModelWrite {
   readonly ack: AckOffer | null;

@@ -1,8 +1,8 @@
 // @shares-process
-import t from '../../support/tap.ts';
-import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
-import { shrink } from '../../../lib/testing/checks/shrink.ts';
-import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import t from '../support/tap.ts';
+import { coreChaos } from './cores/core-chaos.ts';
+import { shrink } from './support/shrink.ts';
+import { stackChaos } from './support/stack-chaos.ts';
 
 t.test('the remaining faults of a failure are the necessary ones', async (t) => {
   const needed = [3, 17, 18, 40];

@@ -1,4 +1,4 @@
-import type { Config, NodeId } from '../../core/types.ts';
+import type { Config, NodeId } from '../../../lib/core/types.ts';
 
 /**
  * Checks that a leader has a proof for each read that it confirms. A read without one is stale only if another leader has just

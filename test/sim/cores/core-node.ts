@@ -1,6 +1,6 @@
-import { resetElectionTimer } from '../../core/elections/election.ts';
-import { RaftCore } from '../../core/raft-core.ts';
-import type { CoreOptions } from '../../core/state.ts';
+import { resetElectionTimer } from '../../../lib/core/elections/election.ts';
+import { RaftCore } from '../../../lib/core/raft-core.ts';
+import type { CoreOptions } from '../../../lib/core/state.ts';
 import {
   type Config,
   EntryKind,
@@ -9,16 +9,16 @@ import {
   type NodeId,
   type SnapshotMeta,
   type Term,
-} from '../../core/types.ts';
-import { fail } from '../checks/core-checker.ts';
-import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
+} from '../../../lib/core/types.ts';
+import { fail } from '../../../lib/testing/checks/core-checker.ts';
+import { ModelLog, type ModelEntry } from '../../../lib/testing/checks/model-log.ts';
 import { CoreDisk } from './core-disk.ts';
 import { CoreRecovery } from './core-recovery.ts';
-import { metasOf, type Packet } from './packet.ts';
+import { metasOf, type Packet } from '../../../lib/testing/packet.ts';
 import { ReadWitnesses } from './read-witnesses.ts';
-import type { AckOffer, Effects } from '../../core/effects.ts';
-import { SimClock } from '../sim-clock.ts';
-import type { World } from '../world.ts';
+import type { AckOffer, Effects } from '../../../lib/core/effects.ts';
+import { SimClock } from '../../../lib/testing/sim-clock.ts';
+import type { World } from '../../../lib/testing/world.ts';
 
 /** What a cluster provides to its nodes; `CoreCluster` implements it. */
 export interface CoreWorld extends World<CoreNode> {

@@ -1,9 +1,9 @@
-import type { CoreOptions } from '../../core/state.ts';
-import { areSafeCopies, canElect, isMember, isVoter, memberIds } from '../../core/quorum.ts';
-import { Random } from '../../core/random.ts';
-import type { Config } from '../../core/types.ts';
+import type { CoreOptions } from '../../../lib/core/state.ts';
+import { areSafeCopies, canElect, isMember, isVoter, memberIds } from '../../../lib/core/quorum.ts';
+import { Random } from '../../../lib/core/random.ts';
+import type { Config } from '../../../lib/core/types.ts';
 import { CoreCluster, describeNode } from './core-cluster.ts';
-import { SafetyViolation } from '../checks/core-checker.ts';
+import { SafetyViolation } from '../../../lib/testing/checks/core-checker.ts';
 import { CoreNemesis } from './core-nemesis.ts';
 import type { CoreNode } from './core-node.ts';
 import { CoreRepairs } from './core-repairs.ts';
@@ -17,7 +17,7 @@ import {
   idleMs,
   pick,
   type ScenarioOptions,
-} from '../scenario.ts';
+} from '../../../lib/testing/scenario.ts';
 
 export interface CoreChaosResult {
   readonly seed: number;

@@ -1,8 +1,8 @@
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { Random } from '../../core/random.ts';
-import type { NodeId } from '../../core/types.ts';
-import type { ModelLog } from '../checks/model-log.ts';
-import { below, pick } from '../scenario.ts';
+import type { RaftCore } from '../../../lib/core/raft-core.ts';
+import type { Random } from '../../../lib/core/random.ts';
+import type { NodeId } from '../../../lib/core/types.ts';
+import type { ModelLog } from '../../../lib/testing/checks/model-log.ts';
+import { below, pick } from '../../../lib/testing/scenario.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import type { CoreNode } from './core-node.ts';
 

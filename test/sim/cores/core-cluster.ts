@@ -1,10 +1,10 @@
-import type { CoreOptions } from '../../core/state.ts';
-import type { AckOffer } from '../../core/effects.ts';
-import { ackOf, type Config, type Member, type NodeId } from '../../core/types.ts';
+import type { CoreOptions } from '../../../lib/core/state.ts';
+import type { AckOffer } from '../../../lib/core/effects.ts';
+import { ackOf, type Config, type Member, type NodeId } from '../../../lib/core/types.ts';
 import { CoreNode, type CoreWorld } from './core-node.ts';
-import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
-import { below, hasQuorums, zoneOf } from '../scenario.ts';
-import { World, type WorldOptions } from '../world.ts';
+import { describePacket, isLossReport, laneOf, type Packet } from '../../../lib/testing/packet.ts';
+import { below, hasQuorums, zoneOf } from '../../../lib/testing/scenario.ts';
+import { World, type WorldOptions } from '../../../lib/testing/world.ts';
 
 const DISTANCE_MS = 15;
 

@@ -1,17 +1,17 @@
-import type { Client } from '../../built-in/client.ts';
-import { Random } from '../../core/random.ts';
-import { StackMachine } from '../../data/stacks/state/stack-machine.ts';
+import type { Client } from '../../../lib/built-in/client.ts';
+import { Random } from '../../../lib/core/random.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import {
   ClusterScenario,
   type Actor,
   type ClusterScenarioOptions,
   type ClusterScenarioResult,
-} from './cluster-scenario.ts';
-import type { FaultName } from './nemesis.ts';
-import { faultErrors } from '../expected-errors.ts';
-import { below, pick, type ScenarioOptions } from '../scenario.ts';
-import { stackModel, type StackInput, type StackOutput } from '../checks/stack-model.ts';
+} from '../../../lib/testing/cluster/cluster-scenario.ts';
+import type { FaultName } from '../../../lib/testing/cluster/nemesis.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
+import { below, pick, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
+import { stackModel, type StackInput, type StackOutput } from '../../../lib/testing/checks/stack-model.ts';
 
 /** With more overlapping calls, the check of linearizability would often remain undecided. */
 const MAX_CALLS_AT_ONCE = 3;
@@ -97,15 +97,15 @@ async function carryOut(
   try {
     switch (input.kind) {
       case 'push':
-        return await client.push(stack, input.value);
+        return await client.stack(stack).push(input.value);
       case 'pop':
-        return ((await client.pop(stack)) as string | undefined) ?? null;
+        return ((await client.stack(stack).pop()) as string | undefined) ?? null;
       case 'drain':
-        return (await client.popMany(stack, 10_000)).join(' ');
+        return (await client.stack(stack).popMany(10_000)).join(' ');
       case 'top':
-        return ((await client.top(stack, { level })) as string | undefined) ?? null;
+        return ((await client.stack(stack).top({ level })) as string | undefined) ?? null;
       case 'size':
-        return await client.size(stack, { level });
+        return await client.stack(stack).size({ level });
     }
   } catch (error) {
     // For the model, a stack without any push is an empty one.

@@ -1,6 +1,6 @@
-import type { EndReport } from '../../core/recovery/log-ends.ts';
-import type { EntryMeta, Message, SnapshotMeta, Term } from '../../core/types.ts';
-import type { ModelEntry } from '../checks/model-log.ts';
+import type { EndReport } from '../core/recovery/log-ends.ts';
+import type { EntryMeta, Message, SnapshotMeta, Term } from '../core/types.ts';
+import type { ModelEntry } from './checks/model-log.ts';
 
 /** Data sent between cores: a message with the entries that the driver attached, a snapshot, or where a log ends. */
 export type Packet =
