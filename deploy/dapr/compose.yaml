@@ -3,7 +3,7 @@ services:
   shop:
     image: shop
   shop-component:
-    image: cordwood:0.13.0
+    image: cordwood:0.14.0
     command: [dapr, --addr, 'node1:12380,node2:12380,node3:12380', --socket, /data/cordwood.sock]
     volumes: ['sockets:/data']
     healthcheck:

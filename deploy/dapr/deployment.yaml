@@ -28,6 +28,6 @@ spec:
           image: shop
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
         - name: component
-          image: cordwood:0.13.0
+          image: cordwood:0.14.0
           args: [dapr, --addr, 'cordwood:12380']
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
