@@ -173,20 +173,6 @@ t.test('examples in TypeScript compile where the package is installed', async (t
     t.strictSame(faultsOf(paths, { ...STRICT, ...resolution }), [], name);
 });
 
-t.test('what programs of each release implement, pass in and derive still compiles', async (t) => {
-  const [fixtures, project] = [path.join(root, 'test/fixtures/types'), path.join(published, 'earlier')];
-  mkdirSync(path.join(project, 'node_modules'), { recursive: true });
-  symlinkSync(published, path.join(project, 'node_modules/cordwood'));
-  writeFileSync(path.join(project, 'package.json'), '{"type":"module"}');
-  const files = readdirSync(fixtures).map((name) => {
-    const file = path.join(project, path.basename(name, '.txt'));
-    cpSync(path.join(fixtures, name), file);
-    return file;
-  });
-  t.ok(files.length >= 5);
-  t.strictSame(faultsOf(files, { ...STRICT, ...RESOLUTIONS.node16, skipLibCheck: true }), []);
-});
-
 /** Whether it is declared in this package. */
 function isOwn(symbol: ts.Symbol): boolean {
   return symbol.declarations?.some((d) => d.getSourceFile().fileName.startsWith(published)) === true;

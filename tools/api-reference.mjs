@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Application, Comment, CommentTag, Converter, ReflectionKind } from 'typedoc';
-import { COMPATIBILITY, MEMBERS, RECOMMENDED, STABLE_PROTOCOL } from './api-tiers.mjs';
+import { ADVANCED_MEMBERS, RECOMMENDED } from './api-tiers.mjs';
 
 const at = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
-const TIERS = { recommended: 'Recommended', advanced: 'Advanced', compatibility: 'Kept for compatibility' };
+const TIERS = { recommended: 'Recommended', advanced: 'Advanced' };
 const KINDS = ['classes', 'functions and constants', 'types'];
 const GROUPS = Object.values(TIERS).flatMap((tier) => KINDS.map((kind) => `${tier}: ${kind}`));
 
@@ -22,9 +22,7 @@ const entryPoints = new Map(
 );
 
 function tierOf(exported) {
-  if (COMPATIBILITY.includes(exported.name) || exported.isDeprecated()) return TIERS.compatibility;
   const { name } = exported.parent;
-  if (name === 'cordwood/protocol' && !STABLE_PROTOCOL.includes(exported.name)) return TIERS.compatibility;
   return RECOMMENDED.includes(exported.name) && name !== 'cordwood/engine'
     ? TIERS.recommended
     : TIERS.advanced;
@@ -62,16 +60,13 @@ function markTiers(project) {
       new CommentTag('@group', [{ kind: 'text', text: `${tier}: ${kindOf(exported)}` }]),
     );
   }
-  const missing = [...RECOMMENDED, ...COMPATIBILITY, ...STABLE_PROTOCOL].filter(
-    (name) => !all.some((one) => one.name === name),
-  );
-  for (const [tier, classes] of Object.entries(MEMBERS))
-    for (const [owner, names] of Object.entries(classes))
-      for (const name of names.split(' ')) {
-        const members = all.flatMap((one) => (one.name === owner && one.getChildByName([name])) || []);
-        if (members.length === 0) missing.push(`${owner}.${name}`);
-        for (const member of members) label(member.getSignature ?? member, TIERS[tier]);
-      }
+  const missing = RECOMMENDED.filter((name) => !all.some((one) => one.name === name));
+  for (const [owner, names] of Object.entries(ADVANCED_MEMBERS))
+    for (const name of names.split(' ')) {
+      const members = all.flatMap((one) => (one.name === owner && one.getChildByName([name])) || []);
+      if (members.length === 0) missing.push(`${owner}.${name}`);
+      for (const member of members) label(member.getSignature ?? member, TIERS.advanced);
+    }
   if (missing.length > 0)
     throw new Error(`tools/api-tiers.mjs lists what is not exported: ${missing.join(', ')}`);
 }

@@ -1,4 +1,4 @@
-// What the API reference says of each exported name. A name that is not listed is advanced, unless it is `@deprecated`.
+// What the API reference says of each exported name. A name that is not listed is advanced.
 
 /** What an application uses. */
 export const RECOMMENDED = `
@@ -30,29 +30,5 @@ export const RECOMMENDED = `
   .trim()
   .split(/\s+/);
 
-/** Names that have a better one, or that only this package needs. */
-export const COMPATIBILITY = `
-  MachineDefinition ListOptions MergedDecision MergedStanding MergedStatus
-  fairWeather Weather StoryFailure StoryOptions ClusterStoryResult
-`
-  .trim()
-  .split(/\s+/);
-
-/** All else that only `cordwood/protocol` exports is kept for compatibility, as its docstring says. */
-export const STABLE_PROTOCOL = `
-  encodeValue decodeValue writeValue skipValue Kind StackOp MapOp LockOp CounterOp QueueOp Limits PROTOCOL_VERSION
-  errorCodeOfStatus parseAddress formatAddress AddressDefaults
-`
-  .trim()
-  .split(/\s+/);
-
-/** Members of recommended classes that an application does not need, or has a better form of. */
-export const MEMBERS = {
-  advanced: {
-    RaftNode: 'submit query detach onRoom saturated',
-    Client: 'pushEncoded popEncoded topEncoded',
-  },
-  compatibility: {
-    Client: 'create drop push pop popMany top size exists list',
-  },
-};
+/** Members of recommended classes that an application does not need. */
+export const ADVANCED_MEMBERS = { RaftNode: 'submit query detach onRoom saturated' };

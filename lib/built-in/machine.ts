@@ -17,8 +17,7 @@ export interface BuiltInMachineOptions {
 }
 
 /**
- * Creates the state machine that `cordwood start` runs: stacks, maps, queues, locks, counters and BullMQ's queues. Until
- * a part is active, the data contains only stacks, which version 0.1.0 can read.
+ * Creates the state machine that `cordwood start` runs: stacks, maps, queues, locks, counters and BullMQ's queues.
  *
  * @example
  * const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir, machine: builtInMachine({ parts: [shop()] }) });

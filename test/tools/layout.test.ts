@@ -7,7 +7,7 @@ import { root } from '../support/root.ts';
 
 /** Folders whose tests cover the system as a whole, a helper of other tests, or one aspect of their parent folder. */
 const WITHOUT_SOURCE = [
-  ...['cluster', 'duties', 'sim', 'surface', 'support'],
+  ...['cluster', 'duties', 'sim', 'support'],
   ...['bin/data', 'core/explore', 'core/rules', 'log/recovery/rules', 'server/proxies', 'server/ui/browser'],
 ];
 /** It only re-exports names from `lib/data`. */

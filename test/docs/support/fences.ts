@@ -91,3 +91,13 @@ export function section(file: string, title: string): Section {
 export function savedAs({ code }: Fence): string | undefined {
   return /^\/\/ (\w+\.mjs)\n/.exec(code)?.[1];
 }
+
+/** Returns the cells of each row of the tables with this first heading, with links reduced to their text. */
+export function rowsOf(page: string, firstHeading: string): string[][] {
+  return readDocument(page)
+    .replaceAll(/\[([^\]]+)\]\([^)]+\)/g, '$1')
+    .split('\n\n')
+    .filter((block) => block.startsWith(`| ${firstHeading} |`))
+    .flatMap((table) => table.trim().split('\n').slice(2))
+    .map((line) => line.slice(2, -2).split(' | '));
+}

@@ -1,18 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import type { Test } from 'tap';
-import { Client, RaftNode } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
-import { readDocument } from '../docs/support/fences.ts';
-import { freePorts } from '../support/free-ports.ts';
-import { testDir } from '../support/test-dir.ts';
-import { until } from '../support/until.ts';
-import { TestAuthority } from '../transport/support/peer-certificates.ts';
-
-/** The metrics that the manual names. */
-export function documentedMetrics(): string[] {
-  const firstCells = readDocument('docs/metrics.md').match(/^\| `cordwood_[^|]*/gm)!;
-  return [...new Set(firstCells.join().match(/cordwood_\w+/g))];
-}
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+import { TestAuthority } from '../../transport/support/peer-certificates.ts';
 
 /** Resolves to the type of each metric, from a leader that has everything that brings metrics of its own. */
 export async function readMetrics(t: Test): Promise<Record<string, string>> {
