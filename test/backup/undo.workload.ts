@@ -83,7 +83,6 @@ async function undo(program: Program, client: Client, { entry, history }: Entry)
 const mistakes: Workload = {
   name: 'undo of clears, discards and drops',
   hasBackup: true,
-  since: '0.3.0',
   steps: 3,
   excludes: {
     'backup and restore': 'the nodes die before they have shipped the last mistake, so nothing has its data',

@@ -11,7 +11,6 @@ const MIN_FREE_BYTES = 4 << 20;
 class Cluster {
   readonly simulation = new SimulatedCluster({
     nodes: 5,
-    checksLinks: true,
     machine: stacksOnly,
     options: { electionTimeoutMs: TIMEOUT_MS, minFreeBytes: MIN_FREE_BYTES },
     callLimitMs: 10_000,
@@ -209,7 +208,7 @@ t.test('a leader that must rewind waits for its probe', async (t) => {
   const { rewind } = dataRepair['pageRepair'];
   Object.defineProperty(rewind, 'reach', { value: 1 });
   rewind.begin();
-  reachProbe.start(runtime.now(), true);
+  reachProbe.start(runtime.now());
   rewind.turn(runtime.now() + TIMEOUT_MS / 4, true);
   t.equal(core.role, 'leader');
   rewind.turn(runtime.now() + TIMEOUT_MS, true);

@@ -165,7 +165,7 @@ for (const fate of ['hands over', 'crashes'])
     await simulation.run(700);
     t.equal(simulation.counts.get('snapshots installed'), undefined);
     if (fate === 'crashes') leader.crash(true);
-    else leader.run(() => leader.raft!.transferLeadership(next.id));
+    else leader.transferTo(next.id);
     await simulation.until('its end', () => simulation.counts.has('snapshots installed'), 30_000);
     t.not(cluster.leader, leader);
     t.equal(created.size, fate === 'crashes' ? 2 : 1);

@@ -52,7 +52,7 @@ function quarantineOf(simulation: SimulatedCluster): string | null | undefined {
 
 async function leadBy(simulation: SimulatedCluster, id: number): Promise<void> {
   await simulation.untilLeader();
-  if (simulation.leader!.id !== id) simulation.leader!.raft!.transferLeadership(id);
+  if (simulation.leader!.id !== id) simulation.leader!.transferTo(id);
   await simulation.until(`node ${id} to lead`, () => simulation.leader?.id === id, 5000);
 }
 
@@ -79,7 +79,7 @@ t.test('a new leader refuses such a change before it has been told of the quaran
   await simulation.run(150);
   const next = simulation.node(2)!;
   simulation.network.cut(3, 2);
-  simulation.node(1)!.raft!.transferLeadership(2);
+  simulation.node(1)!.transferTo(2);
   await simulation.until('node 2 to lead', () => next.raft!.core.termCommitted, 5000);
   t.equal(next.raft!.core.progressOf(3)!.neededIndex, 0);
   t.equal(next.raft!.members().members[2]!.live, true);
@@ -93,7 +93,11 @@ t.test('a node in quarantine does not become leader, and counts again once its l
   await simulation.run(1100);
   t.type(quarantineOf(simulation), 'string');
   t.equal(leader.raft!.members().members[2]!.live, true);
-  t.equal(leader.raft!.transferLeadership(0), 0, 'nobody is left who could lead');
+  await t.rejects(
+    simulation.settle(leader.raft!.transferLeadershipTo()),
+    /no other voter/,
+    'nobody is left who could lead',
+  );
 
   simulation.node(2)!.start();
   simulation.slowDisks.clear();

@@ -7,7 +7,7 @@ for (const fate of ['crashed', 'frozen']) {
     const simulation = new SimulatedCluster({ machine: stacksOnly });
     await simulation.run(1000);
     const first = simulation.node(1)!;
-    simulation.leader!.run(() => simulation.leader!.raft!.transferLeadership(1));
+    simulation.leader!.transferTo(1);
     await simulation.run(500);
     t.equal(simulation.leader, first);
     if (fate === 'crashed') first.crash(false);

@@ -14,7 +14,7 @@ async function led(target: { copies?: number; zones?: number }): Promise<Simulat
     awaitsCommit: true,
   });
   const [first, leader] = [simulation.leader!, simulation.node(1)!];
-  if (first !== leader) first.run(() => first.raft!.transferLeadership(1));
+  if (first !== leader) first.transferTo(1);
   await simulation.until(
     'node 1 to lead',
     () => simulation.leader === leader && leader.core.termCommitted,

@@ -144,7 +144,6 @@ const flows: Workload = {
 /** Jobs whose results are larger than a request, and so come in pieces. */
 const large: Workload = {
   name: 'BullMQ: results that are larger than a request',
-  since: '0.2.0',
   steps: 1,
   create() {
     const ledger = new Ledger();

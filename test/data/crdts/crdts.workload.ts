@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import { onOneNode } from '../../sim/pairs/node-failure.ts';
 import type { Program } from '../../sim/pairs/program.ts';
-import { BEFORE_LEVELS } from '../../sim/pairs/releases.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
 /** Longer than a change needs to reach the other nodes. */
@@ -38,10 +37,8 @@ const changes: Workload = {
         // Both programs make this request again and again. If it ran a second time, it would remove the members.
         const dropOnce = (): Promise<void> =>
           program.insist(() => onOneNode(merged.set('s').drop({ idempotencyKey: 'first drop' })));
-        // The previous release does not remember the keys of drops.
-        const drops = program.costs.release !== BEFORE_LEVELS ? [dropOnce] : [];
-        for (const drop of drops) await drop();
-        await program.repeat(count, insert, ...drops);
+        await dropOnce();
+        await program.repeat(count, insert, dropOnce);
       },
       async verify(program) {
         const states = new Set<string>();

@@ -1,7 +1,6 @@
 import { replacing } from '../../support/replacing.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
-import { type Program, unless } from '../../sim/pairs/program.ts';
-import { BEFORE_LEVELS } from '../../sim/pairs/releases.ts';
+import type { Program } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 import { workloads as locks } from '../locks/locks.workload.ts';
 import { workloads as maps } from '../maps/maps.workload.ts';
@@ -15,31 +14,15 @@ function within(program: Program, namespace: string): Program {
   return replacing(program, { connect: (options) => program.connect({ ...options, namespace }) });
 }
 
-/** Waits until namespaces work. Until then an old leader does not know them, and a new one refuses them. */
-async function upgraded(program: Program): Promise<void> {
-  const client = await program.connect({ namespace: NAMESPACES[0] });
-  const probe = () =>
-    unless(
-      'BAD_COMMAND',
-      client
-        .map('none')
-        .delete('none')
-        .then(() => true),
-    );
-  while ((await program.insist(probe)) !== true) await program.pause();
-}
-
 /** Runs a workload twice, with equal names. Each copy checks its data, and would find what the other has written. */
 function twice(workload: Workload): Workload {
   return {
     ...workload,
     name: `namespaces: two apps, ${workload.name}`,
-    since: '0.2.0',
     create() {
       const apps = NAMESPACES.map((namespace) => ({ namespace, run: workload.create() }));
       return {
         async main(program) {
-          if (program.costs.release === BEFORE_LEVELS) await upgraded(program);
           await Promise.all(apps.map(({ namespace, run }) => run.main(within(program, namespace))));
         },
         async verify(program) {

@@ -64,7 +64,6 @@ const KINDS: readonly Kind[] = [
 
 const oracle = (kind: Kind): Workload => ({
   name: `queues: attempts, ${kind.name} workers`,
-  since: '0.3.0',
   canEmbed: true,
   create() {
     const backlog = Array.from({ length: kind.backlog ?? 200 }, (_, i) =>
@@ -77,9 +76,7 @@ const oracle = (kind: Kind): Workload => ({
     const work = (program: Program, client: Client, signal: AbortSignal): Promise<void> => {
       const { rng } = program;
       const handle = async (job: Job<string>): Promise<void> => {
-        // Before the upgrade is finalized, pauses are shorter, and each worker has its own.
-        const extra = (kind.splits ?? 0) + (program.costs.release === undefined ? 0 : 4);
-        starts.started(program, job.value, { extra });
+        starts.started(program, job.value, { extra: kind.splits ?? 0 });
         if (job.value === POISON) throw new Error(POISON);
         // Some handlers pass their signal on, and some need the cluster themselves.
         await sleep(rng.between(0, 100), undefined, rng.next() < 0.5 ? { signal: job.signal } : {});

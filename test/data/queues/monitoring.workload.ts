@@ -4,7 +4,6 @@ import type { Workload } from '../../sim/pairs/workload.ts';
 /** What monitoring says of a queue is never more than was sent, and is exact once the programs have ended. */
 const monitoring: Workload = {
   name: 'queues: monitored, without a worker',
-  since: '0.2.0',
   create() {
     const sent = { asked: 0 };
     return {

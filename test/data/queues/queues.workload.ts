@@ -77,7 +77,6 @@ const workers: Workload = {
 /** Bursts of short jobs for idle workers with many slots: they are called early, and share their takes and acks. */
 const bursts: Workload = {
   name: 'queues: bursts for idle workers, in groups',
-  since: '0.2.0',
   create() {
     const ledger = new Ledger();
     /** By group: the id of the job that began last. */
@@ -120,7 +119,6 @@ const bursts: Workload = {
 const streams: Workload = {
   name: 'queues: streams for idle workers',
   conditions: { minDelayMs: 0.1, maxDelayMs: 0.5, minDiskMs: 0.2, maxDiskMs: 1 },
-  since: '0.2.0',
   create() {
     const ledger = new Ledger();
     const begin = (program: Program, job: Job<string>): void => {
@@ -152,7 +150,6 @@ const streams: Workload = {
 /** Each replica keeps saving a document of its own. Its runs never overlap, and the last version is always processed. */
 const debounced: Workload = {
   name: 'queues: debouncing, batches and pauses',
-  since: '0.2.0',
   create() {
     const saved = new Map<string, number>();
     const processed = new Map<string, number>();

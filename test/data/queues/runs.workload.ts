@@ -40,7 +40,6 @@ const staysFull: ClusterEvent = {
 
 const bounded: Workload = {
   name: 'queues: bounded runs',
-  since: '0.4.0',
   canEmbed: true,
   ownEvents: [staysFull],
   create() {

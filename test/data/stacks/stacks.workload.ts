@@ -113,7 +113,6 @@ const hangingUp = (name: RawApiName): Workload => ({
 /** Consumers move each value to a stack of their own. No event excuses a loss. Some values are large. */
 const moving = (name: ApiName): Workload => ({
   name: `stacks: consumers that move, ${name}`,
-  since: '0.7.0',
   canEmbed: name === 'client',
   create() {
     const ledger = new Ledger();
@@ -158,7 +157,6 @@ const moving = (name: ApiName): Workload => ({
 /** Workers with pipelined pushes, large values, and slow or failing handlers. No event excuses a loss, or a stack or lock that remains. */
 const working: Workload = {
   name: 'stacks: workers',
-  since: '0.7.0',
   canEmbed: true,
   create() {
     const ledger = new Ledger();
@@ -225,7 +223,6 @@ const working: Workload = {
 /** Each program keeps an undo history of its own, and compares it with arrays. The values fill several slabs. */
 const history: Workload = {
   name: 'stacks: a bounded history',
-  since: '0.7.0',
   canEmbed: true,
   create() {
     /** The stacks of the programs that have ended normally, top first. */

@@ -8,7 +8,6 @@ const APPLES = 1_000_000;
 /** A shop: no apple is sold twice, each order has one mail job, and each job has its effect once. */
 const shop: Workload = {
   name: 'transactions: a shop',
-  since: '0.2.0',
   create() {
     const answered = new Set<string>();
     return {
@@ -70,7 +69,6 @@ const ACCOUNTS = 40;
 /** A bank: whatever happens to the node that a report reads from, each of its attempts sees all the money. */
 const reports: Workload = {
   name: 'transactions: reports beside transfers',
-  since: '0.2.0',
   canEmbed: true,
   create() {
     const torn: string[] = [];
@@ -116,7 +114,6 @@ const reports: Workload = {
 /** An inbox in a map: takers race for its first entry, beside entries that expire. Each lasting one is taken once. */
 const inbox: Workload = {
   name: 'transactions: rivals for the first entry',
-  since: '0.2.0',
   create() {
     const added = new Set<string>();
     const take = async (tx: Transaction): Promise<void> => {

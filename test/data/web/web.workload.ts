@@ -76,8 +76,6 @@ const budget: Workload = {
       },
       async verify(program) {
         const client = await program.connect();
-        // The budget must not have finalized an upgrade, so it takes effect only now.
-        if (program.costs.release !== undefined) await program.insist(() => client.admin.activateFeatures());
         for (const key of 'abcde') await client.cache('b', options).set(key, pageOf(key));
         const keys: string[] = [];
         for await (const { key } of client.map('cache:b').list()) keys.push(key);

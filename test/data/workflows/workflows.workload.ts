@@ -21,7 +21,6 @@ const firstOf = (offers: readonly Promise<string>[]): Promise<string> => Promise
 export const workloads: readonly Workload[] = [
   {
     name: 'workflows',
-    since: '0.3.0',
     canEmbed: true,
     steps: 3,
     create() {

@@ -125,8 +125,6 @@ const CODES = {
   'that ignores meta.version': shop(2, () => true),
 };
 
-const OLDER_RELEASE = 'the features of earlier releases are those of the built-in machine alone';
-
 /** An order that was accepted stays, and one that was refused never appears, however the correction is rolled out. */
 const orders: Workload = {
   name: 'a machine with versions',
@@ -139,8 +137,6 @@ const orders: Workload = {
     divergedAndSettled,
   ],
   excludes: {
-    'rolling upgrade': OLDER_RELEASE,
-    'rolling upgrade from 0.2': OLDER_RELEASE,
     'quota full': "namespaces do not have a program's own machine",
   },
   create() {

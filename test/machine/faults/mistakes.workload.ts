@@ -40,16 +40,11 @@ const alarms = (): StateMachine => {
   return builtInMachine({ parts: [machine] });
 };
 
-const OLDER_RELEASE = 'earlier releases stop at these mistakes';
-
 /** No node stops, and each alarm rings exactly once, although failed ticks have counted it before. */
 const mistakes: Workload = {
   name: 'a machine with failing timers',
   machine: alarms,
   excludes: {
-    'rolling upgrade': OLDER_RELEASE,
-    'rolling upgrade from 0.2': OLDER_RELEASE,
-    'rolling upgrade from 0.3': OLDER_RELEASE,
     'quota full': "namespaces do not have a program's own machine",
   },
   create() {

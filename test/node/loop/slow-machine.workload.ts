@@ -4,7 +4,6 @@ import type { Workload } from '../../sim/pairs/workload.ts';
 import { slowMachine } from '../support/slow-machine.ts';
 
 const COSTS = { commandMs: 10, snapshotMs: 600 };
-const OLDER_RELEASE = 'the features of earlier releases are those of the built-in machine alone';
 
 /** One follower cannot keep up with the programs. The leader stops meanwhile, and no call may fail. */
 const slowFollower: ClusterEvent = {
@@ -34,9 +33,6 @@ const slowCommands: Workload = {
   snapshotMs: COSTS.snapshotMs,
   ownEvents: [slowFollower],
   excludes: {
-    'rolling upgrade': OLDER_RELEASE,
-    'rolling upgrade from 0.2': OLDER_RELEASE,
-    'rolling upgrade from 0.3': OLDER_RELEASE,
     'quota full': "namespaces do not have a program's own machine",
   },
   create() {

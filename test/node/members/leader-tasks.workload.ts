@@ -155,16 +155,11 @@ class SchedulerRun implements WorkloadRun {
   }
 }
 
-const OLDER_RELEASE = 'the features of earlier releases are those of the built-in machine alone';
-
 /** No fenced command is applied after one of a later leader, each job is assigned once, and no wait misses its change. */
 const leaderTasks: Workload = {
   name: 'leader tasks and waits by key',
   machine: scheduler,
   excludes: {
-    'rolling upgrade': OLDER_RELEASE,
-    'rolling upgrade from 0.2': OLDER_RELEASE,
-    'rolling upgrade from 0.3': OLDER_RELEASE,
     'quota full': "namespaces do not have a program's own machine",
   },
   create: () => new SchedulerRun(),

@@ -46,7 +46,7 @@ class Cluster {
     const leader = simulation.leader!.raft!;
     const isConnected = (): boolean => leader.status().peers.some((p) => p.id === node.id && p.connected);
     await simulation.until('a way to the next leader', isConnected, 5000);
-    leader.transferLeadership(node.id);
+    simulation.leader!.transferTo(node.id);
     await simulation.until('the next leader', () => simulation.leader === node, 5000);
   }
 }

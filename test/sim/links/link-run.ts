@@ -27,7 +27,6 @@ export class LinkRun {
 
   static async start(settings: Omit<SimulationOptions, 'machine'>): Promise<LinkRun> {
     const simulation = new Simulation({
-      checksLinks: true,
       ...settings,
       machine: () => new StackMachine(),
       options: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 64 << 20, ...settings.options },

@@ -1,6 +1,7 @@
 // @shares-process
 // What the checks of links must not take for a dead link, and where another leader would not help.
 import t from '../../support/tap.ts';
+import { LinkChecks } from '../../../lib/node/links/link-checks.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { LinkRun } from './link-run.ts';
 import { WRONG_MTU } from './outages.ts';
@@ -15,6 +16,13 @@ function watchConnections({ simulation }: LinkRun): () => number {
     ({ near, far }) => simulation.node(near) && simulation.node(far),
   );
   return () => pipes.filter(({ ended }) => ended).length;
+}
+
+/** Keeps all nodes from checking their links, until the returned function is called. */
+function withoutChecks(): () => void {
+  const turn = Reflect.get(LinkChecks.prototype, 'turn');
+  LinkChecks.prototype.turn = (): void => undefined;
+  return () => void (LinkChecks.prototype.turn = turn);
 }
 
 for (const nodes of [3, 5]) {
@@ -153,7 +161,9 @@ for (const [name, { bytes, begin }] of Object.entries(overloads))
   for (const nodes of [3, 5])
     t.test(`${nodes} nodes: overload ${name} causes no more elections than without the checks`, async (t) => {
       const measure = async (checksLinks: boolean): Promise<{ elections: number; ended: number }> => {
-        const run = await LinkRun.start({ seed: 1, nodes, checksLinks });
+        const restore = checksLinks ? undefined : withoutChecks();
+        t.teardown(() => restore?.());
+        const run = await LinkRun.start({ seed: 1, nodes });
         const { simulation } = run;
         const ended = watchConnections(run);
         const latenciesMs: number[] = [];
@@ -170,6 +180,7 @@ for (const [name, { bytes, begin }] of Object.entries(overloads))
         }
         await simulation.run(12_000);
         t.ok(Math.max(...latenciesMs) > 1000, 'writes succeed, but wait for more than an election timeout');
+        restore?.();
         return { elections: run.elections, ended: ended() };
       };
       const [plain, checked] = [await measure(false), await measure(true)];

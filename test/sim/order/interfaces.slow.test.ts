@@ -91,7 +91,7 @@ const interfaces = {
     }),
 } satisfies Record<string, (cluster: Cluster, stream: Stream) => Promise<void>>;
 
-/** Starts a stream. `end` stops it, and checks that every write succeeded, and those from `from` on in order. */
+/** Starts a stream. `end` stops it, and checks that every write succeeded, in order. */
 function startStream(cluster: Cluster, name: keyof typeof interfaces, pauseMs = 2) {
   const ledger = new WriteLedger();
   const stopping = new AbortController();
@@ -100,13 +100,13 @@ function startStream(cluster: Cluster, name: keyof typeof interfaces, pauseMs = 
     for (; !stopping.signal.aborted; await sleep(pauseMs)) calls.push(ledger.write(write));
     await Promise.all(calls);
   });
-  const end = async (t: Test, from = 0): Promise<void> => {
+  const end = async (t: Test): Promise<void> => {
     stopping.abort();
     await running;
     const stored = numbersIn(
       await cluster.deployment.administer((client) => client.stack(name).popMany(10_000)),
     );
-    t.doesNotThrow(() => ledger.checkOrder(name, stored, from), `${name}: in order`);
+    t.doesNotThrow(() => ledger.checkOrder(name, stored), `${name}: in order`);
     t.doesNotThrow(() => ledger.checkEffects(name, stored), `${name}: once`);
     t.strictSame([...new Set(ledger.outcomes)], ['applied'], `${name}: no failure`);
   };
@@ -145,54 +145,6 @@ for (const [name, happen] of Object.entries(events))
       await Promise.all(streams.map(({ end }) => end(t)));
     }),
   );
-
-t.test(
-  'an upgrade and its rollback use no ordered frame, and the activation orders the open session',
-  (t) => {
-    const features = [
-      ...supportedFeatures(builtInMachine()),
-      QUORUMS,
-      MERGED,
-      engineFeature(ORDER_LEVEL - 1),
-    ];
-    return withCluster({ features, snapshotLogBytes: 64 << 20 }, async (cluster) => {
-      const { deployment } = cluster;
-      const answerToOrdered = (node: SimNode): Promise<unknown> =>
-        deployment.inNode(node, (raft) => {
-          const [bytes, out] = [frame({ ...push(7, 1, 0), distance: 1 }), new ByteWriter()];
-          return new Promise((resolve) => {
-            const flush = (): void => resolve(decodeErrorBody(out.buffer, 0, out.position));
-            raft.submit(bytes, 0, bytes.length, { out, flush });
-          });
-        });
-      const refusal = { code: 'NO_LEADER', message: /engine level 7/ };
-      cluster.leader.pause();
-      t.match(await answerToOrdered(cluster.follower), refusal, 'not forwarded to an older leader');
-      cluster.leader.resume();
-
-      const { ledger, end } = startStream(cluster, 'remote', 4);
-      await deployment.upgradeNodes();
-      for (const node of deployment.nodes) t.match(await answerToOrdered(node), refusal);
-      for (const isUpgraded of [false, true]) {
-        await deployment.stop(cluster.leader);
-        deployment.upgraded[isUpgraded ? 'add' : 'delete'](cluster.leader.id);
-        deployment.start(cluster.leader);
-        await deployment.ready();
-      }
-      await deployment.sleep(200);
-      const hasOrdered = (): boolean => loggedFrames(cluster.follower).some((each) => declaresOrder(each, 0));
-      t.equal(hasOrdered(), false);
-      const { activated } = await deployment.administer(({ admin }) => admin.activateFeatures());
-      t.strictSame(activated, [engineFeature(ORDER_LEVEL)]);
-      await deployment.sleep(100);
-      const from = ledger.outcomes.length;
-      for (let i = 0; i < 3; i++, await deployment.sleep(100))
-        await deployment.inNode(await deployment.ready(), (node) => node.resign());
-      await end(t, from);
-      t.equal(hasOrdered(), true);
-    });
-  },
-);
 
 t.test('pops between refused pushes get through in order, at the cost of one resend', (t) =>
   withCluster({ hasAuth: true, snapshotLogBytes: 64 << 20 }, async (cluster) => {

@@ -1,5 +1,4 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ORDER_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { unless } from '../pairs/program.ts';
 import type { Workload } from '../pairs/workload.ts';
 import { numbersIn, WriteLedger } from './write-ledger.ts';
@@ -9,19 +8,14 @@ const pipelined: Workload = {
   name: 'pipelined writes in order',
   canEmbed: true,
   create() {
-    /** `from` is the first write that was made after the client had heard of the level. */
-    const writers = new Map<string, { ledger: WriteLedger; from: number }>();
+    const writers = new Map<string, WriteLedger>();
     return {
       async main(program) {
-        const writer = {
-          ledger: new WriteLedger(),
-          from: program.costs.release === undefined ? 0 : Infinity,
-        };
-        writers.set(program.name, writer);
+        const ledger = new WriteLedger();
+        writers.set(program.name, ledger);
         const client = await program.connect({ preferLeader: writers.size % 2 === 0 });
         const push = async (): Promise<void> => {
-          const outcome = await writer.ledger.write(async (n) => {
-            if (client.partCalls.level('engine') >= ORDER_LEVEL) writer.from = Math.min(writer.from, n);
+          const outcome = await ledger.write(async (n) => {
             const value = `${n}`.padEnd(n % 100 === 5 && n < 1000 ? 70_000 : 0);
             return (await program.attempt(() => client.stack(program.name).push(value))).outcome;
           });
@@ -35,9 +29,9 @@ const pipelined: Workload = {
       },
       async verify(program) {
         const client = await program.connect();
-        for (const [name, { ledger, from }] of writers) {
+        for (const [name, ledger] of writers) {
           const stored = numbersIn((await unless('NOT_FOUND', client.stack(name).popMany(10_000))) ?? []);
-          ledger.checkOrder(name, stored, from);
+          ledger.checkOrder(name, stored);
           ledger.checkEffects(name, stored);
           await unless('NOT_FOUND', client.stack(name).drop());
         }

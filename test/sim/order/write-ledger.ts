@@ -13,10 +13,9 @@ export class WriteLedger {
   }
 
   /** @param stored the numbers in the order in which they took effect */
-  checkOrder(name: string, stored: readonly number[], from = 0): void {
-    const judged = stored.filter((n) => n >= from);
-    const late = judged.findIndex((n, i) => i > 0 && n <= judged[i - 1]!);
-    assert(late < 0, `write ${judged[late]} of ${name} took effect after write ${judged[late - 1]}`);
+  checkOrder(name: string, stored: readonly number[]): void {
+    const late = stored.findIndex((n, i) => i > 0 && n <= stored[i - 1]!);
+    assert(late < 0, `write ${stored[late]} of ${name} took effect after write ${stored[late - 1]}`);
   }
 
   checkEffects(name: string, stored: readonly number[]): void {

@@ -45,8 +45,6 @@ export interface DeploymentOptions {
   /** See `Workload.snapshotMs`. */
   readonly snapshotMs?: number | undefined;
   readonly refuseWhileDiverged?: boolean | undefined;
-  /** See `SimulationOptions.checksLinks`. */
-  readonly checksLinks?: boolean | undefined;
   readonly timeouts?: { readonly heartbeatMs: number; readonly electionTimeoutMs: number };
 }
 
@@ -101,7 +99,6 @@ export class Deployment {
         refuseWhileDiverged: options.refuseWhileDiverged,
         backupTo: backupStore && { store: backupStore },
       },
-      checksLinks: options.checksLinks,
       memoryBytes: MEMORY_BYTES,
       settle: drainCallbacks,
     });
@@ -136,8 +133,6 @@ export class Deployment {
       if (options?.code === 'CORDWOOD_RATE_LIMIT_SYNC') return;
       // A program in the process of a node that is stopped goes on making calls until the end.
       if (options?.code === 'CORDWOOD_CALLS_DROPPED' && this.#stopped.size > 0) return;
-      // A cache reports that its budget waits for the upgrade to be finalized.
-      if (options?.code === 'CORDWOOD_CACHE_BUDGET' && String(warning).includes('cordwood activate')) return;
       // A stack's worker reports a full cluster or a lost lease. Its workload checks what follows from them.
       if (options?.code?.startsWith('CORDWOOD_WORKER_') === true) return;
       // That is how a cache says that it works on without storing.

@@ -10,7 +10,6 @@ import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
 import { streamBeginning, writeBeginning } from '../../../lib/log/directory/new-directory.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
-import { covers } from '../../../lib/machine/features.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
@@ -18,7 +17,6 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { type Deployment, MIN_FREE_BYTES } from './deployment.ts';
 import { diskEvents } from './disk-events.ts';
 import type { ClusterEvent } from './pair-run.ts';
-import { BEFORE_LEVELS, type Release, RELEASE_0_2, RELEASE_0_3 } from './releases.ts';
 
 /** Longer than a call may take by default. */
 const PAST_CALLS_MS = 8000;
@@ -151,9 +149,6 @@ export const events: readonly ClusterEvent[] = [
     stopsExpiry: true,
   },
   ...diskEvents,
-  rollingUpgrade('rolling upgrade', BEFORE_LEVELS),
-  rollingUpgrade('rolling upgrade from 0.2', RELEASE_0_2),
-  rollingUpgrade('rolling upgrade from 0.3', RELEASE_0_3),
   {
     name: 'scaling up and down',
     losesNodes: true,
@@ -248,28 +243,6 @@ export const events: readonly ClusterEvent[] = [
     },
   },
 ];
-
-function rollingUpgrade(name: string, release: Release): ClusterEvent {
-  return {
-    name,
-    isBrief: true,
-    release,
-    losesNodes: true,
-    errors: ['MEMORY_FULL'],
-    async happen(deployment, run) {
-      await deployment.upgradeNodes();
-      // From here on, any command of a new level would succeed, and take away the way back.
-      await deployment.sleep(1000);
-      for (const { memory } of deployment.nodes) memory.fill();
-      await deployment.sleep(1500);
-      for (const { memory } of deployment.nodes) memory.empty();
-      const { features = [] } = (await deployment.ready()).core.config;
-      const added = features.filter((feature) => !covers(release.features, feature));
-      assert(run.awaitsUpgrade || added.length === 0, `nobody has asked to activate ${added.join(', ')}`);
-      await deployment.administer(({ admin }) => admin.activateFeatures());
-    },
-  };
-}
 
 function noMajority(name: string, ms: number): ClusterEvent {
   return {

@@ -8,7 +8,6 @@ import { defaultSessionLimits } from '../../../lib/machine/sessions/session-tabl
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { Deployment, type DeploymentOptions } from './deployment.ts';
 import { type Costs, Program, type ProgramDeps } from './program.ts';
-import { isBefore } from './releases.ts';
 import type { Workload, WorkloadRun } from './workload.ts';
 
 /** Something that happens in the life of a cluster. */
@@ -55,8 +54,6 @@ let emptyMachineBytes = 0;
 export class PairRun implements ProgramDeps {
   readonly deployment: Deployment;
   readonly costs: ClusterEvent;
-  /** The workload is refused until the event has upgraded the cluster. */
-  readonly awaitsUpgrade: boolean;
   programs: Program[] = [];
   isQuiet = false;
   readonly #workload: WorkloadRun;
@@ -70,8 +67,6 @@ export class PairRun implements ProgramDeps {
     this.costs = event;
     this.#workload = workload.create();
     deployment.onStart = (node) => this.#workload.besideNode?.(node);
-    const { since } = workload;
-    this.awaitsUpgrade = since !== undefined && event.release !== undefined && isBefore(event.release, since);
     this.#goal = workload.steps ?? 10;
   }
 
@@ -116,7 +111,6 @@ export class PairRun implements ProgramDeps {
       (errors.includes(error.code) || (mayLose(error.code) && isNodeFailure(error)));
     if (isExpected && this.deployment.simulation.nowMs >= fromMs && sinceMs <= toMs) return;
     if (!CordwoodError.is(error)) throw error;
-    if (this.awaitsUpgrade && error.code === 'UNSUPPORTED' && sinceMs <= toMs) return;
     const when = isExpected ? 'while nothing was wrong' : 'which this event does not explain';
     throw new Error(`a call has failed with ${error.code}, ${when}: ${error.message}`, { cause: error });
   }
@@ -127,7 +121,7 @@ export class PairRun implements ProgramDeps {
     if (event.startsPrograms !== true) {
       await deployment.ready();
       this.startPrograms();
-      if (!this.awaitsUpgrade) await this.#makeProgress('before the event');
+      await this.#makeProgress('before the event');
       await deployment.sleep(deployment.rng.between(0, 500));
     }
     simulation.trace(`the event begins: ${event.name}`);
@@ -179,7 +173,7 @@ function snapshotBytes(machine: StateMachine): number {
 export async function runPair(
   { workload, event }: Pair,
   seed: number,
-  { trace, checksLinks }: Pick<DeploymentOptions, 'trace' | 'checksLinks'> = {},
+  { trace }: Pick<DeploymentOptions, 'trace'> = {},
 ): Promise<number> {
   await (loaded ??= loadServer());
   const usualLimits = { ...defaultSessionLimits };
@@ -187,9 +181,7 @@ export async function runPair(
   const deployment = new Deployment({
     seed,
     trace,
-    checksLinks,
     machine: workload.machine,
-    features: event.release?.features,
     hasAuth: event.hasAuth,
     snapshotLogBytes: event.snapshotLogBytes,
     snapshotMs: workload.snapshotMs,

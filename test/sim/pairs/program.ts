@@ -9,7 +9,6 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Deployment } from './deployment.ts';
 import type { Endpoint } from './host/virtual-sockets.ts';
 import { timersOf } from './host/virtual-time.ts';
-import type { Release } from './releases.ts';
 
 /** How a call has ended. */
 export type Outcome<T> =
@@ -34,8 +33,6 @@ export interface Costs {
   readonly killsPrograms?: boolean;
   /** Reads are answered while the log takes no entries, so they show what should have expired. */
   readonly stopsExpiry?: boolean;
-  /** The cluster begins with this earlier release, which keeps only its own promises. */
-  readonly release?: Release;
   /** It begins with the loss of a disk, and of any change that needed no quorum and had not left that node yet. */
   readonly losesDisk?: boolean;
 }

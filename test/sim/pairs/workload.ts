@@ -1,6 +1,5 @@
 import type { ClusterEvent } from './pair-run.ts';
 import type { Program } from './program.ts';
-import type { Version } from './releases.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
 import type { SessionLimits } from '../../../lib/machine/sessions/session-table.ts';
@@ -11,8 +10,6 @@ export interface Workload {
   readonly name: string;
   /** How often the programs must report progress before the event, and again after it. Default 10. */
   readonly steps?: number;
-  /** The first version that has all it uses. From an earlier one, its calls fail with `UNSUPPORTED` until the upgrade is over. */
-  readonly since?: Version;
   /** It reaches the cluster only through `program.connect`, so its programs can run in the processes of nodes. */
   readonly canEmbed?: boolean;
   /** The nodes ship a continuous backup, which `program.backup` reads. */

@@ -214,7 +214,7 @@ t.test("a discard leaves what a follower's missing file may have", async (t) => 
   for (const node of nodes.slice(0, 2)) crashAndRot(node, partOf(2000));
   await start(cluster);
   await simulation.run(5000);
-  if (cluster.leader.id === 3) cluster.leader.run(() => cluster.leader.raft!.transferLeadership(1));
+  if (cluster.leader.id === 3) cluster.leader.transferTo(1);
   await simulation.run(1000);
   await t.rejects(cluster.one(client.queue('q').job(id)), /Node 3 may have a copy, but cannot open/);
   t.match(await cluster.one(client.admin.discardLost()), {

@@ -8,7 +8,6 @@ const ELECTION_TIMEOUT_MS = 2000;
 for (const size of [2, 3])
   t.test(`${size} nodes do not wait for an election timeout when their leader rewinds`, async (t) => {
     const cluster = new DamagedCluster(size, {
-      checksLinks: true,
       options: { snapshotLogBytes: 1 << 30, heartbeatMs: 100, electionTimeoutMs: ELECTION_TIMEOUT_MS },
     });
     const { client, nodes, simulation } = cluster;

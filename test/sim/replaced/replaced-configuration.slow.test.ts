@@ -12,7 +12,7 @@ t.test('a cut-off leader follows the next one, which its own last configuration 
       `node ${id} to lead`,
       () => {
         const { leader } = simulation;
-        if (leader !== undefined && leader.id !== id) leader.raft!.transferLeadership(id);
+        if (leader !== undefined && leader.id !== id) leader.transferTo(id);
         return leader?.id === id;
       },
       5000,

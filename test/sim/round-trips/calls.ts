@@ -175,7 +175,6 @@ export const CALLS: Record<string, Case> = {
   ],
   ...methods('topic', HANDLES.topic, {
     publish: [WRITE, (topic) => topic.publish(1)],
-    publishThroughLog: [WRITE, (topic) => topic.publishThroughLog(1)],
     subscribe: [READ, (topic, { signal }) => topic.subscribe(() => undefined, { signal })],
   }),
   ...methods('lock', HANDLES.lock, {
@@ -261,7 +260,7 @@ export const CALLS: Record<string, Case> = {
   'workflow.work, three steps from start to result': [
     [5, 10, 11],
     async ({ client, name, signal }) => {
-      const flow = client.workflow(name, { strict: true }, async (run) => {
+      const flow = client.workflow(name, async (run) => {
         for (const step of 'abc') await run.step(step, () => 1);
       });
       void flow.work({ signal });

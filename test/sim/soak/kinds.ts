@@ -18,10 +18,7 @@ export interface PairFilter {
   readonly event?: string | undefined;
 }
 
-interface PairOptions extends PairFilter {
-  /** False shows whether a failure depends on the link checks. */
-  readonly checksLinks?: boolean | undefined;
-}
+interface PairOptions extends PairFilter {}
 
 export interface KindOfRun {
   /** Seeds given to a worker at a time: about as much work of each kind. */
@@ -77,7 +74,7 @@ export const kinds: Kinds = {
     async run(seed, options) {
       const pair = await pairOf(seed, options);
       const { runPair } = await import('../pairs/pair-run.ts');
-      return runPair(pair, seed, { trace: options.trace, checksLinks: options.checksLinks });
+      return runPair(pair, seed, { trace: options.trace });
     },
   },
 };

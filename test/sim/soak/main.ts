@@ -24,7 +24,7 @@ const names = Object.keys(kinds);
 
 const USAGE = `npm run soak -- [--minutes N] [--from SEED] [--kind ${names.join('|')}] [--jobs N]
 npm run soak -- --kind KIND --seed SEED [--faults N,N...] [--trace]
-npm run soak -- --kind pairs [--workload TEXT] [--event TEXT] [--seed SEED [--without-link-checks]] ...
+npm run soak -- --kind pairs [--workload TEXT] [--event TEXT] [--seed SEED] ...
 
 Without --minutes, each pair of a workload and an event runs once, and the other kinds for ${DEFAULT_MINUTES} minutes.
 `;
@@ -39,7 +39,6 @@ const { values } = programOptions(USAGE, {
   seed: { type: 'string' },
   faults: { type: 'string' },
   trace: { type: 'boolean', default: false },
-  'without-link-checks': { type: 'boolean', default: false },
 });
 
 function say(line: string): void {
@@ -62,17 +61,13 @@ function number(name: string, text: string): number {
     : fail(`--${name}: not a number: ${text}`);
 }
 
-// `link-checks` is a former name: all clusters now check their links.
-const wantedKind = values.kind === 'link-checks' ? 'cluster' : values.kind;
-const wanted = names.filter((kind) => wantedKind === undefined || wantedKind === kind);
+const wanted = names.filter((kind) => values.kind === undefined || values.kind === kind);
 if (wanted.length === 0) fail(`--kind: ${names.join(' or ')}`);
 const filter = { workload: values.workload, event: values.event };
 if ((filter.workload ?? filter.event) !== undefined) {
   if (values.kind !== 'pairs') fail('--workload and --event: only with --kind pairs');
   if ((await pairsOf(filter)).length === 0) fail('--workload and --event: no pair has such names');
 }
-if (values['without-link-checks'] && (values.kind !== 'pairs' || values.seed === undefined))
-  fail('--without-link-checks: only with --kind pairs and --seed');
 process.exitCode = values.seed === undefined ? await soak(wanted) : await replay(wanted[0]!);
 
 /** Repeats one run. */
@@ -84,7 +79,6 @@ async function replay(kind: string): Promise<number> {
   try {
     const virtualMs = await kinds[kind]!.run(seed, {
       ...filter,
-      ...(values['without-link-checks'] && { checksLinks: false }),
       trace: values.trace ? say : undefined,
       faults: faults && new Set(faults),
     });

@@ -43,7 +43,7 @@ t.test('one seed again, with everything that happens in it', async (t) => {
 });
 
 t.test('a seed runs alone exactly as it does in a test', async (t) => {
-  const { out } = await soak('--kind', 'link-checks', '--seed', '7', '--trace');
+  const { out } = await soak('--kind', 'cluster', '--seed', '7', '--trace');
   const withoutResult = (trace: string): string => trace.slice(0, trace.trimEnd().lastIndexOf('\n'));
   t.ok(withoutResult(out) === withoutResult(await traceOf('cluster', 7)));
 });

@@ -5,11 +5,10 @@ import type { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
-import { PeerRegistry } from '../../../lib/node/peers/peer-registry.ts';
+import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
 import { BulkRepair } from '../../../lib/node/repair/heal/bulk-repair.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { PagedCluster, pageFilesOf, valueOf } from './paged-cluster.ts';
 
 export const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
@@ -29,11 +28,12 @@ export function beforeFinalizing(): string[] {
 
 /** Lets each node take its snapshots alone until the test ends, as if all had missed each other's rounds. */
 export function withoutRounds(t: { teardown(end: () => void): void }): void {
-  const supports = Reflect.get(PeerRegistry.prototype, 'supports');
-  PeerRegistry.prototype.supports = function (this: PeerRegistry, id, feature): boolean {
-    return feature !== PeerFeature.rounds && supports.call(this, id, feature);
-  };
-  t.teardown(() => (PeerRegistry.prototype.supports = supports));
+  const { prototype } = SnapshotRounds;
+  const usual = Object.getOwnPropertyDescriptors(prototype);
+  // No node announces a round, so none hears of one.
+  prototype.turn = (): void => undefined;
+  prototype.admits = (isForPeers): boolean => !isForPeers;
+  t.teardown(() => Object.defineProperties(prototype, usual));
 }
 
 /** Lets nodes repair page by page until the test ends, as if their states were too large to fetch whole. */

@@ -26,8 +26,6 @@ export interface StackChaosOptions extends ScenarioOptions {
   readonly copies?: number | undefined;
   /** @internal Whether commands take milliseconds, so that leaders split batches and nodes take snapshots by replay time. */
   readonly hasSlowCommands?: boolean | undefined;
-  /** @internal See `SimulationOptions.checksLinks`. */
-  readonly checksLinks?: boolean | undefined;
 }
 
 /**

@@ -156,7 +156,7 @@ class TimeScenario {
         leader.start();
         break;
       case 'the wrong clock leads':
-        leader.raft!.transferLeadership(this.#wrong?.node.id ?? 0);
+        leader.transferTo(this.#wrong?.node.id ?? 0);
     }
   }
 
