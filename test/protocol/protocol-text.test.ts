@@ -4,14 +4,14 @@ import { resolve } from 'node:path';
 import t from '../support/tap.ts';
 
 import * as constants from '../../protocol/index.ts';
+import { Lane, PeerKind, SnapshotStatus } from '../../protocol/constants.ts';
 import { ErrorCodes, errorCodeOfStatus } from '../../protocol/errors.ts';
 import { documents, readDocument } from '../docs/support/fences.ts';
 
 const text = readFileSync(resolve('protocol/PROTOCOL.md'), 'utf8');
 
 t.test('the protocol lists every name with its number', async (t) => {
-  const { CounterOp, Kind, Lane, LockOp, MapOp, PeerKind, ReadLevel, SnapshotStatus, StackOp, Status } =
-    constants;
+  const { CounterOp, Kind, LockOp, MapOp, ReadLevel, StackOp, Status } = constants;
   const rows = documents('protocol')
     .flatMap((page) => readDocument(page).split('\n'))
     .filter((line) => line.startsWith('|'));

@@ -24,7 +24,7 @@ import { Lane, PeerKind, ReadLevel } from '../../../protocol/constants.ts';
 import { encodeAppendHeader, encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import {
-  PeerFeature,
+  STANDARD_PEER_FEATURES,
   type PeerIntroduction,
   type PeerRefusal,
 } from '../../../protocol/peer/peer-handshake.ts';
@@ -162,7 +162,7 @@ export class Rig {
       clientAddress: '',
       peerAddress: `127.0.0.1:${from}`,
       maxFrameBytes: 16 << 20,
-      features: [PeerFeature.entries],
+      features: STANDARD_PEER_FEATURES,
       ...hello,
     });
     if (refusal === null) for (const lane of [Lane.control, Lane.data]) this.events.onUp(from, lane);

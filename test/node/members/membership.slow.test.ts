@@ -117,8 +117,7 @@ t.test('a node whose list is outdated after a change of members finds the new me
   await leader.reconfigure({ voters: [...new Set([away, 4, 5, leader.id])] });
   for (const id of old) if (id !== leader.id) await cluster.stop(id, { transfer: false });
   if (leader.id <= 3) {
-    const target = leader.transferLeadership(4);
-    t.equal(target, 4);
+    t.equal(await leader.transferLeadershipTo(4), 4);
     await cluster.until('node 4 leads', () => cluster.node(4).status().role === 'leader');
   }
   const back = await cluster.startNode(away);

@@ -64,12 +64,7 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
     machineOf: (id) => (id === 3 ? machine(new NextStacks()) : earlier()),
   });
   for (const leader of [3, 1]) {
-    await until(`node ${leader} to lead`, async () => {
-      const now = await cluster.leader();
-      if (now.id === leader) return true;
-      now.transferLeadership(leader);
-      return false;
-    });
+    await (await cluster.settled()).transferLeadershipTo(leader);
     await command(cluster, StackOp.push, 's', 1);
     const { status } = await command(cluster, GREET, 's');
     t.equal(status, leader === 3 ? Status.unsupported : Status.badCommand);

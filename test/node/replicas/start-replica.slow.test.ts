@@ -33,7 +33,7 @@ class Replicas {
 
   async start(more: Settings = {}): Promise<RaftNode> {
     const common = { dataDir: this.dataDir, joinSignal: this.#ending.signal };
-    const node = await RaftNode.start({ id: 'auto', ...common, ...this.#settings, ...more });
+    const node = await RaftNode.start({ autopilot: true, ...common, ...this.#settings, ...more });
     this.nodes.add(node);
     return node;
   }
@@ -222,7 +222,7 @@ t.test('too few replicas begin no cluster, and wrong options are refused at once
   for (const [wrong, message] of [
     [{}, /needs either voters/],
     [{ voters: 3, cluster: ['a:1'] }, /needs either voters/],
-    [{ voters: 3, autopilot: true, id: 1 }, /^id must be 'auto' or omitted/],
+    [{ voters: 3, autopilot: true, id: 1 }, /^id does not apply to replicas with autopilot/],
     [{ voters: 3, autopilot: false }, /^autopilot must be true/],
     [{ voters: 0 }, /^voters must be/],
     [{ voters: 3, join: true }, /^join does not apply/],
@@ -250,7 +250,7 @@ t.test('a node that had a number goes on as a replica', async (t) => {
 });
 
 t.test('all addresses change, and a copy with other addresses leaves the original alone', async (t) => {
-  const replicas = new Replicas(t, { id: undefined, autopilot: true, ...quick });
+  const replicas = new Replicas(t, quick);
   const startAll = (name: string, cluster: string[], count = 3): Promise<RaftNode[]> =>
     replicas.startMany(count, (i) => ({
       cluster,

@@ -203,7 +203,7 @@ t.test('a take waits behind a follower too, but not at a node that no longer lea
   const held = direct.send([QueueOp.take, 'q'], DEFERRABLE);
   await simulation.run(5);
   t.strictSame([forwarded(), held(), other()], [undefined, undefined, Status.ok]);
-  leader.run(() => void leader.raft!.transferLeadership(follower.id));
+  leader.run(() => void leader.raft!.transferLeadershipTo(follower.id));
   await simulation.run(20);
   t.not(held(), undefined);
   t.not(forwarded(), undefined);

@@ -61,7 +61,7 @@ t.test('a forwarded run is answered completely although its leader is transferri
   for (const { id } of [next!, ...others]) ways.cut.add(`${origin!.id}>${id}`).add(`${id}>${origin!.id}`);
   const kept: (() => void)[] = [];
   ways.kept.set(`${next!.id}>${leader.id}`, kept);
-  await until('the next leader to be up to date', () => leader.transferLeadership(next!.id) === next!.id);
+  await until('the next leader to be up to date', () => leader.core.transfer(next!.id) !== 0);
 
   let arrived = false;
   cluster.onFrame = (to, bytes, start) => {

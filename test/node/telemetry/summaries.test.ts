@@ -5,7 +5,6 @@ import { EventLog } from '../../../lib/node/telemetry/event-log.ts';
 import { Summaries, type SummariesDeps } from '../../../lib/node/telemetry/summaries.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrame, peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import {
   decodeSummary,
   decodeWatch,
@@ -122,19 +121,17 @@ t.test('summaries are passed on to nodes that asked for them', async (t) => {
   t.equal(sent.length, 0);
 });
 
-t.test('summaries are requested only from nodes that support them, and rarely', async (t) => {
+t.test('summaries are requested only from connected nodes, and rarely', async (t) => {
   const runtime = new ManualRuntime();
   const { transport, questions } = mailbox();
-  const connected = new Set([2, 3]);
-  const members = [1, 2, 3, 4].map((id) => ({ id, peerAddress: `n${id}:1` }));
+  const connected = new Set([2]);
+  const members = [1, 2, 4].map((id) => ({ id, peerAddress: `n${id}:1` }));
   const nodes = summariesOf({
     id: 1,
     runtime,
     transport,
     connected,
     core: { config: { members }, commitIndex: 0 },
-    // Node 3 runs an earlier version.
-    registry: { supports: (id: number, feature: string) => id !== 3 && feature === PeerFeature.summaries },
   });
   nodes.look();
   t.strictSame(questions(), [[2, { forMs: 60_000, beyond: [4] }]]);
