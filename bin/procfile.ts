@@ -4,7 +4,7 @@ import path from 'node:path';
 
 const OWN = path.join('cordwood-data', 'procfile');
 
-// The Procfile of earlier releases used the default directories. Any of the other four shows that such a cluster has data there.
+// The five nodes may have their data in the default directories. Any of the other four shows that.
 const hasEarlierCluster = !existsSync(OWN) && [2, 3, 4, 5].some((id) => existsSync(`cordwood-data/${id}`));
 const id = process.argv[process.argv.indexOf('--id') + 1]!;
 if (!hasEarlierCluster) process.env['CORDWOOD_DATA'] ??= path.join(OWN, id);

@@ -3,11 +3,10 @@ import { clusterOptions, type ClusterOptions } from '../../lib/command-line/clus
 import { integer } from '../../lib/command-line/numbers.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { DEFAULT_LOG_ENTRIES, type LogReport, MAX_LOG_ENTRIES } from '../../protocol/client/log-report.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
 import { ClusterLogs, VIEW_TIMEOUT_MS } from '../log/cluster-logs.ts';
 import { LogChanges, type SkippedEntries } from '../log/log-changes.ts';
 import { logTable } from '../log/log-table.ts';
-import { eventLine, type LogStyle, logsIn, nodeLine, styleOfStdout, timelineOf } from '../log/log-text.ts';
+import { eventLine, type LogStyle, nodeLine, styleOfStdout, timelineOf } from '../log/log-text.ts';
 import { printRepeatedly } from '../log/print-repeatedly.ts';
 
 const SHOWN_EVENTS = 20;
@@ -54,11 +53,6 @@ async function showLog(options: LogOptions): Promise<void> {
   const logs = new ClusterLogs(options, { from, limit: follow && !json ? MAX_LOG_ENTRIES : limit });
   await logs.refresh();
   if (logs.reports.length === 0) throw logs.failure;
-  if (logsIn(logs.reports).length === 0)
-    throw new CordwoodError(
-      'UNSUPPORTED',
-      'no reachable node can show its log: upgrade the nodes to version 0.5.0 or later',
-    );
   // A node that has compacted its log starts later, and its entries must not displace the requested ones.
   const entries = from === undefined ? limit : Infinity;
   const style = { ...styleOfStdout(), listsCommands: options.commands };

@@ -171,14 +171,7 @@ async function request(asker: HttpAsker, address: string, options: ClusterOption
     asked.destroy(new Error('no answer in time'));
   });
   answer = await response;
-  if (answer.statusCode === 200) {
-    if (answer.headers['cordwood-namespace'] === namespace) return answer;
-    answer.destroy();
-    throw new CordwoodError(
-      'UNSUPPORTED',
-      `${address} runs an older version, which would send all namespaces: upgrade the node, or omit --namespace`,
-    );
-  }
+  if (answer.statusCode === 200) return answer;
   const error = errorIn((await readText(answer)) ?? '');
   if (error !== null) throw new CordwoodError(error.code, `${address}: ${error.message}`);
   throw new CordwoodError('PROTOCOL_ERROR', `${address} answers with HTTP ${answer.statusCode ?? 0}`);

@@ -1,6 +1,5 @@
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
-import type { NodeStatus } from '../../lib/node/status/status.ts';
 import {
   logPath,
   type LogQuery,
@@ -18,8 +17,6 @@ export const VIEW_TIMEOUT_MS = 2_000;
 /** The latest response from one client address. */
 interface Probe extends Omit<NodeAnswer<unknown>, 'answer'> {
   readonly log: NodeLog | null;
-  /** Also set for a node of an older version, which has no `log`. */
-  readonly node: Pick<NodeLog, 'id' | 'clusterId' | 'peers'> | null;
 }
 
 /**
@@ -81,15 +78,8 @@ export class ClusterLogs {
 
   async #probe(address: string): Promise<Probe> {
     const { answer, ...failure } = await this.#ask<NodeLog>(address, logPath(this.#query));
-    if (Array.isArray(answer?.entries)) return { log: answer, node: answer, problem: '' };
-    const status =
-      failure.httpStatus === 404 ? (await this.#ask<NodeStatus>(address, '/v1/status')).answer : null;
-    return {
-      ...failure,
-      log: null,
-      node: Array.isArray(status?.peers) ? status : null,
-      problem: failure.problem || NO_NODE,
-    };
+    if (Array.isArray(answer?.entries)) return { log: answer, problem: '' };
+    return { ...failure, log: null, problem: failure.problem || NO_NODE };
   }
 
   async #askThroughPeer(id: number): Promise<LogReport | null> {
@@ -108,20 +98,18 @@ export class ClusterLogs {
   /** Ignores nodes of other clusters, which may be listening on a default port or on a stopped member's port. */
   #responding(): [string, Probe][] {
     const nodes = [...this.#seeds, ...this.#probes.keys()].flatMap(
-      (address) => this.#probes.get(address)?.node ?? [],
+      (address) => this.#probes.get(address)?.log ?? [],
     );
-    return [...this.#probes].filter(
-      ([, { node }]) => node !== null && node.clusterId === nodes[0]!.clusterId,
-    );
+    return [...this.#probes].filter(([, { log }]) => log !== null && log.clusterId === nodes[0]!.clusterId);
   }
 
   #updateMembers(): void {
     const responding = this.#responding();
     if (responding.length === 0) return;
     const members = new Map<number, string | null>();
-    for (const { id, clientAddress } of responding.flatMap(([, { node }]) => node!.peers))
+    for (const { id, clientAddress } of responding.flatMap(([, { log }]) => log!.peers))
       members.set(id, clientAddress || (members.get(id) ?? this.#members.get(id) ?? null));
-    for (const [address, { node }] of responding) members.set(node!.id, address);
+    for (const [address, { log }] of responding) members.set(log!.id, address);
     this.#members = members;
   }
 
@@ -133,7 +121,6 @@ export class ClusterLogs {
     const report = this.#logOf(id) ?? this.#relayed.get(id);
     if (report?.state === 'up') return report;
     const probe = this.#probes.get(this.#members.get(id) ?? '');
-    if (probe?.httpStatus === 404) return missingLog(id, 'unsupported');
     if (probe?.isTimeout === true) return missingLog(id, 'silent');
     if (probe?.refusal !== undefined) return { id, state: 'unreachable', problem: probe.problem };
     return report ?? missingLog(id, 'unreachable');

@@ -52,7 +52,7 @@ export interface Extent {
   readonly isResting: boolean;
   /** The highest `Writer.claim` at its end. */
   readonly claim: number;
-  /** Empty in the first history of a backup, and in those of version 0.3.0. */
+  /** Empty in the first history of a backup, and in those whose format has no such record. */
   readonly origins: readonly Origin[];
   readonly clocks: readonly ClockReading[];
 }

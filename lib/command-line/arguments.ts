@@ -127,7 +127,7 @@ export function readPaths(command: Command): void {
 
 /** @param what the name of the option or variable, for the error */
 export function pathOf(text: string, what: string): string {
-  // The path may really have this name, and earlier versions have created such directories.
+  // A directory with data may really have this name.
   if (existsSync(text)) return text;
   const plain = unquoted(text);
   const variable = VARIABLE.exec(plain)?.[0];

@@ -32,7 +32,7 @@ export interface OperationRequest {
   readonly fields: Fields;
   /** How its result is shown. */
   readonly view: ResultView;
-  /** Given with `--key`. */
+  /** Given with `--idempotency-key`. */
   readonly idempotencyKey?: string;
 }
 
@@ -238,7 +238,7 @@ export function parseJson(text: Uint8Array, what: string, maxDepth?: number): Ui
 export function parseKey(text: string): string {
   const bytes = Buffer.byteLength(text);
   if (bytes > 0 && bytes <= Limits.maxIdempotencyKeyBytes) return text;
-  throw malformed(`--key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${bytes}`);
+  throw malformed(`--idempotency-key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${bytes}`);
 }
 
 export function malformed(message: string): CordwoodError {

@@ -91,8 +91,20 @@ t.test('stdin that is larger than any request is refused before it fills the mem
 
 t.test('invalid keys and values are wrong input', async (t) => {
   const nested = `${'['.repeat(70)}${']'.repeat(70)}`;
-  await check(t, ['push', 'w', 'x', '--key', ''], 2, '', /--key must have 1 to 255 bytes, not 0\n$/);
-  await check(t, ['pop', 'w', '--key', 'k'.repeat(256)], 2, '', /--key must have 1 to 255 bytes, not 256\n$/);
+  await check(
+    t,
+    ['push', 'w', 'x', '--idempotency-key', ''],
+    2,
+    '',
+    /--idempotency-key must have 1 to 255 bytes, not 0\n$/,
+  );
+  await check(
+    t,
+    ['pop', 'w', '--idempotency-key', 'k'.repeat(256)],
+    2,
+    '',
+    /--idempotency-key must have 1 to 255 bytes, not 256\n$/,
+  );
   await check(t, ['push', 'w', '--json-value', nested], 2, '', /nests deeper/);
   await check(t, ['push', 'w', '--json-value', '"\\ud800"'], 2, '', /half a surrogate pair/);
   await check(t, ['push', 'w', '--json-value', '1e999'], 2, '', /too large/);
@@ -102,7 +114,7 @@ t.test('invalid keys and values are wrong input', async (t) => {
 
 t.test('a key makes a repeated command run once', async (t) => {
   for (const size of ['1\n', '1\n'])
-    t.equal((await cordwood('push', 'keyed', 'x', '--key', 'k1')).stdout, size);
+    t.equal((await cordwood('push', 'keyed', 'x', '--idempotency-key', 'k1')).stdout, size);
 });
 
 t.test('programs can get JSON', async (t) => {

@@ -136,8 +136,8 @@ t.test('completion and help', async (t) => {
   t.strictSame(complete('help map pu', false), [['put '], 'pu']);
   t.strictSame(complete('pop pile --w', false), [['--wait '], '--w']);
   t.strictSame(
-    [false, true].map((shell) => complete('push pile oak --k', shell)[0]),
-    [[], ['--key ']],
+    [false, true].map((shell) => complete('push pile oak --id', shell)[0]),
+    [[], ['--idempotency-key ']],
   );
   t.ok(
     helpOn('', true)
@@ -154,16 +154,19 @@ t.test('completion and help', async (t) => {
       "the stack's commands come first",
     );
   t.match(helpOn('pop', true), /^pop NAME\n.*--wait/s);
-  t.match(helpOn('map put', true), /^ +--key +the same as --idempotency-key$/m);
+  t.match(helpOn('map put', true), /^ +--idempotency-key +a command that is repeated/m);
   t.notMatch(helpOn('map put', true), /^ +--\S+$/m, 'every option has a description');
   for (const topic of ['', 'pop', 'queue', 'exit']) t.notMatch(helpOn(topic, false), /\n/);
 });
 
 t.test('an option in a value is stored with a warning, and --shell applies it', async (t) => {
-  const plain = await run(['nc', host, port], { input: 'push plain oak --key k1\n'.repeat(2) });
-  t.match(plain.stderr, /^cordwood: warning: in line 1, --key is stored .*--shell\n$/);
-  t.strictSame(await client.stack('plain').popMany(5), ['oak --key k1', 'oak --key k1']);
-  const input = `${"push pile 'red oak' --key k1\n".repeat(2)}put codes ann "1 2" --ttl 1h\n\nput codes bob 1 2\nwrong\n`;
+  const plain = await run(['nc', host, port], { input: 'push plain oak --idempotency-key k1\n'.repeat(2) });
+  t.match(plain.stderr, /^cordwood: warning: in line 1, --idempotency-key is stored .*--shell\n$/);
+  t.strictSame(await client.stack('plain').popMany(5), [
+    'oak --idempotency-key k1',
+    'oak --idempotency-key k1',
+  ]);
+  const input = `${"push pile 'red oak' --idempotency-key k1\n".repeat(2)}put codes ann "1 2" --ttl 1h\n\nput codes bob 1 2\nwrong\n`;
   const { code, stderr } = await run(['nc', '--shell', server.address], { input });
   t.strictSame(
     [code, await client.stack('pile').popMany(5), await client.map('codes').get('ann')],

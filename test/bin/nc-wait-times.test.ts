@@ -61,7 +61,7 @@ function lockIsHeld(): never {
 
 for (const [line, timeOut = (): null => null] of [
   ['pop results'],
-  ['pop results --key N'],
+  ['pop results --idempotency-key N'],
   ['take mail --count N'],
   ['queue result mail N'],
   ['workflow result order N'],

@@ -49,7 +49,7 @@ for (const isTogether of [true, false])
     const [nc, name] = [await startNc(), `mail-${isTogether}`];
     const queue = other.queue(name);
     const take = `take ${name} --wait 10m --lease 1h`;
-    const takes = [take, `${take} --count 1`, `${take} --key ${name}`];
+    const takes = [take, `${take} --count 1`, `${take} --idempotency-key ${name}`];
     for (const line of isTogether ? [takes.join('\n')] : takes) {
       nc.send(line);
       await new Promise(setImmediate);
@@ -162,7 +162,7 @@ t.test('waits that run together are served in their order', async (t) => {
   const values = Array.from({ length: 5_000 }, (_, i) => `v${i}`);
   await other.stack('drain').pushMany(values);
   nc.send(...values.map(() => 'pop drain --wait 1ms'), 'pop drain --wait 1ms');
-  nc.send('locks acquire door a --wait 50ms --key door', 'locks acquire door b --wait 50ms');
+  nc.send('locks acquire door a --wait 50ms --idempotency-key door', 'locks acquire door b --wait 50ms');
   const replies = await nc.end();
   t.equal(
     replies.splice(0, values.length).findIndex((reply, i) => reply !== values.at(-1 - i)),

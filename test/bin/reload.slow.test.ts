@@ -1,6 +1,3 @@
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { readFileSync } from 'node:fs';
 import t from '../support/tap.ts';
@@ -75,17 +72,4 @@ t.test('cordwood reload prints the result for each kind of file', async (t) => {
     lines.find((line) => 'action' in line && line.action === 'admin.reload'),
     { name: 'ops', outcome: 'ok' },
   );
-});
-
-t.test('a node of 0.11.0 does not say when it loaded its files', async (t) => {
-  const host = new CommandHost();
-  const answer = JSON.stringify({ files: [{ files: 'identities', changed: false, fault: null }] });
-  const old = createServer((_, response) =>
-    response.setHeader('content-type', 'application/json').end(answer),
-  );
-  t.teardown(() => Promise.all([host.close(), once(old.close(), 'close')]));
-  await once(old.listen(0, '127.0.0.1'), 'listening');
-  const address = `127.0.0.1:${(old.address() as AddressInfo).port}`;
-  const { code, stdout } = await host.run(['reload', '--addr', address, '--timeout', '60000']);
-  t.strictSame([code, stdout], [0, `${address} identities: unchanged, the files are in use\n`]);
 });

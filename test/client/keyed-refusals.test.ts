@@ -43,7 +43,7 @@ t.test('conflicts', async (t) => {
   const error = { code: 'CONFLICT', message: ADVICE };
   await t.rejects(client.map('m').put('k', 1, { ifRevision: 9, idempotencyKey: 'put' }), error);
   await run('locks acquire door ann');
-  await t.rejects(run('locks acquire door bob --key lock'), error);
+  await t.rejects(run('locks acquire door bob --idempotency-key lock'), error);
   const reply = await ask(port, '/v1/maps', {
     method: 'POST',
     headers: { 'idempotency-key': 'http', 'content-type': 'application/json' },

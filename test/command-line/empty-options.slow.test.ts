@@ -22,7 +22,7 @@ t.test('an empty option or argument is refused before anything is done', async (
     [['push', 'jobs', '1', '--addr', ''], /^cordwood: --addr is empty/],
     [['push', 'jobs', '1', '--addr=  '], /--addr is empty/],
     [['push', '', '1', '--addr', '127.0.0.1:1'], /<name> is empty/],
-    [['push', 'jobs', '1', '--key', ''], /--key/],
+    [['push', 'jobs', '1', '--idempotency-key', ''], /--idempotency-key/],
     [['push', 'jobs', '1', '--timeout', ''], /--timeout/],
     [['status', '--addr', ''], /--addr is empty/],
     [['nc', '--addr', ''], /--addr is empty/],

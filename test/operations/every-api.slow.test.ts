@@ -197,9 +197,9 @@ t.test('a write that is repeated with its key runs once, and has its name in the
     const [name, given] = await prepare(client, operation);
     const words = wordsOf(syntaxOf(COMMANDS, operation), given);
     if (words === null) continue;
-    const first = await command([...words, '--key', name]);
+    const first = await command([...words, '--idempotency-key', name]);
     const state = await stateOf(client, operation, name);
-    t.strictSame(await command([...words, '--key', name]), first, words.join(' '));
+    t.strictSame(await command([...words, '--idempotency-key', name]), first, words.join(' '));
     t.equal(await stateOf(client, operation, name), state);
   }
   // A form of another operation has the number of that one, and so its name.
@@ -268,11 +268,11 @@ t.test('small things that single APIs got wrong', async (t) => {
   t.match(await nc('lock door me\nlock door you'), { code: 0, replies: /ERR CONFLICT/ });
   t.match(await nc('lock door you', false, true), { code: 1 }, 'nc --strict fails if another holds the lock');
   t.strictSame(
-    await nc('map put words --key --ttl --ttl 1h\nget words --key'),
-    { code: 0, replies: `${(await client.map('words').entry('--key'))?.revision}\n--ttl\n` },
+    await nc('map put words --idempotency-key --ttl --ttl 1h\nget words --idempotency-key'),
+    { code: 0, replies: `${(await client.map('words').entry('--idempotency-key'))?.revision}\n--ttl\n` },
     'arguments may look like options',
   );
-  t.match(await nc('list --odd\ncounter add -- --key'), { replies: '[]\n1\n' });
+  t.match(await nc('list --odd\ncounter add -- --idempotency-key'), { replies: '[]\n1\n' });
   t.equal(await runOperation(client, requestOf(Stacks.pop, { name: 'dashes', waitMs: 1 }), CALL), null);
 });
 

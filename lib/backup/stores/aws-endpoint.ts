@@ -1,8 +1,8 @@
 import type { AwsProfile, Variables } from './aws-profile.ts';
 
 /*
- * The AWS SDK's settings for the endpoint. One is followed if it cannot lead to another bucket than earlier versions used,
- * where a backup may exist. Otherwise it causes a warning.
+ * The AWS SDK's settings for the endpoint. One is followed if it cannot lead away from the bucket in which
+ * a backup may already exist. Otherwise it causes a warning.
  */
 
 /** The domains of AWS's partitions, by the prefix of their regions. The others are in amazonaws.com. */
@@ -14,7 +14,7 @@ const DOMAINS: Readonly<Record<string, string>> = {
   'us-isof-': 'csp.hci.ic.gov',
   'eu-isoe-': 'cloud.adc-e.uk',
 };
-/** The regions for which version 0.5.0 built the name of a host that exists. */
+/** The regions whose hosts are in amazonaws.com, so that a backup may exist there. */
 const REACHABLE_REGION = /^[a-z]{2}(-gov)?-[a-z]+-\d\d?$/;
 const FIPS_REGION = /^(us|ca)-/;
 

@@ -10,8 +10,8 @@ export interface S3Address {
   readonly keyPrefix: string;
   readonly region: string;
   /**
-   * Set if the region comes from a profile: the address in the default region. Versions before 0.5.0 ignored the profile,
-   * so the bucket of a working installation may be there.
+   * Set if the region comes from a profile: the address in the default region. A backup that was begun without
+   * regard to the profile is there.
    */
   readonly fallback?: S3Address;
   /** What each upload says about encryption by the server. A bucket's policy may demand it. */

@@ -82,7 +82,9 @@ export class EntryDescriber {
         if (start < 0) return 'malformed command';
         const command = this.#describeWithNamespace(frame.subarray(start));
         const key = keyOf(frame, 0);
-        return key === null ? command : `${command} --key ${previewText(Buffer.from(key).toString())}`;
+        return key === null
+          ? command
+          : `${command} --idempotency-key ${previewText(Buffer.from(key).toString())}`;
       }
       // The nonce and the ID of a session are omitted, because they would let the reader use that session.
       case Kind.openSession:

@@ -14,7 +14,7 @@ type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
 
 const KEEP_MS = 30 * 86_400_000;
 const RESTORED = 'restored/';
-/** A receipt of 0.5.0 or earlier. It does not say from which queue its jobs were copied, nor which were left out for their keys. */
+/** A receipt in the first format. It does not say from which queue its jobs were copied, nor which were left out for their keys. */
 const UNMARKED = /^jobs\/\w+\/[^/]+$/;
 
 /** Yields the notes whose keys begin with `prefix`. */
@@ -22,7 +22,7 @@ export function notesOn(client: Client, prefix: string): AsyncGenerator<Result> 
   return itemsOn(client, Maps.list, { name: NOTES_MAP, prefix, withValues: true });
 }
 
-/** Resolves to whether the token permits reading and writing the notes. Version 0.3.0 did not require that for a restore. */
+/** Resolves to whether the token permits reading and writing the notes. */
 export async function mayKeepNotes(client: Client): Promise<boolean> {
   // Only a token with `only` is denied the status.
   if ((await ifAuthorized(client.status())) !== null) return true;

@@ -241,7 +241,7 @@ function knownCluster(telemetry: Telemetry, status: NodeStatus): KnownCluster {
   /** The connections of each node that at least one node reaches. */
   const connections = new Map<NodeId, readonly NodeId[]>([[own.id, own.connected]]);
   // The nodes that this one reaches report which nodes they reach, and so on. So if two nodes cannot reach each other,
-  // a third one provides the connection. A node of an earlier version reports nothing.
+  // a third one provides the connection.
   for (let size = 0; size < connections.size;) {
     size = connections.size;
     for (const { id } of view.members)

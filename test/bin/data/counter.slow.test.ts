@@ -22,8 +22,8 @@ t.test('counters can be used from the shell', async (t) => {
     return [code, stdout + stderr];
   };
   t.strictSame(await run('add', 'visits'), [0, '1\n']);
-  t.strictSame(await run('add', 'visits', '41', '--key', 'k'), [0, '42\n']);
-  t.strictSame(await run('add', 'visits', '41', '--key', 'k'), [0, '42\n']);
+  t.strictSame(await run('add', 'visits', '41', '--idempotency-key', 'k'), [0, '42\n']);
+  t.strictSame(await run('add', 'visits', '41', '--idempotency-key', 'k'), [0, '42\n']);
   t.strictSame(await run('add', 'visits', '-50'), [0, '-8\n']);
   t.strictSame(await run('get', 'visits', '--json'), [0, '{"value":-8}\n']);
   t.strictSame(await run('list'), [0, '-8\tvisits\n']);

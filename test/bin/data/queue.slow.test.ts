@@ -53,8 +53,6 @@ t.test('jobs can be used from the shell', async (t) => {
     0,
     /^waiting\t0\ndelayed\t2\ntaken\t1\nfailed\t0\nleaseMs\t3600000\nmaxTries\t5\n/,
   );
-  await check(t, 'discard mail --key k', 2, /^$/, /does not select a job.* give its id, 3;/);
-  await check(t, 'discard mail --key cleanup-1', 0, /^0\n$/);
   await check(t, 'discard mail --idempotency-key k', 0, /^0\n$/);
   await check(t, 'discard mail 3', 0, /^1\n$/);
   await check(t, 'set mail --max-tries 1', 0, /^set\n$/);

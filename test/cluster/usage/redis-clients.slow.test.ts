@@ -101,7 +101,7 @@ t.test('ioredis goes on at another node, and commands with keys run once', async
   });
   redis.on('error', () => {});
   t.teardown(() => redis.disconnect());
-  const push = (i: number) => redis.call('push', 'once', i, '--key', `once-${i}`);
+  const push = (i: number) => redis.call('push', 'once', i, '--idempotency-key', `once-${i}`);
   const pushes = Array.from({ length: 3000 }, (_, i) => push(i));
   await pushes[0];
   await leader.kill();

@@ -16,8 +16,8 @@ t.test('merged data can be used from the shell', async (t) => {
     return [code, stdout + stderr];
   };
   t.strictSame(await run('add', 'likes'), [0, '1\n']);
-  t.strictSame(await run('add', 'likes', '4', '--key', 'k'), [0, '5\n']);
-  t.strictSame(await run('add', 'likes', '4', '--key', 'k'), [0, '5\n']);
+  t.strictSame(await run('add', 'likes', '4', '--idempotency-key', 'k'), [0, '5\n']);
+  t.strictSame(await run('add', 'likes', '4', '--idempotency-key', 'k'), [0, '5\n']);
   t.strictSame(await run('value', 'likes', '--json'), [0, '{"value":5,"unheard":[]}\n']);
   t.match(await run('add', 'likes', 'one'), [2, /must be a whole number/]);
 

@@ -87,7 +87,7 @@ t.test('an idempotency key holds within its namespace, in every API', async (t) 
     (await shop.http('/v1/stacks/keyed/push', post('v0', { 'idempotency-key': 'order-1' }))).text,
     '{"size":1}\n',
   );
-  t.equal(await (await blog.resp()).say('push keyed v1 --key order-1'), ':1');
+  t.equal(await (await blog.resp()).say('push keyed v1 --idempotency-key order-1'), ':1');
   t.equal(await (await operator.connect({ namespace: 'shop' })).stack('keyed').push('v0', once), 1);
   for (const [i, client] of [...clients, ...clients].entries())
     t.equal(await client.transaction((tx) => (tx.counter('tx').add(i), i), { idempotencyKey: 'tx' }), i % 3);

@@ -55,7 +55,7 @@ t.test('commands are decoded from their declarations', async (t) => {
   );
   t.equal(line([130, 'add', ['mail']]), 'bullmq add [mail]');
   const keyed = Buffer.concat([Buffer.from('\x02\0k1'), encodeValue([3, 's'])]);
-  t.strictSame(describe([keyed], Kind.keyedCommand).lines, ['pop s --key k1']);
+  t.strictSame(describe([keyed], Kind.keyedCommand).lines, ['pop s --idempotency-key k1']);
   t.equal(describe([]).kind, 'tick');
 });
 

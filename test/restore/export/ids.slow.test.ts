@@ -2,10 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { CounterLevel, Counters } from '../../../lib/data/counters/operations.ts';
-import type { Client } from '../../../lib/index.ts';
+import { Counters } from '../../../lib/data/counters/operations.ts';
 import { tryOn } from '../../../lib/operations/data-copy.ts';
-import { ExportedIds } from '../../../lib/restore/export/exported-ids.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { CommandHost, type CommandResult } from '../../bin/support/run-command.ts';
 
@@ -86,13 +84,4 @@ t.test('no client can exhaust the numbers, or advance them through an ordinary c
     code: 'BAD_COMMAND',
   });
   t.equal(await nextId('high'), 1);
-});
-
-t.test('before an upgrade is finalized, the import sends nothing new, and warns', async (t) => {
-  const ids = new ExportedIds();
-  ids.add({ type: 'header', revision: 9 }, false);
-  const client = { partCalls: { level: () => CounterLevel.unlimited } } as unknown as Client;
-  const written = t.capture(process.stderr, 'write');
-  await ids.advance(['default'], (_, work) => work(client), 'counter');
-  t.match(written.args(), [[/may repeat.*cordwood activate/]]);
 });

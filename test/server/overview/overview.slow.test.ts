@@ -101,7 +101,7 @@ t.test('two nodes that cannot reach each other appear through the third', async 
   t.strictSame(nodeOf(overview, 3).reachedBy, [1, 2]);
 });
 
-t.test('nodes of an earlier version have no summary, but are counted', async (t) => {
+t.test('nodes whose summaries have not arrived are counted', async (t) => {
   const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     through: (_id, transport) =>

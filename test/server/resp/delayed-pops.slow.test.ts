@@ -17,7 +17,7 @@ const TAKES: readonly (readonly [commands: string[], replies: RegExp])[] = [
   [['BLPOP 3 0.01'], /^\*2 \$1 3 \$1 c$/],
   [['LMOVE 4 to LEFT LEFT'], /^\$1 c$/],
   [['BLMOVE 5 to LEFT LEFT 0.01'], /^\$1 c$/],
-  [['pop 6 --key once'], /^\$1 c$/],
+  [['pop 6 --idempotency-key once'], /^\$1 c$/],
   [['queue take jobs'], / value \$3 job/],
 ];
 

@@ -36,7 +36,7 @@ t.test('large JSON is converted by another thread, and keeps its place in the pi
 
 t.test('many small values, keys and mistakes work as in a small command', async (t) => {
   const words = large.map((item) => JSON.stringify(item));
-  const keyed = encode('push', '--json-value', '--key', 'once', 'many', ...words);
+  const keyed = encode('push', '--json-value', '--idempotency-key', 'once', 'many', ...words);
   t.equal(await resp.say(keyed, keyed), ':10000 :10000');
   t.strictSame(await client.stack('many').popMany(10_000), [...large].reverse());
   t.match(

@@ -87,7 +87,14 @@ t.test('replies are numbers, values, lists or records', async (t) => {
 });
 
 t.test('values arrive as text or bytes, on the fast path and beside it', async (t) => {
-  const values = ['', 'größe', '--key', 'x'.repeat(200), 'y'.repeat(100_000), Buffer.of(0xff, 0, 13, 10)];
+  const values = [
+    '',
+    'größe',
+    '--idempotency-key',
+    'x'.repeat(200),
+    'y'.repeat(100_000),
+    Buffer.of(0xff, 0, 13, 10),
+  ];
   for (const name of ['v', 'vä', '--v']) {
     await open(t).say(...values.map((value) => encode('LPUSH', name, value)));
     const stored = await local.stack(name).popMany(10);
@@ -104,8 +111,11 @@ t.test('Redis commands on stacks', async (t) => {
     await client.say('LLEN l', 'LPOP l', 'LPOP l 2', 'LINDEX l 0', 'BLPOP l 0.01'),
     ':0 $-1 *-1 $-1 *-1',
   );
-  t.equal(await client.say('LPUSH l a b --key c', 'LLEN l', 'LINDEX l 0'), ':4 :4 $1 c');
-  t.equal(await client.say('LPOP l', 'LPOP l 2', 'BLPOP l 0'), '$1 c *2 $5 --key $1 b *2 $1 l $1 a');
+  t.equal(await client.say('LPUSH l a b --idempotency-key c', 'LLEN l', 'LINDEX l 0'), ':4 :4 $1 c');
+  t.equal(
+    await client.say('LPOP l', 'LPOP l 2', 'BLPOP l 0'),
+    '$1 c *2 $17 --idempotency-key $1 b *2 $1 l $1 a',
+  );
   t.match(await client.say('LTRIM l 1 2', 'BLPOP a b 0', 'RPUSH l a'), /start at 0.*one stack.*queue push/);
   t.equal(await client.say('exists l'), ':0', 'a list ends with its last value');
   t.equal(
@@ -141,8 +151,11 @@ t.test('each command of a pipeline sees those before it, and none after it', asy
 });
 
 t.test('a key makes a repeated command run once', async (t) => {
-  t.equal(await open(t).say('push k a --key one'), ':1');
-  t.match(await open(t).say('push k a --key one', 'size k', 'push k b --key one'), /^:1 :1 -KEY_REUSED /);
+  t.equal(await open(t).say('push k a --idempotency-key one'), ':1');
+  t.match(
+    await open(t).say('push k a --idempotency-key one', 'size k', 'push k b --idempotency-key one'),
+    /^:1 :1 -KEY_REUSED /,
+  );
 });
 
 t.test('nothing of a transaction runs', async (t) => {
@@ -313,7 +326,12 @@ t.test('commands of a machine of one’s own', async (t) => {
   const client = open(t, server.port);
   const deposit = 'deposit {"to":"ann","amount":5}';
   t.equal(
-    await client.say(deposit, `${deposit} --key a`, `${deposit} --key a`, `other ${deposit}`),
+    await client.say(
+      deposit,
+      `${deposit} --idempotency-key a`,
+      `${deposit} --idempotency-key a`,
+      `other ${deposit}`,
+    ),
     ':5 :10 :10 :5',
   );
   t.equal(await client.say('LIST "ann"', 'list', 'ask ["list","ann"]'), '$10 {"has":10} $-1 $10 {"has":10}');

@@ -43,7 +43,7 @@ export const resp: Protocol = {
   encode({ resp: command, waitMs }, key) {
     const words = command.map(String);
     if (waitMs !== undefined && command[0] !== 'ping') words.push('--wait', `${waitMs}ms`);
-    if (key !== undefined) words.push('--key', key);
+    if (key !== undefined) words.push('--idempotency-key', key);
     return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`;
   },
   decode(text) {
