@@ -63,26 +63,29 @@ t.test('webpack', { timeout: 300_000 }, async (t) => {
   t.equal(stdout, '1\n2\n', stderr);
 });
 
-t.test('Rollup, without its plugin for CommonJS', { timeout: 300_000 }, async (t) => {
-  install('rollup@4', '@rollup/plugin-node-resolve@16');
+t.test('Rollup, with its plugin for CommonJS', { timeout: 300_000 }, async (t) => {
+  install('rollup@4', '@rollup/plugin-node-resolve@16', '@rollup/plugin-commonjs@28');
   const { dir, node } = open('tests');
   const program = `
     import { RaftNode, Client as Same } from 'cordwood';
     import { Client } from 'cordwood/client';
-    const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data' });
-    console.log(Same === Client, await Client.local(node).counter('starts').add());
-    await node.close();`;
+    for (const thread of [false, true]) {
+      const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data', thread });
+      console.log(Same === Client, await Client.local(node).counter('starts').add());
+      await node.close();
+    }`;
   fs.writeFileSync(path.join(dir, 'app.js'), program);
   const out = testPlace(t);
   const script = `
     import { rollup } from 'rollup';
     import { nodeResolve } from '@rollup/plugin-node-resolve';
-    const plugins = [nodeResolve({ exportConditions: ['node'] })];
-    const bundle = await rollup({ input: 'app.js', plugins, external: ['ws', 'prom-client'] });
+    import commonjs from '@rollup/plugin-commonjs';
+    const plugins = [nodeResolve({ exportConditions: ['node'] }), commonjs()];
+    const bundle = await rollup({ input: 'app.js', plugins });
     await bundle.write({ dir: ${JSON.stringify(out)}, entryFileNames: 'app.mjs', chunkFileNames: '[name].mjs' });`;
   t.match(await node('--input-type=module', '--eval', script), { code: 0 });
   const { stdout, stderr } = await start(process.execPath, ['app.mjs'], { cwd: out }).finished;
-  t.equal(stdout, 'true 1\n', stderr);
+  t.equal(stdout, 'true 1\ntrue 2\n', stderr);
 });
 
 t.test('the web application under PM2: reloaded and killed under load', { timeout: 600_000 }, async (t) => {

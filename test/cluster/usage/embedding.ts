@@ -50,7 +50,7 @@ function pack(): string {
 }
 
 /** The limit for all files that an install adds, with the dependencies. */
-const MAX_INSTALLED_MB = 26;
+const MAX_INSTALLED_MB = 21;
 
 function megabytesIn(folder: string): number {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) =>
