@@ -42,11 +42,11 @@ async function withNode(cluster, dataDir, machine, use) {
 
 const stacks = [await freeAddress()];
 await withNode(stacks, path.join(data, 'stacks'), new StackMachine(), async (client) => {
-  await Promise.all(Array.from({ length: 1000 }, (_, id) => client.push('jobs', { id })));
-  assert.deepEqual(await client.pop('jobs'), { id: 999 });
+  await Promise.all(Array.from({ length: 1000 }, (_, id) => client.stack('jobs').push({ id })));
+  assert.deepEqual(await client.stack('jobs').pop(), { id: 999 });
 });
 await withNode(stacks, path.join(data, 'stacks'), new StackMachine(), async (client) => {
-  assert.deepEqual(await client.pop('jobs'), { id: 998 }, 'what was pushed is there after a restart');
+  assert.deepEqual(await client.stack('jobs').pop(), { id: 998 }, 'what was pushed is there after a restart');
 });
 await withNode([await freeAddress()], path.join(data, 'counter'), counter(), async (client) => {
   assert.equal(await client.send(2), 2);
@@ -67,8 +67,8 @@ for (const life of [1, 2]) {
   const nodes = await Promise.all([1, 2, 3].map(start));
   await Promise.all(nodes.map((node) => node.ready()));
   const client = Client.local(nodes[0]);
-  for (let i = 0; i < 50; i++) await client.push('large', new Uint8Array(20_000));
-  assert.equal(await client.size('large'), 50 * life);
+  for (let i = 0; i < 50; i++) await client.stack('large').push(new Uint8Array(20_000));
+  assert.equal(await client.stack('large').size(), 50 * life);
   assert.equal(await client.merged.counter('likes').add(1), life);
   const { snapshotIndex } = nodes[0].status();
   assert.equal(snapshotIndex > 0, life > 1, 'the second life begins with a snapshot');
@@ -91,7 +91,7 @@ if (!('Deno' in globalThis)) {
     addresses: [`localhost:${server.port}`],
     tls: { ca: 'certs/ca/ca.crt' },
   });
-  assert.equal(await client.push('jobs', 'encrypted'), 1);
+  assert.equal(await client.stack('jobs').push('encrypted'), 1);
   await client.close();
   await server.close();
   await secured.close();

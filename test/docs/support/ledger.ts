@@ -30,7 +30,7 @@ export class Ledger {
     });
     this.#answers = createInterface({ input: this.#process.child.stdout! })[Symbol.asyncIterator]();
     this.load = new Load(async (number) => {
-      const size = await this.ask(`client.push('${name}', ${number})`);
+      const size = await this.ask(`client.stack('${name}').push(${number})`);
       if (size !== number + 1) throw new Error(`${name}: push ${number} returned the size ${String(size)}`);
     });
   }
