@@ -90,18 +90,6 @@ t.test(
       'error',
     )) as [Error];
     t.match(refusal.message, /^WRONGPASS .* use \+NAME as the user name to select a namespace/);
-    const forgetful = open();
-    await forgetful.select('staging');
-    t.equal(await forgetful.lpop('orders'), null);
-    const reported = async (): Promise<string[]> =>
-      (await findings(/^SETUP/)).filter((finding) => finding.includes("username: '+staging'"));
-    t.equal((await reported()).length, 1);
-    forgetful.disconnect();
-    await once(forgetful, 'end');
-    t.equal((await reported()).length, 1, 'the finding outlives the connection');
-
-    file.strict = true;
-    await shared.reload();
     const advice = { message: /^UNSUPPORTED .* username: '\+staging'/ };
     for (const [name, ...words] of [
       ['select', 'staging'],
@@ -125,8 +113,6 @@ t.test(
     });
     t.teardown(() => numbered.disconnect());
     await t.rejects(numbered.on('error', () => undefined).lpush('orders', 'stray'), { message: /db option/ });
-    file.strict = undefined;
-    await shared.reload();
     t.equal(await client.stack('orders').size(), 1);
     t.match(await (await shop.resp()).say(`auth +blog ${shop.token}`), /^-NOPERM/);
   },

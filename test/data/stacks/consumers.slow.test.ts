@@ -20,11 +20,11 @@ type Consume = (redis: Redis, consumer: string, handle: (value: string) => unkno
 
 function recipeFor(wait: string): Consume {
   const recipe = /^async function consume[^]*?^}/m.exec(page)![0];
-  return runInThisContext(`(${recipe.replace('30s', wait)})`) as Consume;
+  return runInThisContext(`(${recipe.replace("'30'", `'${wait}'`)})`) as Consume;
 }
 
 t.test('the recipe for Redis clients loses nothing when ioredis resends its commands', async (t) => {
-  const consume = recipeFor('30s');
+  const consume = recipeFor('30');
   const user = await shared.user('redis', { namespace: 'redis' });
   const client = await user.connect();
   await client.stack('work').pushMany(['value-1', 'value-2', 'value-3']);
@@ -57,66 +57,76 @@ t.test('the recipe for Redis clients loses nothing when ioredis resends its comm
   relay.close();
   t.match(await ended, { message: /closed/ });
   t.strictSame(seen, ['value-4', 'value-3', 'value-2', 'value-1']);
-  t.strictSame(await contentsOf(client), { work: [], 'work/anna/other': ['not hers'] });
+  t.strictSame(await contentsOf(client), { 'work/anna/other': ['not hers'] });
 });
 
-t.test('the recipe finds a value that an old move takes after its start', async (t) => {
-  const user = await shared.user('vanished', { namespace: 'vanished' });
-  const client = await user.connect();
-  await client.stack('work').push('first');
-  const redis = new Redis(shared.server.port, '127.0.0.1', { password: user.token });
-  const seen: string[] = [];
-  const handle = (value: string): unknown =>
-    seen.push(value) === 1 && client.stack('work/ann/old').push('stranded');
-  const ended = recipeFor('50ms')(redis, 'ann', handle).catch((error: unknown) => error);
-  await until(
-    'both values are deleted',
-    async () => seen.length === 2 && !(await client.stacks('work/').next()).value,
+for (const replyMapping of ['legacy', 'resp3'] as const)
+  t.test(
+    `the recipe finds a value that an old move takes after its start (${replyMapping} replies)`,
+    async (t) => {
+      const user = await shared.user(replyMapping, { namespace: replyMapping });
+      const client = await user.connect();
+      await client.stack('work').push('first');
+      const redis = new Redis(shared.server.port, '127.0.0.1', {
+        password: user.token,
+        protocol: 3,
+        replyMapping,
+      });
+      const seen: string[] = [];
+      const handle = (value: string): unknown =>
+        seen.push(value) === 1 && client.stack('work/ann/old').push('stranded');
+      const ended = recipeFor('0.05')(redis as never, 'ann', handle).catch((error: unknown) => error);
+      await until(
+        'both values are deleted',
+        async () => seen.length === 2 && !(await client.stacks('work/').next()).value,
+      );
+      redis.disconnect();
+      await ended;
+      t.strictSame(seen, ['first', 'stranded']);
+    },
   );
-  redis.disconnect();
-  await ended;
-  t.strictSame(seen, ['first', 'stranded']);
-});
 
 // Debian's redis-py belongs to Debian's Python, which need not be the first on the PATH.
 const hasRedisPy = async (program: string): Promise<boolean> =>
   (await run(program, ['-c', 'import redis'])).code === 0;
 const python = (await hasRedisPy('python3')) ? 'python3' : '/usr/bin/python3';
 
-t.test(
-  'the recipe for redis-py passes each value to its handler',
-  { skip: !(await hasRedisPy(python)) && 'no redis-py' },
-  async (t) => {
-    const user = await shared.user('python', { namespace: 'python' });
-    const client = await user.connect();
-    await client.stack('work').pushMany(['ash', '', 'oak']);
-    await client.stack('work/ann/left').push('left');
-    await client.stack('work/anna/other').push('not hers');
-    const recipe = fences('docs/redis.md').find(({ language }) => language === 'python')!.code;
-    const connect = /# (r = .*)/.exec(recipe)![1]!;
-    const program = `
+for (const decodes of ['True', 'False'])
+  t.test(
+    `the recipe for redis-py passes each value to its handler (decode_responses=${decodes})`,
+    { skip: !(await hasRedisPy(python)) && 'no redis-py' },
+    async (t) => {
+      const user = await shared.user(`python${decodes}`, { namespace: `python${decodes}` });
+      const client = await user.connect();
+      await client.stack('work').pushMany(['ash', '', 'oak']);
+      await client.stack('work/ann/left').push('left');
+      await client.stack('work/anna/other').push('not hers');
+      const recipe = fences('docs/redis.md').find(({ language }) => language === 'python')!.code;
+      const connect = /# (r = .*)/.exec(recipe)![1]!;
+      const program = `
 import json, redis, sys
-${recipe.replace('30s', '50ms')}
-${connect.replace('12380', `${shared.server.port}, host="127.0.0.1", password="${user.token}"`)}
+${recipe.replace('"LEFT", 30', '"LEFT", 0.05')}
+${connect.replace('12380', `${shared.server.port}, host="127.0.0.1", password="${user.token}", decode_responses=${decodes}`)}
 seen = []
 def handle(value):
+    if isinstance(value, bytes): value = value.decode()
     seen.append(value)
     if value == "ash": r.lpush("work/ann/old", "stranded")
     if value == "stranded": r.lpush("work", "last")
     if value == "last" or len(seen) > 9:
-        print(json.dumps([seen, r.rename("work/anna/other", "renamed")]))
+        print(json.dumps(seen))
         sys.exit()
 consume(r, "ann", handle)`;
-    const { stdout, stderr } = await run(python, ['-c', program]);
-    t.equal(stderr, '');
-    t.strictSame(JSON.parse(stdout), [['left', 'oak', '', 'ash', 'stranded', 'last'], false]);
-    t.strictSame(
-      Object.values(await contentsOf(client)).flat(),
-      ['not hers', 'last'],
-      'only a finished value is deleted',
-    );
-  },
-);
+      const { stdout, stderr } = await run(python, ['-c', program]);
+      t.equal(stderr, '');
+      t.strictSame(JSON.parse(stdout), ['left', 'oak', '', 'ash', 'stranded', 'last']);
+      t.strictSame(
+        Object.values(await contentsOf(client)).flat(),
+        ['last', 'not hers'],
+        'only a finished value is deleted',
+      );
+    },
+  );
 
 t.test('the call for node-redis returns the value, or null', async (t) => {
   const user = await shared.user('node-redis', { namespace: 'node-redis' });
@@ -126,7 +136,7 @@ t.test('the call for node-redis returns the value, or null', async (t) => {
     password: user.token,
   });
   await redis.connect();
-  const call = /`(redis\.sendCommand\(\['move'.*?)`/.exec(page)![1]!.replace('30s', '50ms');
+  const call = /`(redis\.sendCommand\(\['blmove'.*?)`/.exec(page)![1]!.replace('30', '0.05');
   const move = runInThisContext(`(redis, to, id) => ${call}`) as (...inputs: unknown[]) => Promise<unknown>;
   t.strictSame([await move(redis, 'work/ann/1', '1'), await move(redis, 'work/ann/2', '2')], ['oak', null]);
   redis.destroy();

@@ -36,7 +36,7 @@ const pop = (waitMs: number): Request<string> => ({
 const moveTo = (to: string, waitMs: number): Request<string> => ({
   client: (client, options) => client.stack<string>('s').move(to, { ...options, waitMs }),
   http: ['POST', '/v1/stacks/s/move', { to }],
-  resp: ['move', 's', to],
+  resp: ['stack', 'move', 's', to],
   waitMs,
   read: ({ value }) => value as string,
 });

@@ -47,6 +47,37 @@ t.test('typed lines', async (t) => {
   t.match(await typed(port, 'size 1\npush "a\nsize 1\n'), /^:1\r\n-PROTOCOL_ERROR a quote[^\n]*\n$/);
 });
 
+t.test('a file with a comment or a byte order mark gets an error in RESP', async (t) => {
+  t.match(await typed(port, "# Ann's data\r\nLPUSH seeded a\r\n"), /^-ERR .*no comments.*\r\n:1\r\n$/);
+  for (const encoding of ['utf8', 'utf16le'] as const) {
+    const file = Buffer.from('\ufeffLPUSH seeded b\r\nLPUSH seeded c\r\n', encoding);
+    t.match(await typed(port, file), /^-PROTOCOL_ERROR .*byte order mark[^\n]*\n$/);
+  }
+  t.equal(await local.stack('seeded').size(), 1);
+});
+
+t.test('after a refused SELECT, a connection serves no data until a valid one', async (t) => {
+  await local.stack('zero').push('kept');
+  const client = open(t);
+  t.match(
+    await client.say('SELECT 1', 'LPOP zero', 'LPUSH zero a', 'DEL zero', 'LLEN zero', 'PING'),
+    /^-ERR DB index[^-]*(-UNSUPPORTED [^-]*'\+NAME'[^-]*){4}\+PONG$/,
+  );
+  t.equal(await client.say('SELECT 0', 'LRANGE zero 0 -1'), '+OK *1 $4 kept');
+  t.match(await client.say('SELECT 2', 'SELECT other', 'LLEN zero'), /\+OK :0$/);
+});
+
+t.test('a move with an idempotency key moves one value, however often it is sent', async (t) => {
+  const client = open(t);
+  await client.say('LPUSH from a b c');
+  for (const [command, value] of [
+    ['BLMOVE from to LEFT LEFT 0 --idempotency-key first', 'c'],
+    ['LMOVE from to LEFT LEFT --idempotency-key second', 'b'],
+  ] as const)
+    t.equal(await client.say(command, command), `$1 ${value} $1 ${value}`);
+  t.match(await client.say('BLMOVE from to LEFT LEFT 1 --key third', 'LLEN from'), /^-MALFORMED .* :1$/);
+});
+
 t.test('the body of a request from a web page does not run', async (t) => {
   for (const head of ['push /page x HTTP/1.1\r\n', 'ping\r\nHost: a\r\n'])
     t.match(await typed(port, `${head}\r\npush page 1\r\n`), /HTTP request[^\n]*\n$/);
@@ -57,7 +88,7 @@ t.test('every operation is a command', async (t) => {
   const client = open(t);
   const listed = await client.say('commands');
   for (const { words } of VOCABULARY.commands) {
-    const name = words.join(' ');
+    const name = words.join(' ').replace(/^(move|rename|exists)$/, 'stack $1');
     t.match(listed, ` ${name} `);
     t.notMatch(await client.say(name.toUpperCase()), /unknown command|PROTOCOL_ERROR/, name);
   }
@@ -126,9 +157,9 @@ t.test('Redis commands on stacks', async (t) => {
     await client.say('LPOP l 2', 'LPOP l 0', 'LPUSH l a', 'LPOP l 0', 'LPOP l 9223372036854775807'),
     '*-1 *-1 :1 *0 *1 $1 a',
   );
-  for (const seconds of ['2.9999', '0.3333333333333333', '1.0E-3', '604800', '.5', '1e-9', '30s'])
+  for (const seconds of ['2.9999', '0.3333333333333333', '1.0E-3', '604800', '.5', '1e-9'])
     t.equal(await client.say('LPUSH l a', `BLPOP l ${seconds}`), ':1 *2 $1 l $1 a', seconds);
-  for (const wrong of ['BLPOP l -1', 'BLPOP l soon', 'LPOP l -1', 'LPOP', 'LLEN'])
+  for (const wrong of ['BLPOP l -1', 'BLPOP l soon', 'BLPOP l 30s', 'LPOP l -1', 'LPOP', 'LLEN'])
     t.match(await client.say(wrong), /^-MALFORMED/);
   for (let i = 0; i < 5; i++) await local.stack('l').push('x'.repeat(600_000));
   t.match((await client.say('LPOP l 4')).slice(0, 20), /^\*4 /, 'a count is more than one pop can return');

@@ -52,9 +52,10 @@ t.test('a repeat is a whole command with the same bytes', async (t) => {
 });
 
 t.test('typed lines are split as Redis splits them', async (t) => {
-  t.strictSame(read(`  push\t"a b"  'it\\'s {"x":1}' "\\x41\\n\\"" "" don't \r\n`), [
+  t.strictSame(read(`  push\t"a b"  'it\\'s {"x":1}' "\\x41\\n\\"" "" "don't" \r\n`), [
     ['push', 'a b', `it's {"x":1}`, 'A\n"', '', "don't"],
   ]);
+  t.strictSame(read(`LPUSH k name="a b" n='c d' 'e\\f'\n`), [['LPUSH', 'k', 'name=a b', 'n=c d', 'e\\f']]);
   t.strictSame(read('\r\n \n*0\r\nping\n'), [['ping']], 'empty commands are skipped');
 });
 
@@ -62,6 +63,8 @@ t.test('what cannot be read is refused before it has arrived', async (t) => {
   for (const [text, code] of [
     ['push "a\n', 'PROTOCOL_ERROR'],
     ['push "a"b\n', 'PROTOCOL_ERROR'],
+    ["push k don't\n", 'PROTOCOL_ERROR'],
+    ['push k {"a":1}\n', 'PROTOCOL_ERROR'],
     ['push / HTTP/1.1\r\n', 'PROTOCOL_ERROR'],
     ['Host: localhost\r\n', 'PROTOCOL_ERROR'],
     ['*1\r\n:1\r\n', 'PROTOCOL_ERROR'],
