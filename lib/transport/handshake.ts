@@ -10,6 +10,7 @@ import {
   type PeerIntroduction,
   type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
+import { VERSION } from '../version.ts';
 import type { PeerIdentity } from './transport.ts';
 import type { TransportContext, TransportLimits } from './transport-options.ts';
 
@@ -64,6 +65,7 @@ export function introductionTo(
     clientAddress: identity.clientAddress,
     maxFrameBytes: limits.maxFrameBytes,
     features: [...(identity.features ?? []), ...(context.tls === undefined ? [] : [PeerFeature.tls])],
+    release: VERSION,
     ...(identity.peerAddress === undefined ? {} : { peerAddress: identity.peerAddress }),
     ...(policy === undefined ? {} : { configIndex: policy.configIndex, timeMs: policy.timeMs }),
     ...(identity.leaseMs === undefined ? {} : { leaseMs: identity.leaseMs }),

@@ -4,6 +4,7 @@ import {
   CLIENT_MAGIC,
   FRAME_HEADER_BYTES,
   Kind,
+  MAX_RELEASE_LENGTH,
   MAX_TOKEN_LENGTH,
   PREAMBLE_BYTES,
   spokenVersions,
@@ -36,6 +37,8 @@ export type Levels = Readonly<Record<string, number>>;
 export interface Welcome {
   /** The protocol version that both sides use from now on. */
   readonly version: number;
+  /** The node's release of Cordwood, such as `0.14.0`. Absent: 0.13.0 at the latest. */
+  readonly release?: string | undefined;
   readonly clusterId: string;
   readonly nodeId: number;
   readonly leader: LeaderHint | null;
@@ -43,7 +46,7 @@ export interface Welcome {
   readonly maxFrameBytes: number;
   /** Largest `window` the node accepts. */
   readonly maxWindow: number;
-  /** Name of the state machine that the cluster runs. Nodes of version 0.1.0 do not send it. */
+  /** Name of the state machine that the cluster runs. */
   readonly machine?: string | undefined;
   /** Set if the machine has only commands of its own: a request for a map or a lock would mean something else to it. */
   readonly keepsNothing?: boolean | undefined;
@@ -56,7 +59,7 @@ export interface Welcome {
   readonly auth?: 'optional' | 'required' | undefined;
   /** Why a login is required, if the node has rejected the client's certificate. */
   readonly authReason?: string | undefined;
-  /** Null until the node knows them, or the client has logged in. Nodes before version 0.3.0 do not send the field. */
+  /** Null until the node knows them, or the client has logged in. */
   readonly levels?: Levels | null | undefined;
   /** Set if a rate applies to the connection. The client should then ask for an `allowance` before it sends requests. */
   readonly limited?: true | undefined;
@@ -66,11 +69,11 @@ export interface Welcome {
   readonly progress?: true | undefined;
   /** Set if the node accepts a ping that ends its idle mode. */
   readonly wakes?: true | undefined;
-  /** Set if the node can read ordered commands. They also need engine level 7. */
+  /** Every node sets it: it reads ordered commands. */
   readonly ordered?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
   readonly messages?: true | undefined;
-  /** All members of the cluster. Absent before a required login, and from nodes up to version 0.9.0. */
+  /** All members of the cluster. Absent before a required login. */
   readonly members?: readonly MemberAddress[] | undefined;
 }
 
@@ -80,7 +83,7 @@ export interface LoggedIn {
   readonly rights: readonly string[];
   /** The welcome names no leader to a client that must log in first. */
   readonly leader: LeaderHint | null;
-  /** The namespace that the client has chosen or is confined to. Nodes without namespaces ignore a choice, and omit this. */
+  /** The namespace that the client has chosen or is confined to. */
   readonly namespace?: string | undefined;
   /** As in the welcome. */
   readonly levels?: Levels | null | undefined;
@@ -117,6 +120,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     leader: leaderOf(fields.fields('leader')),
     maxFrameBytes: fields.integer('maxFrameBytes'),
     maxWindow: fields.integer('maxWindow'),
+    ...(fields.has('release') ? { release: fields.string('release', MAX_RELEASE_LENGTH) } : {}),
     ...(fields.has('machine') ? { machine: fields.string('machine') } : {}),
     ...(fields.flag('keepsNothing') ? { keepsNothing: true } : {}),
     ...(fields.has('keeps') ? { keeps: fields.strings('keeps') } : {}),

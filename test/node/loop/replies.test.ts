@@ -9,12 +9,10 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 
-t.test('mayRead is a boolean or a function, and decides about a query that has waited', async (t) => {
+t.test('mayRead decides about a query that has waited', async (t) => {
   const node = await startOneNode(t);
   const map = Client.local(node).map('config');
   const cases = [
-    [true, Status.ok],
-    [false, Status.unauthorized],
     [() => true, Status.ok],
     [() => false, Status.unauthorized],
   ] as const;

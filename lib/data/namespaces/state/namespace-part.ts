@@ -10,7 +10,15 @@ import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import { writeArrayHeader, writeNil, writeText, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../../bytes/namespace-reader.ts';
 import { poolsOf, SlabPool } from '../../../bytes/slab-pool.ts';
-import { IDS, NESTED, type NamespaceUsage, type NestedMachines } from '../../../machine/abilities.ts';
+import {
+  IDS,
+  NESTED,
+  type NamespaceUsage,
+  type NestedMachines,
+  BUILT_IN_PARTS,
+  type BuiltInPart,
+} from '../../../machine/abilities.ts';
+import { builtInPart } from '../../../machine/baseline.ts';
 import { attach } from '../../../machine/questions.ts';
 import {
   CONTENTS,
@@ -53,6 +61,8 @@ const KEPT_IDS_LEVEL = 3;
  */
 export class NamespacePart extends LeveledMachine implements MachinePart {
   readonly name = 'namespace';
+  /** @internal */
+  readonly [BUILT_IN_PARTS]: readonly BuiltInPart[] = builtInPart('namespace');
   readonly version = 1;
   readonly ops: readonly [number, number] = NAMESPACE_OPS;
   /** Each namespace has a quota of its own, so its data does not count for the machine around it. */
