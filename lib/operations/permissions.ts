@@ -1,6 +1,7 @@
 import { Limits } from '../../protocol/constants.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
 import type { Operation, Table } from '../../protocol/operations/operation.ts';
+import { type Content, rolesOf } from '../../protocol/operations/roles-of-fields.ts';
 import {
   arrayLength,
   headerBytes,
@@ -20,9 +21,6 @@ interface NameRule {
   readonly isExact: boolean;
 }
 
-/** What a field holds: see `FieldDetails.names`. `prefix` is that of the names which an operation lists. */
-type Content = NonNullable<Field['names']> | 'prefix';
-
 interface Plan {
   readonly operation: Operation;
   /** One for each field on the wire. */
@@ -35,17 +33,6 @@ interface Plan {
   readonly namedRules: NameRule[];
   /** Whether it only carries other requests, which decide by themselves. */
   readonly isCarrier: boolean;
-}
-
-/** Returns what the fields of an operation hold; null if its table does not say where all its names are. */
-export function rolesOf({ sends }: Operation): readonly Content[] | null {
-  const isNamed = sends[0]?.name === 'name';
-  const roles = sends.map(({ name, type, names }, i): Content | undefined => {
-    if (names !== undefined) return names;
-    if (isNamed ? i === 0 : name === 'prefix') return isNamed ? 'own' : 'prefix';
-    return type === 'data' ? undefined : 'none';
-  });
-  return roles.includes(undefined) || roles.every((role) => role === 'none') ? null : (roles as Content[]);
 }
 
 /** The kind of the commands and queries of `defineMachine`. */

@@ -206,6 +206,13 @@ export function overtakerOf(op: unknown): Overtaker | undefined {
   return OVERTAKERS.get(op);
 }
 
+const BY_NUMBER = new Map<number, Operation>();
+
+/** @internal Looks up an operation by its number. If a program's own table has the number too, it returns that operation. */
+export function declaredOperation(op: number): Operation | undefined {
+  return BY_NUMBER.get(op);
+}
+
 /** Declares a table of operations. */
 export function operations<Name extends string>(
   head: TableHead,
@@ -233,6 +240,7 @@ export function operations<Name extends string>(
       answered,
       audit,
     };
+    if (op !== undefined && BY_NUMBER.get(op)?.table.isCustom !== true) BY_NUMBER.set(op, made[name as Name]);
   }
   return made;
 }

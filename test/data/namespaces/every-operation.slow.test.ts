@@ -10,7 +10,7 @@ import { nestedIn } from '../../../lib/machine/questions.ts';
 import { hashSnapshot } from '../../../lib/machine/index.ts';
 import { dataTypeOf } from '../../../lib/operations/data-type.ts';
 import { parseField, requestOf } from '../../../lib/operations/operation-request.ts';
-import { rolesOf } from '../../../lib/operations/permissions.ts';
+import { rolesOf } from '../../../protocol/operations/roles-of-fields.ts';
 import { runWhole, sendOperation } from '../../../lib/operations/run-operation.ts';
 import { jsonText } from '../../../lib/operations/show-result.ts';
 import { addressesOf } from '../../../lib/server/routes/operation-routes.ts';

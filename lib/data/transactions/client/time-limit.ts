@@ -24,13 +24,14 @@ export class TimeLimit {
   /** Ends the present wait. */
   onOver: ((error: CordwoodError) => void) | null = null;
   /** The latest attempt. */
-  attempt: { readonly isInFunction: boolean } | null = null;
+  attempt: { readonly isInFunction: boolean; readonly isStalled: boolean } | null = null;
   /** Ends the sentence of a timeout. */
   advice = '';
   /** Where `TimeLimits` has it. */
   place = 0;
   readonly #timeoutMs: number;
   #spentMs = 0;
+  #hasEnded = false;
   readonly #signal: AbortSignal | undefined;
 
   constructor(nowMs: number, timeoutMs: number, signal: AbortSignal | undefined) {
@@ -41,6 +42,10 @@ export class TimeLimit {
     this.#signal = signal;
     if (signal?.aborted === true) this.onAbort();
     else if (signal !== undefined) listenForAbort(signal, this);
+  }
+
+  get isRunning(): boolean {
+    return this.error === null && !this.#hasEnded;
   }
 
   onAbort(): void {
@@ -69,6 +74,7 @@ export class TimeLimit {
   }
 
   end(): void {
+    this.#hasEnded = true;
     this.onOver = null;
     if (this.#signal !== undefined) forgetAbort(this.#signal, this);
   }
@@ -76,13 +82,15 @@ export class TimeLimit {
   #fail(code: 'TIMEOUT' | 'ABORTED', what: string): void {
     if (this.error !== null) return;
     const details = { outcome: 'not_applied', cause: this.#signal?.reason as unknown } as const;
-    const advice = code === 'TIMEOUT' ? this.advice : '';
+    const isStalled = this.attempt?.isStalled === true;
+    const advice = code !== 'TIMEOUT' ? '' : isStalled ? ': the cluster did not answer a read' : this.advice;
     this.error = new CordwoodError(
       code,
       `the transaction ${what}, and has changed nothing${advice}`,
       details,
     );
-    if (code === 'TIMEOUT') withFault('unclear', this.error);
+    // A worker must not count an outage as a failure of its handler.
+    if (code === 'TIMEOUT' && !isStalled) withFault('unclear', this.error);
     this.onOver?.(this.error);
   }
 }
