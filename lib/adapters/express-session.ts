@@ -6,7 +6,7 @@
 /* eslint-disable @typescript-eslint/no-misused-promises -- as in connect-redis, a call without a callback returns a promise */
 import session, { type SessionData } from 'express-session';
 import { type Client, CordwoodError, type MapEntry, type ReplicatedMap } from '../client/index.ts';
-import { checkOptions, flag, type Rules } from '../util/check-options.ts';
+import { checkOptions, flag, givenOf, type Rules } from '../util/check-options.ts';
 import { OwnWrites, STALENESS } from './own-writes.ts';
 import {
   ANY_TEXT,
@@ -154,9 +154,9 @@ export class SessionStore extends session.Store {
     if (leftMs > 0)
       await putOrForget(this.#map, id, this.#serializer.stringify(data), {
         ttlMs: lifetime(leftMs),
-        ifRevision,
+        ...givenOf({ ifRevision }),
       });
-    else await this.#map.delete(storedKey(id), { ifRevision });
+    else await this.#map.delete(storedKey(id), givenOf({ ifRevision }));
   }
 
   /**

@@ -8,7 +8,6 @@ import flexible, {
   type RateLimiterRes,
   type RateLimiterStoreAbstract,
 } from 'rate-limiter-flexible';
-import { warnIgnored } from '../client/calls/check-call.ts';
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
 import {
   type BlockRule,
@@ -17,12 +16,12 @@ import {
   type Merge,
   SYNC_MS,
 } from '../data/counters/client/local-counts.ts';
-import { checkOptions, givenOf } from '../util/check-options.ts';
-import { nearName } from '../util/text.ts';
+import { checkOptions, givenOf, unknownOption } from '../util/check-options.ts';
 import { OwnWrites } from './own-writes.ts';
 import { readWindow } from './read-window.ts';
 import { deleteCounter, replaceCounter } from './stored-blocks.ts';
 import { CLIENT, lifetime, storedName } from './shared.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 
 /** The base class of limiters with a store. rate-limiter-flexible has its type, but exports only its subclasses. */
 export const StoreLimiter: typeof RateLimiterStoreAbstract = Object.getPrototypeOf(
@@ -80,13 +79,10 @@ export class RateLimiterCordwood extends StoreLimiter {
     super(options);
     const { storeClient, syncMs } = options;
     checkOptions({ storeClient, syncMs }, { storeClient: CLIENT, syncMs: SYNC_MS });
-    // Version 0.4.0 accepted any option, so an unknown one is not an error. The base class has a property for each
-    // option that it uses, which covers the options of other versions of rate-limiter-flexible.
-    for (const name of Object.keys(givenOf(options))) {
-      if (KNOWN_OPTIONS.includes(name) || Reflect.has(this, name)) continue;
-      const meant = nearName(name, KNOWN_OPTIONS);
-      warnIgnored(name, meant === undefined ? 'remove it' : `did you mean ${meant}?`, 'RateLimiterCordwood');
-    }
+    // The base class has a property for each option that it uses, which covers other versions of rate-limiter-flexible.
+    for (const name of Object.keys(givenOf(options)))
+      if (!KNOWN_OPTIONS.includes(name) && !Reflect.has(this, name))
+        throw new CordwoodError('BAD_OPTION', unknownOption(name, KNOWN_OPTIONS));
     if (this.duration > 0) checkSyncInterval(syncMs, this.duration * 1000);
     this.#client = storeClient;
     this.#local = syncMs ? storeClient.localCounts(syncMs) : undefined;

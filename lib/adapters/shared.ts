@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { type Client, CordwoodError, type PutOptions, type ReplicatedMap } from '../client/index.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../data/counters/operations.ts';
 import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../data/maps/operations.ts';
-import { required, type Rule } from '../util/check-options.ts';
+import { givenOf, required, type Rule } from '../util/check-options.ts';
 import { systemRuntime } from '../util/runtime.ts';
 import { warnProcess } from '../util/warn-once.ts';
 
@@ -85,7 +85,7 @@ export async function putOrForget<Value>(
     let later = put.next;
     while (later !== undefined && (await Promise.allSettled([later.result]))[0].status === 'rejected')
       later = later.next;
-    if (later === undefined) await map.delete(stored, { ifRevision: options.ifRevision });
+    if (later === undefined) await map.delete(stored, givenOf({ ifRevision: options.ifRevision }));
     const message = `a value for ${map.name} was not stored, and the old one was deleted: ${error.message}. Keep large data elsewhere`;
     throw new CordwoodError('TOO_LARGE', message, { cause: error });
   } finally {

@@ -2,6 +2,7 @@ import type { CommandsOf, InputOf, NamesOf, OutputOf, QueriesOf } from '../machi
 import type { ClientCore } from './client-core.ts';
 import type { CallOptions, CommandOptions, QueryOptions } from './options.ts';
 import { asSchema, sendChecked, type StandardSchema } from '../util/standard-schema.ts';
+import { hasStrayArgument, rejectArguments } from './calls/check-arguments.ts';
 
 /**
  * Standard Schemas for command inputs, by command name. Each schema's output type must match the command's input
@@ -48,6 +49,7 @@ export class MachineClient<Machine, Schemas = unknown> {
     name: Name,
     ...[input, options]: [...input: CommandInput<Machine, Schemas, Name>, options?: CommandOptions]
   ): Promise<OutputOf<CommandsOf<Machine>[Name]>> {
+    if (hasStrayArgument(arguments, 2)) return rejectArguments('machine.send', arguments, 2);
     const schema = this.#schemas.get(name);
     const given = options as CommandOptions | undefined;
     if (schema === undefined) return this.#client.send(this.#toCall(name, input), given);
@@ -68,6 +70,7 @@ export class MachineClient<Machine, Schemas = unknown> {
     inputs: readonly CommandInput<Machine, Schemas, Name>[0][],
     options?: CallOptions,
   ): Promise<OutputOf<CommandsOf<Machine>[Name]>[]> {
+    if (hasStrayArgument(arguments, 2)) return rejectArguments('machine.sendMany', arguments, 2);
     // The client says what is wrong with anything but a list.
     if (!Array.isArray(inputs)) return this.#client.sendMany(inputs, options);
     const send = (all: readonly unknown[]): Promise<OutputOf<CommandsOf<Machine>[Name]>[]> =>
@@ -86,6 +89,7 @@ export class MachineClient<Machine, Schemas = unknown> {
     name: Name,
     ...[input, options]: [...input: InputOf<QueriesOf<Machine>[Name]>, options?: QueryOptions]
   ): Promise<OutputOf<QueriesOf<Machine>[Name]>> {
+    if (hasStrayArgument(arguments, 2)) return rejectArguments('machine.ask', arguments, 2);
     return this.#client.ask(this.#toCall(name, input), options as QueryOptions | undefined);
   }
 

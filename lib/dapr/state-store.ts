@@ -19,6 +19,7 @@ import {
   type WriteRequest,
 } from './messages.ts';
 import { type Leavable, RepeatedWrites } from './repeated-writes.ts';
+import { givenOf } from '../util/check-options.ts';
 
 /** The features of the store, as Dapr names them. */
 export const STATE_FEATURES: readonly string[] = ['ETAG', 'TRANSACTIONAL', 'TTL'];
@@ -73,14 +74,14 @@ export class StateStore {
     const ifRevision = revisionForSet(request);
     const ttlMs = ttlOf(request);
     await this.#write(call, request, ifRevision !== undefined, () =>
-      this.#map.put(request.key, toStored(request.value), { ifRevision, ttlMs }),
+      this.#map.put(request.key, toStored(request.value), givenOf({ ifRevision, ttlMs })),
     );
   }
 
   async delete(call: Leavable, request: WriteRequest): Promise<void> {
     const ifRevision = revisionOf(request);
     await this.#write(call, request, ifRevision !== undefined, () =>
-      this.#map.delete(request.key, { ifRevision }),
+      this.#map.delete(request.key, givenOf({ ifRevision })),
     );
   }
 

@@ -10,11 +10,10 @@ import t from '../support/tap.ts';
 const cluster = await NodeCluster.start(t, 1, { machineOf: () => builtInMachine() });
 const client = Client.local(await cluster.leader());
 
-t.test('RateLimiterCordwood warns once of each unknown option, and still limits', async (t) => {
-  const warnings = t.capture(process, 'emitWarning');
+t.test('RateLimiterCordwood refuses an unknown option', async (t) => {
   const open = (options: object) =>
     new RateLimiterCordwood({ storeClient: client, points: 5, duration: 600, ...options });
-  open({
+  const limiter = open({
     syncMs: 0,
     keyPrefix: 'a',
     blockDuration: 1,
@@ -22,14 +21,8 @@ t.test('RateLimiterCordwood warns once of each unknown option, and still limits'
     tableName: 't',
     unset: undefined,
   });
-  t.strictSame(warnings.args(), []);
-  open({ syncMS: 100 });
-  const limiter = open({ syncMS: 100, useRedisPackage: true });
-  const kind = { type: 'CordwoodWarning', code: 'CORDWOOD_IGNORED_OPTION' };
-  t.strictSame(warnings.args(), [
-    ['RateLimiterCordwood ignores the option syncMS: did you mean syncMs?', kind],
-    ['RateLimiterCordwood ignores the option useRedisPackage: remove it', kind],
-  ]);
+  t.throws(() => open({ syncMS: 100 }), { code: 'BAD_OPTION', message: 'did you mean syncMs?' });
+  t.throws(() => open({ useRedisPackage: true }), { code: 'BAD_OPTION' });
   t.equal((await limiter.consume('k')).remainingPoints, 4);
 });
 

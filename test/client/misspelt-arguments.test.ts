@@ -1,5 +1,4 @@
 import t from '../support/tap.ts';
-import { until } from '../support/until.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 
@@ -8,12 +7,6 @@ const client = Client.local(node);
 
 /** Passes on what only JavaScript allows. */
 const any = (value: unknown): never => value as never;
-
-const warnings: string[] = [];
-process.removeAllListeners('warning');
-process.on('warning', ({ message }) =>
-  warnings.push(/ignores the option (\w+)/.exec(message)?.[1] ?? message),
-);
 
 t.test('a misspelt field of an argument is refused, because it would have no effect', async (t) => {
   const stock = client.map('stock');
@@ -66,7 +59,7 @@ t.test('a misspelt field of an argument is refused, because it would have no eff
 
 t.test('a callback is refused as options, because it would never be called', async (t) => {
   const jobs = client.queue('jobs');
-  const message = /^the options must be an object, such as \{ timeoutMs: 1000 \}, not \[Function/;
+  const message = /does not accept \[Function.* as its options/;
   const callback = any(() => undefined);
   const calls: (() => Promise<unknown>)[] = [
     () => client.map('stock').put('b', 1, callback),
@@ -76,25 +69,13 @@ t.test('a callback is refused as options, because it would never be called', asy
     () => client.sendMany([[0]], callback),
     () => jobs.push(1, callback),
     () => jobs.take(callback),
-    () => jobs.jobs(callback).next(),
+    async () => jobs.consume(callback).next(),
     () => jobs.work(() => undefined, callback),
   ];
   for (const call of calls)
     await t.rejects(call(), { code: 'BAD_OPTION', outcome: 'not_applied', message }, String(call));
   t.equal(await client.map('stock').get('b'), undefined);
   t.equal(await jobs.status(), undefined);
-});
-
-t.test('a number is refused as the options of a put, and may be an index elsewhere', async (t) => {
-  const stock = client.map<number>('stock');
-  await t.rejects(stock.put('c', 1, any(5000)), {
-    code: 'BAD_OPTION',
-    outcome: 'not_applied',
-    message: 'the options must be an object, such as { timeoutMs: 1000 }, not 5000',
-  });
-  t.equal(await stock.get('c'), undefined);
-  const found = ['c', 'd'].map<Promise<unknown>>(any(stock.get.bind(stock)));
-  t.strictSame(await Promise.all(found), [undefined, undefined]);
 });
 
 t.test('the error names the option that was probably meant, also if it is one of workers', async (t) => {
@@ -121,15 +102,19 @@ t.test('a call refuses an option of another call without which it would do somet
     [(options) => client.pushMany([['others', 1]], options), ofChanges],
     [(options) => client.admin.remove(7, options), { ifRevision: 1 }],
     [(options) => map.transact({ changes: [{ key: 'a', value: 1 }] }, options), { ttlMs: 60_000 }],
-    [(options) => map.clear(undefined, options), { prefix: 'a', key: 'a' }],
+    [(options) => map.clear({ all: true }, options), { prefix: 'a', key: 'a' }],
     [(options) => kept.update(2, options), { ttlMs: 60_000 }],
     [(options) => jobs.push(1, options), { ttlMs: 60_000 }],
     [(options) => jobs.pushMany([1], options), { ttlMs: 60_000 }],
-    [(options) => jobs.discard(undefined, options), { key: 'k' }],
+    [(options) => jobs.discard({ all: true }, options), { key: 'k' }],
     [(options) => map.count('', options), { prefix: 'a', after: 'b' }],
     [(options) => map.list('', options).next(), { prefix: 'a' }],
-    [(options) => client.queues(options).next(), { prefix: 'a', after: 'b' }],
-    [(options) => client.list(options).next(), { after: 'b' }],
+    [(options) => client.queues('', options).next(), { prefix: 'a', after: 'b' }],
+    [(options) => client.stacks('', options).next(), { after: 'b' }],
+    [(options) => client.stack('others').clear(options), { prefix: 'a' }],
+    [(options) => client.counter('others').add(1, options), { key: 'k', delayMs: 1 }],
+    [(options) => map.get('b', options), { ttlMs: 60_000 }],
+    [(options) => client.merged.map('others').get('b', options), { level: 'linearizable' }],
   ];
   for (const [call, refused] of calls)
     for (const [name, value] of Object.entries(refused))
@@ -148,35 +133,16 @@ t.test('a call refuses an option of another call without which it would do somet
   );
 });
 
-t.test('calls may share their options where that does no harm', async (t) => {
+t.test('calls may share the options of every call', async (t) => {
   const map = client.map('shared');
-  const options = { ttlMs: 60_000, timeoutMs: 60_000, level: 'linearizable', prefix: 'a' } as const;
+  const options = { timeoutMs: 60_000, level: 'linearizable', signal: new AbortController().signal } as const;
   await map.put('a', 1, options);
-  t.match(await map.entry('a', options), { value: 1, endMs: Number });
+  t.match(await map.entry('a', options), { value: 1 });
   t.equal(await map.count('a', options), 1);
-  t.equal(await map.delete('a', options), true);
-  t.equal(await map.clear('a', options), 0);
+  t.match(await map.list('', { ...options, after: '0', pageSize: 1 }).next(), { value: { key: 'a' } });
+  t.equal(await map.clear('a', options), 1);
   t.equal(await client.counter('shared').add(1, options), 1);
-  t.equal(await client.counter('shared').delete(options), true);
   t.ok(await client.admin.members(options));
-
-  const jobs = client.queue('shared');
-  const ofPush = { key: 'welcome-ann', delayMs: 1 };
-  await jobs.push('ann', ofPush);
-  const job = (await jobs.take({ waitMs: 60_000 }))!;
-  await t.rejects(job.giveBack(undefined, any({ delayMs: 1 })), { code: 'BAD_OPTION' });
-  await job.giveBack(ofPush.delayMs, any(ofPush));
-  await (await jobs.take(any({ ...ofPush, waitMs: 60_000 })))!.ack(any(ofPush));
-  const after = (await map.put('b', 1, any(ofPush))) - 1;
-  await map.transact({ changes: [{ key: 'c', value: 2, ttlMs: options.ttlMs }] }, options);
-  t.equal(await map.count('', any({ after })), 2);
-  t.equal(await map.count('b', options), 1);
-  await until('the warnings', () => warnings.length >= 5);
-  t.strictSame(
-    warnings.sort(),
-    ['after', 'delayMs', 'key', 'prefix', 'ttlMs'],
-    'each option that was ignored gives one warning',
-  );
 });
 
 t.test('entries and events of a map may be passed on in a transaction', async (t) => {

@@ -63,17 +63,19 @@ t.test('what cannot take part is refused by name', async (t) => {
   }
 });
 
-t.test('a step that checks nothing is accepted, as in 0.2.0, with a warning', async (t) => {
-  const codes: unknown[] = [];
-  t.capture(process, 'emitWarning', (_: unknown, { code }: { code: string }) => codes.push(code));
+t.test('a step that checks nothing is refused', async (t) => {
+  const put = { op: 'maps.put', name: 'nulls', key: 'k', value: 1 };
   for (const fields of [{}, { size: null }]) {
     const reply = await post({
       conditions: [{ op: 'stacks.expect', name: 'log', ...fields }],
-      changes: [{ op: 'maps.put', name: 'nulls', key: 'k', value: 1, ifRevision: null }],
+      changes: [put],
     });
-    t.equal(reply.status, 200);
+    t.match(errorOf(reply), { message: /has only a name/ });
   }
-  t.strictSame(codes, ['CORDWOOD_EMPTY_CONDITION', 'CORDWOOD_NULL_REVISION']);
+  for (const field of ['ifRevision', 'ifLock'])
+    t.match(errorOf(await post({ changes: [{ ...put, [field]: null }] })), { message: `${field} is null` });
+  const conditions = [{ op: 'maps.expect', name: 'nulls', key: 'k', revision: 0 }];
+  t.equal((await post({ conditions, changes: [put] })).status, 200, 'the key is still new');
 });
 
 t.test('the routes of maps refuse null in place of a condition or a prefix', async (t) => {

@@ -241,6 +241,8 @@ t.test('an option is obeyed or refused', async (t) => {
     ['CONFLICT', 'map', 'put', 'a', 2, { ifLock: lost }],
     ['CONFLICT', 'map', 'clear', 'a', { ifLock: lost }],
     ['BAD_OPTION', 'map', 'delete', 'a', { ifRevison: 1 }],
+    ['BAD_OPTION', 'map', 'delete', 'a', { ttlMs: 5 }],
+    ['BAD_OPTION', 'map', 'get', 'a', { level: 'local' }],
     ['BAD_OPTION', 'map', 'clear', ''],
     ['BAD_OPTION', 'map', 'clear', undefined, { prefix: 'b' }],
     ['BAD_OPTION', 'map', 'count', '', { after: 'a' }],
@@ -255,10 +257,8 @@ t.test('an option is obeyed or refused', async (t) => {
   const twice = (tx: Transaction): void =>
     [1, 2].forEach((n) => tx.map('options').put('new', n, { ifRevision: 0 }));
   await t.rejects(client.transaction(twice), { code: 'CONFLICT' });
-  t.equal(await run('map', 'get', 'a', { level: 'local' }), 1);
-  await run('map', 'delete', 'a', { ifRevision: revision, requestId: 7 });
+  await run('map', 'delete', 'a', { ifRevision: revision });
   t.equal(await client.map('options').count(), 0);
-  t.match(warnings.splice(0), [/ignores the option level/, /ignores the option requestId/]);
 });
 
 t.test('a key that is used for another transaction is refused where that can be told', async (t) => {
@@ -382,7 +382,7 @@ t.test('an option that cannot change the result refuses no transaction', async (
       .map('pages')
       .list('', { after: null, before: null } as never)
       .next();
-    tx.map('pages').delete('ann', { ttlMs: 5, idempotencyKey: null } as never);
+    tx.map('pages').delete('ann', { ttlMs: undefined } as never);
     return value;
   });
   t.strictSame([first, await client.map('pages').count()], [{ key: 'ann', value: 1 }, 0]);

@@ -133,7 +133,7 @@ class MapClients {
       { kind: 'put', key, value, ...(ifRevision === undefined ? {} : { ifRevision }) },
       async () => {
         try {
-          return String(await map.put(key, value, { ifRevision }));
+          return String(await map.put(key, value, ifRevision === undefined ? {} : { ifRevision }));
         } catch (error) {
           if (CordwoodError.is(error) && error.code === 'CONFLICT') return 'conflict';
           throw error;

@@ -7,7 +7,7 @@ import { decodePlain } from '../../../machine/shared/answer-value.ts';
 import { NotText } from '../../../machine/shared/operation-codec.ts';
 import type { CallMaker } from '../../../client/calls/call-maker.ts';
 import { type CallRoute, type Decode, Retry } from '../../../client/calls/call.ts';
-import { warnIgnored } from '../../../client/calls/check-call.ts';
+import { cannotObey } from '../../../client/calls/check-call.ts';
 import { writeKey } from '../../../client/calls/request-body.ts';
 import type { Routes } from '../../../client/calls/routes.ts';
 import type { RequestWriter } from '../../../client/dispatch/request-writer.ts';
@@ -39,7 +39,7 @@ export class CrdtCalls implements Calls {
     const reads = deps.routes.toService(Kind.mergedRead);
     this.read = (options, ...request) => {
       if ((options?.level ?? 'local') !== 'local')
-        warnIgnored('level', 'CRDT data is always read from the connected node');
+        return Promise.reject(cannotObey('level', 'CRDT data is always read from the connected node'));
       return this.#send(reads, options, ...request);
     };
     this.write = this.#writer(Retry.always);

@@ -8,6 +8,7 @@ import { retry } from '../../../client/retry.ts';
 import type { HeldLock } from './held-lock.ts';
 import { type AcquireOptions, acquireLock, heldLock } from './lock.ts';
 import { captureValue } from '../../../util/capture-value.ts';
+import { checkArguments, hasStrayArgument, rejectArguments } from '../../../client/calls/check-arguments.ts';
 
 /** How long a node waits for a new leader before it answers that there is none. */
 const WAIT_MS = 20_000;
@@ -37,11 +38,13 @@ export class Election<Value = unknown> {
    * @throws CordwoodError `CONFLICT` if others lead for longer than `waitMs`; `ABORTED`
    */
   campaign(value: Value, options?: AcquireOptions): Promise<HeldLock> {
+    if (hasStrayArgument(arguments, 1)) return rejectArguments('election.campaign', arguments, 1);
     return acquireLock(this.#calls, this.name, 1, options, Infinity, heldLock, captureValue(value));
   }
 
   /** Resolves to the leader, or to null if there is none. */
   async leader(options?: QueryOptions): Promise<LockHolder<Value> | null> {
+    checkArguments('election.leader', arguments, 0);
     const state = await call<LockState>(this.#calls, Locks.holders, { name: this.name }, options);
     return leaderOf<Value>(state);
   }
@@ -54,8 +57,8 @@ export class Election<Value = unknown> {
   observe(
     options: { readonly signal?: AbortSignal | undefined } = {},
   ): AsyncGenerator<LockHolder<Value> | null, void, undefined> {
-    // Programs pass the options of `campaign`.
-    assertKnown(options, ['signal', 'ttlMs', 'waitMs', 'delayMs']);
+    checkArguments('election.observe', arguments, 0);
+    assertKnown(options, ['signal']);
     const leaving = new AbortController();
     return leavable(this.#leaders(untilLeft(options.signal, leaving), leaving), leaving);
   }

@@ -59,7 +59,7 @@ export interface MapTransaction {
   readonly conditions?: readonly MapCondition[] | undefined;
   readonly changes: readonly MapChange[];
   /** Make the change only if the client still holds this lock. Otherwise the call fails with `CONFLICT`. */
-  readonly ifLock?: LockCondition | undefined;
+  readonly ifLock?: LockCondition;
 }
 
 /** One page of `map.pages`. */

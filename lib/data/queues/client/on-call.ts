@@ -18,9 +18,12 @@ export async function moveJobs(
 ): Promise<number> {
   if (!isObject(which)) return callInSteps(calls, operation, { name, id: which }, options);
   const filter = checked(operation, which);
-  // `{ group: customer.id }` with an id that is undefined must not discard the jobs of all customers.
-  if (Object.values(filter).every((one) => one === undefined || one === null))
+  if (Object.keys(filter).length === 0)
     throw badArgument(new TypeError(`the filter is empty; to ${operation.name} all jobs, omit the filter`));
+  // `{ group: customer.id }` with an id that is undefined must not discard the jobs of all customers.
+  for (const [field, value] of Object.entries(filter))
+    if (value === undefined || value === null)
+      throw badArgument(new TypeError(`${field} is ${String(value)} in the filter; to match any, omit it`));
   return callInSteps(calls, operation, { ...filter, name }, options);
 }
 

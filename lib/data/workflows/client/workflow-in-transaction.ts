@@ -10,6 +10,7 @@ import { checkStart, Definition, START_RULES } from './definition.ts';
 import { type NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
 import { captureValue } from '../../../util/capture-value.ts';
+import { checkArguments } from '../../../client/calls/check-arguments.ts';
 
 /** The attempts that are steps of runs, with the keys of those steps. */
 export const stepKeys: WeakMap<Attempt, () => string> = new WeakMap();
@@ -29,6 +30,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
 
   /** Like `workflow.start`. Workers see the run once the transaction has committed. */
   async start(input: Input, options: RunStartOptions = {}): Promise<string> {
+    checkArguments('tx.workflow.start', arguments, 1);
     checkOptions(options, START_RULES);
     checkStart(options);
     const { schema, label, name, startVersion: version } = this.#definition;
@@ -52,6 +54,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     value?: Events[Name],
     options: { readonly idempotencyKey?: string | undefined } = {},
   ): Promise<void> {
+    checkArguments('tx.workflow.send', arguments, 3);
     checkName('the run ID', id);
     checkOptions(options, { idempotencyKey: filledText });
     const { idempotencyKey } = options;

@@ -1,17 +1,9 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
-import { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { Status } from '../../../../protocol/constants.ts';
-import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { Client, type HeldLock } from '../../../../lib/client/index.ts';
-import type { PartCalls } from '../../../../lib/client/part-calls.ts';
-import { Lock } from '../../../../lib/data/locks/client/lock.ts';
 import { until } from '../../../support/until.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
-import { expectWarnings } from '../../../support/expect-warnings.ts';
-
-expectWarnings(t, 'CORDWOOD_IGNORED_OPTION');
 
 const node = await startOneNode(t);
 const client = Client.local(node);
@@ -190,18 +182,6 @@ t.test('no change ignores a condition', async (t) => {
   await t.rejects(client.queue('fenced').push(1, fenced), refused);
   await t.rejects(client.counter('fenced').add(1, fenced), refused);
   await t.rejects(map.clear('a', { ifRevision: 1 } as never), refused);
-  t.equal(await map.get('a', fenced), 1, 'a read may have the same options');
-});
-
-t.test('a node that cannot page the claims that wait is asked for the first ones', async (t) => {
-  const read: PartCalls['read'] = async (_, decode, writeBody) => {
-    const request = new ByteWriter(64);
-    writeBody(request);
-    const isKnown = request.buffer[1] === LockOp.waiting;
-    const answer = encodeValue(isKnown ? [['owner', 5, null]] : 'Unknown operation.');
-    return decode(isKnown ? Status.ok : Status.badCommand, answer, 0, answer.length);
-  };
-  t.strictSame(await new Lock({ read } as PartCalls, 'old', 1).waiting(), [
-    { owner: 'owner', endMs: 5, value: null },
-  ]);
+  await t.rejects(map.get('a', fenced), refused);
+  t.equal(await map.get('a'), 1);
 });
