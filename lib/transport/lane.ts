@@ -253,7 +253,7 @@ export class OutgoingLane implements DialHost {
     if (wasUp) this.#host.down(this.#peer, this.#lane);
   }
 
-  /** The message lane waits for its next frame: the peer may return with an earlier version, which refuses the lane. */
+  /** The message lane waits for its next frame, because most clusters seldom use it. */
   #redial(): void {
     this.#clearTimer();
     if (this.#lane === Lane.messages) this.#state = 'idle';

@@ -1,6 +1,6 @@
 import { type ByteWriter, readU16 } from '../byte-writer.ts';
 import { beginFrame, beginWrite, endFrame } from './client-frame.ts';
-import { Kind, Limits, ReadLevel, type Status } from '../constants.ts';
+import { Kind, ReadLevel, type Status } from '../constants.ts';
 import { CordwoodError } from '../errors.ts';
 import { decodeValue, writeValue } from '../msgpack/msgpack.ts';
 import { encodeValueFrame } from './client-control.ts';
@@ -28,23 +28,6 @@ export function encodeCommand(
 ): void {
   const frame = beginWrite(out, Kind.command, requestId, session, seq, window);
   out.bytes(body, start, end);
-  endFrame(out, frame);
-}
-
-/** Writes a command that runs only once, however often its key is used (within the lifetime of keys). */
-export function encodeKeyedCommand(
-  out: ByteWriter,
-  requestId: number,
-  key: Uint8Array,
-  body: Uint8Array,
-): void {
-  if (key.length === 0 || key.length > Limits.maxIdempotencyKeyBytes) {
-    throw new RangeError(
-      `an idempotency key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${key.length}`,
-    );
-  }
-  const frame = beginWrite(out, Kind.keyedCommand, requestId);
-  out.u16(key.length).bytes(key).bytes(body);
   endFrame(out, frame);
 }
 
@@ -90,35 +73,8 @@ export function encodeCloseSession(out: ByteWriter, requestId: number, session: 
   endFrame(out, beginWrite(out, Kind.closeSession, requestId, session));
 }
 
-/**
- * Writes a request that keeps a session alive. If `seq` is the next number the client will use and `window` = `seq` −
- * its lowest unanswered one, the cluster may also forget the answers that the client already has.
- */
-export function encodeKeepAlive(
-  out: ByteWriter,
-  requestId: number,
-  session: number,
-  seq = 0,
-  window = 0,
-): void {
-  endFrame(out, beginWrite(out, Kind.keepAlive, requestId, session, seq, window));
-}
-
 export function encodeQuery(out: ByteWriter, requestId: number, level: ReadLevel, body: Uint8Array): void {
   const frame = beginFrame(out, Kind.query, level, requestId);
-  out.bytes(body);
-  endFrame(out, frame);
-}
-
-/** Same as `encodeQuery` at level `bounded`. `maxStalenessMs`: 1 to 65,535; 0 stands for 1000. */
-export function encodeBoundedQuery(
-  out: ByteWriter,
-  requestId: number,
-  maxStalenessMs: number,
-  body: Uint8Array,
-): void {
-  const frame = beginFrame(out, Kind.query, ReadLevel.bounded, requestId);
-  writeStaleness(out, frame, maxStalenessMs);
   out.bytes(body);
   endFrame(out, frame);
 }
@@ -145,10 +101,6 @@ export function encodePing(out: ByteWriter, requestId: number, flags = 0): void 
 /** Writes a request about the cluster itself: a map with `op`, see protocol/admin.md. */
 export function encodeAdminRequest(out: ByteWriter, requestId: number, request: object): void {
   encodeValueFrame(out, Kind.admin, 0, requestId, request);
-}
-
-export function encodeStatusRequest(out: ByteWriter, requestId: number): void {
-  endFrame(out, beginFrame(out, Kind.status, 0, requestId));
 }
 
 /** Writes a whole response. The body must already be encoded; without one, it is nil. */

@@ -79,7 +79,6 @@ export type LogReport = NodeLog | MissingLog;
 const PROBLEMS = {
   unreachable: 'down or unreachable',
   silent: 'paused or not responding',
-  unsupported: 'older version: cannot show its log',
 } as const;
 
 export function missingLog(id: NodeId, state: MissingLog['state']): MissingLog {

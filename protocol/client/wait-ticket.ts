@@ -1,7 +1,4 @@
-/*
- * The ticket of a `waitToTake` may end with `@` and the client's session in base 36. A field of its own would be refused by
- * earlier releases.
- */
+/* The ticket of a `waitToTake` may end with `@` and the client's session in base 36. */
 
 export const MAX_TICKET_LENGTH = 64;
 /** The most waits for which one `waitToTake` can stand. */

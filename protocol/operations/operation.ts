@@ -31,7 +31,7 @@ export interface View {
     | undefined;
 }
 
-/** Where one API has shown a result in its own way since version 0.1.0. New operations need none of this. */
+/** Where one API shows a result in its own way. New operations need none of this. */
 export interface ApiView extends View {
   /** Values for fields that the request leaves out. */
   readonly defaults?: Fields | undefined;

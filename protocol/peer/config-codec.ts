@@ -18,8 +18,7 @@ const MAX_FEATURE_LENGTH = 64;
 /**
  * Encodes a configuration as config entries and snapshots contain it: a msgpack array `[voters, outgoing, learners,
  * learnersNext, [[id, peerAddress, incarnation?], …], retired?, settings?]`. `settings` is a map. It also contains the
- * zones of the members, because earlier versions could not read a member with an additional element. Versions without
- * settings refuse the array because of its length, and later versions refuse settings that they do not know.
+ * zones of the members. A node refuses settings that it does not know.
  */
 export function encodeConfig(config: Config): Uint8Array {
   const members = config.members.map(({ id, peerAddress, incarnation }) =>

@@ -1,7 +1,7 @@
 import { PeerKind } from '../constants.ts';
 import { decodeMap, mapFrame, peerError } from './peer-frame.ts';
 
-/* Two nodes whose answers differ exchange these frames to find the command and the key, and to repair the state. They need engine level 3. */
+/* Two nodes whose answers differ exchange these frames to find the command and the key, and to repair the state. */
 
 /** What one command, or one call of `tick`, has done. */
 export interface ChangeEffect {
@@ -17,7 +17,7 @@ export interface ChangeEffect {
 export interface EffectsQuestion {
   readonly first: number;
   readonly digests: readonly number[];
-  /** The indexes of those whose answers clients have got as they are here. Absent from nodes of version 0.2.0. */
+  /** The indexes of those whose answers clients have got as they are here. */
   readonly answered?: readonly number[] | undefined;
   /** The sender has given up its own state, and only passes on what the node that answered has done. */
   readonly isWitness?: boolean | undefined;
@@ -48,15 +48,15 @@ export interface EffectsAnswer {
   /** Whether the sender, as the leader, has given the entry's answers to clients. */
   readonly isAnswered: boolean;
   readonly changes: readonly ChangeEffect[];
-  /** The entry's digest. This and the next two are absent from nodes of version 0.2.0. */
-  readonly digest?: number | undefined;
+  /** The entry's digest; 0 with index 0. */
+  readonly digest: number;
   /** Whether the sender has answered any entry that differs. With index 0: any since the two nodes last agreed. */
-  readonly senderHasAnswered?: boolean | undefined;
+  readonly senderHasAnswered: boolean;
   /** Whether an entry that differs is among the `answered` of the question. */
-  readonly askerHasAnswered?: boolean | undefined;
+  readonly askerHasAnswered: boolean;
   /** The sender has given up its state, and has compared nothing. */
   readonly abstains?: boolean | undefined;
-  /** Absent with index 0, and from nodes of version 0.2.0. */
+  /** Absent with index 0. */
   readonly standing?: Standing | undefined;
   /** The nodes that have led since the entry was made. Absent if the sender does not know them all. */
   readonly leaders?: readonly number[] | undefined;
@@ -96,13 +96,14 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
   const changes = fields.get('changes');
   if (!Array.isArray(changes) || !changes.every(isChange)) throw peerError('changes are malformed');
   const [digest, leaders] = [fields.get('digest'), fields.get('leaders')];
+  if (typeof digest !== 'number') throw peerError('the digest is not a number');
   return {
     index: fields.integer('index'),
     isAnswered: fields.flag('isAnswered'),
     changes,
-    digest: typeof digest === 'number' ? digest : undefined,
-    senderHasAnswered: fields.get('senderHasAnswered') === true || undefined,
-    askerHasAnswered: fields.get('askerHasAnswered') === true || undefined,
+    digest,
+    senderHasAnswered: fields.flag('senderHasAnswered'),
+    askerHasAnswered: fields.flag('askerHasAnswered'),
     abstains: fields.get('abstains') === true || undefined,
     standing: STANDINGS.find((standing) => standing === fields.get('standing')),
     leaders: Array.isArray(leaders) && leaders.every(Number.isInteger) ? (leaders as number[]) : undefined,

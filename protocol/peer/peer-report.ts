@@ -5,13 +5,13 @@ import { beginPeerFrame, checkPeerFrame, peerError, readField, sealPeerFrame } f
 /** `finishing`: workers have stopped taking jobs, and still have to acknowledge some. */
 export type WorkPhase = 'running' | 'finishing';
 
-/** What the long form of a report adds. */
+/** What a node's disk and memory still accept. */
 export interface PeerRoom {
   /** A 32-bit hash that is equal for nodes that share their free disk space; 0 if it is unknown. */
   readonly volumeId: number;
   readonly diskRefusesCaches: boolean;
   readonly memoryRefusesCaches: boolean;
-  /** Its disk is so full that it stores no further writes. Nodes without the feature `stops` never set this. */
+  /** Its disk is so full that it stores no further writes. */
   readonly diskRefusesEntries?: boolean | undefined;
 }
 
@@ -29,16 +29,15 @@ export interface PeerReport {
    * a quorum.
    */
   readonly quarantined: boolean;
-  /** Its memory is full, so the data must not grow. Only for peers with the feature `memory`: others refuse the frame. */
+  /** Its memory is full, so the data must not grow. */
   readonly memoryFull?: boolean | undefined;
-  /** What the workers in its process do, if it has any. Only for peers with the feature `workers`. */
+  /** What the workers in its process do, if it has any. */
   readonly work?: WorkPhase | undefined;
-  /** It has begun a planned stop. Only for peers with the feature `stops`. */
+  /** It has begun a planned stop. */
   readonly stopping?: boolean | undefined;
   /** Set once, by a leader, for a receiver that is `stopping`: no accepted write needs the receiver any longer. */
   readonly released?: boolean | undefined;
-  /** Only for peers with the feature `room`. */
-  readonly room?: PeerRoom | undefined;
+  readonly room: PeerRoom;
   readonly freeBytes: number;
   /** Index of the entry after which `answersHash` was computed; 0: not computed yet. */
   readonly checkIndex: number;
@@ -48,8 +47,7 @@ export interface PeerReport {
   readonly identities?: number | undefined;
 }
 
-const REPORT_BYTES = PEER_HEADER_BYTES + 24;
-const LONG_REPORT_BYTES = REPORT_BYTES + 8;
+const REPORT_BYTES = PEER_HEADER_BYTES + 32;
 const LOW = 1;
 const UNWELL = 2;
 const QUARANTINED = 4;
@@ -75,27 +73,24 @@ export function encodeReport(out: ByteWriter, report: PeerReport): void {
   const start = beginPeerFrame(out, PeerKind.report, flags, report.identities ?? 0);
   out.u64(report.freeBytes).u64(report.checkIndex).u64(report.answersHash);
   const { room } = report;
-  if (room !== undefined)
-    out
-      .u32(room.volumeId)
-      .u32(
-        (room.diskRefusesCaches ? DISK_REFUSES_CACHES : 0) |
-          (room.memoryRefusesCaches ? MEMORY_REFUSES_CACHES : 0) |
-          (room.diskRefusesEntries === true ? DISK_REFUSES_ENTRIES : 0),
-      );
+  out
+    .u32(room.volumeId)
+    .u32(
+      (room.diskRefusesCaches ? DISK_REFUSES_CACHES : 0) |
+        (room.memoryRefusesCaches ? MEMORY_REFUSES_CACHES : 0) |
+        (room.diskRefusesEntries === true ? DISK_REFUSES_ENTRIES : 0),
+    );
   sealPeerFrame(out, start);
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeReport(bytes: Uint8Array, start: number, end: number): PeerReport {
-  const isLong = end - start === LONG_REPORT_BYTES;
-  if (end - start !== REPORT_BYTES && !isLong) throw peerError('a report frame has an invalid length');
+  if (end - start !== REPORT_BYTES) throw peerError('a report frame has an invalid length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
   const at = start + PEER_HEADER_BYTES;
   const answersHash = readField(bytes, at + 16);
   if (answersHash > 0xffffffff) throw peerError('a hash is too large');
-  // Earlier versions write 0 here and do not read it.
   const identities = readU32(bytes, start + 12);
   return {
     low: (flags & LOW) !== 0,
@@ -109,7 +104,7 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
     checkIndex: readField(bytes, at + 8),
     answersHash,
     ...(identities === 0 ? {} : { identities }),
-    ...(isLong ? { room: readRoom(bytes, start + REPORT_BYTES) } : {}),
+    room: readRoom(bytes, at + 24),
   };
 }
 

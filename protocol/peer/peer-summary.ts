@@ -72,7 +72,7 @@ export interface NodeSummary {
   /** 0: unknown. */
   readonly leader: number;
   readonly appliedIndex: number;
-  /** How long it needs to apply the committed entries. Absent if it has no backlog, or is older than 0.6.0. */
+  /** How long it needs to apply the committed entries. Absent if it has no backlog. */
   readonly backlogMs?: number | undefined;
   readonly clientAddress: string;
   /** The nodes to which it is connected. */

@@ -1,6 +1,5 @@
 // @shares-process
-// What a client and nodes of an earlier version said to each other is read as they read it: nodes of both versions are in
-// one cluster while it is upgraded.
+// Recorded frames of protocol version 1 are still read as they were when they were sent.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';

@@ -7,12 +7,13 @@ import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts'
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import {
-  checkReadFrame,
   checkWriteFrame,
   encodePreamble,
   frameKind,
   isWriteKind,
 } from '../../protocol/client/client-codec.ts';
+import { STANDARD_PEER_FEATURES } from '../../protocol/peer/peer-handshake.ts';
+import { checkReadFrame } from './support/request-frames.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { Kind, Lane, PeerKind, ReadLevel, Status } from '../../protocol/constants.ts';
 import { CounterOp } from '../../lib/data/counters/operations.ts';
@@ -206,11 +207,13 @@ golden(
         ...read('welcome', { requestId: 0 }),
         body: {
           version: 1,
+          release: '0.14.0',
           clusterId: '0123456789abcdef',
           nodeId: 1,
           leader,
           maxFrameBytes: 4_194_304,
           maxWindow: 65_536,
+          ordered: true,
         },
       },
     },
@@ -444,7 +447,8 @@ const introduction = {
   incarnation: '00ff00ff00ff00ff',
   clientAddress: '127.0.0.1:12380',
   maxFrameBytes: 16_842_752,
-  features: [],
+  features: [...STANDARD_PEER_FEATURES],
+  release: '0.14.0',
 };
 golden(
   'peer-frames.json',
@@ -552,6 +556,7 @@ golden(
       freeBytes: 5_000_000,
       checkIndex: 768,
       answersHash: 0xfedc_ba98,
+      room: { volumeId: 0, diskRefusesCaches: false, memoryRefusesCaches: false },
     }),
     peer(
       'report',
@@ -563,6 +568,7 @@ golden(
         checkIndex: 768,
         answersHash: 1,
         identities: 0xfedc_ba98,
+        room: { volumeId: 0, diskRefusesCaches: false, memoryRefusesCaches: false },
       },
       ', of a node that checks identities',
     ),
@@ -577,7 +583,7 @@ golden(
         answersHash: 1,
         room: { volumeId: 0x1234_5678, diskRefusesCaches: true, memoryRefusesCaches: false },
       },
-      ', long form',
+      ', of a node whose disk refuses caches',
     ),
     peer('watch', { forMs: 5000 }),
     peer('watch', { forMs: 5000, beyond: [3] }, ', and for what node 3 says'),
@@ -607,8 +613,22 @@ golden(
       changes: [
         { digest: 0x0bad_cafe, name: 'the command "order"', writes: [['"apple" in stock', 0x7654_3210]] },
       ],
+      digest: 0x1234_5679,
+      senderHasAnswered: true,
+      askerHasAnswered: false,
     }),
-    peer('effectsAnswer', { index: 0, isAnswered: false, changes: [] }, ', no entry differs'),
+    peer(
+      'effectsAnswer',
+      {
+        index: 0,
+        isAnswered: false,
+        changes: [],
+        digest: 0,
+        senderHasAnswered: false,
+        askerHasAnswered: false,
+      },
+      ', no entry differs',
+    ),
     peer('snapshotWanted', { index: 770 }),
     peer('repairQuestion', {
       token: 9,

@@ -4,6 +4,7 @@ import { connect, type Socket } from 'node:net';
 import t from '../support/tap.ts';
 import { CLIENT_MAGIC, Lane } from '../../protocol/constants.ts';
 import { type Unidentified, UnidentifiedConnections } from '../../lib/transport/inbound.ts';
+import { VERSION } from '../../lib/version.ts';
 import { until } from '../support/until.ts';
 import { bothUp, conversation, frame, isUp, joined, start } from './support/transport-pair.ts';
 
@@ -18,6 +19,23 @@ t.test('a peer that comes while the node starts waits until the node knows its m
   one.transport.setPeers([two.member]);
   await bothUp([one, two]);
   t.strictSame([refusals(one), refusals(two)], [[], []]);
+});
+
+t.test('the hello and the welcome name the release', async (t) => {
+  const releases = new Map<string, string | undefined>();
+  const one = await start(t, 1, {
+    policy: {
+      judge: (other) => (releases.set('lane' in other ? 'hello' : 'welcome', other.release), null),
+      configIndex: 0,
+      timeMs: 0,
+      introduction: () => t.fail('nobody asks') as never,
+    },
+  });
+  const two = await start(t, 2);
+  one.transport.setPeers([two.member]);
+  two.transport.setPeers([one.member]);
+  await bothUp([one, two]);
+  t.strictSame([releases.get('hello'), releases.get('welcome')], [VERSION, VERSION]);
 });
 
 t.test('a node that knows no members yet refuses at once who cannot be one', async (t) => {

@@ -31,7 +31,7 @@ export class OwnSums {
     state: Pick<ReplicatedState, 'answersHash' | 'effects' | 'engineLevel' | 'timeMs'>,
   ): boolean {
     const second = Math.floor(state.timeMs / 1000);
-    // Earlier releases have sums of only those two kinds, and must find the one that is reported to them.
+    // The sum covers the writes of a user's machine only from that level on, which a replay may not have reached.
     const keepsAll = state.effects !== null && state.engineLevel >= EFFECTS_LEVEL;
     if (second === this.#second && index % CHECK_EVERY !== 0 && !keepsAll) return false;
     this.#second = second;

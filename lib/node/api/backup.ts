@@ -232,7 +232,7 @@ async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: 
   for (const rest of encoder.finish().bytes) yield copyOf(rest);
 }
 
-/** Locks can skip a damaged page only in a format that earlier releases cannot read, so that is used only once the page is lost. */
+/** Locks can skip a damaged page, in a format of its own. That is used only once the page is lost. */
 function usualViewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
   const [view, missed] = state.pager.bad.watch(() => viewOf(state, namespace));
   if (missed === null || missed.missing?.isLost === true) return view;

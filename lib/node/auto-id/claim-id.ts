@@ -50,7 +50,7 @@ export class IdClaim {
       if (typeof answer === 'string') refusals.push(answer);
       else if (answer.isGiven === true) giving.add(voter.id);
       else {
-        refusals.push(refusalOf(voter, answer));
+        refusals.push(`node ${voter.id} has not heard from a leader yet`);
         if (highestOf(answer) < this.#wanted) continue;
         // Another new node has the id.
         this.#wanted = highestOf(answer) + 1;
@@ -75,10 +75,4 @@ export class IdClaim {
 
 function highestOf({ highestId = 0, config }: Introduction): NodeId {
   return Math.max(highestId, ...config.members.map(({ id }) => id), ...(config.retired ?? []));
-}
-
-function refusalOf({ id }: Member, { isGiven }: Introduction): string {
-  return isGiven === undefined
-    ? `node ${id} runs a version that cannot assign node IDs: upgrade it, or choose the ID yourself (--id N --join)`
-    : `node ${id} has not heard from a leader yet`;
 }

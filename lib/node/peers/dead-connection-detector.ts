@@ -25,7 +25,7 @@ interface Debt {
  * minutes. So after a partition of one minute, the nodes would be unable to communicate for most of another minute,
  * although new connections would work at once. So if a peer owes answers on a lane and has been silent there for an
  * election timeout (longer on the data lane), the node reconnects to it: on all lanes if nothing has arrived on any.
- * The data lane's timeout matters only for peers that do not answer `LinkChecks`, such as those of earlier versions.
+ * `LinkChecks` usually finds a dead data lane before its timeout does.
  *
  * A busy peer is silent, too, and a new connection only adds to its work: with TLS, five nodes on one busy processor
  * can end up doing nothing else. If a peer takes long to accept the new connection, the old one was not the problem,

@@ -59,7 +59,7 @@ export class PeerReports {
   countOnOwnVolume(members: readonly { readonly id: NodeId }[]): number {
     if (this.ownVolumeId === 0) return 0;
     let count = 0;
-    for (const { id } of members) if (this.of(id)?.room?.volumeId === this.ownVolumeId) count++;
+    for (const { id } of members) if (this.of(id)?.room.volumeId === this.ownVolumeId) count++;
     return count;
   }
 
@@ -68,7 +68,7 @@ export class PeerReports {
     this.#someLow = [...this.#reports.values()].some((r) => r.low);
     this.#someStopping = [...this.#reports.values()].some((r) => r.stopping === true);
     this.#someRefuseCaches = [...this.#reports.values()].some(
-      ({ room }) => room !== undefined && (room.diskRefusesCaches || room.memoryRefusesCaches),
+      ({ room }) => room.diskRefusesCaches || room.memoryRefusesCaches,
     );
     this.#fullOfData = [...this.#reports.keys()].filter((id) => this.of(id)!.memoryFull === true);
   }

@@ -171,7 +171,7 @@ class Autopilot implements NodeService {
     if (!this.#locator.isKnownHere) return false;
     if (isVoter(core.config, id)) return !isChanging(core);
     const answer = await this.#askLeader({ settles: id }, deadlineMs);
-    // A leader of an earlier version does not say.
+    // A leader without autopilot does not say, and gives nobody a vote.
     return answer !== null && answer.isSettled !== false && !isVoter(answer.config, id);
   }
 

@@ -146,10 +146,6 @@ export class Locator implements MemberLocator {
     if (registry.objectionTo(nodeId, incarnation) === null) this.heardFrom(nodeId, address);
     for (const id of stopped) if (!connected.has(id)) this.noteStop(id);
     for (const other of reached) this.#hearsay.add(other);
-    // Earlier versions do not say whom they reach.
-    if (answer.reached !== undefined || !knowsAt(config, nodeId, address)) return;
-    for (const { id, peerAddress } of config.members)
-      if (id !== options.id && !isPlaceholder(peerAddress)) this.#hearsay.add(peerAddress);
   }
 
   #configured({ peerAddress }: Member): string | null {

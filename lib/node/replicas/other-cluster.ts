@@ -90,7 +90,7 @@ function signOfOther(
     return null;
   const { clusterName: name, list } = note;
   if (name === undefined) {
-    // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
+    // The first format of notes has no name, and nothing that tells the volume from a copy.
     if (first === null || wasCreatedAs(own.clusterName)) return null;
     // A directory that was copied or mounted by itself has no note either.
     if (own.isStrict === true && !isVouchedFor && !wasCreatedAs(''))
@@ -103,7 +103,7 @@ function signOfOther(
     const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
     const why = 'the directory was created with another clusterName and other addresses';
     if (isApart(known)) return { why, isCertain: isCurrent };
-    // Earlier versions ignored a change of the name.
+    // Such a note does not record a change of the name.
     return wasCreatedAs('')
       ? null
       : { why: 'the directory was created with another clusterName', isCertain: false };

@@ -8,7 +8,7 @@ import type { SlotLock, VolumeFiles } from './volume-files.ts';
 
 /** What the replica in a slot tells the others on its volume. A note may be lost or stale: no safety rule needs one. */
 export interface Note {
-  /** The directory that the note is about. Absent in an empty slot, and in notes of earlier versions. */
+  /** The directory that the note is about. Absent in an empty slot, and in the first format of notes. */
   readonly incarnation?: string | undefined;
   /** The address that the replica calls its own. Without a list, that is only a name. */
   readonly peerAddress?: string;
@@ -16,7 +16,7 @@ export interface Note {
   readonly instance?: number | undefined;
   /** The name of its host. */
   readonly machine?: string;
-  /** Of its settings, for `refuseOtherCluster`. Absent in notes of earlier versions; the list also if there is none. */
+  /** Of its settings, for `refuseOtherCluster`. Absent in the first format of notes; the list also if there is none. */
   readonly clusterName?: string;
   /** Set if the cluster had no name before that one. */
   readonly wasUnnamed?: true | undefined;

@@ -70,7 +70,7 @@ export class Waiters {
       const hasMissed = (state.pager.bad.lastMissed as unknown) !== null;
       // This node is about to hand over.
       if (!hasMissed && state.pager.failure !== null) throw notLeader();
-      // The state cannot read the command yet: this leader has not caught up, or it is the command that finalizes an upgrade.
+      // The state cannot read the command yet: this leader has not caught up, or it is the command that activates its level.
       // Sending it settles both.
       if (hasMissed || this.#needsHigherLevel(request.command)) {
         request.settle(true);

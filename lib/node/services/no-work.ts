@@ -8,7 +8,7 @@ export const WORK_REQUEST: Omit<AdminOp, 'run'> = {
   isRoutine: true,
 };
 
-/** Stands in when no service monitors queues. Every node has answered the request `work` since 0.2.0, and dashboards send it. */
+/** Stands in when no service monitors queues. Dashboards send the request `work` to every node. */
 export const noWork: ServiceDefinition = {
   name: WORK_SERVICE,
   create({ clock }) {

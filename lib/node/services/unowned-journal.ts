@@ -19,8 +19,8 @@ import { answerReopen } from './stays-member.ts';
 const ADVICE = "start the node with the RaftNode of 'cordwood', which includes CRDTs";
 
 /**
- * Stands in when no service of a node owns the journal. The journal's files and frames are released formats of the
- * CRDTs, and every node has told its peers that it knows them. So a node without CRDTs answers that it has none, and
+ * Stands in when no service of a node owns the journal. The journal's files and frames belong to the CRDTs,
+ * and every node tells its peers that it knows them. So a node without CRDTs answers that it has none, and
  * does nothing that would lose those of others.
  */
 export const unownedJournal: ServiceDefinition = {

@@ -84,7 +84,7 @@ export class MemoryGuard {
     if (this.refusesCaches) return true;
     return (
       reports.someRefuseCaches &&
-      core.config.voters.some((id) => connected.has(id) && reports.of(id)?.room?.memoryRefusesCaches === true)
+      core.config.voters.some((id) => connected.has(id) && reports.of(id)?.room.memoryRefusesCaches === true)
     );
   }
 

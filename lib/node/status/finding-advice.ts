@@ -301,9 +301,9 @@ function adviceForLocalFault({ about, code, localData, localFaults, node }: Advi
 function commandFor({ about, addresses, code, localData, message }: AdvisedFinding): string | null {
   // These messages quote names that users have chosen, which must not be taken for a command.
   if (/^(?:STACK|QUEUE|SCHEDULE)_/.test(code)) return null;
-  // Some messages end with the exact command that solves the problem. Nodes of version 0.1.0 say "machine".
+  // Some messages end with the exact command that solves the problem.
   const [inMessage] =
-    /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the (?:host|machine) of ))/.exec(
+    /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the host of ))/.exec(
       message,
     ) ?? [];
   const command = code === 'RUNS_HELD' ? heldRunsCommand(message) : (inMessage ?? COMMANDS[code]);

@@ -15,7 +15,7 @@ export interface PeerStatus {
   readonly connected: boolean;
   /** Highest index known to be durable on this peer; null unless this node leads. */
   readonly match: Index | null;
-  /** The peer's `backlogMs`, or 0 if that is below 250 ms; null if the peer is not connected, or older than 0.6.0. */
+  /** The peer's `backlogMs`, or 0 if that is below 250 ms; null if the peer is not connected. */
   readonly backlogMs?: number | null | undefined;
   readonly voter: boolean;
 }
@@ -39,7 +39,7 @@ export interface NodeStatus {
   readonly commitIndex: Index;
   /** Last index that this node's machine has applied. */
   readonly appliedIndex: Index;
-  /** About how long this node needs to apply the committed entries. Nodes older than 0.6.0 do not report it. */
+  /** About how long this node needs to apply the committed entries. */
   readonly backlogMs?: number | undefined;
   /** Last index that this node has on disk. */
   readonly durableIndex: Index;
@@ -72,9 +72,7 @@ export interface NodeStatus {
    * space.
    */
   readonly diskFull: boolean;
-  /**
-   * Why the log grows and no snapshot shortens it; null if nothing is wrong. Nodes of older versions do not report it.
-   */
+  /** Why the log grows and no snapshot shortens it; null if nothing is wrong. */
   readonly snapshotTrouble?: string | null | undefined;
 }
 

@@ -135,7 +135,16 @@ t.test('the space of a file system without a limit can be reported to other node
   const directory = testDir(t);
   pretend(t, () => ({ type: 0x6969, bsize: 1 << 20, blocks: 2 ** 43, bavail: 2 ** 43 }));
   const { freeBytes } = spaceOf(directory);
-  const report = { low: false, unwell: false, quarantined: false, freeBytes, checkIndex: 0, answersHash: 0 };
+  const room = { volumeId: 0, diskRefusesCaches: false, memoryRefusesCaches: false };
+  const report = {
+    low: false,
+    unwell: false,
+    quarantined: false,
+    freeBytes,
+    checkIndex: 0,
+    answersHash: 0,
+    room,
+  };
   const [frame] = peerFrame(encodeReport, report);
   t.equal(decodeReport(frame!, 0, frame!.length).freeBytes, Number.MAX_SAFE_INTEGER);
 });

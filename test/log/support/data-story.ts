@@ -4,11 +4,8 @@ import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import {
-  encodeCommand,
-  encodeKeyedCommand,
-  encodeOpenSession,
-} from '../../../protocol/client/client-codec.ts';
+import { encodeCommand, encodeOpenSession } from '../../../protocol/client/client-codec.ts';
+import { encodeKeyedCommand } from '../../protocol/support/request-frames.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

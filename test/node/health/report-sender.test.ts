@@ -10,7 +10,6 @@ function reportsOf(connected: ReadonlySet<number>, refuses: ReadonlySet<number>)
   const sent: number[] = [];
   const runtime = new ManualRuntime();
   const node = {
-    registry: { supports: () => true },
     connected,
     answers: { lastIndex: 0, lastSum: 0 },
     core: { quarantined: false, config: { members: [{ id: 1 }, { id: 2 }, { id: 3 }] } },

@@ -99,10 +99,10 @@ t.test('a stalled disk neither blocks reports nor accumulates reads', async (t) 
   t.equal(reads, 3);
 });
 
-t.test('older and paused peers are reported as such', async (t) => {
+t.test('refusing and paused peers are reported as such', async (t) => {
   const { inspector, expire } = rig(async () => 1);
   const paused = inspector.report({ node: 3 });
-  t.match(await inspector.report({ node: 2 }), { id: 2, state: 'unsupported' });
+  t.match(await inspector.report({ node: 2 }), { id: 2, state: 'unreachable' });
   expire();
   t.match(await paused, { id: 3, state: 'silent' });
 });

@@ -110,7 +110,7 @@ t.test('a majority raises old data and serves; the third node is refused until i
 t.test('requests wait for the entry that raises the levels, and keep their order', async (t) => {
   const { cluster } = await oldCluster();
   for (const node of cluster.nodes) node.start();
-  await cluster.until('all have started', () => cluster.nodes.every(({ raft }) => raft != null), 5000);
+  await cluster.until('all have started', () => cluster.nodes.every(({ raft }) => raft !== null), 5000);
   // As if the commit of the leader's first entry took long.
   for (const { core } of cluster.nodes) core.proposeFeatures = () => 'changePending';
   await cluster.until(
@@ -170,7 +170,7 @@ t.test('a leader raises nothing while a connected member lacks a level, and says
 t.test('requests are refused after a bounded wait if the leader cannot raise the levels', async (t) => {
   const { cluster } = await oldCluster();
   for (const node of cluster.nodes) node.start();
-  await cluster.until('all have started', () => cluster.nodes.every(({ raft }) => raft != null), 5000);
+  await cluster.until('all have started', () => cluster.nodes.every(({ raft }) => raft !== null), 5000);
   for (const { core } of cluster.nodes) core.proposeFeatures = () => 'changePending';
   await cluster.untilLeader();
   await cluster.run(500);

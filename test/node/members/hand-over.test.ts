@@ -52,7 +52,7 @@ class LoneNode {
         runtime: { now: () => this.nowMs },
         logger: { warn: () => undefined, info: () => undefined },
       },
-      registry: { supports: () => false, factsOf: (id: NodeId) => ({ priority: this.priorities.get(id) }) },
+      registry: { factsOf: (id: NodeId) => ({ priority: this.priorities.get(id) }) },
       reports: {
         hasState: (id: NodeId) => !this.withoutState.has(id),
         of: (id: NodeId) => (this.reports.has(id) ? { low: false, ...this.reports.get(id) } : undefined),
@@ -65,7 +65,7 @@ class LoneNode {
       quiescence: { knowsIfLive: () => true },
       space: this.space,
       backlog: { ms: 0, usualMsFor: () => 0 },
-      peerBacklogs: { estimateOf: (id: NodeId) => this.backlogs.get(id) ?? 0 },
+      peerBacklogs: { of: (id: NodeId) => this.backlogs.get(id) ?? 0 },
       holds: this.holds,
       reachProbe: { startedMs: -Infinity, start: () => undefined, hasReached: () => true },
       links: {

@@ -4,7 +4,7 @@ import { type MemberLocator, PeerRegistry, type PeerMemory } from '../../../lib/
 import { adviceFor } from '../../../lib/node/status/finding-advice.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { systemRuntime, type Runtime } from '../../../lib/util/runtime.ts';
-import type { PeerIntroduction } from '../../../protocol/peer/peer-handshake.ts';
+import { type PeerIntroduction, STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 
 const member = (id: number): Member => ({ id, peerAddress: `10.0.0.${id}:1` });
 const configOf = (ids: number[], retired?: number[]): Config => ({
@@ -18,7 +18,7 @@ const hello = (from: number, incarnation: string, configIndex = 0): PeerIntroduc
   incarnation,
   clientAddress: '',
   maxFrameBytes: 1 << 20,
-  features: [],
+  features: STANDARD_PEER_FEATURES,
   peerAddress: `10.0.0.${from}:1`,
   configIndex,
 });
@@ -285,4 +285,16 @@ t.test('once the members have agreed on a node’s directory, a returning node c
   agreed = false;
   registry.turnedAway(3, 'INCARNATION_CHANGED', 'not you');
   t.match(registry.eviction, { code: 'INCARNATION_CHANGED' });
+});
+
+t.test('a node that is too old is refused, and one of the previous release is not', async (t) => {
+  const { registry } = make(configOf([1, 2, 3]));
+  const features = STANDARD_PEER_FEATURES.filter((feature) => feature !== 'stops');
+  t.match(registry.judge({ ...hello(2, 'a'), features }), {
+    code: 'INCOMPATIBLE_VERSION',
+    message: /^node 2 runs a version before 0\.13\.0, .* stop all nodes/,
+  });
+  t.equal(registry.judge(hello(2, 'a')), null);
+  t.equal(registry.judge({ ...hello(3, 'b'), release: '0.15.0' }), null);
+  t.strictSame([registry.factsOf(2)!.release, registry.factsOf(3)!.release], [undefined, '0.15.0']);
 });

@@ -24,7 +24,6 @@ function follower(): [notices: RepairNotices, at: (nowMs: number) => void] {
       },
       log: { snapshots: { latest: { meta: { index: STORED } } } },
       transport: { send: () => undefined, flush: () => undefined },
-      registry: { supports: () => true },
       connected: new Set([2, 3]),
       state: { appliedIndex: APPLIED, refusals: new RefusalLists() },
     } as unknown as RepairNoticesDeps,

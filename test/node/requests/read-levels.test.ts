@@ -10,7 +10,8 @@ import { ReadLevels, type ReadLevelsDeps } from '../../../lib/node/requests/read
 import { type WaitingDeps, WaitingQueries } from '../../../lib/node/requests/waiting-queries.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeBoundedQuery, encodeQuery } from '../../../protocol/client/client-codec.ts';
+import { encodeQuery } from '../../../protocol/client/client-codec.ts';
+import { encodeBoundedQuery } from '../../protocol/support/request-frames.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

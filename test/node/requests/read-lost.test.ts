@@ -14,14 +14,14 @@ import { replacing } from '../../support/replacing.ts';
 /** So long that no test waits until patience ends, which is five times this. */
 const ELECTION_TIMEOUT_MS = 20_000;
 
-/** `transport` without a way to the others on the control lane, as long as `isCut` says so. */
-function withoutControl(transport: Transport, isCut: () => boolean): Transport {
+/** `transport` without a way to the others on any lane, as long as `isCut` says so. */
+function cutOff(transport: Transport, isCut: () => boolean): Transport {
   return replacing(transport, {
-    send: (peer, lane, parts) => !(isCut() && lane === Lane.control) && transport.send(peer, lane, parts),
+    send: (peer, lane, parts) => !isCut() && transport.send(peer, lane, parts),
   });
 }
 
-/** A follower that answers reads, and what cuts off a node's control lane: its number in `way.cut`. */
+/** A follower that answers reads, and what cuts off a node: its number in `way.cut`. */
 async function asking(t: Test): Promise<{
   way: { cut: number | null };
   cluster: NodeCluster;
@@ -32,7 +32,7 @@ async function asking(t: Test): Promise<{
   const way: { cut: number | null } = { cut: null };
   const cluster = await NodeCluster.start(t, 3, {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
-    through: (id, transport) => withoutControl(transport, () => way.cut === id),
+    through: (id, transport) => cutOff(transport, () => way.cut === id),
   });
   await pushValues(cluster, 0, 1);
   const leader = await cluster.leader();

@@ -60,22 +60,11 @@ t.test('directories on one file system have the same volume ID', async (t) => {
   if (process.platform === 'linux') t.not(volumeIdOf('/proc'), volumeIdOf(import.meta.dirname));
 });
 
-t.test(
-  'a peer says whether it refuses entries, and one of version 0.9 is judged by its free space',
-  async (t) => {
-    const isFull = (features: string[], freeMib: number, diskRefusesEntries = false): boolean => {
-      const room = { diskRefusesEntries };
-      const guard = new SpaceGuard({
-        reports: { of: () => ({ low: true, freeBytes: freeMib * MIB, room }), countOnOwnVolume: () => 0 },
-        registry: { supports: (_id: number, feature: string) => features.includes(feature) },
-        core: { config: { members: [] } },
-        options: { minFreeBytes: 40 * MIB },
-        state: { pager: { room: {}, slabBytes: 0 } },
-      } as unknown as SpaceGuardDeps);
-      guard.record({ freeBytes: 300 * MIB, totalBytes: 600 * MIB });
-      return guard.isFullAt(2);
-    };
-    t.strictSame([isFull(['links', 'stops'], 1), isFull(['links', 'stops'], 20, true)], [false, true]);
-    t.strictSame([isFull(['links'], 9), isFull(['links'], 11)], [true, false]);
-  },
-);
+t.test('a peer says whether it refuses entries', async (t) => {
+  const isFull = (diskRefusesEntries: boolean): boolean =>
+    new SpaceGuard({
+      reports: { of: () => ({ low: true, room: { diskRefusesEntries } }) },
+      options: {},
+    } as unknown as SpaceGuardDeps).isFullAt(2);
+  t.strictSame([isFull(false), isFull(true)], [false, true]);
+});

@@ -404,7 +404,7 @@ t.test('a repair prevents the snapshot at shutdown, and ends one that is being w
 t.test('a snapshot waits for no round that a repair keeps this node from reaching', async (t) => {
   const startsAtOnce = (applyLimit: number): boolean => {
     const { parts } = nodeThatTakesASnapshot();
-    Object.assign(parts, { connected: new Set([2]), registry: { supports: () => true } });
+    Object.assign(parts, { connected: new Set([2]) });
     Object.assign(parts.core, { config: { members: [{ id: 2 }] } });
     Object.assign(parts.state, { savesByReference: true });
     Object.assign(parts.holds.repair, { applyLimit });

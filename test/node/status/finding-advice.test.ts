@@ -21,7 +21,7 @@ t.test('every finding has steps', async (t) => {
 
 t.test('the command in a message is the one to copy', async (t) => {
   const add = 'cordwood member add 4 127.0.0.1:42379 --addr 10.0.0.1:12380';
-  for (const rest of ['', ' on the host of node 1', ' on the machine of node 1']) {
+  for (const rest of ['', ' on the host of node 1']) {
     const message = `this node is waiting to be added: ${add}${rest}`;
     t.equal(adviceFor({ ...finding, code: 'NOT_ADDED', message }).command, add);
   }

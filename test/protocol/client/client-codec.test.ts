@@ -3,6 +3,12 @@ import t from '../../support/tap.ts';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import * as codec from '../../../protocol/client/client-codec.ts';
+import {
+  checkReadFrame,
+  encodeKeepAlive,
+  encodeKeyedCommand,
+  encodeStatusRequest,
+} from '../support/request-frames.ts';
 import { CLIENT_MAGIC, Kind, Limits, PEER_MAGIC, Status } from '../../../protocol/constants.ts';
 import { nextFrameEnd } from '../../../protocol/frame-splitter.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -43,7 +49,7 @@ t.test('write frames are decoded unchanged, also between others', async (t) => {
         t.equal(codec.frameWindow(frame, at), window);
         t.strictSame(frame.subarray(at + 32, end), bytes);
         t.equal(codec.checkWriteFrame(frame, at, end), Status.ok);
-        t.equal(codec.checkReadFrame(frame, end, frame.length), Status.ok);
+        t.equal(checkReadFrame(frame, end, frame.length), Status.ok);
       },
     ),
   );
@@ -56,8 +62,8 @@ t.test('every frame that a client may send is accepted', async (t) => {
     (out: ByteWriter) => codec.encodeOpenSession(out, 1, { ttlMs: 5, nonce: 6 }),
     (out: ByteWriter) => codec.encodeOpenSession(out, 1),
     (out: ByteWriter) => codec.encodeCloseSession(out, 1, 9),
-    (out: ByteWriter) => codec.encodeKeepAlive(out, 1, 9),
-    (out: ByteWriter) => codec.encodeKeyedCommand(out, 1, key, Uint8Array.of(0x90)),
+    (out: ByteWriter) => encodeKeepAlive(out, 1, 9),
+    (out: ByteWriter) => encodeKeyedCommand(out, 1, key, Uint8Array.of(0x90)),
   ]) {
     const frame = written(write);
     t.ok(codec.isWriteKind(codec.frameKind(frame, 0)));
@@ -66,11 +72,11 @@ t.test('every frame that a client may send is accepted', async (t) => {
   for (const write of [
     (out: ByteWriter) => codec.encodeQuery(out, 1, 3, Uint8Array.of(0x90)),
     (out: ByteWriter) => codec.encodePing(out, 1),
-    (out: ByteWriter) => codec.encodeStatusRequest(out, 1),
+    (out: ByteWriter) => encodeStatusRequest(out, 1),
   ]) {
     const frame = written(write);
     t.notOk(codec.isWriteKind(codec.frameKind(frame, 0)));
-    t.equal(codec.checkReadFrame(frame, 0, frame.length), Status.ok);
+    t.equal(checkReadFrame(frame, 0, frame.length), Status.ok);
   }
 });
 
@@ -109,10 +115,10 @@ t.test('invalid fields are reported before anything is replicated', async (t) =>
     t.equal(check(keyed), Status.malformed, `key of body ${body.join()}`);
   }
   const query = written((out) => codec.encodeQuery(out, 1, 0, new Uint8Array(0)));
-  t.equal(codec.checkReadFrame(change(query, 5, 4), 0, 12), Status.unsupported);
-  t.equal(codec.checkReadFrame(change(query, 6, 1), 0, 12), Status.malformed);
-  t.throws(() => written((out) => codec.encodeKeyedCommand(out, 1, new Uint8Array(0), query)), RangeError);
-  t.throws(() => written((out) => codec.encodeKeyedCommand(out, 1, new Uint8Array(256), query)), RangeError);
+  t.equal(checkReadFrame(change(query, 5, 4), 0, 12), Status.unsupported);
+  t.equal(checkReadFrame(change(query, 6, 1), 0, 12), Status.malformed);
+  t.throws(() => written((out) => encodeKeyedCommand(out, 1, new Uint8Array(0), query)), RangeError);
+  t.throws(() => written((out) => encodeKeyedCommand(out, 1, new Uint8Array(256), query)), RangeError);
 });
 
 t.test('every sequence of bytes gets a status', async (t) => {
@@ -125,7 +131,7 @@ t.test('every sequence of bytes gets a status', async (t) => {
       );
       t.ok(
         [Status.ok, Status.malformed, Status.unsupported].includes(
-          codec.checkReadFrame(bytes, 0, bytes.length) as 0,
+          checkReadFrame(bytes, 0, bytes.length) as 0,
         ),
       );
     }),
@@ -178,7 +184,7 @@ t.test('a login and its answer are decoded unchanged', async (t) => {
   const token = 'cw_ci_u7aEoQ9xkq0hXn3mYdV1sWzLr5Tt2BfC';
   const login = written((out) => codec.encodeLogin(out, 7, token));
   t.equal(codec.frameKind(login, 0), Kind.login);
-  t.equal(codec.checkReadFrame(login, 0, login.length), Status.ok);
+  t.equal(checkReadFrame(login, 0, login.length), Status.ok);
   t.equal(codec.decodeLogin(login, 0, login.length), token);
   for (const leader of [null, { id: 2, address: '[::1]:12380' }]) {
     const known = { name: 'ci', rights: ['read', 'write'], leader };

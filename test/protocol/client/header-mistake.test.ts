@@ -1,13 +1,8 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import {
-  beginFrame,
-  beginWrite,
-  checkReadFrame,
-  checkWriteFrame,
-  endFrame,
-} from '../../../protocol/client/client-codec.ts';
+import { beginFrame, beginWrite, checkWriteFrame, endFrame } from '../../../protocol/client/client-codec.ts';
+import { checkReadFrame } from '../support/request-frames.ts';
 import { isWriteKind, readMistake, writeMistake } from '../../../protocol/client/client-frame.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 

@@ -6,10 +6,10 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeCloseSession,
   encodeCommand,
-  encodeKeyedCommand,
   encodeLogin,
   encodeOpenSession,
 } from '../../../protocol/client/client-codec.ts';
+import { encodeKeyedCommand } from '../../protocol/support/request-frames.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

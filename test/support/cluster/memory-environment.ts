@@ -1,6 +1,6 @@
 import { randomFillSync, randomUUID } from 'node:crypto';
 import { parseAddress } from '../../../protocol/address.ts';
-import { STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
+import { announcedFeatures } from '../../../lib/node/members/activation.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { LogEvents, LogSizes } from '../../../lib/log/log-store.ts';
@@ -75,7 +75,7 @@ export function memoryEnvironment(
             clientAddress: resolved.clientAddress,
             peerAddress: resolved.peerAddress,
             priority: resolved.priority,
-            features: [...resolved.features, ...STANDARD_PEER_FEATURES],
+            features: announcedFeatures(resolved.features, resolved.holdVersion),
             leaseMs: resolved.leaseReads ? resolved.electionTimeoutMs : 0,
           },
           listen: parseAddress(resolved.listenAddress),

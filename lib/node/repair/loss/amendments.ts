@@ -39,8 +39,8 @@ export function amendmentsIn(slices: Iterable<LogSlice>): ConfigAt[] {
 }
 
 /**
- * Follows the amendments in the log, which refuse commands of earlier entries. `recover` writes them. Leaders of version 0.3.0
- * wrote two: an open one, which stops each node before the command, and one with the outcome.
+ * Follows the amendments in the log, which refuse commands of earlier entries. `recover` writes them. A stored log may
+ * also have them in pairs: an open one, which stops each node before the command, and one with the outcome.
  */
 export class Amendments {
   readonly #deps: AmendmentsDeps;

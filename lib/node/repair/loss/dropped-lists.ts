@@ -4,7 +4,7 @@ import { type Finding, problem } from '../../../util/finding.ts';
 
 const MAX_NAMED = 10;
 
-/** Reports the files `undone-*.txt` until the operator has deleted them. `recover` writes them, as nodes of version 0.3.0 did. */
+/** Reports the files `undone-*.txt` until the operator has deleted them. `recover` writes them. */
 export class DroppedLists {
   readonly #files: Pick<SavedStates, 'undonePaths'> | undefined;
   /** Null until the directory has been read. No file is added while the node runs. */
