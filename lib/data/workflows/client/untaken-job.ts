@@ -7,7 +7,7 @@ import type { RunJob } from '../layout.ts';
 /*
  * If a run has the worker's version, the worker stores nothing before the first step, so only the attempts of the run's job show that
  * the step may have had an effect. A wake-up replaces that job and its attempts. The new job's value therefore says what was known:
- * see `Untaken`.
+ * see `RunJob`.
  */
 
 /** Resolves to the jobs of a run, in any state. */
@@ -30,7 +30,7 @@ export function isUntaken(
 ): boolean {
   if (value === null || attempts.length + omittedAttempts > ownAttempts) return false;
   if (value.untaken !== undefined) return value.untaken === true;
-  // Before version 0.7.0, a wake-up had the same value as a first job, and only its message reveals it.
+  // Without that field, a wake-up has the same value as a first job, and only its message reveals it.
   return value.isParked === true || !hasMessages;
 }
 
@@ -38,15 +38,4 @@ export function isUntaken(
 export function onlyJob(jobs: readonly JobDetails<RunJob>[]): JobDetails<RunJob> | undefined {
   const unfinished = jobs.filter(({ state }) => state !== 'done');
   return unfinished.length === 1 ? unfinished[0] : undefined;
-}
-
-/**
- * Returns `untaken` for a wake-up that replaces `jobs`. Without the job ID, a worker of 0.7.0 would take the oldest code path
- * for a run that was started without a version.
- */
-export function untakenAfterWake(jobs: readonly JobDetails<RunJob>[]): number | false {
-  const job = onlyJob(jobs);
-  if (job === undefined || job.attempts.length + job.omittedAttempts > 0) return false;
-  const untaken = job.value?.untaken;
-  return (untaken === 'noVersion' || untaken === job.id) && job.id;
 }

@@ -2,7 +2,6 @@ import { call } from '../../../../client/part-calls.ts';
 import { MapInTransaction } from '../../../maps/client/map-in-transaction.ts';
 import { Maps } from '../../../maps/operations.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
-import { JobQueue } from '../../../queues/client/job-queue.ts';
 import { QueueInTransaction } from '../../../queues/client/queue-in-transaction.ts';
 import type { Attempt } from '../../../transactions/client/attempt.ts';
 import type { Definition } from '../../client/definition.ts';
@@ -11,7 +10,7 @@ import { CODE_KEY, type Deployed, type UpkeepJob, upkeepName, VERSIONS, WAKE_KEY
 import { randomNonce } from '../../step-key.ts';
 import type { WorkerContext } from '../context.ts';
 import type { Journal } from '../execution/journal.ts';
-import { PAUSE_MS, repeatedly } from '../repeatedly.ts';
+import { repeatedly } from '../repeatedly.ts';
 
 /* Lets each run reach the code that stays after a deployment. One that is parked for a wait which that code lacks would stay so. */
 
@@ -34,8 +33,6 @@ const FAREWELL_MS = 1000;
 export class RollCall {
   /** Whether the last look has found no sign of workers with other code, and nothing to write. */
   isAlone = false;
-  /** The revision of the state which that look has seen. */
-  position = 0;
   readonly #store: RunStore;
   readonly #hash: string;
   readonly #undoingHash: string | undefined;
@@ -58,7 +55,6 @@ export class RollCall {
     this.isAlone = false;
     const page = await store.page<Deployed>(CODE_KEY, undefined, 1, level);
     const { value: stored, revision = 0 } = page.entries[0] ?? {};
-    this.position = page.revision;
     const nowMs = store.wallNow();
     if (revision !== this.#seen.revision) this.#seen = { revision, sinceMs: nowMs };
     const isSilent = nowMs - this.#seen.sinceMs >= SILENCE_MS;
@@ -111,29 +107,16 @@ export function announceCode(context: WorkerContext): () => Promise<void> {
   const { store, definition } = context;
   const { version, hash } = definition;
   const rollCall = new RollCall(store, definition);
-  const stop = new AbortController();
   const entry = { name: store.name, key: VERSIONS + version, value: true, ttlMs: VERSION_TTL_MS };
-  const hasWork = async (): Promise<boolean> => {
-    const status = await new JobQueue(store.calls, store.name).stats({ level: 'local' });
-    return status !== undefined && status.taken + (status.paused ? 0 : status.waiting) > 0;
-  };
-  // A worker of 0.3.0 goes by the entry alone. So that is kept while it could take a job, and put as soon as it announces itself.
-  const lookWhileSilent = async (isOver: () => boolean): Promise<void> => {
+  const endLooking = repeatedly(context, async (isOver) => {
     try {
       await rollCall.look();
-      while (rollCall.isAlone && !(await hasWork())) {
-        await store.changes(CODE_KEY, rollCall.position, PAUSE_MS, stop.signal);
-        if (isOver()) return;
-        await rollCall.look();
-      }
     } finally {
-      if (!isOver()) await call(store.calls, Maps.put, entry, undefined);
+      if (version > 0 && !rollCall.isAlone && !isOver()) await call(store.calls, Maps.put, entry, undefined);
     }
-  };
-  const endLooking = repeatedly(context, version > 0 ? lookWhileSilent : () => rollCall.look());
+  });
   return async () => {
     endLooking();
-    stop.abort();
     if (version === 0) return;
     // The entry runs out from now on, and not only from the start of older code. Workers that stay renew `silentVersion`.
     await store.commit(

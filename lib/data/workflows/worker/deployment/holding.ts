@@ -4,6 +4,7 @@ import type { Head } from '../../layout.ts';
 import type { RunHold } from '../../types.ts';
 import type { WorkerContext } from '../context.ts';
 import type { Hold } from '../replay/hold.ts';
+import { headShowsDeclared } from './adoption.ts';
 
 const MAX_REASON_LENGTH = 2000;
 /** The pause before a held step is tried for the second time. It doubles. */
@@ -31,6 +32,7 @@ export function withHold(
   const count = tried !== undefined && tried.step === step ? tried.count + 1 : 1;
   return {
     ...head,
+    isDeclared: headShowsDeclared(head),
     tried: awaits === undefined ? tried : { step, code: definition.identity, atMs, count },
     held: {
       ...describeHold(hold),
@@ -62,8 +64,8 @@ export function mustWait(
 }
 
 /**
- * Reports a hold to `onError`, unless `head` had it already. A worker of another release may have stored that reason, so
- * rewording a reason causes existing holds to be reported again.
+ * Reports a hold to `onError`, unless `head` had it already. It compares the stored reason, so rewording a
+ * reason causes existing holds to be reported again.
  */
 export function reportHold(
   { store, onError }: WorkerContext,

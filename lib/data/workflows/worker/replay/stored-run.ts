@@ -24,6 +24,14 @@ export interface JobEvidence {
   readonly isUntaken: boolean;
 }
 
+/** What lets code fit a journal that was written without declarations. */
+export interface Adoption {
+  /** The places of finished steps that the code skips, or has in another order. */
+  readonly waived: readonly string[];
+  /** See `Head`. */
+  readonly additions: readonly string[] | undefined;
+}
+
 /** What was read of one run. It serves one replay, which takes its records out, and whose code may change their values. */
 export class StoredRun {
   readonly id: string;
@@ -74,6 +82,19 @@ export class StoredRun {
     return this.head!.startedMs;
   }
 
+  /** Changes what was read as if the adoption had been stored. */
+  assume({ waived, additions }: Adoption): void {
+    const { records } = this;
+    for (const place of waived)
+      if (records.has(place)) records.set(place, { ...records.get(place)!, isWaived: true });
+    if (additions !== undefined) this.head = { ...this.head!, additions };
+  }
+
+  /** Returns the option `added` of the step at a place, given that of the code. */
+  addedAt(place: string, added: boolean | undefined): boolean | undefined {
+    return this.head!.additions?.includes(place) === true || added;
+  }
+
   /** Returns the lowest version once code of this `version` works on the run. */
   lowestVersionWith(version: number): number {
     return this.#isUnstarted ? version : Math.min(lowestVersionOf(this.head!), version);
@@ -88,7 +109,7 @@ export class StoredRun {
     if (head?.state !== 'running' || lowestVersionOf(head) >= version) return;
     for (const place of this.records.keys()) if (place.startsWith(`${head.round ?? 0}/`)) return;
     const job = await this.readJob(query);
-    // Every worker stores its version before the first step. Releases up to 0.7.0 omit the version 0, which then shows only in a
+    // Every worker stores its version before the first step. A stored head may omit the version 0, which then shows only in a
     // later round, in a step that has held the run, or in the first job of a run that was started with the code.
     const hasVersion =
       (head.version ?? head.round ?? head.tried?.step) !== undefined || job?.value?.untaken === true;
