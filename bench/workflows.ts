@@ -135,7 +135,7 @@ async function connect(name: string, nodes: number, nodeArgs: string[] = []): Pr
 
 async function cordwood(): Promise<Engine> {
   const [cluster, client] = await connect('speed', 3);
-  const workflow = client.workflow('ten', { strict: 'declared' }, async (run) => {
+  const workflow = client.workflow('ten', async (run) => {
     let done = 0;
     for (const name of STEPS) done += Number((await run.step(name, () => RESULT)) === RESULT);
     return done;
@@ -188,7 +188,7 @@ async function long(): Promise<void> {
   const steps = args.number('steps', 20);
   const [cluster, client] = await connect('long', 3);
   try {
-    const workflow = client.workflow('long', { strict: 'declared' }, async (run) => {
+    const workflow = client.workflow('long', async (run) => {
       const times: number[] = [];
       for (let i = 0; i < steps; i++) times.push(await run.step(`step ${i}`, () => performance.now()));
       return times.slice(1).map((ms, i) => ms - times[i]!);
@@ -212,7 +212,7 @@ async function waiting(): Promise<void> {
   const count = args.number('waiting', 1);
   const [cluster, client] = await connect('waiting', 1, ['--max-memory-mb', args.text('memory')]);
   try {
-    const workflow = client.workflow('waiting', { strict: 'declared' }, async (run) => {
+    const workflow = client.workflow('waiting', async (run) => {
       await run.step('charge', () => RESULT);
       return run.waitFor('packed', { timeoutMs: 86_400_000 });
     });

@@ -15,7 +15,7 @@ async function charge(card, key, tries) {
 }
 
 // With `strict`, a bug or a careless deployment holds a run until the code is right.
-const options = { strict: 'declared', keepMs: 90 * DAY_MS };
+const options = { keepMs: 90 * DAY_MS };
 const subscription = client.workflow('subscription', options, async (run, { card }) => {
   const mail = (text) => run.transaction(text, (tx) => tx.queue('mail').push({ to: run.id, text }));
   await mail('welcome');

@@ -1,5 +1,5 @@
 // @shares-process
-// A strict workflow is changed at random, deployed among its old workers, and rolled back. `CHANGE_SEEDS=500` tries more.
+// A workflow is changed at random, deployed among its old workers, and rolled back. `CHANGE_SEEDS=500` tries more.
 import t, { type Test } from '../../support/tap.ts';
 import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
@@ -49,7 +49,7 @@ const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]
   'throw in a race': (old, at) => old.toSpliced(at, 0, line('caught', 'bug')),
 };
 
-/** Changes that only `strict: 'declared'` keeps away from the runs that are past them. */
+/** Changes that hold exactly the runs that are past them. */
 const ADDITIONS: typeof CHANGES = {
   // The new step takes over the effect of the old one, which stays in its place.
   split: (old, at) =>
@@ -109,8 +109,6 @@ async function deployAndRollBack(
   t: Test,
   seed: number,
   change: string,
-  isOddRound: boolean,
-  strict: true | 'declared',
 ): Promise<void> {
   const pick = picker(seed);
   const lines = randomLines(pick);
@@ -120,12 +118,9 @@ async function deployAndRollBack(
   const changed = (CHANGES[change] ?? ADDITIONS[change]!)(lines, place, pick(steps));
   const effects: string[] = [];
   const code = (run: WorkflowRun): Promise<void> => follow(run, lines, effects);
-  // The steps of the old code are known from its text, or else from a run that has had them all.
-  if (isOddRound)
-    code.toString = () => lines.map(({ name }) => `step('${name}'), step(\`${name} \${part}\`)`).join();
-  const old = client.workflow(`child ${seed} ${strict}`, { strict }, code);
-  const next = client.workflow(old.name, { strict }, (run) => follow(run, changed, effects));
-  const parent = client.workflow(`parent ${seed} ${strict}`, { strict }, (run) =>
+  const old = client.workflow(`child ${seed}`, code);
+  const next = client.workflow(old.name, (run) => follow(run, changed, effects));
+  const parent = client.workflow(`parent ${seed}`, (run) =>
     run.child('child', old, null, { id: run.id }).catch((error: unknown) => {
       if (!(error instanceof StepError)) throw error;
       return run.step('refund', () => effects.push('refund'));
@@ -140,13 +135,6 @@ async function deployAndRollBack(
     await parked(old);
   };
 
-  if (isMove && !isOddRound) {
-    const pilot = working(t, old);
-    await old.start(null, { id: 'pilot' });
-    for (const event of WAITS) await old.send('pilot', event);
-    await old.result('pilot');
-    await pilot.stop();
-  }
   working(t, parent);
   const first = working(t, old, { concurrency: 1 });
   for (const id of ids) await parent.start(null, { id });
@@ -154,7 +142,7 @@ async function deployAndRollBack(
   await advance([0, 1, 2]);
   const waitOf = (id: string): number => lines.findIndex(({ name }) => name === unsent.get(id)![0]);
   // One run is always at the place where the new step could pass for an added one.
-  const isHeldAddition = strict === 'declared' && (change === 'add' || change in ADDITIONS);
+  const isHeldAddition = change === 'add' || change in ADDITIONS;
   const critical = isMove ? waitBefore(place) : isHeldAddition ? place : -1;
   while (waitOf('a') < critical) await old.send('a', unsent.get('a')!.shift()!);
   await parked(old);
@@ -168,14 +156,9 @@ async function deployAndRollBack(
   );
   if (isHeldAddition)
     t.strictSame(mismatches.map(({ id }) => id).sort(), endangered, 'only the runs past it are listed');
-  else if (change === 'add' || change === 'formerly')
-    t.strictSame(
-      mismatches.filter(({ step, undeclared }) => undeclared !== true || step !== 'new'),
-      [],
-      'the change is safe',
-    );
+  else if (change === 'formerly') t.strictSame(mismatches, [], 'the change is safe');
   t.strictSame(
-    endangered.filter((id) => !mismatches.some((one) => one.id === id && one.undeclared !== true)),
+    endangered.filter((id) => !mismatches.some((one) => one.id === id)),
     [],
     'a doubtful step is not taken for an added one',
   );
@@ -186,11 +169,7 @@ async function deployAndRollBack(
   await advance([0, 1]);
   await canary.stop();
 
-  // Code without `strict` goes by the names in the journal alone, as that of 0.3.0 does.
-  const last = working(
-    t,
-    client.workflow(old.name, { strict: (change !== 'formerly' || isOddRound) && strict }, code),
-  );
+  const last = working(t, old);
   await advance([WAITS.length]);
   for (const id of ids) {
     const { state, steps: journal } = (await old.inspect(id))!;
@@ -227,14 +206,10 @@ async function deployAndRollBack(
   );
 }
 
-for (const strict of [true, 'declared'] as const) {
-  const names = Object.keys(strict === true ? CHANGES : { ...CHANGES, ...ADDITIONS });
-  for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length); seed++) {
-    const change = names[seed % names.length]!;
-    t.test(`strict ${strict}, seed ${seed}: ${change}`, (t) =>
-      deployAndRollBack(t, seed, change, Math.floor(seed / names.length) % 2 === 1, strict),
-    );
-  }
+const names = Object.keys({ ...CHANGES, ...ADDITIONS });
+for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length); seed++) {
+  const change = names[seed % names.length]!;
+  t.test(`seed ${seed}: ${change}`, (t) => deployAndRollBack(t, seed, change));
 }
 
 /** Version 2 moves the effect of a step to a new, later step. It is rolled back while one run stands at each of its lines. */
@@ -247,8 +222,8 @@ async function rollBackAtEveryStep(t: Test, seed: number): Promise<void> {
     .toSpliced(1 + pick([...lines.keys()].slice(at)), 0, { ...lines[at]!, name: 'new' });
   const effects: string[] = [];
   const [stopped, standing] = [gate(), new Set<string>()];
-  const define = (version: number, strict: true | 'declared' = 'declared') =>
-    client.workflow(`versioned ${seed}`, { strict, version }, (run) =>
+  const define = (version: number) =>
+    client.workflow(`versioned ${seed}`, { version }, (run) =>
       follow(run, version >= 2 && run.lowestVersion >= 2 ? split : lines, effects, (name) =>
         name === run.id ? (standing.add(name), stopped.opened) : undefined,
       ),
@@ -283,12 +258,7 @@ async function rollBackAtEveryStep(t: Test, seed: number): Promise<void> {
   await next.start(null, { id: 'unstarted' });
 
   const newer = [...stops.map(({ name }) => name), 'touched', 'unstarted'].sort();
-  for (const strict of [true, 'declared'] as const)
-    t.strictSame(
-      (await define(1, strict).check()).map(({ id }) => id).sort(),
-      newer,
-      `listed with ${strict}`,
-    );
+  t.strictSame((await old.check()).map(({ id }) => id).sort(), newer);
   const before = effects.length;
   // The old worker starts either while version 2 still counts as alive, or afterwards.
   if (pick([false, true])) await clock.advance(25_000);
@@ -332,7 +302,7 @@ async function cancelAfterRefund(t: Test, seed: number): Promise<void> {
   const [before, after] = [0, 1].map(() => pick([[], ['mail'], ['book', 'unbook']]));
   const throws = pick([false, true]);
   let refunds = 0;
-  const saga = client.workflow(`saga ${seed}`, { strict: true, undoOnCancel: true }, async (run) => {
+  const saga = client.workflow(`saga ${seed}`, { undoOnCancel: true }, async (run) => {
     const other = async (prefix: string, [name, undo]: readonly string[]): Promise<void> => {
       if (name !== undefined) await run.step(prefix + name, () => 0);
       if (undo !== undefined) run.onCancel(() => run.step(prefix + undo, () => 0));

@@ -1,4 +1,5 @@
-// `strict: 'declared'`, and the limits on how often a step starts.
+// Declared changes of the code, and the limits on how often a step starts.
+import { createHash } from 'node:crypto';
 import t, { type Test } from '../../support/tap.ts';
 import {
   Client,
@@ -7,10 +8,11 @@ import {
   type WorkflowOptions,
   type WorkflowRun,
 } from '../../../lib/index.ts';
+import { Definition } from '../../../lib/data/workflows/client/definition.ts';
 import { RunKeys } from '../../../lib/data/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
-import { aborted, all, DAY_MS, parked, type Working, working } from './support/rig.ts';
+import { aborted, all, DAY_MS, heldFor, parked, type Working, working } from './support/rig.ts';
 
 const { client, clock, node } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -24,7 +26,7 @@ async function started(t: Test) {
   let worker: Working | undefined;
   await flow.start(null, { id: 'r' });
   const define = (code: Code, options: WorkflowOptions = {}) =>
-    client.workflow(t.name, { strict: 'declared', ...options }, (run) =>
+    client.workflow(t.name, options, (run) =>
       code(run, (name, given) => run.step(name, () => effects.push(name), given)),
     );
   /** Resolves to the reason for which the run is held. */
@@ -66,12 +68,8 @@ for (const [kind, addition] of Object.entries(ADDITIONS))
       const { flow, effects, define, deploy } = await started(t);
       const [undeclared, declared] = [place(addition({})), place(addition({ added: true }))];
       await deploy(original);
-      for (const strict of [true, 'declared'] as const) {
-        const [mismatch] = await define(undeclared, { strict }).check();
-        t.match(mismatch?.reason, /"new"/);
-        t.equal(mismatch?.undeclared, strict === true || undefined);
-        t.strictSame(await define(declared, { strict }).check(), []);
-      }
+      t.match(await define(undeclared).check(), [{ reason: /"new"/ }]);
+      t.strictSame(await define(declared).check(), []);
       t.match(await deploy(undeclared), /"new".*version.*added: true/);
       t.strictSame(effects, ['charge']);
       t.equal(await deploy(original), undefined, 'a rollback releases it');
@@ -79,6 +77,35 @@ for (const [kind, addition] of Object.entries(ADDITIONS))
       await flow.send('r', 'end');
       await flow.result('r');
       t.strictSame(effects, ['step', 'race'].includes(kind) ? ['charge', 'new'] : ['charge']);
+    });
+
+t.test("strict accepts only 'declared', which is no deployment", async (t) => {
+  const hashOf = (options: WorkflowOptions): string =>
+    Definition.of(client.workflow('any', options, Object.assign(() => 0, { toString: () => 'code' }))).hash;
+  // Workers of the previous release compute this hash with the option.
+  const stored = createHash('sha256').update('0 code strict declared').digest('base64url');
+  t.strictSame([hashOf({}), hashOf({ strict: 'declared' })], [stored, stored]);
+  for (const strict of [true, false])
+    t.throws(() => hashOf({ strict } as never), { code: 'BAD_OPTION', message: /remove the option.*check\(\)/ });
+});
+
+for (const [change, next] of Object.entries({ removed: 'axc', swapped: 'baxc' }))
+  for (const hasCode of [true, false])
+    t.test(`a ${change} step holds a run that has never waited; started with code: ${hasCode}`, async (t) => {
+      const effects: string[] = [];
+      const define = (names: string) =>
+        client.workflow(t.name, async (run) => {
+          for (const name of names)
+            await run.step(name, () => void (effects.push(name), name === 'x' && first.stop()));
+        });
+      await (hasCode ? define('abxc') : client.workflow(t.name)).start(null, { id: 'r' });
+      const first: Working = working(t, define('abxc'));
+      await until('the third step', () => effects.length === 3);
+      await first.stop();
+      t.match(await define(next).check(), [{ id: 'r' }]);
+      working(t, define(next));
+      t.match(await heldFor(define(next), 'r'), /the journal has/);
+      t.strictSame(effects, ['a', 'b', 'x']);
     });
 
 t.test('check names every undeclared addition', async (t) => {
@@ -91,16 +118,15 @@ t.test('check names every undeclared addition', async (t) => {
     await run.waitFor('approved');
     return run.waitFor('end');
   };
-  for (const strict of [true, 'declared'] as const)
     t.match(
-      (await define(code, { strict }).check())[0]?.reason,
+      (await define(code).check())[0]?.reason,
       /the step "audit", the sleep "pause", the wait "approved"/,
     );
 });
 
 t.test('a split step is declared with a version, and old runs keep their path', async (t) => {
   const { flow, effects, deploy } = await started(t);
-  await deploy(original, { strict: true });
+  await deploy(original);
   const split: Code = async (run, step) => {
     await step('charge');
     if (run.lowestVersion >= 1) await step(`receipt ${run.id}`);
@@ -196,15 +222,6 @@ t.test('older code neither retries nor undoes a newer run', async (t) => {
   t.strictSame(effects, ['charge', 'refund']);
 });
 
-t.test('with strict: true, a newer run is listed, and held only if the code differs from it', async (t) => {
-  const { define, rollBack } = await startedByNewer(t, original);
-  t.match(await define(original, { strict: true, version: 1 }).check(), [{ id: 'r', newer: true }]);
-  const reason = await rollBack((run) => run.waitFor('end'), { strict: true });
-  t.match(reason, /"charge".*Deploy version 2 again/);
-  t.notMatch(reason, /Roll the code back/);
-  t.equal(await rollBack(original, { strict: true }), undefined);
-});
-
 t.test('a timeout that is added to a pending wait holds the run until it is resumed', async (t) => {
   const { flow, deploy } = await started(t);
   await deploy((run) => run.waitFor('paid'));
@@ -279,7 +296,7 @@ t.test('nor without the refund behind an added wait that is pending', async (t) 
 
 t.test('a journal without a frontier holds a parallel addition too', async (t) => {
   const { effects, deploy } = await started(t);
-  await deploy(original, { strict: true });
+  await deploy(original);
   t.ok(await client.map(`workflow:${t.name}`).delete(new RunKeys('r').frontier));
   t.match(await deploy((run, step) => Promise.all([step('new'), original(run, step)])), /"new"/);
   t.strictSame(effects, ['charge']);
@@ -298,7 +315,7 @@ t.test('a run ignores the frontier of an earlier run with its ID', async (t) => 
   await deploy(original);
   const frontier = await map.get(key);
   await flow.delete('r');
-  // Version 0.4.0 does not know this key, and leaves it when it deletes a run.
+  // Stored data may have the frontier of a deleted run.
   await map.put(key, frontier);
   await stop();
   await flow.start(null, { id: 'r' });
@@ -324,7 +341,7 @@ for (const maxRuns of [undefined, 1])
         run.step('pay', ({ signal }) => (++starts === 1 ? aborted(signal) : 'paid'), { maxRuns }),
       ]);
     const first = Client.local(node);
-    working(t, first.workflow(t.name, { strict: 'declared' }, code), { closeGraceMs: 0 });
+    working(t, first.workflow(t.name, code), { closeGraceMs: 0 });
     await until('the step starts', () => starts > 0);
     await first.close();
     t.equal(await deploy(code), undefined);
@@ -381,7 +398,7 @@ for (const kind of ['step', 'transaction'] as const)
     async (t) => {
       const closed = Client.local(node);
       await closed.close();
-      const flow = client.workflow(t.name, { strict: 'declared' }, (run, isBroken: boolean) =>
+      const flow = client.workflow(t.name, (run, isBroken: boolean) =>
         run[kind]('count', () => (isBroken ? closed.counter('n').add() : 0), {
           maxTries: kind === 'step' ? 2 : 1,
         }),
@@ -403,7 +420,7 @@ for (const limit of ['maxRuns', 'maxTries'])
     async (t) => {
       const closed = Client.local(node);
       await closed.close();
-      const flow = client.workflow(t.name, { strict: 'declared' }, (run) =>
+      const flow = client.workflow(t.name, (run) =>
         run.step('count', () => closed.counter('n').add(), { [limit]: 1 }),
       );
       await Promise.all(Array.from({ length: 30 }, () => flow.start(null)));

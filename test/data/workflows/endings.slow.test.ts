@@ -10,11 +10,10 @@ import { DAY_MS, gate, parked, working } from './support/rig.ts';
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const CANCELLED = { code: 'RUN_CANCELLED' };
 
-for (const strict of [true, false])
-  t.test(`a cancelled run undoes its steps, the last one first (strict: ${strict})`, async (t) => {
+t.test('a cancelled run undoes its steps, the last one first', async (t) => {
     const effects: string[] = [];
     const booked = gate();
-    const trip = client.workflow(t.name, { strict, undoOnCancel: true }, async (run) => {
+    const trip = client.workflow(t.name, { undoOnCancel: true }, async (run) => {
       const step = (name: string): Promise<unknown> => run.step(name, () => effects.push(name));
       await step('charge');
       run.onCancel(() => run.sleep('bank', DAY_MS).then(() => step('refund')));
@@ -54,7 +53,7 @@ for (const strict of [true, false])
 for (const cause of ['a failed step', 'a timeout'])
   t.test(`a cancellation does not repeat the refund after ${cause}`, async (t) => {
     let refunds = 0;
-    const order = client.workflow(cause, { strict: true, undoOnCancel: true }, async (run) => {
+    const order = client.workflow(cause, { undoOnCancel: true }, async (run) => {
       run.onCancel(() => run.step(run.id, () => refunds++));
       if (cause === 'a timeout') await run.waitFor('packed', { timeoutMs: 0 });
       else await run.step('ship', () => Promise.reject(new UnrecoverableError('no'))).catch(() => undefined);
@@ -103,7 +102,7 @@ t.test('a run from before undoOnCancel undoes a child whose end it has not heard
 
 t.test('an event that comes while the run ends is received, or else reported', async (t) => {
   const sender = client.workflow('batch');
-  const batch = client.workflow('batch', { strict: true }, async (run, event: string) => {
+  const batch = client.workflow('batch', async (run, event: string) => {
     let count = 0;
     while ((await run.waitFor('item', { timeoutMs: 0 })) !== undefined) count++;
     // This stands for a sender that comes between the last wait and the commit.
@@ -119,7 +118,7 @@ t.test('an event that comes while the run ends is received, or else reported', a
 });
 
 t.test('a sender can wait until its event is received, and is told if it never will be', async (t) => {
-  const flow = client.workflow('receipts', { strict: true }, async (run) => {
+  const flow = client.workflow('receipts', async (run) => {
     if ((await run.waitFor('end')) === 'badly') throw new UnrecoverableError('no');
     await run.waitFor('item');
   });
@@ -157,7 +156,7 @@ t.test('a sender can wait until its event is received, and is told if it never w
 
 t.test('steps after a wait do not hold the undoing of a saga', async (t) => {
   const effects: string[] = [];
-  const flow = client.workflow('approved', { strict: true, undoOnCancel: true }, async (run) => {
+  const flow = client.workflow('approved', { undoOnCancel: true }, async (run) => {
     for (const name of ['charge', 'book']) {
       await run.step(name, () => effects.push(name));
       run.onCancel(() => run.step(`undo ${name}`, () => effects.push(`undo ${name}`)));
@@ -175,7 +174,7 @@ t.test('steps after a wait do not hold the undoing of a saga', async (t) => {
 });
 
 t.test('a parent hears of the end of a child that has no worker', async (t) => {
-  const parent = client.workflow('parent', { strict: true }, (run) =>
+  const parent = client.workflow('parent', (run) =>
     run.child('c', 'unserved', null, { id: 'c' }),
   );
   working(t, parent);

@@ -6,7 +6,7 @@ import { Client } from '../../../lib/built-in/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
 import { until } from '../../support/until.ts';
-import { all, DAY_MS, gate, parked, working } from './support/rig.ts';
+import { all, DAY_MS, gate, heldFor, parked, working } from './support/rig.ts';
 
 const { client, clock, node } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -41,7 +41,7 @@ t.test('a task of the upkeep goes on after it has used up its attempts', async (
 });
 
 t.test('onFailed hears of a run that is gone by then, and again if it throws', async (t) => {
-  const flow = client.workflow('reported', { keepMs: 0 }, () => Promise.reject(new Error('no')));
+  const flow = client.workflow('reported', { keepMs: 0 }, () => Promise.reject(new UnrecoverableError('no')));
   const heard: unknown[] = [];
   const onFailed = (run: unknown): unknown => heard.push(run) === 1 && Promise.reject(new Error('later'));
   working(t, flow, { onFailed });
@@ -52,7 +52,7 @@ t.test('onFailed hears of a run that is gone by then, and again if it throws', a
 });
 
 t.test('a failed run gets its failed job, also if a wake-up has replaced that', async (t) => {
-  const flow = client.workflow('replaced', () => Promise.reject(new Error('no')));
+  const flow = client.workflow('replaced', () => Promise.reject(new UnrecoverableError('no')));
   working(t, flow);
   await flow.start(null, { id: 'r' });
   const hasFailedJob = async (): Promise<boolean> => (await flow.queue.status())!.failed === 1;
@@ -131,16 +131,18 @@ t.test('workers check the inputs and events of senders that have no schemas', as
   ]);
   working(t, flow);
   const outside = client.workflow('outside');
-  await t.rejects(flow.result(await outside.start(1)), { code: 'RUN_FAILED', message: /no text/ });
+  t.match(await heldFor(flow, await outside.start(1)), /no text/);
   for (const id of [await outside.start('a'), await flow.start('a')]) {
     for (const value of [2, 'bb']) await outside.send(id, 'add', value);
     await flow.send(id, 'add', 'ccc' as never);
+    t.match(await heldFor(flow, id), /does not fit its schema/);
+    await flow.resume(id);
     t.strictSame(await flow.result(id), [1, 'BAD_OPTION', 2, 3]);
   }
 });
 
 t.test(
-  'a step whose name changes in each replay is reported, and an onError that throws ends no worker',
+  'a step whose name changes in each replay holds its run, and an onError that throws ends no worker',
   async (t) => {
     const flow = client.workflow('names', async (run) => {
       await run.step(`mail ${clock.now()}`, () => null);
@@ -155,11 +157,11 @@ t.test(
     working(t, flow, { onError });
     const id = await flow.start(null);
     await clock.advance(61_000);
-    await flow.result(id);
+    await heldFor(flow, id);
     t.match(
       [errors, await warned],
       [
-        [{ message: /use a deterministic name/ }, { message: /strict: true would have held/ }],
+        [{ code: 'RUN_HELD', message: /clocks and random numbers/ }],
         { message: /onError callback threw/ },
       ],
     );

@@ -13,7 +13,7 @@ const { client, clock, node } = await startTestNode({ after: (close) => t.teardo
 function shop(t: Test) {
   const keys = new Set<string>();
   const define = (version: number, pay: (signal: AbortSignal) => unknown = () => 0, owner = client) =>
-    owner.workflow(t.name, { strict: 'declared', version }, async (run) => {
+    owner.workflow(t.name, { version }, async (run) => {
       const name = run.lowestVersion < 2 ? 'charge' : 'capture';
       await run.step(name, ({ key, signal }) => (keys.add(key), pay(signal)), { maxTries: 1 });
       return run.lowestVersion;
@@ -94,7 +94,7 @@ type Shop = ReturnType<typeof shop>;
 const MISHAPS: Record<string, (flow: Shop['old']) => Promise<unknown>> = {
   'a worker has given it back': async ({ queue }) => (await queue.take())!.giveBack(),
   'a worker has died with it': ({ queue }) => queue.take({ leaseMs: 1000 }).then(() => clock.advance(60_000)),
-  'a client of 0.6.0 has sent an event': async (flow) => {
+  'an event has left a job without the field untaken': async (flow) => {
     await flow.send('r', 'note');
     await flow.queue.push({ run: 'r' }, { key: 'r', debounce: true });
   },
@@ -112,7 +112,7 @@ for (const [what, mishap] of Object.entries(MISHAPS))
     });
 
 for (const error of [undefined, new TypeError('a bug'), new UnrecoverableError('no answer')])
-  t.test(`the version 0, which 0.7.0 omits, is kept after ${error?.name ?? 'an interruption'}`, async (t) => {
+  t.test(`the version 0, which a stored head may omit, is kept after ${error?.name ?? 'an interruption'}`, async (t) => {
     const { define, interrupt, finishes, old } = shop(t);
     await define(0).start(null, { id: 'r' });
     if (error === undefined) await interrupt(0);
@@ -192,7 +192,7 @@ t.test('so does one that was started together with an event, by a program withou
 });
 
 for (const wasWoken of [false, true])
-  t.test(`the job of an earlier release, ${wasWoken ? 'after' : 'without'} an event`, async (t) => {
+  t.test(`a stored job without the field untaken, ${wasWoken ? 'after' : 'without'} an event`, async (t) => {
     const { old, finishes } = shop(t);
     await old.start(null, { id: 'r' });
     if (wasWoken) await old.send('r', 'note');
@@ -223,7 +223,7 @@ t.test('check follows the path that a worker would take', async (t) => {
   await old.start(null, { id: 'r' });
   await interrupt(1);
   await old.start(null, { id: 'untaken' });
-  const next = client.workflow(t.name, { strict: 'declared', version: 2 }, (run) => {
+  const next = client.workflow(t.name, { version: 2 }, (run) => {
     if (run.lowestVersion < 2) throw new Error('the old path is gone');
   });
   t.match(await next.check(), [{ id: 'r' }]);

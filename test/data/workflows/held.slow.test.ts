@@ -24,7 +24,7 @@ async function started(t: Test) {
   const codes: Code[] = [];
   let worker: Working | undefined;
   await flow.start(null, { id: 'r' });
-  const deploy = async (code: Code, options: WorkflowOptions = { strict: true }) => {
+  const deploy = async (code: Code, options: WorkflowOptions = {}) => {
     await worker?.stop();
     if (options.version !== undefined) await clock.advance(25_000);
     await flow.retry('r');
@@ -95,19 +95,19 @@ t.test('a broken deployment holds sleeping runs without waking them, until its r
 
 t.test('so does an added step that fails before the place where the run was', async (t) => {
   const { deploy, flow } = await started(t);
-  await deploy(steps('charge'), {});
-  await deploy((run, step) => run.step('audit', bug).then(() => steps('charge')(run, step)), {});
+  await deploy(steps('charge'));
+  await deploy((run, step) => run.step('audit', bug, { added: true }).then(() => steps('charge')(run, step)));
   await clock.advance(DAY_MS);
   t.match(await flow.get('r'), { state: 'running', held: { reason: /a bug/ } });
-  t.has(await deploy(steps('charge'), {}), WAITING);
+  t.has(await deploy(steps('charge')), WAITING);
 });
 
-t.test('a strict run that crashes its workers is held', async (t) => {
+t.test('a run that crashes its workers is held', async (t) => {
   const { flow } = await started(t);
   await (await flow.queue.take())!.fail('its lease has ended', { final: true });
   working(
     t,
-    client.workflow(t.name, { strict: true }, () => 1),
+    client.workflow(t.name, () => 1),
   );
   t.match(await until('it is held', async () => (await flow.get('r'))!.held), { reason: /no worker could/ });
   await flow.resume('r');
@@ -123,24 +123,15 @@ t.test('an older version does not leave the course of a newer one', async (t) =>
   t.strictSame(effects, ['charge with tax']);
 });
 
-t.test('without strict, it may pass over a step, which is reported once', async (t) => {
-  const { deploy } = await started(t);
-  await deploy(steps('charge', 'audit'), { version: 2 });
-  const { held, errors } = await deploy(steps('charge'), { version: 1 });
-  t.equal(held, undefined);
-  t.match(errors, [{ message: /strict: true would have held.*"audit"/ }]);
-  t.strictSame((await deploy(steps('charge'), { version: 1 })).errors, []);
-});
-
-t.test('added steps and waits run, and one that decides the course is declared', async (t) => {
+t.test('added steps and waits run once they are declared', async (t) => {
   const { deploy, effects, flow } = await started(t);
   await deploy(steps('charge'));
   const code =
     (added?: true): Code =>
     async (run, step) => {
       if ((await run.step('risk', () => 'low', { added })) !== 'low') return step('void');
-      await step('audit');
-      await run.waitFor('approved');
+      await run.step('audit', () => effects.push('audit'), { added });
+      await run.waitFor('approved', { added });
       return steps('charge')(run, step);
     };
   t.match(await deploy(code()), { held: { step: 'charge' } });
@@ -156,13 +147,11 @@ for (const kind of ['waitFor', 'sleep'] as const)
     const wait = (run: WorkflowRun): Promise<unknown> =>
       kind === 'sleep' ? run.sleep('paid', DAY_MS) : run.waitFor('paid');
     const note = (name: string) => (): number => effects.push(name);
-    const define = (code: (run: WorkflowRun) => unknown) => client.workflow(t.name, { strict: true }, code);
+    const define = (code: (run: WorkflowRun) => unknown) => client.workflow(t.name, code);
     const right = async (run: WorkflowRun): Promise<void> => {
       await wait(run);
       await run.step('ship', note('ship'));
     };
-    // As Node leaves `run.step<number>(…)`.
-    right.toString = () => "run.step        ('ship')";
     const good = define(right);
     const slipped = define(async (run) => {
       void wait(run);
@@ -173,7 +162,7 @@ for (const kind of ['waitFor', 'sleep'] as const)
       await run.step('dispatch', note('ship'), { formerly: 'ship' });
     });
     const extended = define(async (run) => {
-      await Promise.all([wait(run), run.step('remind', note('remind'))]);
+      await Promise.all([wait(run), run.step('remind', note('remind'), { added: true })]);
       await run.step('ship', note('ship'));
     });
     let worker = working(t, good);
@@ -181,15 +170,8 @@ for (const kind of ['waitFor', 'sleep'] as const)
     await parked(good);
     await worker.stop();
     for (const code of [slipped, renamed])
-      t.match(await code.check(), { length: 2, 0: { step: 'paid', reason: /is an await missing/ } });
-    t.strictSame(
-      (await extended.check()).map(({ step, undeclared }) => [step, undeclared]),
-      [
-        ['remind', true],
-        ['remind', true],
-      ],
-      'a step that no code has had is an undeclared addition',
-    );
+      t.match(await code.check(), { length: 2, 0: { step: 'ship', reason: /missing await/ } });
+    t.strictSame(await extended.check(), []);
 
     await good.send('woken', 'another event');
     worker = working(t, slipped);
@@ -279,7 +261,7 @@ const SLIPS: Record<string, [Code, RegExp]> = {
   'a name that is used twice': [(_, step) => step('a').then(() => step('a')), /used twice/],
 };
 for (const [name, [code, reason]] of Object.entries(SLIPS))
-  t.test(`${name} holds a strict run until the fix`, async (t) => {
+  t.test(`${name} holds a run until the fix`, async (t) => {
     const { deploy, effects } = await started(t);
     t.match(await deploy(code), { state: 'running', held: { reason } });
     await clock.advance(10);
@@ -297,10 +279,10 @@ for (const [what, first] of Object.entries({
       let calls = 0;
       const code: Code = (run) => run.step('charge', () => (++calls === 1 ? first() : 5), { maxTries: 1 });
       for (const undoOnCancel of [false, true]) {
-        t.match(await deploy(code, { strict: true, undoOnCancel }), { held: { step: 'charge' } });
+        t.match(await deploy(code, { undoOnCancel }), { held: { step: 'charge' } });
         await clock.advance(10);
       }
-      await (order === 'resume' ? flow.resume('r') : deploy(code, { strict: true, version: 1 }));
+      await (order === 'resume' ? flow.resume('r') : deploy(code, { version: 1 }));
       t.strictSame([await flow.result('r'), calls], [5, 2]);
       await until(
         'the attempt is counted',
@@ -336,7 +318,7 @@ for (const [name, code] of Object.entries(UNDECLARED))
   t.test(`${name} is found by check, and held`, async (t) => {
     const { deploy, effects, flow } = await started(t);
     await deploy(steps('charge', 'mail'));
-    const next = client.workflow(t.name, { strict: true }, (run) => code(run, (one) => run.step(one, bug)));
+    const next = client.workflow(t.name, (run) => code(run, (one) => run.step(one, bug)));
     t.match(await next.check(), [{ step: 'charge' }]);
     t.match(await deploy(code), { held: { step: 'charge' } });
     t.strictSame(effects, ['charge', 'mail']);
@@ -365,28 +347,7 @@ t.test('the check of sleeping runs after a deployment does not undo a concurrent
   t.equal((await flow.get('r'))!.held, undefined);
 });
 
-t.test('without strict, a run that has refunded because of a bug does not ship by itself', async (t) => {
-  const { deploy, effects, flow } = await started(t);
-  const good: Code = (run, step) =>
-    step('charge')
-      .then(() => run.waitFor('packed'))
-      .then(() => step('ship'));
-  await deploy(good, {});
-  await deploy(
-    (_, step) =>
-      step('charge')
-        .then(bug)
-        .catch(() => step('refund').then(bug)),
-    {},
-  );
-  await flow.send('r', 'packed');
-  for (const _ of [1, 2]) t.match(await deploy(good, {}), { held: { step: 'refund' } });
-  t.strictSame(effects, ['charge', 'refund']);
-  await flow.resume('r');
-  t.equal(await flow.result('r'), 'ship');
-});
-
-t.test('nor does a strict run whose finally has run', async (t) => {
+t.test('a run whose finally has run does not ship after the fix', async (t) => {
   const { deploy, effects } = await started(t);
   await deploy((_, step) =>
     step('lock')
@@ -396,14 +357,6 @@ t.test('nor does a strict run whose finally has run', async (t) => {
   t.match(await deploy(steps('lock', 'ship', 'release')), { held: { step: 'release' } });
   t.strictSame(effects, ['lock', 'release']);
 });
-
-for (const error of [new UnrecoverableError('declined'), new TypeError('fetch failed', { cause: 'reset' })])
-  t.test(`without strict, a run whose wait was removed can fail: ${error.message}`, async (t) => {
-    const { deploy } = await started(t);
-    await deploy(steps(), {});
-    const code: Code = (run) => run.step('charge', () => Promise.reject(error), { maxTries: 1 });
-    t.match(await deploy(code, {}), { state: 'failed' });
-  });
 
 t.test('a retry of named steps waives only what followed their failure', async (t) => {
   const { deploy, effects, flow } = await started(t);
@@ -438,7 +391,7 @@ t.test('a schema that throws holds the run, and uses up no event', async (t) => 
   const schema = { '~standard': { version: 1, vendor: 'test', validate: bug } } as const;
   await flow.send('r', 'end', 1);
   for (const options of [{ schema }, { events: { end: schema } }]) {
-    t.match(await deploy(steps(), { strict: true, ...options }), { held: { reason: /schema.* threw/ } });
+    t.match(await deploy(steps(), options), { held: { reason: /schema.* threw/ } });
     await clock.advance(10);
   }
   t.match(await deploy(steps()), { result: 1 });
@@ -456,14 +409,14 @@ t.test('a stricter schema is found by check, and holds the run until its rollbac
       .catch(() => step('refund'));
   await flow.send('r', 'go');
   for (const options of [{ schema }, { events: { go: schema, end: schema } }]) {
-    t.match(await client.workflow(t.name, { strict: true, ...options }, (run) => run.waitFor('go')).check(), [
+    t.match(await client.workflow(t.name, options, (run) => run.waitFor('go')).check(), [
       { reason: /schema rejects/ },
     ]);
-    t.match(await deploy(code, { strict: true, ...options }), { held: { reason: /does not fit/ } });
+    t.match(await deploy(code, options), { held: { reason: /does not fit/ } });
     await clock.advance(10);
   }
   t.has(await deploy(code), WAITING);
-  await deploy(code, { strict: true, events: { go: schema, end: schema } });
+  await deploy(code, { events: { go: schema, end: schema } });
   await flow.send('r', 'end');
   await parked(flow);
   t.strictSame(effects, []);
@@ -507,11 +460,11 @@ t.test('check lists a step that is added without a declaration', async (t) => {
   await deploy(steps('charge'));
   const check = (added?: true): Promise<unknown> =>
     client
-      .workflow(t.name, { strict: true }, (run) =>
+      .workflow(t.name, (run) =>
         run.step('audit', bug, { added }).then(() => steps('charge')(run, (name) => run.step(name, bug))),
       )
       .check();
-  t.match(await check(), [{ id: 'r', step: 'audit', undeclared: true }]);
+  t.match(await check(), [{ id: 'r', step: 'charge', reason: /Undeclared additions: the step "audit"/ }]);
   t.strictSame(await check(true), []);
 });
 
@@ -523,7 +476,7 @@ t.test('a renamed wait leaves a later one with its old name alone', async (t) =>
   for (const _ of [1, 2]) t.has(await deploy(code), WAITING);
 });
 
-t.test('strict code fails a run on purpose', async (t) => {
+t.test('code fails a run on purpose', async (t) => {
   const { deploy } = await started(t);
   const refuse = (): Promise<never> => Promise.reject(new UnrecoverableError('no'));
   t.match(await deploy(refuse), { state: 'failed' });
@@ -531,7 +484,7 @@ t.test('strict code fails a run on purpose', async (t) => {
   t.match(await deploy((_, step) => step('a')), { state: 'done' });
 });
 
-t.test('a strict wait is renamed only with formerly', async (t) => {
+t.test('a wait is renamed only with formerly', async (t) => {
   const { deploy, flow } = await started(t);
   await flow.send('r', 'paid', 5);
   await deploy((run) => run.waitFor('paid').then(() => run.waitFor('end')));
@@ -603,22 +556,6 @@ t.test('they may be in the branches of a race', async (t) => {
   for (let replay = 0; replay < 2; replay++) t.has(await deploy((run, step) => code(run, step)), WAITING);
 });
 
-t.test('a step is added although the old code had its name as another string', async (t) => {
-  const old = client.workflow(t.name, { strict: true }, async (run) => {
-    await run.step('charge', () => new Error(`order ${run.id}`).message.concat('reminder'));
-    await run.waitFor('end');
-  });
-  const { stop } = working(t, old);
-  await old.start(null);
-  await parked(old);
-  await stop();
-  const next = client.workflow(t.name, { strict: true }, async (run) => {
-    for (const name of ['reminder', 'order confirmation', 'charge']) await run.step(name, () => 0);
-    await run.waitFor('end');
-  });
-  t.match(await next.check(), [{ step: 'reminder', undeclared: true }]);
-});
-
 t.test('a uuid keeps its value, also if another is added before it', async (t) => {
   const { deploy } = await started(t);
   const seen = new Set<string>();
@@ -641,8 +578,7 @@ t.test('a test node that replays after every step finds clocks and random ids', 
     () => crypto.randomUUID(),
     (run) => run.step(`call ${++calls}`, () => 0),
   ];
-  for (const strict of [true, false]) {
-    const flow = own.workflow(`tested ${strict}`, { strict }, async (run, i: number) => {
+    const flow = own.workflow('tested', async (run, i: number) => {
       await sources[i]!(run);
       await run.step('charge', () => Date.now() + Math.random());
       return 'fine';
@@ -654,5 +590,4 @@ t.test('a test node that replays after every step finds clocks and random ids', 
         code: 'RUN_FAILED',
         message: /outside a step|"call \d+"/,
       });
-  }
 });

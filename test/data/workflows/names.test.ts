@@ -3,10 +3,10 @@ import t from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
-import { DAY_MS, parked, working } from './support/rig.ts';
+import { DAY_MS, heldFor, parked, working } from './support/rig.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
-expectWarnings(t, 'CORDWOOD_WORKFLOW_UNAWAITED', 'CORDWOOD_WORKFLOW_RACE', 'CORDWOOD_WORKFLOW_EVENT');
+expectWarnings(t, 'CORDWOOD_WORKFLOW_RACE', 'CORDWOOD_WORKFLOW_EVENT');
 
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -34,6 +34,8 @@ t.test('branches with their items in their names keep their results through a de
   await stop();
   const next = client.workflow('branches', (run) => Promise.all(ITEMS.map((item) => pay(run, item))));
   working(t, next);
+  t.match(await heldFor(next, id), /the wait "approved"/);
+  await next.resume(id);
   t.strictSame([await next.result(id), paid], [ITEMS, ['b', 'a']]);
 });
 
@@ -51,7 +53,7 @@ t.test('so do the turns of a loop through a retry', async (t) => {
       } catch {
         failures++;
       }
-    if (failures > 0) throw new Error('not all are paid');
+    if (failures > 0) throw new UnrecoverableError('not all are paid');
   });
   working(t, flow);
   const id = await flow.start(0);
@@ -63,7 +65,7 @@ t.test('so do the turns of a loop through a retry', async (t) => {
   t.strictSame(mailed, ['b', 'a']);
 });
 
-t.test('names that do not tell steps apart fail the run, which cannot catch that', async (t) => {
+t.test('names that do not tell steps apart hold the run, which cannot catch that', async (t) => {
   const called: string[] = [];
   const inTurn = async (begin: (item: string) => Promise<unknown>): Promise<void> => {
     for (const item of ITEMS) await begin(item).catch(() => undefined);
@@ -82,24 +84,19 @@ t.test('names that do not tell steps apart fail the run, which cannot catch that
   const flow = client.workflow('ambiguous', (run, i: number) => codes[i]!(run));
   working(t, flow);
   for (const i of codes.keys())
-    await t.rejects(flow.result(await flow.start(i)), {
-      code: 'RUN_FAILED',
-      message: i < 5 ? /the name "\w+" is used twice/ : /two waits have the name/,
-    });
+    t.match(await heldFor(flow, await flow.start(i)), i < 5 ? /the name "\w+" is used twice/ : /two waits have the name/);
   t.notOk(called.includes('b'));
 });
 
-t.test('a missing await causes a warning, and the loser of a race does not', async (t) => {
+t.test('a missing await holds the run, and the loser of a race does not', async (t) => {
   const codes: ((run: WorkflowRun) => unknown)[] = [
     (run) => run.race('race', { a: () => run.step('poll', () => 0), b: () => run.sleep('limit', DAY_MS) }),
     (run) => void run.step('mail', () => 0),
   ];
   const flow = client.workflow('warned', (run, i: number) => codes[i]!(run));
   working(t, flow);
-  for (const i of codes.keys()) await flow.result(await flow.start(i));
-  await until('the warning has come', () => warnings.length > 0);
-  t.equal(warnings.length, 1);
-  t.match(warnings, [/^CORDWOOD_WORKFLOW_UNAWAITED: .*"mail"/]);
+  await flow.result(await flow.start(0));
+  t.match(await heldFor(flow, await flow.start(1)), /without awaiting the step "mail"/);
 });
 
 t.test('a worker warns of a Promise.race in its code', async (t) => {
@@ -107,8 +104,8 @@ t.test('a worker warns of a Promise.race in its code', async (t) => {
     t,
     client.workflow('plain', (run) => Promise.race([run.waitFor('a'), run.waitFor('b')])),
   );
-  await until('the warning has come', () => warnings.length > 1);
-  t.match(warnings[1], /^CORDWOOD_WORKFLOW_RACE: the workflow "plain" uses Promise.race.*use run.race/);
+  await until('the warning has come', () => warnings.length > 0);
+  t.match(warnings[0], /^CORDWOOD_WORKFLOW_RACE: the workflow "plain" uses Promise.race.*use run.race/);
 });
 
 t.test('a worker warns of an event that may have gone to the loser of a race', async (t) => {
@@ -122,11 +119,11 @@ t.test('a worker warns of an event that may have gone to the loser of a race', a
   const id = await flow.start(false);
   for (const event of ['stop', 'next']) await flow.send(id, event);
   working(t, flow);
-  await until('the warning has come', () => warnings.length > 2);
-  t.match(warnings[2], /^CORDWOOD_WORKFLOW_EVENT: the workflow wait "stop"/);
+  await until('the warning has come', () => warnings.length > 1);
+  t.match(warnings[1], /^CORDWOOD_WORKFLOW_EVENT: the workflow wait "stop"/);
 });
 
-t.test('a retry does not ship after a refund that an error of the code has caused', async (t) => {
+t.test('a fix does not ship after a refund that an error of the code has caused', async (t) => {
   const effects: string[] = [];
   let isBroken = true;
   const flow = client.workflow('refunded', async (run, undoes: boolean) => {
@@ -141,14 +138,14 @@ t.test('a retry does not ship after a refund that an error of the code has cause
     }
   });
   working(t, flow);
-  for (const id of ['a', 'b']) await t.rejects(flow.result(await flow.start(id === 'a', { id })), /a bug/);
+  for (const id of ['a', 'b']) t.match(await heldFor(flow, await flow.start(id === 'a', { id })), /a bug/);
   isBroken = false;
   effects.length = 0;
   for (const id of ['a', 'b']) await flow.retry(id);
-  await t.rejects(flow.result('a'), { message: /"ship" and skip the finished step "refund"/ });
+  await until('the other hold', async () => /"refund", but the code skips it/.test(await heldFor(flow, 'a')));
   await flow.result('b');
   t.strictSame(effects, ['ship b']);
-  await flow.retry('a', { steps: [] });
+  await flow.resume('a');
   await flow.result('a');
   t.strictSame(effects, ['ship b', 'ship a']);
 });

@@ -15,7 +15,7 @@ t.test(
   'run.map keeps its limit through replays, and a failure waits for the items that have begun',
   async (t) => {
     const log: string[] = [];
-    const flow = client.workflow('map', { strict: true }, (run, bad: number) =>
+    const flow = client.workflow('map', (run, bad: number) =>
       run.map([3, 1, 4], { concurrency: 2 }, async (days, i) => {
         await run.step(`begin ${i}`, () => log.push(`+${i}`));
         await run.sleep(`nap ${i}`, days * DAY_MS);
@@ -37,7 +37,7 @@ t.test(
 );
 
 t.test('a limiter that is stuck is named before the run is held', async (t) => {
-  const flow = client.workflow('stuck', { strict: true }, () => gate().opened);
+  const flow = client.workflow('stuck', () => gate().opened);
   const { errors } = working(t, flow);
   const id = await flow.start(null);
   await until('it is reported', () => errors.length > 0);
@@ -48,13 +48,13 @@ t.test('a limiter that is stuck is named before the run is held', async (t) => {
 
 t.test('the wake-ups of a deployment go behind new runs, and behind runs that get an event', async (t) => {
   const log: string[] = [];
-  const old = client.workflow('behind', { strict: true }, (run) => run.waitFor('go'));
+  const old = client.workflow('behind', (run) => run.waitFor('go'));
   const { stop } = working(t, old);
   for (const id of ['a', 'b', 'c']) await old.start(null, { id });
   await parked(old);
   await stop();
   await old.queue.pause();
-  const next = client.workflow('behind', { strict: true }, async (run) => {
+  const next = client.workflow('behind', async (run) => {
     await run.step('audit', () => log.push(run.id));
     return run.waitFor('go');
   });

@@ -4,15 +4,15 @@ import t, { type Test } from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
-import { aborted, DAY_MS, gate, isOfStrict, parked, working } from './support/rig.ts';
+import { aborted, DAY_MS, gate, heldFor, parked, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
 type Code = (run: WorkflowRun) => Promise<unknown>;
 let flows = 0;
 
-/** Takes a run with the first code as far as it goes, and resolves to its result under the second, which gets a replay too. */
-async function redeployed(t: Test, before: Code, after: Code, reports = 0): Promise<unknown> {
+/** Takes a run with the first code as far as it goes, and resolves to its result under the second, which gets a replay too. An operator resumes its `holds`. */
+async function redeployed(t: Test, before: Code, after: Code, holds = 0): Promise<unknown> {
   const name = `redeployed-${flows++}`;
   const [old, next] = [before, after].map((code, version) =>
     client.workflow(name, { version }, async (run) => {
@@ -28,17 +28,22 @@ async function redeployed(t: Test, before: Code, after: Code, reports = 0): Prom
   const { errors } = working(t, next!);
   await next!.retry(id);
   await clock.advance(DAY_MS);
+  for (let i = 0; i < holds; i++) {
+    t.ok(await next!.resume(id));
+    await clock.advance(DAY_MS);
+  }
   await next!.send(id, 'end');
-  const result = await next!.result(id);
-  t.equal(errors.length, reports);
-  return result;
+  await parked(next!);
+  t.equal(errors.length, holds);
+  return (await next!.get(id))!.result;
 }
 
-/** A branch of steps. One whose name ends with a number sleeps for so many minutes. */
+/** A branch of steps. One whose name ends with a number sleeps for so many minutes, and `added` in a name declares it. */
 async function chain(run: WorkflowRun, ...names: string[]): Promise<string> {
   for (const name of names) {
     const minutes = /\d+$/.exec(name)?.[0];
-    await (minutes ? run.sleep(name, Number(minutes) * 60_000) : run.step(name, () => name));
+    const options = { added: name.includes('added') || undefined };
+    await (minutes ? run.sleep(name, Number(minutes) * 60_000, options) : run.step(name, () => name, options));
   }
   return names[0]!;
 }
@@ -69,7 +74,7 @@ t.test('no deployment changes the winner of run.race', async (t) => {
   t.match(
     await redeployed(t, before, race({ a: ['a', 'a 1'] }), 1),
     { name: 'a' },
-    'no loser, reported once',
+    'no loser, held once',
   );
   const moved: Code = async (run) => [
     await race({ a: ['a', 'a 1'], b: ['b 2'] })(run),
@@ -97,9 +102,9 @@ t.test('added steps do not change the winner of a Promise.race or Promise.any', 
   const changes = {
     'before the winner': race(['added', ...a], b),
     'within the winner': race(['a', 'added', 'a 1'], b),
-    'after the winner': race([...a, 'added', 'added 30', 'more'], b),
+    'after the winner': race([...a, 'added', 'added 30', 'added too'], b),
     'with any': race([...a, 'added'], b, 'any'),
-    'to both': race([...a, 'added', 'more'], ['first', ...b]),
+    'to both': race([...a, 'added', 'added too'], ['added first', ...b]),
     'instead of the end of the loser': race(a, ['b', 'added']),
   };
   for (const [what, after] of Object.entries(changes))
@@ -185,72 +190,11 @@ t.test('a replay takes the losers as far as they had come, and no further', asyn
   await old.stop();
   t.ok(seen.length > 1);
   t.strictSame([new Set(seen), old.errors], [new Set(['charge,box,a,c']), []]);
-  const { errors } = working(t, define(1));
+  working(t, define(1));
   await flow.send(id, 'part', 'next');
+  t.match(await heldFor(flow, id), /"charge", but the code skips it and leaves the race/);
+  await flow.resume(id);
   t.equal(await flow.result(id), 'next');
-  t.match(errors[0], { message: /stops at the new step "added", and no longer gets the result of "charge"/ });
-});
-
-t.test('a renamed wait takes over what the old one has got, and no other wait does', async (t) => {
-  const any = async (run: WorkflowRun, name: string, formerly?: string, event = 'ok'): Promise<unknown> =>
-    (await run.waitForAny(name, [event, 'other'], { timeoutMs: 60_000, formerly }))?.value ?? 'none';
-  const plain: Code = async (run) => [
-    await run.waitFor('ok'),
-    await run.waitFor('ok'),
-    await run.waitFor('paid', { timeoutMs: 0 }),
-    await run.step('ship', () => 'shipped'),
-  ];
-  const renamed: Code = async (run) => [
-    await any(run, 'a'),
-    await any(run, 'b'),
-    await any(run, 'c', undefined, 'paid'),
-  ];
-  const named: Code = async (run) => [await any(run, 'manager'), await run.sleep('cool-off', 99 * DAY_MS)];
-  const [guessed, further] = [/has taken over/, /needs a further event/];
-  const changes: Record<string, [Code[], unknown[], RegExp[]]> = {
-    'all renamed': [[plain, renamed], [1, 2, 'none'], [guessed]],
-    'and back': [[plain, renamed, plain], [1, 2, null, 'shipped'], [guessed]],
-    'the first renamed': [
-      [plain, async (run) => [await any(run, 'a', 'ok'), await run.waitFor('ok')]],
-      [1, 2],
-      [],
-    ],
-    'at another point': [
-      [plain, async (run) => [await run.step('ship', () => 0), await any(run, 'later')]],
-      ['shipped', 'none'],
-      [further],
-    ],
-    'added before': [
-      [named, async (run) => [await any(run, 'legal'), await any(run, 'manager')]],
-      [2, 1],
-      [],
-    ],
-    'after a removed one': [[named, async (run) => [await any(run, 'director')]], [2], [further]],
-    'with formerly': [[named, async (run) => [await any(run, 'boss', 'manager')]], [1], []],
-  };
-  for (const [what, [codes, result, reports]] of Object.entries(changes)) {
-    const handle = client.workflow(what);
-    const id = await handle.start(null);
-    for (const value of [1, 2]) await handle.send(id, 'ok', value);
-    const errors: unknown[] = [];
-    for (const [version, code] of codes.entries()) {
-      const flow = client.workflow(
-        what,
-        { version },
-        async (run) => [await code(run), await run.waitFor('end')][0],
-      );
-      const { stop } = working(t, flow, { onError: (error) => isOfStrict(error) || errors.push(error) });
-      await flow.retry(id);
-      await clock.advance(DAY_MS);
-      if (version === codes.length - 1) {
-        await flow.send(id, 'end');
-        t.strictSame(await flow.result(id), result, what);
-      }
-      await stop();
-    }
-    t.equal(errors.length, reports.length, what);
-    t.match(errors.map(String), reports, what);
-  }
 });
 
 t.test('races in a loop lose no event, also if all have come before', async (t) => {
@@ -380,7 +324,7 @@ t.test('the child of a loser is cancelled although the worker has died after the
   await t.rejects(child.result('b'), { code: 'RUN_CANCELLED' });
 });
 
-t.test('code that awaits what can never settle fails, and frees its slot', async (t) => {
+t.test('code that awaits what can never settle is held, and frees its slot', async (t) => {
   const define = (isMended: boolean) =>
     client.workflow('stalled', { version: Number(isMended) }, async (run, isRace: boolean) => {
       if (!isRace) return gate().opened;
@@ -395,7 +339,7 @@ t.test('code that awaits what can never settle fails, and frees its slot', async
   const ids = [await flow.start(true), await flow.start(false)];
   await clock.advance(60_000, { handlerMs: 200 });
   for (const id of ids)
-    await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: /no step was running or waiting/ });
+    t.match(await heldFor(flow, id), /no step was running or waiting/);
   await stop();
   working(t, define(true));
   await flow.retry(ids[0]!);
@@ -403,7 +347,7 @@ t.test('code that awaits what can never settle fails, and frees its slot', async
   t.match(await flow.get(ids[0]!), { state: 'done' });
 });
 
-t.test('mistakes with races fail the run', async (t) => {
+t.test('mistakes with races hold the run', async (t) => {
   const mistakes: [Code, RegExp][] = [
     [(run) => run.race('race', { a: run.sleep('a', 1) } as never), /an object with 1 to 100 functions/],
     [(run) => run.race('race', [() => 0] as never), /an object with/],
@@ -421,6 +365,6 @@ t.test('mistakes with races fail the run', async (t) => {
   for (const [i, [, message]] of mistakes.entries()) {
     const id = await flow.start(i);
     await clock.advance(DAY_MS);
-    await t.rejects(flow.result(id), { code: 'RUN_FAILED', message });
+    t.match(await heldFor(flow, id), message);
   }
 });

@@ -3,33 +3,39 @@
 import t, { type Test } from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
-import { DAY_MS, isOfStrict, parked, type Working, working } from './support/rig.ts';
+import { DAY_MS, heldFor, parked, type Working, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
 type Code = (run: WorkflowRun) => Promise<unknown>;
 
-/** Starts a run. `deploy` replays it with some code, and resolves to what that returns; to `waits` if it does not. */
+/**
+ * Starts a run. `deploy` replays it with some code, and resolves to what that returns; to `waits` if it does not, and to `held`
+ * if it holds the run. `force` also resumes a held run.
+ */
 async function started(t: Test) {
   const flow = client.workflow(t.name);
   const id = await flow.start(null);
-  const errors: string[] = [];
-  const deploy = async (code: Code, days = 0, version = 0): Promise<unknown> => {
+  const replay = async (resumes: boolean, code: Code, days = 0, version = 0): Promise<unknown> => {
     let outcome: unknown = 'waits';
     await flow.send(id, 'wake');
     const next = client.workflow(t.name, { version }, async (run) => {
       outcome = await code(run);
       await run.waitFor('end');
     });
-    const { stop } = working(t, next, {
-      onError: (error) => isOfStrict(error) || errors.push(String(error)),
-    });
+    const { stop } = working(t, next);
     await parked(flow);
+    if (resumes && (await flow.resume(id))) await parked(flow);
     if (days > 0) await clock.advance(days * DAY_MS);
     await stop();
-    return outcome;
+    return (await flow.get(id))!.held === undefined ? outcome : 'held';
   };
-  return { deploy, errors, pay: () => flow.send(id, 'paid', 500), retry: () => flow.retry(id) };
+  return {
+    deploy: replay.bind(null, false),
+    force: replay.bind(null, true),
+    pay: () => flow.send(id, 'paid', 500),
+    retry: () => flow.retry(id),
+  };
 }
 
 const broken: Code = () => Promise.reject(new TypeError('a bug'));
@@ -48,25 +54,22 @@ for (const [kind, wait] of Object.entries({ timeouts: timed, races: raced })) {
   };
 
   t.test(`a wait that replaces a loop of ${kind} gets the event of that`, async (t) => {
-    const { deploy, pay, errors } = await started(t);
+    const { deploy, force, pay } = await started(t);
     await deploy(reminding, 2.5);
     await pay();
     t.equal(await deploy(reminding), 500);
-    t.equal(await deploy(plain), 500);
-    t.equal(await deploy((run) => raced(run, 'deadline')), 500);
-    t.strictSame(errors, []);
-    t.equal(await deploy((run) => wait(run, 'turn 0')), undefined, 'a shorter loop keeps its outcome');
-    t.match(errors, [/has received the event "paid" in a later occurrence of the wait/]);
+    t.equal(await deploy(plain), 'held');
+    t.equal(await force(plain), 500);
+    t.equal(await deploy((run) => wait(run, 'turn 0')), 'held', 'a shorter loop would miss the event');
   });
 
   t.test(`a wait that replaces a loop of ${kind} goes on waiting`, async (t) => {
-    const { deploy, pay, errors } = await started(t);
+    const { deploy, force, pay } = await started(t);
     await deploy(reminding, 2.5);
-    t.equal(await deploy(plain), 'waits');
+    t.equal(await force(plain), 'waits');
     await pay();
     t.equal(await deploy(plain), 500);
     t.equal(await deploy(reminding), 500, 'old code sees the event too');
-    t.strictSame(errors, []);
   });
 
   t.test(`a retry after a broken deployment keeps the event of a loop of ${kind}`, async (t) => {
@@ -81,24 +84,23 @@ for (const [kind, wait] of Object.entries({ timeouts: timed, races: raced })) {
 }
 
 t.test('a wait whose timeout is removed after it has ended waits again', async (t) => {
-  const { deploy, pay, retry, errors } = await started(t);
+  const { deploy, force, pay, retry } = await started(t);
   t.equal(await deploy(timed, 2), undefined);
   t.equal(await deploy((run) => run.waitFor('paid', { timeoutMs: undefined })), undefined);
-  t.equal(await deploy(plain), 'waits');
+  t.equal(await deploy(plain), 'held');
+  t.equal(await force(plain), 'waits');
   await pay();
   t.equal(await deploy(plain), 500);
-  t.match(errors, [/"paid" had timed out/]);
-  t.equal(errors.length, 1);
   await deploy(broken);
   await retry();
   t.equal(await deploy(plain), 500);
 });
 
 t.test('a loser passes over the same timeouts in each replay', async (t) => {
-  const { deploy, pay } = await started(t);
+  const { deploy, force, pay } = await started(t);
   await deploy(timed, 2);
   const code: Code = async (run) => (await raced(run, 'first')) ?? timed(run);
-  t.equal(await deploy(code, 1.5), 'waits');
+  t.equal(await force(code, 1.5), 'waits');
   await pay();
   t.equal(await deploy(code), 500);
 });
@@ -123,12 +125,11 @@ t.test('a loop that is shortened only for new runs keeps the event of an old one
     return 'unpaid';
   };
   await t.test('an old run', async (t) => {
-    const { deploy, pay, errors } = await started(t);
+    const { deploy, pay } = await started(t);
     await deploy(reminding, 2.5, 1);
     await pay();
     t.equal(await deploy(reminding, 0, 1), 'paid');
     t.equal(await deploy(reminding, 0, 2), 'paid');
-    t.strictSame(errors, []);
   });
   await t.test('a new run', async (t) => {
     const { deploy } = await started(t);
@@ -137,13 +138,13 @@ t.test('a loop that is shortened only for new runs keeps the event of an old one
 });
 
 t.test('the lowest version follows a rollback, and begins afresh with a new journal', async (t) => {
-  const { deploy } = await started(t);
+  const { deploy, force } = await started(t);
   const lowest: Code = (run) => Promise.resolve(run.lowestVersion);
   t.equal(await deploy(lowest, 0, 2), 2);
   await clock.advance(DAY_MS);
-  t.equal(await deploy(lowest, 0, 0), 0);
+  t.equal(await force(lowest, 0, 0), 0);
   t.equal(await deploy(lowest, 0, 2), 0);
-  t.equal(await deploy((run) => (run.lowestVersion < 3 ? run.continueAsNew(null) : lowest(run)), 0, 3), 3);
+  t.equal(await force((run) => (run.lowestVersion < 3 ? run.continueAsNew(null) : lowest(run)), 0, 3), 3);
 });
 
 t.test('a continueAsNew at a point that the run has passed', async (t) => {
@@ -173,44 +174,21 @@ t.test('a continueAsNew at a point that the run has passed', async (t) => {
     await parked(flow);
     await deploy(3);
     await flow.send(id, 'go');
-    const refusal = { code: 'RUN_FAILED', message: /finished step "pay di".*steps: \[\]/ };
-    await t.rejects(flow.result(id), refusal);
-    await flow.retry(id);
-    await t.rejects(flow.result(id), refusal);
+    t.match(await heldFor(flow, id), /"pay di"/);
     return { flow, id, deploy };
   }
 
   for (const hasCheckpoint of [false, true])
     await t.test(`repeats no turn of a loop${hasCheckpoint ? ', also after a new step' : ''}`, async (t) => {
       const { flow, id, deploy } = await paying(t, hasCheckpoint);
-      await deploy(4);
-      await flow.retry(id);
+      await deploy(Infinity);
       t.equal(await flow.result(id), 'ann bob cy di ed');
     });
 
   await t.test('can be forced', async (t) => {
     const { flow, id } = await paying(t);
-    await flow.retry(id, { steps: [] });
+    await flow.resume(id);
     t.equal(await flow.result(id), 'ann bob cy di di ed');
-  });
-
-  await t.test('goes ahead after steps were removed', async (t) => {
-    const withSteps = (names: string[]) =>
-      client.workflow(t.name, async (run, isNew: boolean): Promise<unknown> => {
-        if (isNew) return 'continued';
-        for (const name of names) await run.step(name, () => undefined);
-        if (names.length > 1) await run.waitFor('never');
-        return run.continueAsNew(true);
-      });
-    const [old, next] = [withSteps(['send offer', 'send bill', 'survey']), withSteps(['send bill'])];
-    const { stop } = working(t, old);
-    const id = await old.start(false);
-    await parked(old);
-    await stop();
-    const { errors } = working(t, next);
-    await next.retry(id);
-    t.equal(await next.result(id), 'continued');
-    t.match(errors, [{ message: /finished step "survey"/ }, { message: /strict: true would have held/ }]);
   });
 });
 
@@ -220,7 +198,7 @@ t.test('a retry after a broken deployment does not ship beside a refund that was
   const ship = (): void => {
     if (++attempts === 1) throw new UnrecoverableError('sold out');
   };
-  const refund = client.workflow('refund', broken);
+  const refund = client.workflow('refund', () => Promise.reject(new UnrecoverableError('no')));
   const code: Code = (run) =>
     run.step('ship', ship).catch(() => run.child('refund', refund, null, { id: 'r' }));
   await deploy(code);

@@ -107,7 +107,7 @@ t.test('steps come in the order of their start, in pages of a bounded size', asy
 });
 
 t.test('held runs are listed, counted, resumed and failed', async (t) => {
-  const flow = client.workflow('buggy', { strict: true }, () => Promise.reject(new TypeError('a bug')));
+  const flow = client.workflow('buggy', () => Promise.reject(new TypeError('a bug')));
   working(t, flow);
   for (const id of ['a', 'b']) await flow.start(null, { id });
   await parked(flow);

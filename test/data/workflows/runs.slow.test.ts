@@ -8,7 +8,7 @@ import { RollCall } from '../../../lib/data/workflows/worker/deployment/deployme
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
 import { until } from '../../support/until.ts';
-import { aborted, all, DAY_MS, gate, parked, working } from './support/rig.ts';
+import { aborted, all, DAY_MS, gate, heldFor, parked, working } from './support/rig.ts';
 
 const { client, clock, node } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -59,19 +59,19 @@ t.test(
     const child = client.workflow('idle', (run) => run.waitFor('never'));
     const parent = client.workflow('parent', async (run) => {
       void run.child('left', child, null, { id: 'left' });
-      const ends = ['cancelled', 'deleted', 'taken'].map((id) => run.child(id, child, null, { id }));
+      const ends = ['cancelled', 'deleted'].map((id) => run.child(id, child, null, { id }));
       return Promise.all(ends.map((end) => end.catch((error: unknown) => (error as { code: string }).code)));
     });
-    await child.start(null, { id: 'taken' });
     working(t, child);
     working(t, parent);
     const id = await parent.start(null);
     await parked(parent);
     await child.cancel('cancelled');
     await child.delete('deleted');
-    t.strictSame(await parent.result(id), ['RUN_CANCELLED', 'RUN_CANCELLED', 'CONFLICT']);
+    t.match(await heldFor(parent, id), /without awaiting the child "left"/);
+    await parent.resume(id);
+    t.strictSame(await parent.result(id), ['RUN_CANCELLED', 'RUN_CANCELLED']);
     await t.rejects(child.result('left'), { code: 'RUN_CANCELLED' });
-    t.match(await child.get('taken'), { state: 'running' });
   },
 );
 
@@ -204,7 +204,7 @@ t.test('a retry gives a run its job back', async (t) => {
   t.equal(await flow.result(id), 'done');
 });
 
-t.test('a run whose workers keep dying fails, and one that moves on does not', async (t) => {
+t.test('a run whose workers keep dying is held, and one that moves on does not', async (t) => {
   const tries: number[] = [];
   const flow = client.workflow('crash', async (run) => {
     for (const name of ['a', 'b'])
@@ -221,10 +221,10 @@ t.test('a run whose workers keep dying fails, and one that moves on does not', a
   await flow.start(null, { id: 'unlucky' });
   await crash(4);
   working(t, flow);
-  await t.rejects(flow.result('poison'), { code: 'RUN_FAILED', message: /the lease ended/ });
+  t.match(await heldFor(flow, 'poison'), /the lease ended/);
   await flow.result('unlucky');
   t.strictSame(tries, [5, 1]);
-  await flow.retry('poison');
+  await flow.resume('poison');
   await flow.result('poison');
 });
 
@@ -272,7 +272,7 @@ t.test('a worker that stops finishes its step, and hands the run over', async (t
   t.strictSame(calls, ['old a', 'new b']);
 });
 
-t.test('new code may add, remove and reorder steps, also the wait at which a run is parked', async (t) => {
+t.test('after a resume, new code may add, remove and reorder steps, also the wait at which a run is parked', async (t) => {
   const calls: string[] = [];
   const note = (name: string) => (): string => (calls.push(name), name);
   const before = client.workflow('deploy', async (run) => {
@@ -289,6 +289,8 @@ t.test('new code may add, remove and reorder steps, also the wait at which a run
   await parked(before);
   await old.stop();
   working(t, after);
+  await heldFor(after, id);
+  await after.resume(id);
   t.strictSame(await after.result(id), ['c', 'new', 'a']);
   t.strictSame(calls, ['a', 'b', 'c', 'new']);
 });
@@ -298,7 +300,7 @@ t.test('the stored winner of a race outlasts a deployment that changes its branc
     client.workflow('approval', { version }, async (run) => {
       const approve = async (): Promise<string> => {
         await run.step('check', () => 0);
-        if (version > 0) await run.step('audit', () => 0);
+        if (version > 0) await run.step('audit', () => 0, { added: true });
         return 'approved';
       };
       const first = await Promise.race([approve(), run.sleep('deadline', DAY_MS).then(() => 'late')]);
@@ -332,7 +334,7 @@ t.test('a run that old code has parked during a rollout reaches the new code', a
   await old.stop();
   working(t, after);
   await clock.advance(60_000);
-  t.match(await after.get(id), { state: 'done', result: 'no approval needed' });
+  t.match(await after.get(id), { held: { step: 'approval' } });
 });
 
 t.test('a run reaches the new code although an old worker has been the last to start', async (t) => {
@@ -359,13 +361,13 @@ t.test('a run reaches the new code although an old worker has been the last to s
   await look(next);
   t.match(await stored(), { hash: Definition.of(after).hash });
   working(t, after);
-  t.equal(await after.result(id), 'no approval needed');
+  t.match(await heldFor(after, id), /"approval"/);
   const settled = await stored();
   await look(next);
   t.strictSame(await stored(), settled, 'nothing is written afterwards');
 });
 
-t.test('older code leaves a run alone while newer code lives, and takes it after a rollback', async (t) => {
+t.test('older code leaves a run alone while newer code lives, and holds it after a rollback', async (t) => {
   const flowOf = (version: number) =>
     client.workflow('versions', { version }, async (run) => {
       const seen = [];
@@ -385,13 +387,15 @@ t.test('older code leaves a run alone while newer code lives, and takes it after
   await two.stop();
   await clock.advance(25_000);
   for (let i = 0; i < 3; i++) await older.send(id, 'go');
+  t.match(await heldFor(older, id), /older version 1/);
+  await older.resume(id);
   t.strictSame(await older.result(id), [2, 2, 2, 1, 1, 1]);
 });
 
 t.test('runs are listed by state, the newest first, and removed after their time', async (t) => {
   const flow = client.workflow('kept', { keepMs: DAY_MS }, async (run, input: string) => {
     await run.step('a', () => 1);
-    if (input === 'failed') throw new Error('no');
+    if (input === 'failed') throw new UnrecoverableError('no');
     if (input !== 'done') await run.waitFor('end');
   });
   working(t, flow);

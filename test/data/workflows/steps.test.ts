@@ -5,7 +5,7 @@ import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/cl
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';
-import { aborted, DAY_MS, gate, parked, working } from './support/rig.ts';
+import { aborted, DAY_MS, gate, heldFor, parked, working } from './support/rig.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_WORKFLOW_RACE');
@@ -131,8 +131,6 @@ t.test('steps have attempts, pauses and time limits of their own', async (t) => 
       run.step('final', () =>
         Promise.reject(Object.assign(new UnrecoverableError('declined'), { code: 402 })),
       ),
-      run.step('unfit', () => new Map()),
-      run.step('large', () => Buffer.alloc(1 << 20)),
     ]);
     return [
       flaky,
@@ -142,13 +140,13 @@ t.test('steps have attempts, pauses and time limits of their own', async (t) => 
   const { errors } = working(t, flow);
   const id = await flow.start(null);
   await clock.advance(DAY_MS);
-  t.match(await flow.result(id), [8, 'TIMEOUT', 402, null, 'TOO_LARGE']);
+  t.match(await flow.result(id), [8, 'TIMEOUT', 402]);
   const minutes = times.slice(1).map((ms, i) => Math.round((ms - times[i]!) / 60_000));
   t.strictSame(minutes, [1, 2, 4, 4, 4, 4, 4]);
-  t.equal(errors.length, 7 + 2 + 4);
+  t.equal(errors.length, 7 + 2 + 2);
   t.strictSame(
     (await flow.inspect(id))!.steps.map(({ tries }) => tries),
-    [8, 1, 1, 1, 1, 1],
+    [8, 1, 1, 1],
   );
 });
 
@@ -298,19 +296,21 @@ t.test('continueAsNew keeps the id and the events, and empties the journal', asy
   t.equal(await client.map('workflow:forever').count('run/'), 6);
 });
 
-t.test('mistakes in the code fail the run, and say what is wrong', async (t) => {
+t.test('mistakes in the code hold the run, and say what is wrong', async (t) => {
   const mistakes: [(run: WorkflowRun) => unknown, RegExp][] = [
     [(run) => run.step('', () => 0), /name of a step must be/],
     [(run) => run.step('a', () => 0, { retries: 3 } as never), /unknown option: retries/],
     [(run) => run.sleep('a', '1h' as never), /ms must be a number/],
     [(run) => run.sleepUntil('a', new Date(NaN)), /time must be a date/],
     [(run) => run.waitForAny(['a'] as never, undefined as never), /takes the name of the step/],
-    [(run) => run.step('a', () => run.step('b', () => 0)), /inside another step/],
+    [(run) => run.step('a', () => run.step('b', () => 0), { maxTries: 1 }), /inside another step/],
     [(run) => run.child('a', {} as never, 0), /specify a workflow by its name/],
     [() => new Set(), /Set/],
+    [(run) => run.step('unfit', () => new Map()), /Map/],
+    [(run) => run.step('large', () => Buffer.alloc(1 << 20)), /"large" has run/],
   ];
   const flow = client.workflow('mistakes', (run, i: number) => mistakes[i]![0](run));
   working(t, flow);
   for (const [i, [, message]] of mistakes.entries())
-    await t.rejects(flow.result(await flow.start(i)), { code: 'RUN_FAILED', message });
+    t.match(await heldFor(flow, await flow.start(i)), message);
 });

@@ -55,7 +55,7 @@ export const workloads: readonly Workload[] = [
         const shipping = client.workflow('shipping', { keepMs: 2000 }, (run, order: string) =>
           run.transaction('ship', (tx) => tx.counter(`shipped/${order}`).add(1), ONCE),
         );
-        const order = client.workflow('order', { strict: 'declared', undoOnCancel: true }, async (run) => {
+        const order = client.workflow('order', { undoOnCancel: true }, async (run) => {
           const step = async (name: string): Promise<string> =>
             same(`${run.id} ${name}`, await run.step(name, slow(`${run.id} ${name}`), LIMITED));
           const offers = [step('left'), step('right')];

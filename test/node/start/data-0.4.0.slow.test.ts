@@ -32,14 +32,13 @@ t.test('a directory of a node that was killed', async (t) => {
       t.ok(node.core.config.features!.includes(level), level);
     const effects: string[] = [];
     const order = client.workflow('order', ORDER, orderCode(effects));
-    // Only the stored names show that the old code had this step after its wait.
     const moved = client.workflow('order', ORDER, async (run) => {
       await run.step('bill', String, { formerly: 'charge' });
       await run.step('ship', String);
       await run.waitFor('packed');
     });
     const mismatch = (await moved.check()).find(({ id }) => id === 'saved');
-    t.match(mismatch, { reason: /continues with the step "ship"/, undeclared: undefined });
+    t.match(mismatch, { reason: /continues with the step "ship"/ });
     const stop = new AbortController();
     const working = order.work({ signal: stop.signal });
     for (const place of PLACES) {

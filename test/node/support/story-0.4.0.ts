@@ -44,7 +44,7 @@ export async function withNode(
   }
 }
 
-export const ORDER = { strict: true, undoOnCancel: true } as const;
+export const ORDER = { undoOnCancel: true } as const;
 
 /** `effects` gets the steps that are carried out. */
 export const orderCode =

@@ -4,7 +4,7 @@ import t from '../../../support/tap.ts';
 
 const WORKERS: Record<string, Start> = {
   workflow: (client, onError, signal) =>
-    client.workflow('w', { strict: true }, () => 1).work({ onError, signal }),
+    client.workflow('w', () => 1).work({ onError, signal }),
   cron: (client, handler, signal) => client.cron('0 0 1 1 *', { signal }, handler),
 };
 

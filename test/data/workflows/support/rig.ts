@@ -1,5 +1,5 @@
 import type { Test } from 'tap';
-import type { WorkflowWorkOptions } from '../../../../lib/data/workflows/types.ts';
+import type { RunHold, WorkflowWorkOptions } from '../../../../lib/data/workflows/types.ts';
 import { until } from '../../../support/until.ts';
 
 export const DAY_MS = 86_400_000;
@@ -42,9 +42,12 @@ export function parked({
   });
 }
 
-/** Whether a worker without `strict` reports with this error what that option would have held. */
-export function isOfStrict(error: unknown): boolean {
-  return String(error).includes('strict: true would have held');
+/** Resolves to the reason for which a run is held, once it is. */
+export async function heldFor(
+  workflow: { get(id: string): Promise<{ held?: RunHold | undefined } | undefined> },
+  id: string,
+): Promise<string> {
+  return (await until(`the run ${id} is held`, async () => (await workflow.get(id))?.held)).reason;
 }
 
 export function gate<Value = void>(): { opened: Promise<Value>; open: (value: Value) => void } {
