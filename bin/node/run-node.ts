@@ -1,5 +1,6 @@
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isLoopback } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { inheritedOwnerOf } from '../../lib/log/disk/ownership.ts';
@@ -8,7 +9,7 @@ import { isListRefusal } from '../../lib/node/peers/cluster-list.ts';
 import { dedicateProcess, processMemory } from '../../lib/node/shortage/process-memory.ts';
 import { throwIfAborted } from '../../lib/util/runtime.ts';
 import { shellCommand } from '../../lib/util/text.ts';
-import type { Server } from '../../lib/server/index.ts';
+import type { Server, ServerOptions } from '../../lib/server/index.ts';
 import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
@@ -51,7 +52,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   try {
     // A node may wait for a long time: for its address, or for the cluster that it joins.
     void stop.then(() => joining.abort());
-    if (port.auth !== undefined) await checkAuthFile(port.auth);
+    await checkClientPort(port);
     // The node would also refuse to start, but the next line already needs the directory.
     checkWorkingDirectory();
     useInstead(path.resolve(dataDir));
@@ -159,10 +160,16 @@ async function tryWarmUp(
 }
 
 /** A node that cannot serve clients must not take part in the cluster first. */
-async function checkAuthFile(file: string): Promise<void> {
-  const { Access } = await import('../../lib/server/access/access.ts');
-  const access = await Access.open(file);
+async function checkClientPort(options: Omit<ServerOptions, 'node'>): Promise<void> {
+  const { host = '127.0.0.1', port } = options.listen;
+  if (options.auth === undefined && isLoopback(host)) return;
+  const [{ Access }, { clientPortCheck }] = await Promise.all([
+    import('../../lib/server/access/access.ts'),
+    import('../../lib/server/access/client-port-check.ts'),
+  ]);
+  const access = await Access.open(options.auth);
   await access.close();
+  clientPortCheck(options, access.identities)?.({ host, port });
 }
 
 /**

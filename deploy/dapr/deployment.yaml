@@ -29,5 +29,17 @@ spec:
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
         - name: component
           image: cordwood:0.14.0
-          args: [dapr, --addr, 'cordwood:12380']
+          args:
+            [
+              dapr,
+              --addr,
+              'cordwood:12380',
+              --ca,
+              /etc/cordwood/ca.crt,
+              --token-file,
+              /etc/cordwood/app.token,
+            ]
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+          volumeMounts: [{ name: cordwood, mountPath: /etc/cordwood, readOnly: true }]
+      # kubectl create secret generic shop-cordwood --from-file=certs/ca/ca.crt --from-file=app.token
+      volumes: [{ name: cordwood, secret: { secretName: shop-cordwood, defaultMode: 0440 } }]

@@ -4,6 +4,16 @@ kind: PersistentVolumeClaim
 metadata: { name: app }
 spec: { accessModes: [ReadWriteMany], resources: { requests: { storage: 40Gi } } }
 ---
+# Only the replicas can reach the peer port. Check that your network plugin enforces policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: app }
+spec:
+  podSelector: { matchLabels: { app: app } }
+  ingress:
+    - { from: [{ podSelector: { matchLabels: { app: app } } }], ports: [{ port: 7301 }] }
+    - { ports: [{ port: 8080 }] }
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: { name: app }
@@ -28,6 +38,7 @@ spec:
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           env:
             - { name: PEER_LISTEN, value: '0.0.0.0:7301' }
+            - { name: TRUSTED_NETWORK, value: 'true' } # This relies on the network policy above.
             - { name: DATA_DIR, value: /data }
             - { name: HOST, value: 0.0.0.0 }
             - { name: PORT, value: '8080' }

@@ -14,6 +14,7 @@ const node = await RaftNode.start({
   strictClusterName: true,
   dataDir: DATA_DIR,
   peerListen: PEER_LISTEN,
+  trustedNetwork: process.env.TRUSTED_NETWORK === 'true', // only the replicas can reach the peer port
   logger,
 });
 node.onFailure(() => process.exit(1));

@@ -8,6 +8,16 @@ spec:
   publishNotReadyAddresses: true
   selector: { app: app }
 ---
+# Only the replicas can reach the peer port. Check that your network plugin enforces policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: app }
+spec:
+  podSelector: { matchLabels: { app: app } }
+  ingress:
+    - { from: [{ podSelector: { matchLabels: { app: app } } }], ports: [{ port: 7301 }] }
+    - { ports: [{ port: 8080 }] }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: app }
@@ -34,6 +44,7 @@ spec:
           env:
             - { name: CLUSTER, value: 'app-0.app:7301,app-1.app:7301,app-2.app:7301' }
             - { name: PEER_LISTEN, value: '0.0.0.0:7301' }
+            - { name: TRUSTED_NETWORK, value: 'true' } # This relies on the network policy above.
             - { name: DATA_DIR, value: /data }
             - { name: HOST, value: 0.0.0.0 }
             - { name: PORT, value: '8080' }

@@ -27,17 +27,10 @@ export function aboutClientName(
   return [misfit('client', 'warning', message, host)];
 }
 
-/** Reports a client port that lacks TLS or identities and can be reached from other hosts. */
-export function aboutOpenClientPort(
-  { host, port }: ListeningPort,
-  { hasTls, hasAuth }: { readonly hasTls: boolean; readonly hasAuth: boolean },
-): Finding[] {
-  if (isLoopback(host) || (hasTls && hasAuth)) return [];
-  const where = `the client port, ${formatAddress(host, port)}, is open to the network without`;
-  if (hasAuth)
-    return [openPort('clients', `${where} TLS: anyone on the network path can read the data. Add --certs`)];
-  const missing = hasTls ? 'logins' : 'logins and TLS';
-  const remedy = hasTls ? 'Add --auth' : 'Add --auth and --certs';
-  const text = `${where} ${missing}: anyone who can reach this port can read and change all data. ${remedy}`;
-  return [openPort('clients', text)];
+/** Reports a client port without TLS if other hosts can reach it. */
+export function aboutPlainClientPort({ host, port }: ListeningPort): Finding[] {
+  if (isLoopback(host)) return [];
+  const text =
+    'is open to the network without TLS: anyone on the network path can read the data. Add --certs';
+  return [openPort('clients', `the client port, ${formatAddress(host, port)}, ${text}`)];
 }

@@ -1,9 +1,10 @@
 import { readFile } from 'node:fs/promises';
-import type { Server } from 'node:net';
+import type { AddressInfo, Server } from 'node:net';
 import { type Address, formatAddress } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Logger } from '../util/logger.ts';
 import { pause, type Runtime, systemRuntime, throwIfAborted } from '../util/runtime.ts';
+import type { PortCheck } from './open-port.ts';
 import { listen, type PortKind } from './sockets.ts';
 
 /** What to wait for if a port cannot be opened yet. If an outgoing connection holds it, the node always waits a while. */
@@ -17,6 +18,8 @@ export interface ListenWait {
   /** Gets a warning about what the node is waiting for. */
   readonly logger?: Pick<Logger, 'warn'> | undefined;
   readonly runtime?: Runtime | undefined;
+  /** May refuse the address, before any connection is accepted. */
+  readonly check?: PortCheck | undefined;
 }
 
 const RETRY_MS = 250;
@@ -46,6 +49,19 @@ export async function listenPatiently(
   address: Address,
   wait: ListenWait = {},
 ): Promise<Server> {
+  wait.check?.(address);
+  const server = await listenWhenFree(kind, address, wait);
+  try {
+    const { address: host, port } = server.address() as AddressInfo;
+    wait.check?.({ host, port });
+    return server;
+  } catch (error) {
+    server.close();
+    throw error;
+  }
+}
+
+async function listenWhenFree(kind: PortKind, address: Address, wait: ListenWait): Promise<Server> {
   const { logger, runtime = systemRuntime, signal } = wait;
   const begunMs = runtime.now();
   let toldMs = -Infinity;

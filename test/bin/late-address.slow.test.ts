@@ -25,6 +25,7 @@ for (const [what, args, said] of [
     const node = start(process.execPath, [
       PROGRAM,
       ...args.split(' '),
+      '--trusted-network',
       '--port',
       String(port),
       '--data',

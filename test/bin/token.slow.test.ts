@@ -42,14 +42,16 @@ t.test('impossible requests are refused in one line', async (t) => {
   });
 });
 
-t.test('a second token with other permissions warns that the first one gets them, too', async (t) => {
+t.test('a second token never changes what the first one may do', async (t) => {
   const auth = path.join(testDir(t), 'auth.json');
-  const add = (rights: string): ReturnType<typeof run> =>
-    run('token', 'new', 'ci', '--rights', rights, '--auth', auth);
-  await add('read');
-  t.match(await add('read,write'), { code: 0, err: /present token of ci .* read,write in place of read;/ });
-  await run('token', 'retire', 'ci', '--auth', auth);
-  t.equal((await add('write,read')).err, '');
+  const add = (...args: string[]): ReturnType<typeof run> =>
+    run('token', 'new', 'ci', ...args, '--auth', auth);
+  await add('--rights', 'read,write');
+  const before = readFileSync(auth, 'utf8');
+  for (const change of ['--rights=read', '--namespace=default', '--role=cron', '--no-namespace-drop'])
+    t.match(await add(change), { code: 2, out: /^$/, err: `${change.split('=')[0]!} would also apply` });
+  t.equal(readFileSync(auth, 'utf8'), before);
+  t.hasStrict(await add('--rights', 'write,read'), { code: 0, err: '' }, 'the same options may be repeated');
 });
 
 t.test('commands change the --auth file, and keep its other content', async (t) => {
@@ -57,7 +59,7 @@ t.test('commands change the --auth file, and keep its other content', async (t) 
   const identities = (): Identities => readIdentities(readFileSync(auth, 'utf8'));
   const first = (await run('token', 'new', 'ci', '--rights', 'read,write', '--auth', auth)).out.trim();
   t.equal(statSync(auth).mode & 0o777, 0o600);
-  t.equal(identities().anonymous.rights, 0b11111, 'a new file shuts nobody out');
+  t.equal(identities().anonymous.rights, 0, 'a new file admits nobody without a token');
   const edited = JSON.parse(readFileSync(auth, 'utf8')) as { users: { ci: object } };
   writeFileSync(auth, JSON.stringify({ ...edited, users: { ci: { ...edited.users.ci, connections: 7 } } }));
 
@@ -133,30 +135,18 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   const only = [{ role: 'worker', prefix: 'mail/' }, { role: 'cache', name: 'users' }, { role: 'cron' }];
   t.hasStrict(entry('mailer'), { rights: ['read', 'write'], only });
   await token('new', 'careful', '--rights', 'write', '--no-namespace-drop');
-  t.notMatch(readFileSync(auth, 'utf8'), 'strict', 'nodes of 0.2.0 could not read that');
-  await token('new', 'other', '--strict');
-  t.match(await run('token', 'new', 'other', '--strict'), { code: 2, out: '' });
+  t.match(await token('new', 'other', '--strict'), { code: 0 }, 'the option is accepted');
   t.hasStrict(entry('careful'), { mayDropNamespaces: false });
   for (const role of ['worker:', 'worker:*', 'wroker', 'worker:mail,producer:sms'])
     t.match(await token('new', 'x', '--role', role), { code: 2 });
   t.match(await token('namespace', 'mailer', ''), { code: 2 });
   t.match(await token('new', 'x', '--namespace', ''), { code: 2 });
-  t.match(
-    await token('namespace', 'mailer'),
-    { code: 2, err: /no namespace was given/ },
-    'the file is strict',
-  );
-  t.match(await token('new', 'mailer', '--namespace', 'blog'), { code: 2, err: /would also move/ });
+  t.match(await token('namespace', 'mailer'), { code: 2, err: /no namespace was given/ });
+  t.match(await token('new', 'mailer', '--namespace', 'blog'), { code: 2, err: /would also apply/ });
   t.hasStrict(entry('mailer'), { namespace: 'shop' });
   t.match(await token('new', 'idle', '--role', 'worker:a,b', '--rights', 'read'), {
     err: /the one name "a,b"[^]*--rights lacks write/,
   });
-  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"strict": true', '"strict": false'));
-  t.match(await token('namespace', 'mailer'), {
-    code: 0,
-    err: /no namespace was given, so mailer is no longer confined to shop/,
-  });
-  await token('namespace', 'mailer', 'shop');
   t.match(await token('namespace', 'mailer', '--any'), { code: 2, err: /has "only"/ });
   await token('namespace', 'careful', 'shop');
   t.match(await token('namespace', 'careful', '--any'), { code: 0, err: /^(?!warning)/ });

@@ -12,7 +12,6 @@ t.test('a replica keeps its certificate when it gets a new ID', { skip: lacksOpe
   const commands = `set -e
     cordwood cert new certs --nodes db1.example --name shop
     cordwood token new app --rights read,write --auth auth.json
-    cordwood token rights anonymous none --auth auth.json
     cordwood cert client certs app
     ${codeOf('TLS for replicas').replace('db1.example', 'localhost')}`;
   const issued = await place.shell(commands);
@@ -27,8 +26,8 @@ t.test('a replica keeps its certificate when it gets a new ID', { skip: lacksOpe
     .replace("'app-data'", 'dataDir')
     .replace('/etc/cordwood/auth.json', 'auth.json')
     .replace('/etc/cordwood', 'certs/localhost')
-    .replace("peers: 'require'", "peers: 'require', loopback: true")
-    .replace("clients: 'require'", "clients: 'require-all', cluster: 'shop'");
+    .replace('tls: { certs }', 'tls: { certs, loopback: true }')
+    .replace('tls: { certs }', "tls: { certs, clients: 'require-all', cluster: 'shop' }");
   const imports = /^import .*$/gm;
   const { code, stdout, stderr } = await place.module(`
     import { Client } from 'cordwood';

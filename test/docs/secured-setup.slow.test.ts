@@ -7,7 +7,7 @@ import type { MembersView } from '../../lib/node/status/status.ts';
 import { findBrowser } from '../server/ui/support/browser.ts';
 import { run } from '../support/run-program.ts';
 import { PATIENCE_MS, until } from '../support/until.ts';
-import type { Fence } from './support/fences.ts';
+import { type Fence, section } from './support/fences.ts';
 import { Ledger } from './support/ledger.ts';
 import { type Host, NamedHosts, type Server } from './support/named-hosts.ts';
 import { procedure, type Title } from './support/procedures.ts';
@@ -148,21 +148,59 @@ async function step(name: string, body: (t: Test) => Promise<void>): Promise<voi
   if (!t.passing()) t.comment(services.log);
 }
 
-const [installation, settings, enable] = codeOf('systemd') as [string, string, string];
+const [installation, settings, trust, enable] = codeOf('systemd') as [string, string, string, string];
+const security = new Terminal();
 
-await step('install three hosts', async (t) => {
+async function install(): Promise<void> {
   await shell(`install -d -m 1777 '${new URL(BACKUP_URL).pathname}'`);
   for (const server of FIRST) {
-    await shell(installation, server);
+    await shell(installation.replace('useradd', 'id cordwood || useradd'), server);
     services.set(server, settings.replace(/s3:[^'\n]*/, BACKUP_URL));
+  }
+}
+
+async function checkIsClosed(t: Test): Promise<void> {
+  t.match(await shell('curl -sS http://db1.example:12380/v1/stacks'), /requires TLS/);
+  t.match(await hosts.run('desk', 'cordwood size woodpile --addr db1.example:12380 --ca certs/ca/ca.crt'), {
+    code: 3,
+    stderr: /UNAUTHENTICATED/,
+  });
+}
+
+await step('start a new cluster with TLS and tokens', async (t) => {
+  await install();
+  const start = 'set -a; . /etc/cordwood/cordwood.env; cordwood start --id auto --data /var/lib/refused';
+  t.match(await hosts.run('db1', start), { code: 2, stderr: /client port.*--auth.*--trusted-network/ });
+  t.match(
+    await hosts.run('db1', `${start} --host 127.0.0.1`),
+    { code: 2, stderr: /peer port.*--certs.*--trusted-network/ },
+    'a host name that leads to the network is refused, too',
+  );
+  await security.follow(blocksOf('In ten minutes'));
+  await checkIsClosed(t);
+  t.equal(await shell('stat -c %U /var/lib/cordwood/auto', 'db1'), 'cordwood\n');
+});
+
+await step('replace it with a cluster on a trusted network', async (t) => {
+  await closeClients();
+  acknowledged.clear();
+  for (const server of FIRST) await services.stop(server);
+  for (const server of FIRST) await shell('rm -r /var/lib/cordwood/auto /etc/cordwood', server);
+  await shell(`rm -r ${BACKUP}/* certs auth.json`);
+  services.forgetLogs();
+  await install();
+  for (const server of FIRST) {
+    services.set(server, trust);
     await shell(enable, server);
   }
   await allReady();
   await startClient(PLAIN_CLIENT);
-  t.equal(await shell('stat -c %U /var/lib/cordwood/auto', 'db1'), 'cordwood\n');
+  t.equal(
+    await shell('curl -fsS http://db1.example:12380/sPush -d anonymous,value -o /dev/null -w %{http_code}'),
+    '200',
+  );
 });
 
-const security = new Terminal();
 const [createUser, allowHost, restartForName] = codeOf('Log in') as [string, string, string];
 
 /** Runs a script that ends with `cordwood explain`, which must succeed once the nodes have found each other. */
@@ -189,27 +227,33 @@ async function followWithLateReload({ code, name }: Fence, lines: readonly strin
   await security.type(code.slice(reloadAt));
 }
 
-await step('secure the cluster', async (t) => {
+await step('secure the running cluster', async (t) => {
   // The dashboard's setting is added now, which saves a round of restarts.
   for (const server of FIRST) services.set(server, allowHost);
   const [termsBefore, plain] = [termsSeen(), anyClient()];
-  for (const block of blocksOf('In ten minutes')) {
-    if (block.code.endsWith('cordwood explain')) await explain(block.code);
-    else await security.follow([block]);
-    if (block.language === 'js') await closeClients([plain]);
-  }
+  const stepOf = (title: string): readonly Fence[] => section('docs/security.md', title).blocks;
+  await security.follow([
+    ...stepOf('1. Make certificates and tokens'),
+    ...stepOf('2. Give them to the nodes'),
+  ]);
+  for (const block of blocksOf('Secure a running cluster'))
+    if (block.code.endsWith('cordwood explain')) {
+      await explain(block.code);
+      await security.follow(stepOf('4. Connect the clients'));
+      await closeClients([plain]);
+    } else await security.follow([block]);
   await explain('cordwood explain');
   t.ok(termsSeen() - termsBefore <= services.stoppedLeaders, 'a term begins only when the leader restarts');
-  t.match(await shell('curl -sS http://db1.example:12380/v1/stacks'), /requires TLS/);
-  t.match(await hosts.run('desk', 'cordwood size woodpile --addr db1.example:12380 --ca certs/ca/ca.crt'), {
-    code: 3,
-    stderr: /UNAUTHENTICATED/,
-  });
+  t.notMatch(services.settingsOf('db1'), /TLS|TRUSTED/);
+  await checkIsClosed(t);
 });
 
 await step('log in to the dashboard by name', async (t) => {
   await new Terminal().type(createUser);
-  t.equal(restartForName, codeOf('In ten minutes').at(-1), 'the last restart was the one of this page, too');
+  t.ok(
+    codeOf('Secure a running cluster').at(-1)!.endsWith(restartForName),
+    'the last restart was the one of this page, too',
+  );
   const program = findBrowser();
   if (program === null) return void t.pass('the login', { skip: 'there is no browser' });
   const executablePath = hosts.install('browser', `exec ${hosts.enter('desk')} '${program}' "$@"`);
@@ -363,12 +407,11 @@ await step('run node 1 in a program', async (t) => {
   t.match(await shell(`curl -sS http://${url}`), /requires TLS/);
 });
 
-await step('undo steps 5 and 4', async (t) => {
+await step('make TLS and tokens optional again', async (t) => {
   const secured = [...ledgers];
-  await security.follow(blocksOf('Disable TLS and tokens'));
+  await security.follow(blocksOf('Disable TLS and tokens'), LAST);
   await startClient(PLAIN_CLIENT);
   await closeClients(secured);
-  t.notMatch(services.settingsOf('db1'), /TLS/);
   t.equal(await security.type('cordwood top woodpile'), 'split logs\n');
 });
 

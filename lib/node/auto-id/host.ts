@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { parseAddress } from '../../../protocol/address.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { fillDirectory, identityIn } from '../../log/directory/data-directory.ts';
+import { peerPortCheck } from '../../transport/open-port.ts';
 import { createTcpTransport } from '../../transport/tcp-transport.ts';
 import type { PeerNames } from '../../transport/transport.ts';
 import { type Logger, silent } from '../../util/logger.ts';
@@ -28,7 +29,7 @@ export interface NetworkOptions extends Pick<NodeOptions, 'tls'> {
   readonly names?: PeerNames | undefined;
 }
 
-export interface ListenOptions extends Pick<NodeOptions, 'cluster' | 'peerListen'> {
+export interface ListenOptions extends Pick<NodeOptions, 'cluster' | 'peerListen' | 'trustedNetwork'> {
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
@@ -57,7 +58,7 @@ async function openNetwork({ names, peerAddress, tls }: NetworkOptions): Promise
   const secure = tls && (await openPeerTls(tls, { id: 0, logger: silent, peerAddress }));
   return {
     introduce: introducer(names, secure?.tls),
-    async listen({ cluster, logger, peerListen, signal }, answer) {
+    async listen({ cluster, logger, peerListen, signal, trustedNetwork }, answer) {
       const { clusterId, incarnation } = answer();
       const listen =
         peerListen === undefined
@@ -67,7 +68,7 @@ async function openNetwork({ names, peerAddress, tls }: NetworkOptions): Promise
         identity: { clusterId, nodeId: 0, incarnation, clientAddress: '', peerAddress },
         listen,
         names,
-        listenWait: { forAddress: true, logger, signal },
+        listenWait: { forAddress: true, logger, signal, check: peerPortCheck({ tls, trustedNetwork }) },
         events: { onFrame: ignore, onUp: ignore, onDown: ignore, onRefused: ignore, onRejected: ignore },
         policy: { judge: () => null, configIndex: 0, timeMs: 0, introduction: answer },
         tls: secure?.tls,

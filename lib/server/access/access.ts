@@ -49,6 +49,8 @@ export class Access implements AuthContextDeps {
   readonly anonymousUse: Record<Right, number> = { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 };
   readonly sessions: BrowserSessions = new BrowserSessions();
   audit: AuditLog | null = null;
+  /** Called with a changed file before it is in force. If it throws, the previous file stays. */
+  check: (identities: Identities) => void = () => undefined;
   /** Called when a changed file is in force. */
   onReload: () => void = () => undefined;
   readonly #path: string | undefined;
@@ -57,8 +59,6 @@ export class Access implements AuthContextDeps {
   readonly #connections = new Map<string, number>();
   #file!: PolledFiles<'auth', Identities>;
   #isPublic = false;
-  /** Those of the file that is in force; undefined at the start, when there is no earlier file to keep. */
-  #conflicts: readonly string[] | undefined;
 
   private constructor(path: string | undefined, options: AccessOptions) {
     this.#path = path;
@@ -160,8 +160,8 @@ export class Access implements AuthContextDeps {
   }
 
   #parse({ path, text, isPublic }: FileReading): Identities {
-    const identities = readAuthFile(path, text, this.#conflicts);
-    this.#conflicts = identities.conflicts;
+    const identities = readAuthFile(path, text);
+    this.check(identities);
     this.#isPublic = isPublic;
     if (isPublic) this.#options.logger?.warn({ file: path }, IS_PUBLIC);
     return identities;

@@ -26,7 +26,14 @@ function inLibrary(setting: string, ...args: string[]): unknown {
 
 t.test('flags reach the options of the node and the server', async (t) => {
   const options = parsed(
-    ...['--takeover-ms=7', '--cluster-name=n', '--heartbeat-ms=2s', '--max-memory-mb=128', '--lease-reads'],
+    ...[
+      '--takeover-ms=7',
+      '--cluster-name=n',
+      '--heartbeat-ms=2s',
+      '--max-memory-mb=128',
+      '--lease-reads',
+      '--trusted-network',
+    ],
     ...['--certs=c', '--peer-tls=require-all', '--client-cert=x', '--client-key=y', '--tls=require'],
     ...['--auth=a', '--audit=f', '--audit-strict', '--statsd=h', '--statsd-tags', '--no-ui'],
     ...['--address-kb=3', '--http-idle-ms=1m', '--proxy-from=10.0.0.0/8', '--allow-host', 'p', 'q'],
@@ -38,11 +45,13 @@ t.test('flags reach the options of the node and the server', async (t) => {
     restMs: 5000,
     maxMemoryBytes: 128 << 20,
     leaseReads: true,
+    trustedNetwork: true,
     tls: { certs: 'c', peers: 'require', loopback: true },
   });
   t.strictSame(serverSettings(options), {
     listen: { host: '127.0.0.1', port: 2 },
     allowedHosts: ['p', 'q'],
+    trustedNetwork: true,
     auth: 'a',
     proxyFrom: ['10.0.0.0/8'],
     ui: false,

@@ -10,11 +10,12 @@ const NETWORK = '192.0.2';
 /** Runs a program in a read-only root, as a user without rights, and hides everything else. */
 const ENTER = `
 set -e
-at=$1 files=$2 data=$3 hosts=$4 user=$5 backup=$6; shift 6
+at=$1 files=$2 data=$3 hosts=$4 user=$5 backup=$6 secrets=$7; shift 7
 mount --bind "$files" "$at"
 mount --bind "$data" "$at/data"
 mount --bind "$backup" "$at/backup"
 mount --bind "$hosts" "$at/etc/hosts"
+if [ -n "$secrets" ]; then mount --bind "$secrets" "$at/etc/cordwood"; fi
 mount --rbind /dev "$at/dev"
 mount -t proc proc "$at/proc"
 mount -o remount,bind,ro "$at"
@@ -45,6 +46,8 @@ export interface ContainerOptions {
   /** Unlike that of any other container; from 1. */
   readonly number: number;
   readonly env: Readonly<Record<string, string>>;
+  /** A directory that is mounted as `/etc/cordwood`. */
+  readonly secrets?: string | undefined;
 }
 
 /** A process of the image, with a network, a file system and an /etc/hosts of its own. */
@@ -63,6 +66,8 @@ export class Container {
     this.address = `${NETWORK}.${number}`;
     this.#space = `cordwood-${number}`;
     for (const folder of ['data', 'root']) mkdirSync(`${place}/${folder}`, { recursive: true });
+    // A container runtime creates the mount points that an image lacks.
+    mkdirSync(`${options.image.files}/etc/cordwood`, { recursive: true });
     this.makeVolume();
     // The containers of one test share it.
     mkdirSync(`${place}/../backup`, { recursive: true });
@@ -140,7 +145,7 @@ export class Container {
   }
 
   #spawn(command: readonly string[], output: number | 'pipe'): ChildProcess {
-    const { image, place, env } = this.#options;
+    const { image, place, env, secrets = '' } = this.#options;
     const { User, Env } = image.config;
     const [user, group] = User.split(':') as [string, string];
     const variables = [...Env, ...Object.entries(env).map(([name, value]) => `${name}=${value}`)];
@@ -156,7 +161,7 @@ export class Container {
       [
         ...['netns', 'exec', this.#space, 'unshare', '--mount', 'sh', '-c', ENTER, 'sh'],
         ...[`${place}/root`, image.files, `${place}/data`, `${place}/hosts`, User, `${place}/../backup`],
-        ...[...variables, ...enter, ...command],
+        ...[secrets, ...variables, ...enter, ...command],
       ],
       { stdio: ['ignore', output, output] },
     );

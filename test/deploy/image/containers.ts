@@ -6,18 +6,18 @@ import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { until } from '../../support/until.ts';
 import type { Image } from './build-image.ts';
 import { Container, openNetwork } from './container.ts';
-import { composeServices, pods, type Service } from './manifests.ts';
+import { composeServices, makeSecrets, pods, type Service } from './manifests.ts';
 
 const [place] = process.argv.slice(2) as [string];
 const image = JSON.parse(readFileSync(`${place}/image.json`, 'utf8')) as Image;
 let containers = 0;
 
 function make(t: Test, services: readonly Service[]): Container[] {
-  const made = services.map(({ name, env }) => {
+  const made = services.map(({ name, env, secrets }) => {
     const number = ++containers;
     const own = `${place}/${number}`;
     mkdirSync(own);
-    return new Container({ image, place: own, name, number, env });
+    return new Container({ image, place: own, name, number, env, secrets });
   });
   t.teardown(async () => {
     if (!t.passing()) for (const container of made) t.comment(`--- ${container.name}\n${container.log}`);
@@ -60,6 +60,15 @@ t.test('the image', async (t) => {
   t.strictSame(Object.keys(ExposedPorts).sort(), ['12379/tcp', '12380/tcp']);
 });
 
+t.test('a container with a misspelt variable serves nobody', async (t) => {
+  const env = { CORDWOOD_ID: '1', CORDWOOD_CLUSTER: '127.0.0.1:12379', CORDWOOD_AUTH_FILE: '/auth.json' };
+  const [container] = make(t, [{ name: 'misspelt', env }]) as [Container];
+  await t.rejects(
+    container.exec('cordwood', 'start'),
+    /: 2\n.*did you mean CORDWOOD_AUTH.*--trusted-network/s,
+  );
+});
+
 t.test('compose: three containers', async (t) => {
   const all = make(t, composeServices());
   await startAll(t, all);
@@ -89,11 +98,13 @@ t.test('compose: three containers', async (t) => {
 });
 
 t.test('kubernetes: a pod that lost its volume is replaced by one command, and pods are added', async (t) => {
-  const all = make(t, pods(4));
+  const all = make(t, pods(4, makeSecrets(`${place}/secrets`, image.config.User)));
   const [one, , three, four] = all as [Container, Container, Container, Container];
   const members = all.slice(0, 3);
   await startAll(t, members);
   await one.exec('cordwood', 'push', 'jobs', 'hello');
+  t.equal(await one.probe('/v1/stacks'), 400, 'TLS is required');
+  await t.rejects(one.exec('env', '-u', 'CORDWOOD_TOKEN_FILE', 'cordwood', 'list'), /UNAUTHENTICATED/);
 
   await three.signal('SIGKILL');
   three.makeVolume();

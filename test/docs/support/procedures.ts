@@ -4,6 +4,7 @@ import { type Fence, type Section, section } from './fences.ts';
 const PAGES = {
   systemd: 'docs/deploy.md',
   'In ten minutes': 'docs/security.md',
+  'Secure a running cluster': 'docs/security.md',
   'Change a token': 'docs/security.md',
   'Client certificates': 'docs/security.md',
   'Renew certificates': 'docs/security.md',

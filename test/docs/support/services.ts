@@ -58,6 +58,11 @@ export class Services {
     return this.#started.map(({ server, node }) => `--- ${server}\n${node.stderr()}`).join('');
   }
 
+  /** For a new cluster, whose terms start again. No node may be running. */
+  forgetLogs(): void {
+    this.#started.length = 0;
+  }
+
   /** How many nodes were leading when they were told to stop. */
   get stoppedLeaders(): number {
     return this.#started.filter(({ node }) => {

@@ -4,10 +4,10 @@ import {
   aboutNodeName,
   aboutCertificates,
   logDaily,
-  aboutOpenPeerPort,
+  aboutOptionalPeerTls,
   oldTlsText,
 } from '../../../lib/node/peers/security-findings.ts';
-import { aboutClientName, aboutOpenClientPort } from '../../../lib/server/client-port-findings.ts';
+import { aboutClientName, aboutPlainClientPort } from '../../../lib/server/client-port-findings.ts';
 import type { Finding } from '../../../lib/util/finding.ts';
 import { createAuthority, type KeyPair } from '../../../lib/transport/certificates/issue-certificate.ts';
 import {
@@ -115,16 +115,11 @@ t.test('a certificate must contain the addresses of its node', (t) => {
 
 t.test('ports that others can reach are reported, but the node counts as healthy', (t) => {
   const place = { host: '::', port: 12380 };
-  const client = (hasTls: boolean, hasAuth: boolean): string[][] =>
-    aboutOpenClientPort(place, { hasTls, hasAuth }).map(short);
-  t.match(client(false, false), [['OPEN_TO_NETWORK', 'info', /\[::\]:12380.*without logins and TLS/]]);
-  t.match(client(true, false), [['OPEN_TO_NETWORK', 'info', /without logins: .*Add --auth$/]]);
-  t.match(client(false, true), [['OPEN_TO_NETWORK', 'info', /without TLS: .*Add --certs$/]]);
-  t.strictSame(client(true, true), []);
-  t.match(aboutOpenPeerPort(place).map(short), [['OPEN_TO_NETWORK', 'info', /pose as a node/]]);
+  t.match(aboutPlainClientPort(place).map(short), [['OPEN_TO_NETWORK', 'info', /\[::\]:12380.*without TLS/]]);
+  t.match(aboutOptionalPeerTls(place).map(short), [['OPEN_TO_NETWORK', 'info', /remove --peer-tls allow/]]);
   for (const host of ['127.0.0.1', '::1']) {
-    t.strictSame(aboutOpenPeerPort({ host, port: 1 }), []);
-    t.strictSame(aboutOpenClientPort({ host, port: 1 }, { hasTls: false, hasAuth: false }), []);
+    t.strictSame(aboutOptionalPeerTls({ host, port: 1 }), []);
+    t.strictSame(aboutPlainClientPort({ host, port: 1 }), []);
   }
   t.end();
 });
