@@ -30,7 +30,7 @@ interface Parser {
 
 const bytesOf = (input: string): Buffer => Buffer.from(input, 'latin1');
 const proxies = networksOf(['10.0.0.0/8'], 'proxyFrom');
-const WORDS = [' ', '\t', '"', "'", '\\', '-', '--', '=', ':', '1', '.', 'y', ' y', ' --ttl 1', ' --y'];
+const WORDS = [' ', '\t', '"', "'", '\\', '-', '--', '=', ':', '1', '.', 'y', ' y', ' --ttl 1ms', ' --y'];
 const HEADER = [' ', ',', ';', '=', '"', '\\', '/', '*', '1', '.', ':', '[', ']', '%', 'y'];
 const JSON_TOKENS = [
   '[',

@@ -42,14 +42,14 @@ export function register(program: Command): void {
         .default('push-pop'),
     )
     .option(
-      '-d, --duration <seconds>',
+      '-d, --duration <time>',
       'how long to measure',
       time('--duration', { min: 0.1, max: MAX_SECONDS, unit: 's' }),
       10,
     )
     .option(
-      '--warm-up <seconds>',
-      'how long to run before measuring (default: 30 % of the duration, at most 3)',
+      '--warm-up <time>',
+      'how long to run before measuring (default: 30 % of the duration, at most 3s)',
       time('--warm-up', { min: 0, max: MAX_SECONDS, unit: 's' }),
     )
     .option(

@@ -154,7 +154,7 @@ function registerRestore(program: Command): void {
     .addOption(unknownJobsOption());
   const forPart = command.options.slice(before);
   connectionOptions(command).option(
-    '--timeout <ms>',
+    '--timeout <time>',
     'timeout for each command',
     time('--timeout', { min: 1, max: 3_600_000 }),
     30_000,

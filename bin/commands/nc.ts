@@ -29,7 +29,7 @@ export function register(program: Command): void {
     .option('--addr <list>', 'nodes to connect to: host:port,…');
   securityOptions(namespaceOption(command))
     .option(
-      '--timeout <ms>',
+      '--timeout <time>',
       'timeout for each command',
       time('--timeout', { min: 1, max: 3_600_000 }),
       10_000,
@@ -46,7 +46,7 @@ export function register(program: Command): void {
       'after',
       `
 A line can be any data command, with its arguments and options:
-  pop woodpile --wait 30
+  pop woodpile --wait 30s
   map put users ann "born in May" --ttl 1h
   merged add likes
 Write a word with spaces as a JSON string. In the short forms below, a value is

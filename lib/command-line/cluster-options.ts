@@ -21,7 +21,7 @@ export interface ClusterOptions extends ConnectionOptions {
 export function clusterOptions(command: Command, timeoutMs = 5_000): Command {
   return connectionOptions(command)
     .option(
-      '--timeout <ms>',
+      '--timeout <time>',
       'how long to wait for the command to complete',
       time('--timeout', { min: 1, max: 3_600_000 }),
       timeoutMs,

@@ -137,24 +137,40 @@ export function viewWith(operation: Operation, own: ApiView): ResultView {
 const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** Returns the milliseconds of a time such as `500ms`, `1.5s` or `5m`; NaN if it is none, or not whole milliseconds. */
-export function millisecondsOf(text: string, unit: 'ms' | 's' = 'ms', isRounded = false): number {
-  const [, sign, number, given = unit] = /^(-?)(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?$/.exec(text.trim()) ?? [];
+export function millisecondsOf(text: string, isRounded = false): number {
+  const [, sign, number, given = 'ms'] = /^(-?)(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?$/.exec(text.trim()) ?? [];
   const ms = Number(number) * UNITS[given]!;
   // 1.1 × 1000 is not quite 1100.
   if (sign === '' && Math.abs(ms - Math.round(ms)) < 1e-6) return Math.round(ms);
   return isRounded ? roundedUp(sign === '' ? ms : -ms) : NaN;
 }
 
+/**
+ * Refuses a time without a unit, which one user means in seconds and another in milliseconds.
+ *
+ * @throws CordwoodError `MALFORMED`
+ */
+export function checkUnit(text: string, what: string): void {
+  const number = text.trim();
+  if (/^\d{1,20}(\.\d{1,20})?$/.test(number) && Number(number) !== 0)
+    throw malformed(`${what} needs a unit: write ${number}s for seconds, or ${number}ms for milliseconds`);
+}
+
+/** Like `parseField`, for a word of a command, whose options name no unit. */
+export function parseWord(field: Field, text: string, what: string): unknown {
+  if (field.type === 'time') checkUnit(text, what);
+  return parseField(field, text, what);
+}
+
 /** Without a zone, a date would be read in that of whichever host gets the request. */
 const ISO_DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+ -]\d\d:\d\d)$/;
 
 /**
- * Reads a field from text: a word, or a parameter of an address. `what` is its name there, and `unit` that of a time
- * which has none.
+ * Reads a field from text: a word, or a parameter of an address. `what` is its name there.
  *
  * @throws CordwoodError `MALFORMED`
  */
-export function parseField(field: Field, text: string, what: string, unit: 'ms' | 's' = 'ms'): unknown {
+export function parseField(field: Field, text: string, what: string): unknown {
   const { type, min, max, choices } = field;
   const refuse = (expected: string): never => {
     throw malformed(`${what} must be ${expected}, not ${JSON.stringify(text.slice(0, 64))}`);
@@ -163,9 +179,7 @@ export function parseField(field: Field, text: string, what: string, unit: 'ms' 
     case 'integer': {
       if (field.isDate === true) {
         // In an address, the plus sign of a zone arrives as a space.
-        const ms = ISO_DATE.test(text)
-          ? Date.parse(text.replace(' ', '+'))
-          : millisecondsOf(text, 'ms', true);
+        const ms = ISO_DATE.test(text) ? Date.parse(text.replace(' ', '+')) : millisecondsOf(text, true);
         if (ms <= max && /[\dZ]$/.test(text)) return roundedUp(ms);
         return refuse('a date such as 2030-01-31T09:00Z, or milliseconds since 1970');
       }
@@ -175,10 +189,9 @@ export function parseField(field: Field, text: string, what: string, unit: 'ms' 
       return refuse(`a whole number ${rangeOf(field)}`);
     }
     case 'time': {
-      const ms = millisecondsOf(text, unit, field.isRounded);
+      const ms = millisecondsOf(text, field.isRounded);
       if (ms >= min && ms <= max) return ms;
-      const range = unit === 's' ? `${min / 1000} to ${max / 1000} seconds` : `${min} to ${max} milliseconds`;
-      return refuse(`a time from ${range}, such as 30s or 5m`);
+      return refuse(`a time from ${min} to ${max} milliseconds, such as 30s or 5m`);
     }
     case 'flag':
       if (['', 'true', '1'].includes(text.toLowerCase())) return true;

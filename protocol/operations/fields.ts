@@ -7,7 +7,7 @@
  * |---|---|---|
  * | `text` | string | the text |
  * | `integer` | number | digits |
- * | `time` | number of milliseconds | digits, with a unit or without |
+ * | `time` | number of milliseconds | digits with a unit; in HTTP, also without |
  * | `flag` | boolean | the option by itself |
  * | `value` | the stored msgpack, never decoded | text, or bytes |
  * | `values` | a msgpack array of such values | several words |
@@ -37,8 +37,8 @@ export interface FieldDetails {
   readonly word?: string | undefined;
   /** Its name in HTTP requests, if that is another. */
   readonly json?: string | undefined;
-  /** What a time without a unit means on a command line. Default: milliseconds. */
-  readonly unit?: 's' | undefined;
+  /** It narrows an operation to some items. A command that changes data needs such a field, or `--all`. */
+  readonly narrows?: boolean | undefined;
   /** A delay that callers compute: a fraction is rounded up, and a negative one counts as 0. */
   readonly isRounded?: boolean | undefined;
   /** A number of milliseconds since 1970, which callers may also write in ISO 8601. */

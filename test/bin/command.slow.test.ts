@@ -312,14 +312,14 @@ t.test('errors for wrong addresses in the environment name the variable', async 
 });
 
 t.test('without a node, commands end with an error', async (t) => {
-  const result = await host.run(['pop', 'a', '--addr', '127.0.0.1:1', '--timeout', '300']);
+  const result = await host.run(['pop', 'a', '--addr', '127.0.0.1:1', '--timeout', '300ms']);
   t.equal(result.code, 3);
   t.equal(
     result.stderr.replace(/"\S.* local up"/, '"cordwood local up"'),
     'cordwood: CONNECTION_LOST no node could be reached: 127.0.0.1:1 (ECONNREFUSED); start a cluster with ' +
       '"cordwood local up", or name a running node with --addr (not_applied)\n',
   );
-  t.match(await host.run(['members', '--addr', '127.0.0.1:1', '--timeout', '300']), {
+  t.match(await host.run(['members', '--addr', '127.0.0.1:1', '--timeout', '300ms']), {
     code: 3,
     stderr: /no node answers: 127\.0\.0\.1:1 \(ECONNREFUSED\)/,
   });
@@ -331,7 +331,7 @@ t.test('each outcome has its own exit status', async (t) => {
   t.teardown(() => other.close());
   silent.leader = { id: 1, address: other.address };
   const push = (value: string, timeoutMs: number): ReturnType<typeof host.run> =>
-    host.run(['push', 'a', value, '--addr', other.address, '--timeout', String(timeoutMs)]);
+    host.run(['push', 'a', value, '--addr', other.address, '--timeout', `${timeoutMs}ms`]);
   silent.setLeader(null);
   t.match(await push('1', 400), { code: 3, stderr: /\(not_applied\)\n$/ });
   silent.setLeader({ id: 1, address: other.address });
@@ -376,7 +376,7 @@ t.test('a server that is not a node and never finishes its answer is given up', 
   });
   await new Promise<void>((resolve) => endless.listen(0, '127.0.0.1', resolve));
   const addr = `127.0.0.1:${(endless.address() as AddressInfo).port}`;
-  t.match(await cordwood('status', '--addr', addr, '--timeout', '200'), {
+  t.match(await cordwood('status', '--addr', addr, '--timeout', '200ms'), {
     code: 3,
     stdout: /does not answer/,
     stderr: /no node knows a leader/,

@@ -154,7 +154,7 @@ async function outcomeOf(run: Runner, script: string[][]): Promise<{ replies: st
 }
 
 const KNOWN_RACES = [
-  'map clear a',
+  'map clear a --all',
   'map put a a kept',
   'transaction [{"op":"maps.put","name":"b","key":"a","value":"first"}] --idempotency-key once',
   'map put b a second',

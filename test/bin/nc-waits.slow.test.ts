@@ -100,7 +100,7 @@ t.test('a write that answers a reply feeds the remaining wait, but does not over
     ] as const) {
       const nc = await startNc();
       await other.stack('turn').pushMany(values);
-      nc.send('pop turn --wait 20', `pop turn --wait ${wait}`);
+      nc.send('pop turn --wait 20s', `pop turn --wait ${wait}s`);
       await once(nc.output, 'data');
       nc.send(write);
       t.strictSame((await nc.end()).slice(0, 2), ['y', expected], `${values.join()}: ${wait}, ${write}`);

@@ -27,7 +27,9 @@ t.test('cordwood reload prints the result for each kind of file', async (t) => {
   });
   t.teardown(() => server.close());
   const reload = (secret: string, ...more: string[]): ReturnType<CommandHost['run']> =>
-    host.run(['reload', '--addr', server.address, '--timeout', '60000', ...more], { CORDWOOD_TOKEN: secret });
+    host.run(['reload', '--addr', server.address, '--timeout', '60000ms', ...more], {
+      CORDWOOD_TOKEN: secret,
+    });
 
   const timesIn = async (): Promise<number[]> => {
     const { code, stdout } = await reload(token);

@@ -61,7 +61,7 @@ t.test('every command connects with --ca and --token-file', async (t) => {
     [['explain'], new RegExp(`^${address} `)],
     [['member', 'promote', '1', '--dry-run'], /nothing to do/],
     [['backup', path.join(directory, 'backup')], /every checksum is correct/],
-    ['bench --quiet --duration 0.1 -c 2 --connections 2 --timeout 60s'.split(' '), /none lost/],
+    ['bench --quiet --duration 0.1s -c 2 --connections 2 --timeout 60s'.split(' '), /none lost/],
   ];
   for (const [args, output] of commands) {
     const { code, stdout, stderr } = await host.run([...args, ...options]);
@@ -127,7 +127,7 @@ t.test('errors name the next step in one line', async (t) => {
     ['--ca and http://', ['--addr', `http://${plain}`, '--ca', ca], /use https/],
   ];
   for (const [name, args, message] of cases) {
-    const { code, stderr } = await host.run(['push', 'jobs', 'x', '--timeout', '3000', ...args]);
+    const { code, stderr } = await host.run(['push', 'jobs', 'x', '--timeout', '3000ms', ...args]);
     t.match(stderr, message, name);
     t.equal(stderr.split('\n').length, 2, `${name}: one line`);
     t.not(code, 0, name);

@@ -33,7 +33,7 @@ interface Command {
 }
 
 function start(t: Test, args: readonly string[], input = ''): Command {
-  const child = spawn(process.execPath, [PROGRAM, ...args, '--addr', server.address, '--timeout', '60000']);
+  const child = spawn(process.execPath, [PROGRAM, ...args, '--addr', server.address, '--timeout', '60000ms']);
   t.teardown(() => child.kill('SIGKILL'));
   child.stdin.on('error', () => undefined);
   child.stdin.write(input);
@@ -51,12 +51,12 @@ async function fill(name: string): Promise<void> {
 /** Every way to take something that has the name of the way. */
 const ways: readonly (readonly [args: string[], input?: string])[] = [
   [['pop', 'way-0']],
-  [['pop', 'way-1', '--wait', '60']],
+  [['pop', 'way-1', '--wait', '60s']],
   [['pop', 'way-2', '--count', '5']],
   [['queue', 'take', 'way-3']],
-  [['queue', 'take', 'way-4', '--wait', '60']],
+  [['queue', 'take', 'way-4', '--wait', '60s']],
   [['nc'], 'pop way-5\n'],
-  [['nc'], 'pop way-6 --wait 60\n'],
+  [['nc'], 'pop way-6 --wait 60s\n'],
   [['nc'], 'take way-7\n'],
 ];
 
@@ -201,7 +201,7 @@ t.test('Ctrl-C at the prompt of nc ends a line that waits', async (t) => {
   const output = new PassThrough();
   const before = holding.real.metrics().takers;
   const done = converse(client, input, output, { timeout: 60_000, window: 16 }, true);
-  input.write('pop prompt --wait 60\r');
+  input.write('pop prompt --wait 60s\r');
   await until('it to wait', () => holding.real.metrics().takers === before + 1);
   input.write('\u0003');
   input.write('quit\r');
@@ -211,10 +211,10 @@ t.test('Ctrl-C at the prompt of nc ends a line that waits', async (t) => {
 
 for (const line of [
   'pop NAME',
-  'pop NAME --wait 60',
+  'pop NAME --wait 60s',
   'pop NAME --count 5',
   'take NAME',
-  'take NAME --wait 60',
+  'take NAME --wait 60s',
 ])
   t.test(`Ctrl-C at the prompt of nc does not lose what "${line}" has taken`, async (t) => {
     const name = line.replace(/\W/g, '');

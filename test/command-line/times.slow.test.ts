@@ -2,10 +2,9 @@
 import t from '../support/tap.ts';
 import { time } from '../../lib/command-line/numbers.ts';
 
-t.test('a time may name its unit, and means what it did without one', async (t) => {
+t.test('a time names its unit', async (t) => {
   const ms = time('--lease', { min: 1, max: 86_400_000 });
   const cases: [string, number][] = [
-    ['2500', 2500],
     ['500ms', 500],
     ['30s', 30_000],
     ['1.5s', 1500],
@@ -16,21 +15,21 @@ t.test('a time may name its unit, and means what it did without one', async (t) 
   ];
   for (const [text, value] of cases) t.equal(ms(text), value, text);
   const seconds = time('--wait', { min: 0.001, max: 86_400, unit: 's' });
-  t.strictSame(['30', '30s', '2m', '500ms'].map(seconds), [30, 30, 120, 0.5]);
+  t.strictSame(['30s', '2m', '500ms'].map(seconds), [30, 120, 0.5]);
 });
 
 t.test('anything else is refused by the name of the option', async (t) => {
   const ms = time('--lease', { min: 1, max: 60_000 });
-  for (const text of ['', '0', '2m', '-5', '1.5', '5x', 's', '30sec', '1e3'])
+  for (const text of ['', '0', '2m', '-5', '1.5ms', '5x', 's', '30sec', '1e3'])
     t.throws(() => ms(text), {
       name: 'UsageError',
       message: `--lease must be a time from 1 to 60000 milliseconds, such as 30s or 5m, not "${text}"`,
     });
 });
 
-t.test('a short time without a unit may have been meant in seconds', async (t) => {
-  const said: string[] = [];
-  const wait = time('--wait', { min: 0, max: 60_000, warn: (text) => said.push(text) });
-  t.strictSame(['60', '0', '60ms', '1000', '60s'].map(wait), [60, 0, 60, 1000, 60_000]);
-  t.strictSame(said, ['--wait 60 is 60 milliseconds; for seconds write 60s']);
+t.test('a number needs a unit, unless it is 0 or the option names one', async (t) => {
+  const range = { min: 0, max: 86_400_000 };
+  for (const text of ['3600', '0.5', '60\r'])
+    t.throws(() => time('--ttl', range)(text), { name: 'UsageError', message: /^--ttl needs a unit: write/ });
+  t.strictSame([time('--wait', range)('0'), time('--heartbeat-ms', range)('50')], [0, 50]);
 });

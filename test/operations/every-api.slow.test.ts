@@ -98,7 +98,8 @@ const APIS: Readonly<Record<string, Api>> = {
   resp: async (operation, given) => {
     const words = wordsOf(syntaxOf(COMMANDS, operation), given);
     if (words === null) return null;
-    const reply = await resp.say(encode(...words));
+    const group = ['move', 'rename', 'exists'].includes(words[0]!) ? ['stack'] : [];
+    const reply = await resp.say(encode(...group, ...words));
     // Redis clients expect nil for what is missing or empty, so only the state and the errors can be compared.
     return /^-(?:ERR )?([A-Z_]{4,}) /.exec(reply)?.[1] ?? (reply.startsWith('-') ? reply : NO_ERROR);
   },
@@ -264,7 +265,7 @@ t.test('JSON without a content type is read alike, and a file is stored as it is
 
 t.test('small things that single APIs got wrong', async (t) => {
   t.match(await command(['push', 'dashes', '-x']), { code: 2, stderr: /put -- before/ });
-  t.match(await command(['pop', 'dashes', '--wait', '0.005']), { code: 1, stderr: /EMPTY/ });
+  t.match(await command(['pop', 'dashes', '--wait', '0.005s']), { code: 1, stderr: /EMPTY/ });
   t.match(await nc('lock door me\nlock door you'), { code: 0, replies: /ERR CONFLICT/ });
   t.match(await nc('lock door you', false, true), { code: 1 }, 'nc --strict fails if another holds the lock');
   t.strictSame(

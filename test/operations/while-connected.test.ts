@@ -29,7 +29,7 @@ t.test('what is taken while its caller leaves is delivered or goes back, over HT
   for (const { words, path, add, take } of KINDS)
     for (const request of [
       `POST /v1/${path}?waitMs=30000 HTTP/1.1\r\nhost: localhost\r\n\r\n`,
-      `${words} --wait 30\r\n`,
+      `${words} --wait 30s\r\n`,
     ])
       for (const turns of [0, 1, 2, 3, 4, 6, 10, 100]) {
         await add();

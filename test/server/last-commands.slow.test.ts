@@ -83,9 +83,9 @@ for (const stopped of ['server', 'node'] as const) {
     const id = await Client.local(served.node).queue('q').push(1, { keepResultMs: 60_000 });
     const clients = [
       'BLPOP empty 0',
-      'queue take empty --wait 60',
-      'locks acquire l --wait 60',
-      `queue result q ${id} --wait 60`,
+      'queue take empty --wait 60s',
+      'locks acquire l --wait 60s',
+      `queue result q ${id} --wait 60s`,
     ].map((blocking) => {
       const client = new RespClient(served.port);
       const commands = ['PING', blocking, 'PING', 'LPUSH behind 1'];

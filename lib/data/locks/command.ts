@@ -15,7 +15,7 @@ import {
   type ClusterOptions,
 } from '../../command-line/cluster-options.ts';
 import { NegativeAnswer, UsageError } from '../../command-line/exit-codes.ts';
-import { integer, time, toStderr } from '../../command-line/numbers.ts';
+import { integer, time } from '../../command-line/numbers.ts';
 import { runCommand } from '../../command-line/operation-commands.ts';
 import { printError, printLine } from '../../command-line/print.ts';
 import { hasNotStarted, signalProgram, startProgram } from '../../command-line/child-program.ts';
@@ -43,18 +43,18 @@ export function register(program: Command): void {
     .argument('[name]', 'name of the lock')
     .argument('[program...]', 'the program and its arguments, after --')
     .option(
-      '--wait <ms>',
+      '--wait <time>',
       'how long to wait, such as 30s; exit status 1 after that',
-      time('--wait', { min: 0, max: LONGEST_WAIT_MS, warn: toStderr }),
+      time('--wait', { min: 0, max: LONGEST_WAIT_MS }),
     )
     .option(
-      '--ttl <ms>',
+      '--ttl <time>',
       'lease duration: after this time without a renewal, another client can acquire the lock',
-      time('--ttl', { min: 100, max: MAX_LEASE_MS, warn: toStderr }),
+      time('--ttl', { min: 100, max: MAX_LEASE_MS }),
       DEFAULT_LEASE_MS,
     )
     .option(
-      '--delay <ms>',
+      '--delay <time>',
       "how long the lock stays unavailable after this process's lease expires",
       time('--delay', { min: 0, max: MAX_LOCK_DELAY_MS }),
     )

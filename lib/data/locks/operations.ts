@@ -113,7 +113,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
         name,
         optional(owner),
         optional(ttlMs, DEFAULT_LEASE_MS),
-        optional(time('waitMs', { max: 86_400_000, unit: 's', help: 'how long to wait for the lock' })),
+        optional(time('waitMs', { max: 86_400_000, help: 'how long to wait for the lock' })),
         ...terms,
       ],
       answers: claim,

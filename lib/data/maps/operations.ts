@@ -113,6 +113,7 @@ const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
 const cleared = {
   ...prefix,
   min: 1,
+  narrows: true,
   help: 'delete only keys with this prefix',
   ifNull: 'must be a string; leave it out to delete all keys',
 };

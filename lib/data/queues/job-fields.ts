@@ -81,7 +81,7 @@ const jitterPercent = optional(
   }),
 );
 export const waitMs: Field = optional(
-  time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for a job' }),
+  time('waitMs', { max: MAX_ADMIN_WAIT_MS, help: 'how long to wait for a job' }),
 );
 export const waitForEnd: Field = {
   ...waitMs,

@@ -41,13 +41,15 @@ const REASON = [
   integer('lastId'),
 ];
 
-const ofGroup = optional({ ...group, help: 'only jobs of this group' });
+const ofId = optional({ ...id, narrows: true });
+const ofGroup = optional({ ...group, narrows: true, help: 'only jobs of this group' });
 /** What narrows a command or a query to some jobs. */
 const FILTER: readonly Field[] = [
   ofGroup,
   optional(
     text('reason', {
       max: MAX_REASON_BYTES,
+      narrows: true,
       help: 'only jobs whose last failure has this text in its reason',
     }),
   ),
@@ -56,13 +58,16 @@ const FILTER: readonly Field[] = [
       min: 0,
       names: 'none',
       max: MAX_REASON_BYTES,
+      narrows: true,
       help: 'only jobs whose failure reason matches this pattern from `queue reasons`',
     }),
   ),
 ];
 /** A step looks at a limited number of jobs from this id on, and answers where the next one begins. */
 const from = optional(integer('from'));
-const onlyRetries = optional(flag('onlyRetries', { help: 'only jobs that are waiting for a retry' }));
+const onlyRetries = optional(
+  flag('onlyRetries', { narrows: true, help: 'only jobs that are waiting for a retry' }),
+);
 const sinceAttempts = (field: Field): Field => ({ ...field, since: QueueLevel.attempts });
 const DISCARD = [name, optional(id), limit, ...[from, ...FILTER].map(sinceAttempts)];
 const RETRY = [...DISCARD, ...[optional(flag('ofDelayed')), onlyRetries].map(sinceAttempts)];
@@ -157,7 +162,7 @@ export const onCallOperations: Readonly<
       'Retries permanently failed jobs: one job, those that match a group or reason, or all of them. Prints ' +
       'the number of jobs retried. A job that a debounced push has superseded is removed instead.',
     makesRoom: true,
-    takes: [name, optional(id), ...FILTER],
+    takes: [name, ofId, ...FILTER],
     answers: integer('retried'),
     run: moveMatching('retryStep', forAllFailed),
     http: 'POST /v1/queues/:name/failed/retry',
@@ -169,7 +174,7 @@ export const onCallOperations: Readonly<
     op: QueueOp.retry,
     summary: 'retry or promote one batch of jobs; used internally by `retry` and `promote`',
   }),
-  promote: write([name, optional(id), ...FILTER, onlyRetries], {
+  promote: write([name, ofId, ...FILTER, onlyRetries], {
     summary: 'run delayed jobs now',
     help:
       'Makes delayed jobs available immediately: one job, those that match a group or ' +
@@ -187,10 +192,10 @@ export const onCallOperations: Readonly<
   discard: write(DISCARD, {
     summary: 'remove jobs',
     help:
-      'Removes one failed, waiting or delayed job. Without an ID, removes all failed jobs, or ' +
-      'those that match a group or reason. Prints the number of jobs removed.',
+      'Removes one failed, waiting or delayed job, the failed jobs that match a group or reason, ' +
+      'or all failed jobs. Prints the number of jobs removed.',
     makesRoom: true,
-    takes: [name, optional(id), ...FILTER],
+    takes: [name, ofId, ...FILTER],
     answers: integer('discarded'),
     run: moveMatching('discardStep', forAllFailed),
     http: ['DELETE /v1/queues/:name/jobs/:id', 'DELETE /v1/queues/:name/failed'],

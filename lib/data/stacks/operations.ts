@@ -86,7 +86,6 @@ const count = integer('count', {
 });
 const waitMs = time('waitMs', {
   max: MAX_ADMIN_WAIT_MS,
-  unit: 's',
   help: 'how long to wait for a value; waiting clients are woken in order, but a pop or move without a wait can overtake them',
 });
 /** For the commands of Redis, where a list ends with its last value. */

@@ -203,9 +203,7 @@ export const Workflows: Operations<
       [
         name,
         id,
-        optional(
-          time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for the run to end' }),
-        ),
+        optional(time('waitMs', { max: MAX_ADMIN_WAIT_MS, help: 'how long to wait for the run to end' })),
       ],
       {
         summary: 'print the result of a run',

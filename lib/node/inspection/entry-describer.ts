@@ -129,7 +129,7 @@ export class EntryDescriber {
       if (isOption && field.type === 'flag' && value[0] === TRUE) continue;
       if (isSecret || field.isSecret === true || isSecretName(field.name)) words.push(REDACTED);
       else if (field.names === 'requests' && !isStep) words.push(this.#describeSteps(value));
-      else words.push(previewValue(value));
+      else words.push(previewValue(value) + (field.type === 'time' ? 'ms' : ''));
       isSecret ||= field.type === 'text' && isSecretName(textOf(value));
     }
     return words.join(' ');

@@ -45,7 +45,7 @@ const CONNECTION = ['--addr', cluster.addresses.join(','), '--namespace', 'shop'
 const BENCH = 'bench --warm-up 0 --concurrency 4 --timeout 60s'.split(' ');
 const ENDLESS = [...BENCH, '--duration', '1h', '--rate', '50'];
 const bench = (flags: string, env = {}) =>
-  host.run([...BENCH, ...CONNECTION, '--duration', '0.1', ...flags.split(' ')], env);
+  host.run([...BENCH, ...CONNECTION, '--duration', '0.1s', ...flags.split(' ')], env);
 
 async function storedNames(): Promise<string[]> {
   const names: string[] = [];
@@ -162,7 +162,7 @@ t.test('--local leaves no process and no directory', async (t) => {
 t.test("the README's command runs with the conditions of the speed table's first row", async (t) => {
   const [, command] = /npx cordwood (bench --local [^`\n]+)/.exec(readDocument('README.md'))!;
   // The last value of an option counts, but the README's own durations are still parsed.
-  const args = `${command} --warm-up 0 --duration 0.1 --timeout 60s --json`.split(' ');
+  const args = `${command} --warm-up 0 --duration 0.1s --timeout 60s --json`.split(' ');
   const { code, stdout, stderr } = await run(args, { env: { TMPDIR: testDir(t) } });
   t.equal(code, 0, 'the command succeeds', { stderr });
   t.has(JSON.parse(stdout), {

@@ -47,7 +47,7 @@ t.test('the program gets signals, and ends if the lock is lost', async (t) => {
   const script =
     'process.on("SIGTERM", () => process.exit(9)); console.log("up"); setInterval(() => {}, 1000)';
   const begin = async (name: string): Promise<ReturnType<typeof spawn>> => {
-    const child = spawn(node_, [PROGRAM, 'lock', name, '--ttl', '6000', '--', node_, '-e', script], {
+    const child = spawn(node_, [PROGRAM, 'lock', name, '--ttl', '6000ms', '--', node_, '-e', script], {
       env: { ...process.env, ...env },
     });
     t.teardown(() => child.kill('SIGKILL'));

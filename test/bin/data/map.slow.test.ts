@@ -45,7 +45,7 @@ t.test('maps can be used from the shell', async (t) => {
   await check(t, ['get', 'config', 'size'], 1, /^$/, /NOT_FOUND the map "config" has no key "size"/);
   await check(
     t,
-    ['put', 'config', 'size\n', '--json-value', '{"x":[1,2]}', '--ttl', '3600000'],
+    ['put', 'config', 'size\n', '--json-value', '{"x":[1,2]}', '--ttl', '3600000ms'],
     0,
     /^\d+\n$/,
   );

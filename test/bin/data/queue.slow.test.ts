@@ -31,11 +31,11 @@ async function check(t: Test, args: string, code: number, stdout: RegExp, stderr
 t.test('jobs can be used from the shell', async (t) => {
   await check(t, 'take mail', 1, /^$/, /EMPTY no job waits in the queue "mail"/);
   // So long that nothing ends meanwhile.
-  await check(t, 'set mail --lease 3600000 --backoff 600000', 0, /^set\n$/);
+  await check(t, 'set mail --lease 3600000ms --backoff 600000ms', 0, /^set\n$/);
   await check(t, 'push mail one two', 0, /^1\n2\n$/);
-  await check(t, 'push mail x --delay 3600000 --unique k', 0, /^3\n$/);
+  await check(t, 'push mail x --delay 3600000ms --unique k', 0, /^3\n$/);
   await check(t, 'push mail y --unique k --json', 0, /^\{"id":3\}\n$/);
-  const taken = await check(t, 'take mail --lease 500000', 0, /^1\t\d+\t1\tone\n$/);
+  const taken = await check(t, 'take mail --lease 500000ms', 0, /^1\t\d+\t1\tone\n$/);
   const [id, token] = taken.split('\t');
   await check(t, `extend mail ${id} ${token}`, 0, /^yours for 500000 ms\n$/);
   await check(t, `fail mail ${id} ${token} --reason 'no answer'`, 0, /^again in 600000 ms\n$/);
@@ -53,7 +53,12 @@ t.test('jobs can be used from the shell', async (t) => {
     0,
     /^waiting\t0\ndelayed\t2\ntaken\t1\nfailed\t0\nleaseMs\t3600000\nmaxTries\t5\n/,
   );
-  await check(t, 'discard mail --idempotency-key k', 0, /^0\n$/);
+  for (const verb of ['discard', 'retry', 'promote']) {
+    await check(t, `${verb} mail`, 2, /^$/, /nothing is selected: specify the id, --group, .* or --all/);
+    await check(t, `${verb} mail 3 --all`, 2, /^$/, /--all cannot be used together with the id/);
+  }
+  await check(t, 'push mail x --delay 60', 2, /^$/, /--delay needs a unit/);
+  await check(t, 'discard mail --all --idempotency-key k', 0, /^0\n$/);
   await check(t, 'discard mail 3', 0, /^1\n$/);
   await check(t, 'set mail --max-tries 1', 0, /^set\n$/);
   await check(t, 'set mail', 2, /^$/, /at least one setting/);
@@ -78,7 +83,7 @@ t.test('work runs a program for each job', async (t) => {
   t.equal(worked.code, 0, worked.stderr);
   t.strictSame(worked.stdout.split('\n').sort(), ['', 'bad 1 ', 'bad 2 ', 'good 1 ']);
   await check(t, 'failed run', 0, /^\d+\t2\tit is bad\tbad\n$/);
-  await check(t, 'retry run', 0, /^1\n$/);
+  await check(t, 'retry run --all', 0, /^1\n$/);
   const missing = await run(['queue', 'work', 'run', '--', './no-such-program'], { env });
   t.equal(missing.code, 2);
   t.match(missing.stderr, /^cordwood: .\/no-such-program: there is no such program\n$/);
@@ -122,12 +127,12 @@ t.test('options, groups, progress, results and cancelling have commands', async 
     await check(t, 'push more high --group a --keep-result 1h --time-limit 2h', 0, /^\d+\n$/)
   ).trim();
   const token = (await check(t, 'take more --lease 1h', 0, /\thigh\n$/)).split('\t')[1]!;
-  await check(t, 'take more --wait 0.05', 1, /^$/, /EMPTY/);
+  await check(t, 'take more --wait 0.05s', 1, /^$/, /EMPTY/);
   await check(t, 'groups more', 0, /^1\t1\ta\n0\t0\tb\n$/);
   await check(t, 'jobs more', 0, /^\d+\t0\tlow\n$/);
   await check(t, `progress more ${id} ${token} 50 --json-value`, 0, /^reported\n$/);
   await check(t, `job more ${id} --json`, 0, /"state":"taken".*"group":"a".*"progress":50,"value":"high"/);
-  await check(t, `result more ${id} --wait 0.05`, 1, /^$/, /EMPTY job \d+ is not done yet/);
+  await check(t, `result more ${id} --wait 0.05s`, 1, /^$/, /EMPTY job \d+ is not done yet/);
   await check(t, `ack more ${id} ${token} fine`, 0, /^done\n$/);
   await check(t, `result more ${id}`, 0, /^fine\n$/);
   await check(t, 'cancel more low', 0, /^\d+\n$/);
@@ -139,7 +144,7 @@ t.test('options, groups, progress, results and cancelling have commands', async 
   const working = run(['queue', 'work', 'print', '--until-empty', '--', process.execPath, '-e', script], {
     env,
   });
-  await check(t, `result print ${asked} --wait 60`, 0, /^g 42\n$/);
+  await check(t, `result print ${asked} --wait 60s`, 0, /^g 42\n$/);
   t.match(await working, { code: 0, stdout: /^$/ });
 });
 

@@ -18,7 +18,7 @@ t.test('a backup that stalls says so, and does not ask the busy node again', asy
   });
   await once(server, 'listening');
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const { stderr } = await host.run(['backup', `${testDir(t)}/b`, '--addr', address, '--timeout', '1000']);
+  const { stderr } = await host.run(['backup', `${testDir(t)}/b`, '--addr', address, '--timeout', '1000ms']);
   t.match(stderr, /the backup has stalled.*--timeout/);
   t.equal(requests, 1);
 });

@@ -118,7 +118,7 @@ export class QuorumOperator {
 
   #run(args: readonly string[]): Promise<Finished> {
     const addr = this.#cluster.addresses.join(',');
-    return cordwood(['member', ...args, '--timeout', `${CHANGE_MS}`, '--addr', addr]);
+    return cordwood(['member', ...args, '--timeout', `${CHANGE_MS}ms`, '--addr', addr]);
   }
 
   async #insist(args: readonly string[]): Promise<void> {

@@ -120,7 +120,7 @@ export const all: unknown[] = [Client, RaftNode, startServer, Alone, PROTOCOL_VE
       () => `the node to be up: ${node.stderr()}`,
       () => node.stderr().includes('node is up'),
     );
-    const at = ['--addr', `127.0.0.1:${port}`, '--timeout', String(PATIENCE_MS)];
+    const at = ['--addr', `127.0.0.1:${port}`, '--timeout', `${PATIENCE_MS}ms`];
     if (round === 'first') t.equal(run(command, ['push', 'jobs', 'a', 'b', ...at], project).code, 0);
     t.equal(run(command, ['pop', 'jobs', ...at], project).out, round === 'first' ? 'b\n' : 'a\n');
     for (const file of ['', 'main.js', 'style.css'])

@@ -37,7 +37,7 @@ t.test('moves and pops of every interface wait in one line', async (t) => {
     () => redis.say('BLMOVE line second LEFT LEFT 0'),
     () => stack.pop(LONG),
     () => overHttp('line', { to: 'third', waitMs: 50_000 }).then((reply) => reply.text),
-    () => host.run(['move', 'line', 'fourth', '--wait', '60'], { CORDWOOD_ADDR: server.address }),
+    () => host.run(['move', 'line', 'fourth', '--wait', '60s'], { CORDWOOD_ADDR: server.address }),
     () => stack.move('first', LONG),
   ];
   const pending: Promise<unknown>[] = [];
@@ -106,7 +106,7 @@ t.test('a move that is repeated with its key gets its first result', async (t) =
 t.test('a move waits in a pipe, and the next line may supply its value', async (t) => {
   const [input, output] = [new PassThrough(), new PassThrough()];
   const done = converse(client, input, output, { timeout: 5000, window: 16 }, false);
-  input.write('move piped mine --wait 600\n');
+  input.write('move piped mine --wait 600s\n');
   await waiting(1);
   input.end('push piped 7\n');
   t.equal(await done, 0);

@@ -90,12 +90,12 @@ t.test('a pop that waited in vain takes nothing when it is repeated with its key
 
 t.test('a pop waits in the shell', async (t) => {
   const env = { CORDWOOD_ADDR: server.address };
-  const popped = host.run(['pop', 'jobs', '--wait', '30'], env);
+  const popped = host.run(['pop', 'jobs', '--wait', '30s'], env);
   await waiting(1);
   await client.stack('jobs').push('for the shell');
   t.match(await popped, { code: 0, stdout: 'for the shell\n' });
-  t.match(await host.run(['pop', 'jobs', '--wait', '1'], env), { code: 1, stderr: /EMPTY/ });
-  t.match(await host.run(['pop', 'jobs', '--wait', '1', '--count', '2'], env), {
+  t.match(await host.run(['pop', 'jobs', '--wait', '1s'], env), { code: 1, stderr: /EMPTY/ });
+  t.match(await host.run(['pop', 'jobs', '--wait', '1s', '--count', '2'], env), {
     code: 2,
     stderr: /--count/,
   });
@@ -120,7 +120,7 @@ t.test('a wait at the end of a slowly read chunk of a file delays the next line'
 t.test('a pop waits in a pipe', async (t) => {
   const [input, output] = [new PassThrough(), new PassThrough()];
   const done = converse(client, input, output, { timeout: 5000, window: 16 }, false);
-  input.write('pop jobs --wait 30\n');
+  input.write('pop jobs --wait 30s\n');
   await waiting(1);
   // Lines behind it do not wait.
   input.end('push jobs 1\npop jobs --wait\npop jobs --wait x\n');

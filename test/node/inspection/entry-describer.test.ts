@@ -40,7 +40,7 @@ const line = (command: unknown, describer = builtIn): string =>
 
 t.test('commands are decoded from their declarations', async (t) => {
   t.equal(line([2, '1', '10']), 'push 1 10');
-  t.equal(line([20, 'm', 'k', { a: [1, null] }, null, 500]), 'map put m k {a: [1, null]} --ttl 500');
+  t.equal(line([20, 'm', 'k', { a: [1, null] }, null, 500]), 'map put m k {a: [1, null]} --ttl 500ms');
   t.equal(line([400, 'shop', [60, 'hits', 2]]), '[shop] counter add hits 2');
   t.equal(
     line([

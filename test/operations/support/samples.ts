@@ -135,10 +135,14 @@ export function wordsOf(syntax: Syntax | undefined, given: Given): string[] | nu
     return null;
   const options = [...syntax.options].filter(([, { name }]) => name in given);
   if (syntax.api === 'line' && options.length > 0) return null;
+  const needsAll =
+    syntax.options.has('--all') &&
+    !syntax.operation.takes.some(({ name, narrows }) => narrows && name in given);
   const shown = ({ name, type }: Field): string => `${given[name]}${type === 'time' ? 'ms' : ''}`;
   return [
     ...syntax.words,
     ...args.map(({ field }) => shown(field)),
     ...options.flatMap(([flag, field]) => (field.type === 'flag' ? [flag] : [flag, shown(field)])),
+    ...(needsAll ? ['--all'] : []),
   ];
 }

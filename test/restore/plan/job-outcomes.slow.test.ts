@@ -100,7 +100,7 @@ await t.test('a failure that a stale backup records is kept', async (t) => {
   await deletions('stale');
   cpSync(url, `${url}-stale`, { recursive: true });
   await queue.discard();
-  await cordwood('restore', `${url}-stale`, '--to', to, '--namespace', 'stale', '--timeout', '2000');
+  await cordwood('restore', `${url}-stale`, '--to', to, '--namespace', 'stale', '--timeout', '2000ms');
   t.match(await queue.status(), { failed: 1, waiting: 0 });
 });
 

@@ -431,7 +431,7 @@ await t.test('an undo that has not seen all pieces can be completed', async (t) 
   cpSync(url, `${url}-stale`, { recursive: true });
   t.match(await undo(entry!), { outcome: 'partly' });
   while (after !== null) after = await piece(after);
-  t.match(await cordwood('undo', `${url}-stale`, entry!, '--yes', '--timeout', '2000'), {
+  t.match(await cordwood('undo', `${url}-stale`, entry!, '--yes', '--timeout', '2000ms'), {
     stderr: /Nothing was changed.*--accept-stale/,
   });
   t.match(await undo(entry!), { outcome: /^undone$/ });

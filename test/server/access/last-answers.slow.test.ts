@@ -44,9 +44,9 @@ const withClient: readonly Take[] = [
 ];
 const withNc: readonly Take[] = [
   async ({ name, server, token }, waitMs) => {
-    const input = `pop ${name}${waitMs === undefined ? '' : ` --wait ${waitMs / 1000}`}\n`;
+    const input = `pop ${name}${waitMs === undefined ? '' : ` --wait ${waitMs}ms`}\n`;
     const env = { CORDWOOD_TOKEN: token };
-    const { stdout } = await run(['nc', '--json', '--timeout', '60000', server.address], { input, env });
+    const { stdout } = await run(['nc', '--json', '--timeout', '60000ms', server.address], { input, env });
     const reply = JSON.parse(stdout) as { readonly value?: unknown; readonly error?: unknown };
     return reply.error ?? reply.value;
   },

@@ -76,10 +76,13 @@ t.test('nc, backup and import do not time out while earlier commands use the lin
     const { code, stderr } = await cordwood(args, input);
     t.equal(code, 0, `${args[0]} ${stderr}`);
   };
-  await succeed(['nc', first.address, '--timeout=5000'], values.map((value) => `push s ${value}\n`).join(''));
-  await succeed(['backup', backup, `--addr=${first.address}`, '--timeout=5000']);
+  await succeed(
+    ['nc', first.address, '--timeout=5000ms'],
+    values.map((value) => `push s ${value}\n`).join(''),
+  );
+  await succeed(['backup', backup, `--addr=${first.address}`, '--timeout=5000ms']);
   await succeed(['export', lines, `--from=${backup}`]);
-  await succeed(['import', lines, `--addr=${second.address}`, '--timeout=5000']);
+  await succeed(['import', lines, `--addr=${second.address}`, '--timeout=5000ms']);
   for (const { bytes } of [first.up, first.down, second.up])
     t.ok(bytes > 1_500_000 && bytes < 2_100_000, `${bytes} bytes`);
   await using client = Client.local(target.node);

@@ -67,6 +67,18 @@ t.test('after a refused SELECT, a connection serves no data until a valid one', 
   t.match(await client.say('SELECT 2', 'SELECT other', 'LLEN zero'), /\+OK :0$/);
 });
 
+t.test('a missing unit or selector is refused', async (t) => {
+  const client = open(t);
+  await client.say('map put chosen a 1', 'map put chosen b 2');
+  t.match(await client.say('map put chosen a 3 --ttl 3600'), /^-MALFORMED --ttl needs a unit/);
+  t.match(await client.say('map clear chosen'), /^-MALFORMED .* specify the prefix or --all/);
+  t.match(await client.say(encode('map', 'clear', 'chosen', '')), /^-/);
+  t.equal(
+    await client.say('map get chosen a', 'map clear chosen a', 'map clear chosen --all'),
+    '$1 1 *2 $7 deleted :1 *2 $7 deleted :1',
+  );
+});
+
 t.test('a move with an idempotency key moves one value, however often it is sent', async (t) => {
   const client = open(t);
   await client.say('LPUSH from a b c');
@@ -194,7 +206,7 @@ t.test('nothing of a transaction runs', async (t) => {
 });
 
 t.test('a waiting pop gets the next value, and loses none with its connection', async (t) => {
-  const [ended, reset] = [await waiting(t, 'BLPOP w 0'), await waiting(t, 'pop w --wait 60')];
+  const [ended, reset] = [await waiting(t, 'BLPOP w 0'), await waiting(t, 'pop w --wait 60s')];
   const stays = await waiting(t, 'BLPOP w 0');
   ended.socket.end();
   reset.socket.resetAndDestroy();
