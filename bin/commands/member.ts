@@ -114,11 +114,11 @@ function registerMember(program: Command): void {
       .summary('replace the voters, or set quorums')
       .description(
         'Replaces the list of members in one change, or sets the write quorum. ' +
-          'With --voters, members that are not listed are removed permanently.',
+          'With --voters, voters that are not listed are removed permanently; with --learners, so are learners.',
       )
       .argument('[id=host:port...]', 'addresses of nodes that are not yet members, or that have moved')
       .option('--voters <ids>', 'IDs of the voters: 1,2,4', ids)
-      .option('--learners <ids>', 'IDs of the learners', ids)
+      .option('--learners <ids>', 'IDs of the learners (default: the present learners stay)', ids)
       .option(
         '--copies <n>',
         'number of voters that must have a write on disk before it is committed, or "majority"',
@@ -140,7 +140,7 @@ function registerMember(program: Command): void {
       ...moved.map((one) => ({ ...one, ...zone.find(({ id }) => id === one.id) })),
       ...zone.filter(({ id }) => !moved.some((one) => one.id === id)),
     ];
-    const roles = voters === undefined ? {} : { voters, learners: learners ?? [] };
+    const roles = voters === undefined ? {} : { voters, learners };
     await changeMembers(options, (admin, call) => admin.set({ ...roles, members, copies, zones }, call));
   });
 }

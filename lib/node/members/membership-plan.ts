@@ -20,7 +20,7 @@ import {
 /** The members that a cluster should have. */
 export interface MembershipTarget extends QuorumSettings {
   readonly voters: readonly NodeId[];
-  /** Nodes that get the log and have no vote. Default: none. */
+  /** Nodes that get the log and have no vote. Default: the present learners that are not among `voters`. */
   readonly learners?: readonly NodeId[] | undefined;
   /** Addresses of nodes that are not members yet or have moved, and zones. */
   readonly members?: readonly Member[] | undefined;
@@ -73,13 +73,17 @@ const RULES: Rules<MembershipTarget> = {
 };
 
 /**
- * Refuses an object that is not a valid target. If a `learner` in place of `learners` were ignored, the learners would
- * be removed permanently.
+ * Refuses an object that is not a valid target.
  *
  * @throws CordwoodError `BAD_OPTION`
  */
 export function checkTarget(target: MembershipTarget): void {
   checkOptions(target, RULES);
+}
+
+/** Returns the learners of a target that lists none. A removal is permanent, so it must be asked for. */
+export function remainingLearners({ learners }: Config, voters: readonly NodeId[]): NodeId[] {
+  return learners.filter((id) => !voters.includes(id));
 }
 
 /**
@@ -89,7 +93,7 @@ export function checkTarget(target: MembershipTarget): void {
  */
 export function planMembership(config: Config, target: MembershipTarget): MembershipPlan {
   const voters = idsOf(target.voters, 'voters');
-  const learners = idsOf(target.learners ?? [], 'learners');
+  const learners = idsOf(target.learners ?? remainingLearners(config, voters), 'learners');
   if (voters.length === 0) throw badValue('voters: a cluster needs at least one voter');
   if (voters.length + learners.length > MAX_MEMBERS)
     throw badValue(`a cluster can have at most ${MAX_MEMBERS} members`);
@@ -194,8 +198,8 @@ function idsOf(ids: readonly NodeId[], what: string): NodeId[] {
 
 /** Returns a text that is the same for equal targets, in whatever order they list their members. */
 export function textOf(target: MembershipTarget): string {
-  const { voters, learners = [], members = [], copies, zones } = target;
-  const sorted = [voters, learners].map((ids) => [...ids].sort((a, b) => a - b));
+  const { voters, learners, members = [], copies, zones } = target;
+  const sorted = [voters, learners].map((ids) => ids && [...ids].sort((a, b) => a - b));
   const addresses = members.map(({ id, peerAddress, zone }) => `${id}=${peerAddress} ${zone ?? ''}`).sort();
   return JSON.stringify([...sorted, addresses, copies, zones]);
 }

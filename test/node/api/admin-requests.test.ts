@@ -63,6 +63,21 @@ t.test('new learners without the voters are refused, and not ignored', async (t)
   t.match(await client.admin.set({ ...target, learners: [] }, { dryRun: true }), { done: false });
 });
 
+t.test('learners stay unless a change lists the learners', async (t) => {
+  const cluster = await NodeCluster.start(t, 4);
+  const leader = await cluster.settled();
+  await using client = Client.local(leader);
+  const [first, second, third] = [1, 2, 3, 4].filter((id) => id !== leader.id) as [number, number, number];
+  const force = { force: true };
+  await client.admin.set({ voters: [leader.id, first], learners: [second, third] }, force);
+  const changed = await leader.reconfigure({ voters: [leader.id] }, force);
+  t.strictSame(changed.config.learners, [second, third]);
+  const { config } = await client.admin.set({ voters: [leader.id, second] }, force);
+  t.strictSame([config.learners, config.members.length], [[third], 3], 'one is promoted, and one stays');
+  const last = await client.admin.set({ voters: [leader.id, second], learners: [] }, force);
+  t.strictSame(last.config.learners, []);
+});
+
 t.test('a change that waits for another one starts from the result of that', async (t) => {
   let held: (() => boolean)[] | null = null;
   const cluster = await NodeCluster.start(t, 3, {

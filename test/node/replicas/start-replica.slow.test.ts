@@ -166,7 +166,7 @@ t.test('a replica that was removed meanwhile joins as a new node', async (t) => 
   t.equal(await count(learner), 1);
   await replicas.stop(learner);
   await replicas.become([1], [2]);
-  await voter.reconfigure({ voters: [1] });
+  await voter.reconfigure({ voters: [1], learners: [] });
   const again = await replicas.start();
   t.equal(again.id, 3);
   t.equal(await count(again), 2);
@@ -185,7 +185,7 @@ t.test('a replica that is removed while it runs advises only a restart', async (
   const failed = new Promise<Error>((resolve) => learner.onFailure(resolve));
   await replicas.become([1], [2]);
   t.equal(await count(learner), 1);
-  await voter.reconfigure({ voters: [1] });
+  await voter.reconfigure({ voters: [1], learners: [] });
   const advice =
     'the cluster has removed node 2, as it does after a long absence. Restart this replica: it joins as a new node';
   t.match(await failed, { code: 'NODE_REMOVED', message: advice });
@@ -411,7 +411,7 @@ t.test('the directory of a removed node is reported until an operator deletes it
   await replicas.become([1], [2]);
   await replicas.stop(learner);
   t.equal(report(), '', 'a member may return');
-  await voter.reconfigure({ voters: [1] });
+  await voter.reconfigure({ voters: [1], learners: [] });
   const directory = path.join(replicas.dataDir, '2');
   await until('the slot to be reported', () => report().includes(`: ${directory}. `));
   t.ok(voter.explain().healthy);
