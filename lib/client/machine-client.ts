@@ -1,7 +1,7 @@
 import type { CommandsOf, InputOf, NamesOf, OutputOf, QueriesOf } from '../machine/defined/machine-types.ts';
 import type { ClientCore } from './client-core.ts';
 import type { CallOptions, CommandOptions, QueryOptions } from './options.ts';
-import { asSchema, sendChecked, type StandardSchema } from '../util/standard-schema.ts';
+import { asSchema, type CheckedCall, sendChecked, type StandardSchema } from '../util/standard-schema.ts';
 import { hasStrayArgument, rejectArguments } from './calls/check-arguments.ts';
 
 /**
@@ -30,13 +30,13 @@ export type CommandInput<Machine, Schemas, Name extends NamesOf<CommandsOf<Machi
  * await bank.ask('balance', 'ann');
  */
 export class MachineClient<Machine, Schemas = unknown> {
-  readonly #client: Pick<ClientCore, 'send' | 'sendMany' | 'ask'>;
+  readonly #client: ClientCore;
   /** What each call of a part begins with. */
   readonly #op: readonly number[];
   readonly #schemas: ReadonlyMap<string, StandardSchema>;
 
   /** @internal Use `Client.for`. */
-  constructor(client: Pick<ClientCore, 'send' | 'sendMany' | 'ask'>, op?: number, schemas: object = {}) {
+  constructor(client: ClientCore, op?: number, schemas: object = {}) {
     this.#schemas = new Map(
       Object.entries(schemas).map(([name, schema]) => [name, asSchema(schema, `schemas.${name}`)]),
     );
@@ -55,7 +55,7 @@ export class MachineClient<Machine, Schemas = unknown> {
     if (schema === undefined) return this.#client.send(this.#toCall(name, input), given);
     const send = ([output]: unknown[]): Promise<OutputOf<CommandsOf<Machine>[Name]>> =>
       this.#client.send(this.#toCall(name, output), given);
-    return sendChecked(schema, [input], `the command ${name}`, send, false);
+    return sendChecked(schema, [input], `the command ${name}`, send, this.#checked(1, given));
   }
 
   /**
@@ -81,7 +81,7 @@ export class MachineClient<Machine, Schemas = unknown> {
     const schema = this.#schemas.get(name);
     return schema === undefined
       ? send(inputs)
-      : sendChecked(schema, inputs, `the command ${name}`, send, false);
+      : sendChecked(schema, inputs, `the command ${name}`, send, this.#checked(inputs.length, options));
   }
 
   /** Sends a query, and resolves to its answer. Options come after the input. */
@@ -104,6 +104,10 @@ export class MachineClient<Machine, Schemas = unknown> {
     schemas: Given,
   ): MachineClient<Machine, Schemas & Given> {
     return new MachineClient(this.#client, this.#op[0], { ...Object.fromEntries(this.#schemas), ...schemas });
+  }
+
+  #checked(count: number, options: CallOptions | undefined): CheckedCall {
+    return { isReadBack: false, reserve: () => this.#client.requestWriter.reserve([], count, options) };
   }
 
   #toCall(name: string, input: unknown): unknown[] {

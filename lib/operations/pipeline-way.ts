@@ -26,8 +26,8 @@ const LARGE_REPLY_BYTES = 2048;
 
 /**
  * Whether a pipeline must start nothing after this reply until all its writes have ended. Their responses may have filled the
- * session, so that the last ones were refused. Below `ORDER_LEVEL`, a new write would acknowledge the first responses, find room, and
- * overtake those. Lists and records are not measured, and count as large.
+ * session, so that the last ones were refused. A new write would be refused too, after it had entered the log.
+ * Lists and records are not measured, and count as large.
  *
  * @param window the most writes that the pipeline keeps in progress
  */

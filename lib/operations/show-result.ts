@@ -14,7 +14,7 @@ export function shownOf({ fields, view: { members } }: OperationRequest, result:
   const shown: Record<string, Datum | undefined> = {};
   for (const [name, field] of members) {
     const datum = field in result ? result[field] : (fields[field] as Datum);
-    // Version 0.1.0 left out what has another name now, if there was nothing to say.
+    // A renamed member is left out if it is null.
     shown[name] = field === name ? datum : (datum ?? undefined);
   }
   return shown;

@@ -2,6 +2,7 @@ import { isBytes, isDate, isPlainObject } from '../../protocol/msgpack/encodable
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
 import { canCatchStrays, withoutStrayRejections } from './stray-promises.ts';
+import { asValidation } from './validating.ts';
 import { warnOnce } from './warn-once.ts';
 
 /*
@@ -71,6 +72,18 @@ export function validate(
     () => isPresumed && asynchronous.delete(schema),
   );
   return result;
+}
+
+/**
+ * Like `validate`, for a value that is about to be sent. A schema that may be asynchronous runs `asValidation`. That is too slow for
+ * the others, so one that unexpectedly returns a promise is run again.
+ */
+export function validateInput(schema: StandardSchema, value: unknown): ReturnType<typeof validate> {
+  if (synchronous.has(schema) && !asynchronous.has(schema)) {
+    const result = validate(schema, value);
+    if (!isPending(result)) return result;
+  }
+  return asValidation(() => validate(schema, value));
 }
 
 /** Returns a stored value with the types of the schema's output. One that does not fit the schema is returned as it is. */

@@ -90,7 +90,7 @@ t.test('NOT_FOUND names the stack', async (t) => {
 });
 
 t.test('an option of replicas names the missing option autopilot', async (t) => {
-  await t.rejects(RaftNode.start({ voters: 3, dataDir: 'unused' }), {
+  await t.rejects(RaftNode.start({ voters: 3, dataDir: 'unused' } as never), {
     code: 'BAD_OPTION',
     message: /^voters requires autopilot: true/,
   });

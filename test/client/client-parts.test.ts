@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
-import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
+import { Call, Ordering, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';
 import { CallQueue, Chunk, FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { checkedAddress } from '../../lib/client/options.ts';
@@ -18,6 +18,7 @@ const route: CallRoute = {
   isWrite: true,
   numbered: false,
   isOrdered: false,
+  ordering: Ordering.none,
   overtakes: false,
 };
 const nothing = (): void => {};

@@ -138,15 +138,17 @@ t.test('connecting', async (t) => {
       signal: undefined,
     };
     await using client = await Client.connect({ addresses: cluster.addresses, ...options });
-    for await (const { name } of client.list({ prefix: undefined, pageSize: undefined }))
-      t.type(name, 'string');
+    for await (const { name } of client.stacks(undefined, { pageSize: undefined })) t.type(name, 'string');
   });
 
-  t.test('`list` refuses invalid options with BAD_OPTION', async (t) => {
+  t.test('`stacks` refuses invalid options with BAD_OPTION', async (t) => {
     await using client = await Client.connect({ addresses: cluster.addresses });
-    const wrong = [{ pageSize: 0 }, { pageSize: 1.5 }, { pageSize: '5' }, { prefix: 1 }, { pagesize: 1 }];
+    const wrong = [{ pageSize: 0 }, { pageSize: 1.5 }, { pageSize: '5' }, { pagesize: 1 }];
     for (const options of wrong)
-      await t.rejects(client.list(options as never).next(), { code: 'BAD_OPTION', outcome: 'not_applied' });
+      await t.rejects(async () => client.stacks('', options as never).next(), {
+        code: 'BAD_OPTION',
+        outcome: 'not_applied',
+      });
   });
 
   t.test('invalid options and bodies fail only their own call', async (t) => {

@@ -39,6 +39,45 @@ t.test('a close ends everything else before the answer to a sent command arrives
   await Promise.all(closed);
 });
 
+t.test(
+  'a close sends the writes that were made before it, except for those that take something',
+  async (t) => {
+    const { holding, other } = await open(t);
+    await other.queue('q').push('first');
+    // It has no session yet.
+    const client = Client.local(holding.node, { timeoutMs: 600_000 });
+    const [stack, queue] = [client.stack('s'), client.queue('q')];
+    const refused = (call: Promise<unknown>) => t.rejects(call, REFUSED);
+    await Promise.all([
+      stack.push(5),
+      stack.push(6),
+      refused(stack.pop()),
+      stack.push(7),
+      refused(queue.take()),
+      queue.push('second'),
+      refused(client.lock('l').tryAcquire()),
+      refused(client.map('m').get('k')),
+      client.map('m').put('k', 1),
+      client.counter('c').add(2),
+      client.topic('news').publish('hello'),
+      client.cache('cached', { ttlMs: 600_000 }).set('k', 1),
+      client.merged.counter('likes').add(1),
+      client.close(),
+    ]);
+    t.strictSame(await other.stack('s').popMany(4), [7, 6, 5, 1]);
+    t.match(await other.queue('q').status(), { waiting: 2 });
+    t.strictSame([await other.map('m').get('k'), await other.counter('c').get()], [1, 2]);
+    t.strictSame((await other.lock('l').state()).holders, []);
+  },
+);
+
+t.test('a close gives up on unsent writes if the cluster is silent', async (t) => {
+  const { holding } = await open(t);
+  const client = Client.local(holding.node, { timeoutMs: 600_000 });
+  t.intercept(holding.real, 'submit', { value: () => undefined });
+  await Promise.all([t.rejects(client.stack('s').push(5), REFUSED), client.close()]);
+});
+
 t.test('a close gives up on an answer, and keeps a lock whose work continues', async (t) => {
   const { holding, client, other } = await open(t);
   await new Promise((started) => void client.lock('l').run((held) => new Promise(() => started(held))));

@@ -2,12 +2,13 @@
 import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
-import { ENGINE_LEVEL, levelsIn, supportedFeatures } from '../../lib/machine/features.ts';
+import { levelsIn, supportedFeatures } from '../../lib/machine/features.ts';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import { Scope } from '../../lib/operations/scope.ts';
 import { nodeWithin } from '../../lib/operations/namespace-view.ts';
 import { Deployment } from '../sim/pairs/deployment.ts';
-import { BEFORE_LEVELS, RELEASE_0_2 } from '../sim/pairs/releases.ts';
+import { BEFORE_LEVELS } from '../sim/pairs/releases.ts';
+import { startOneNode } from '../support/cluster/one-node.ts';
 import { replacing } from '../support/replacing.ts';
 
 const newest = levelsIn(supportedFeatures(builtInMachine()));
@@ -23,24 +24,11 @@ t.test('the names of features become levels', async (t) => {
     machine: 2,
     engine: 1,
   });
-  t.strictSame(levelsIn(RELEASE_0_2.features), {
-    map: 3,
-    lock: 2,
-    counter: 3,
-    queue: 3,
-    bullmq: 2,
-    transaction: 2,
-    namespace: 2,
-    machine: 3,
-    engine: 3,
-  });
 });
 
-t.test('every kind of client is told the levels, and hears of an activation', async (t) => {
-  const deployment = new Deployment({ seed: 1, features: BEFORE_LEVELS.features });
+t.test('every kind of client is told the levels', async (t) => {
+  const deployment = new Deployment({ seed: 1 });
   await deployment.run(async () => {
-    await deployment.ready();
-    await deployment.upgradeNodes();
     const leader = await deployment.ready();
     const follower = deployment.nodes.find((node) => node !== leader)!;
     const { addresses } = deployment;
@@ -54,34 +42,33 @@ t.test('every kind of client is told the levels, and hears of an activation', as
     const all = [...remote, ...local].map(({ partCalls }) => partCalls);
     await deployment.until('levels', () => all.every(({ level }) => level('engine') > 0));
     for (const { level, whenLevelsKnown } of all)
-      t.strictSame([level('queue'), level('transaction'), whenLevelsKnown()], [2, 0, null]);
-    await deployment.administer(({ admin }) => admin.activateFeatures());
-    await deployment.until('news', () => all.every(({ level }) => level('engine') === ENGINE_LEVEL));
-    for (const { level } of all) t.equal(level('queue'), newest['queue']);
+      t.strictSame([level('queue'), whenLevelsKnown()], [newest['queue'], null]);
   });
 });
 
-t.test(
-  'a client of a new cluster can wait for the levels, also of a node that does not tell them',
-  async (t) => {
-    const deployment = new Deployment({ seed: 1 });
-    await deployment.run(async () => {
-      const node = deployment.nodes[0]!;
-      await deployment.until('a node', () => Boolean(node.raft));
-      const heard = await deployment.inNode(node, (raft) =>
-        Promise.all(
-          [raft, replacing<Requests>(raft, { levels: undefined })].map(async (requests) => {
-            const { level, whenLevelsKnown } = Client.local(requests).partCalls;
-            const before = level('queue');
-            await whenLevelsKnown();
-            return [before, level('queue')];
-          }),
-        ),
-      );
-      t.strictSame(heard, [
-        [0, newest['queue']],
-        [0, newest['queue']],
-      ]);
+t.test('a client of a new cluster can wait for the levels', async (t) => {
+  const deployment = new Deployment({ seed: 1 });
+  await deployment.run(async () => {
+    const node = deployment.nodes[0]!;
+    await deployment.until('a node', () => Boolean(node.raft));
+    const heard = await deployment.inNode(node, async (raft) => {
+      const { level, whenLevelsKnown } = Client.local(raft).partCalls;
+      const before = level('queue');
+      await whenLevelsKnown();
+      return [before, level('queue')];
     });
-  },
-);
+    t.strictSame(heard, [0, newest['queue']]);
+  });
+});
+
+t.test('a stand-in for a node must forward the members that it does not replace', async (t) => {
+  const node = await startOneNode(t);
+  for (const member of ['levels', 'onLevels', 'service'])
+    t.throws(() => Client.local(replacing<Requests>(node, { [member]: undefined })), {
+      code: 'BAD_OPTION',
+      message: /Proxy that forwards/,
+    });
+  await using client = Client.local(replacing<Requests>(node, { maxFrameBytes: 1 << 16 }));
+  t.match(await client.rateLimiter('r', { limit: 1, perMs: 60_000 }).take('ann'), { allowed: true });
+  await client.topic('news', { durable: false }).publish('hello');
+});

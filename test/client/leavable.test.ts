@@ -16,7 +16,7 @@ t.test('an iterator can be left while it waits for the next item', async (t) => 
     'watch from the first entry on': client.map('stock').watch('', { initial: true }),
     'watch with a signal': client.map('stock').watch('', { signal: new AbortController().signal }),
     election,
-    jobs: jobs.jobs(),
+    jobs: jobs.consume(),
   };
   for (const [name, iterator] of Object.entries(iterators)) {
     const next = iterator.next();
@@ -32,7 +32,7 @@ t.test('an iterator can be left while it waits for the next item', async (t) => 
 
 t.test('jobs can be left while as many are at hand as the worker may have', async (t) => {
   await jobs.pushMany([1, 2]);
-  const iterator = jobs.jobs();
+  const iterator = jobs.consume();
   const { value: job } = await iterator.next();
   const next = iterator.next();
   t.strictSame(await iterator.return(), over);

@@ -1,10 +1,10 @@
 // @shares-process
 import t from '../support/tap.ts';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
-import { combine } from '../../lib/machine/combined/combine.ts';
+import { combine, type MachinePart } from '../../lib/machine/combined/combine.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import type { ChangeMeta, StateMachine } from '../../lib/machine/state-machine.ts';
-import { CounterPart, type MachinePart, QueuePart } from '../../lib/primitives/index.ts';
+import { CounterPart, QueuePart } from '../../lib/primitives/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { runOperation } from '../../lib/operations/run-operation.ts';
 import { Queues } from '../../lib/data/queues/operations.ts';
@@ -34,7 +34,7 @@ function stackRequests(client: Client): Promise<unknown>[] {
     client.stack('jobs').exists(),
     client.stack('jobs').create(),
     client.stack('jobs').drop({ idempotencyKey: 'once' }),
-    client.list().next(),
+    client.stacks().next(),
     stack.push(1),
     stack.pop(),
     runOperation(client, { operation: Stacks.push, fields: { name: 'jobs', value: Uint8Array.of(1) } }, call),

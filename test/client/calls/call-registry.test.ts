@@ -1,6 +1,6 @@
 // @shares-process
 import t, { type Test } from '../../support/tap.ts';
-import { type Call, Retry, type CallRoute } from '../../../lib/client/calls/call.ts';
+import { type Call, Ordering, Retry, type CallRoute } from '../../../lib/client/calls/call.ts';
 import { CallRegistry, type CallHost } from '../../../lib/client/calls/call-registry.ts';
 import { CallMaker } from '../../../lib/client/calls/call-maker.ts';
 import { CallQueue } from '../../../lib/client/calls/call-queue.ts';
@@ -50,6 +50,7 @@ class Setup {
       isWrite: true,
       numbered: false,
       isOrdered: false,
+      ordering: Ordering.none,
       overtakes: false,
     };
     const write = (out: { bytes(body: Uint8Array): void }): void => {

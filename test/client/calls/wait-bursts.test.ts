@@ -1,11 +1,9 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { endOf, takeWhenReady } from '../../../lib/client/calls/keyed-steps.ts';
-import { WaitBursts } from '../../../lib/client/calls/wait-bursts.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { Waiters } from '../../../lib/node/requests/waiters.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { steadyClock } from '../../support/steady-clock.ts';
 import { until } from '../../support/until.ts';
@@ -81,15 +79,4 @@ t.test('a pause of the process does not move a new wait forward in the line', as
   const calls = { runtime, timeoutMs: 1000, ask, endOf, send: () => Promise.reject(new Error('sent')) };
   await takeWhenReady(calls, Uint8Array.of(1), () => null, { waitMs: 1 });
   t.hasStrict(ask.calls[0]!.args[0], { waitedMs: 0 });
-});
-
-t.test('after an older leader has refused the count, waits are sent singly for a while', async (t) => {
-  const ask = t.captureFn(() => Promise.reject(new CordwoodError('MALFORMED', 'unknown field "count"')));
-  const bursts = new WaitBursts({ runtime: systemRuntime, timeoutMs: 1000, ask });
-  const lastOfBurst = (laterMs: number) =>
-    range(6)
-      .map(() => bursts.join(Uint8Array.of(1), {}, systemRuntime.now() + laterMs))
-      .at(-1);
-  t.strictSame([await lastOfBurst(0), await lastOfBurst(0), await lastOfBurst(60_000)], [false, null, false]);
-  t.equal(ask.calls.length, 2);
 });

@@ -16,6 +16,7 @@ import {
   frameSeq,
   frameSession,
   frameWindow,
+  type Levels,
 } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, type Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { ManualRuntime, settle } from '../../node/support/snapshot-rig.ts';
@@ -27,6 +28,7 @@ export class FakeRequests implements Requests {
   readonly id = 1;
   readonly clusterId = 'local';
   readonly maxFrameBytes: number = 1 << 20;
+  readonly levels: Levels = {};
   saturated = false;
   leader: LeaderInfo | null = { id: 1, address: '' };
   readonly sinks: Set<Sink> = new Set();
@@ -86,6 +88,12 @@ export class FakeRequests implements Requests {
     this.#roomWaiters.clear();
     for (const callback of waiters) callback();
   }
+
+  onLevels(): () => void {
+    return () => undefined;
+  }
+
+  service(): undefined {}
 
   status(): NodeStatus {
     return {} as NodeStatus;

@@ -4,6 +4,7 @@ import {
   encodeResponse,
   frameKind,
   frameRequestId,
+  type Levels,
 } from '../../../protocol/client/client-codec.ts';
 import { Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { errorCodeOfStatus, type ErrorCode } from '../../../protocol/errors.ts';
@@ -36,6 +37,7 @@ export class FakeNode implements Requests {
   clusterId: string = 'fake';
   maxFrameBytes: number = Limits.maxFrameBytes;
   leader: LeaderInfo | null = { id: 1, address: '127.0.0.1:1' };
+  readonly levels: Levels = {};
   quarantine: string | null = null;
   quarantineCode: ErrorCode = 'LOG_DAMAGED';
   diskFull = false;
@@ -111,6 +113,12 @@ export class FakeNode implements Requests {
     this.leader = leader;
     for (const listener of this.#leaderListeners) listener(leader);
   }
+
+  onLevels(): () => void {
+    return () => undefined;
+  }
+
+  service(): undefined {}
 
   status(): NodeStatus {
     const member = { id: 1, peerAddress: '127.0.0.1:2' };

@@ -36,8 +36,8 @@ export interface HeardKeys {
  * All nodes keep the answer of the earliest run when they hear of both, and the node of the other undoes it (`Repeats`).
  *
  * An answer is kept in the journal and in snapshots as `| timeMs u64 | command u32 | status u8 | keyBytes u16 |
- * bodyBytes u32 | key … | body … |`. Its runs follow it as an answer with an empty key, which earlier versions keep
- * and never use. That body has `| node u32 | timeMs u64 | displacedMs u64 | undone u8 | bytes u32 | change … |` for each.
+ * bodyBytes u32 | key … | body … |`. Its runs follow it as an answer with an empty key.
+ * That body has `| node u32 | timeMs u64 | displacedMs u64 | undone u8 | bytes u32 | change … |` for each.
  */
 export class RememberedKeys {
   /** Oldest first. */
@@ -186,7 +186,7 @@ function answersIn(bytes: Uint8Array): Entry[] {
   const entries: Entry[] = [];
   for (const [key, answer] of recordsIn(bytes)) {
     if (key !== '') entries.push([key, answer]);
-    // In the snapshot of an earlier version, it follows any answer.
+    // A snapshot in the format without runs kept such a record as a plain answer, so it may follow any other.
     else if (entries.at(-1)?.[1].command === answer.command) {
       const [ownKey, own] = entries.pop()!;
       entries.push([ownKey, { ...own, runs: runsIn(answer.body) }]);

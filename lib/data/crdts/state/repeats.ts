@@ -160,7 +160,7 @@ export class Repeats {
       return removal(versions.filter((version) => dotOf(version) === firstDot));
     }
     const displacer = this.#displacerOfLater(repeat, first);
-    // A change may come without its key, as from an earlier version. Then a repeat can replace the first run itself.
+    // A change may come without its key, as from a journal in the format without runs. Then a repeat can replace the first run itself.
     if (displacer === null && this.#replaced.has(firstDot!)) return null;
     if (displacer === null) {
       const [version] = own;

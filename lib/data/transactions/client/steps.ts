@@ -41,7 +41,7 @@ export function writeSteps(out: ByteWriter, steps: readonly Step[], codec: Value
   }
 }
 
-/** Whether one of the changes needs a later release than transactions themselves. */
+/** Whether one of the changes needs a higher level than the first one of transactions. */
 export function hasNewSteps(changes: readonly Step[]): boolean {
   for (const { operation, fields, write } of changes)
     if (write === undefined && (operation.inTransactionsSince ?? fields['keepTtl']) !== undefined)

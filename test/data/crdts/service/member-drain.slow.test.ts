@@ -230,7 +230,7 @@ for (const between of ['a cancellation', 'another leader'])
     const answers = rig.withhold(leader, [PeerKind.mergedClosed, ...DATA]);
     const data = rig.withhold(other, DATA);
     const transfer = async (from: SimNode, to: SimNode): Promise<void> => {
-      from.run(() => void from.raft!.transferLeadership(to.id));
+      from.run(() => void from.raft!.transferLeadershipTo(to.id));
       await rig.until('the transfer', () => rig.leader === to && to.core.termCommitted, 5000);
     };
     let removal = rig.beginRemoval(member);
