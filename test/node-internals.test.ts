@@ -3,7 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
-import { combinedWith } from '../lib/util/combined-signals.ts';
 import type { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { addAbortSignal, PassThrough } from 'node:stream';
@@ -215,16 +214,6 @@ t.test('V8 knows the flags that a node sets', async (t) => {
     Number.parseInt(process.versions.node) < 22 ? '--invocation-count-for-turbofan' : '--interrupt-budget';
   const flags = readFileSync(`${root}/bin/node/tune-v8.ts`, 'utf8').match(/--[a-z-]+(?==)/g)!;
   for (const flag of flags) if (flag !== unused) t.ok(known.includes(`${flag} (`), flag);
-});
-
-t.test('a signal knows which others AbortSignal.any has combined it with', async (t) => {
-  const signals = [1, 2, 3].map(() => new AbortController().signal);
-  AbortSignal.any(signals.slice(0, 2)).addEventListener('abort', () => undefined);
-  t.strictSame(
-    signals.map((signal) => combinedWith(signal).map((each) => signals.indexOf(each))),
-    [[0, 1], [], []],
-    'each combination is reported once',
-  );
 });
 
 t.test('a thread names the options that it refuses', async (t) => {

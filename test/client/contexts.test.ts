@@ -118,7 +118,7 @@ t.test('each kind of callback runs in the context of its registration, or in non
     'the handler of a job': (handler) => working('jobs', handler),
     'onFailed of a queue': (onFailed) => working('failures', fail, { onFailed }),
     'a workflow': (code) => running('runs', code),
-    'a cron job': (work) => client.cron('* * * * * *', { signal }, work),
+    'a cron job': (work) => client.cron('* * * * * *', { name: 'cron', signal }, work),
   };
   for (const [table, expected] of [
     [inOwn, 'own'],

@@ -33,7 +33,7 @@ t.test('each backoff ends in its turn', async (t) => {
 t.test('a nightly job runs each night, across a change of the clocks', async (t) => {
   await using test = await startTestNode({ now: new Date('2030-03-29T12:00Z') });
   const runs: string[] = [];
-  await test.client.cron('0 4 * * *', { tz: 'Europe/Berlin' }, ({ dueMs }) =>
+  await test.client.cron('0 4 * * *', { name: 'nightly', tz: 'Europe/Berlin' }, ({ dueMs }) =>
     runs.push(new Date(dueMs!).toJSON()),
   );
   await test.clock.advance(72 * HOUR_MS);

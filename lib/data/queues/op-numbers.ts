@@ -36,8 +36,7 @@ export type QueueOp = (typeof QueueOp)[keyof typeof QueueOp];
 
 /**
  * The first byte of a `take` whose answer may go on after `keepResultMs`: the header of an array with a 16-bit length.
- * Programs unpack the answer by its length, so it must not grow unasked. A field could not ask: earlier versions would
- * refuse it, and a worker's first take would finalize an upgrade. They all accept this header.
+ * Programs unpack the answer by its length, so it must not grow unasked.
  */
 export const DETAILED_TAKE = 0xdc;
 

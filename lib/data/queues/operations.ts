@@ -103,7 +103,7 @@ const progress = value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progr
 const longer = lease('new lease duration, measured from now; default: the previous duration');
 const ofGroup = optional({ ...group, since, help: 'only this group' });
 const queuePage = [flag('more'), list('queues', [text('name'), ...counts, ...queueDetails])];
-/** APIs differ in what version 0.1.0 answered about a worker's job. */
+/** The APIs differ in what they answer about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 
 /** A condition on a job reveals its state. `info` includes only the condition on the size of the queue. */
@@ -535,7 +535,7 @@ export const Queues: Operations<
       takes: [name, ...QUEUE_SETTINGS],
       run: async (set, fields, send) => {
         const settings = QUEUE_SETTINGS.map((setting) => fields[setting.name] ?? null);
-        // Nodes of earlier versions accept only the first ones.
+        // A repeat with an idempotency key must have the same bytes, however many settings its client knows.
         while (settings.length > FIRST_SETTINGS && settings.at(-1) === null) settings.pop();
         return send(set, { name: fields['name'], settings });
       },

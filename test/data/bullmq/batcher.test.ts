@@ -11,7 +11,7 @@ async function sentFor(...calls: [name: string, ...inputs: unknown[]][]): Promis
     if (name === 'batch') throw new CordwoodError('BUSY', 'refused until the time limit');
   });
   const send = (name: string, ...inputs: unknown[]): Promise<unknown> =>
-    batcher.send(name, 'q', inputs, options, true);
+    batcher.send(name, 'q', inputs, options);
   await Promise.allSettled([send('take'), ...calls.map((call) => send(...call))]);
   return sent.slice(1);
 }

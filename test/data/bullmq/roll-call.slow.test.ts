@@ -24,29 +24,34 @@ for (const namespace of [undefined, 'shop'])
     const listedAfter = async (reports: number): Promise<string[]> => {
       for (let i = 0; i < reports; i++) {
         t.equal(await within(Listing.reportMs, report('alive')), true);
-        if (i % 2 === 0) await enter('earlier release', Listing.briefMs);
+        if (i % 2 === 0) await enter('brief', Listing.briefMs);
       }
       return (await within(200, connection.ask('clients', 'q', [], {}))).map(([id]) => id);
     };
     for (const id of ['alive', 'dead']) await enter(id, Listing.longMs);
-    t.strictSame(await listedAfter(6), ['alive', 'earlier release']);
+    t.strictSame(await listedAfter(6), ['alive', 'brief']);
     t.equal(await within(200, report('dead')), false, 'it learns that it must list itself again');
-    t.ok(connection.hasRollCall);
     await enter('dies with the leader', Listing.longMs);
     simulation.leader!.crash(false);
     await simulation.run(3000);
-    t.strictSame(await listedAfter(6), ['alive', 'earlier release']);
+    t.strictSame(await listedAfter(6), ['alive', 'brief']);
   });
 
-t.test('a worker takes a long lease only when the cluster cannot go back', async (t) => {
-  for (const hasRollCall of [false, true]) {
+t.test('a worker takes a long lease only once the leader takes its reports', async (t) => {
+  for (const isAnswered of [false, true]) {
     const leases: number[] = [];
     const send = async (_call: string, _queue: string, [, , forMs]: number[]): Promise<number> =>
       leases.push(forMs!);
-    const presence = new Presence({ hasRollCall, send, reportPresence: async () => true } as never, 'q');
+    const presence = new Presence(
+      {
+        send,
+        reportPresence: async () => (isAnswered ? true : Promise.reject(new Error('no leader'))),
+      } as never,
+      'q',
+    );
     await presence.enter('', {});
     await setImmediate();
     await presence.leave();
-    t.equal(Math.max(...leases), hasRollCall ? Listing.longMs : Listing.briefMs);
+    t.equal(Math.max(...leases), isAnswered ? Listing.longMs : Listing.briefMs);
   }
 });

@@ -13,14 +13,6 @@ import { newJob, QUEUE } from './support/driven-part.ts';
 const WRAPPERS: Record<string, (inner: StateMachine) => StateMachine> = {
   'wrapMachine with a makesRoom': (inner) =>
     wrapMachine(inner, { makesRoom: (...args) => inner.makesRoom!(...args) }),
-  'a wrapper of version 0.1.0, which does not tell its size': (inner) => {
-    const names =
-      'name version apply query snapshot restore features featureOf activate dueMs tick makesRoom';
-    const members = Object.entries(wrapMachine(inner, {})).filter(([name]) =>
-      names.split(' ').includes(name),
-    );
-    return Object.fromEntries(members) as unknown as StateMachine;
-  },
 };
 
 for (const [kind, wrap] of Object.entries(WRAPPERS))

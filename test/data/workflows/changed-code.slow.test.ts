@@ -105,11 +105,7 @@ function randomLines(pick: ReturnType<typeof picker>): Line[] {
   ]);
 }
 
-async function deployAndRollBack(
-  t: Test,
-  seed: number,
-  change: string,
-): Promise<void> {
+async function deployAndRollBack(t: Test, seed: number, change: string): Promise<void> {
   const pick = picker(seed);
   const lines = randomLines(pick);
   const steps = lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i));

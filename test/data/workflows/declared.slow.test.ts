@@ -81,12 +81,21 @@ for (const [kind, addition] of Object.entries(ADDITIONS))
 
 t.test("strict accepts only 'declared', which is no deployment", async (t) => {
   const hashOf = (options: WorkflowOptions): string =>
-    Definition.of(client.workflow('any', options, Object.assign(() => 0, { toString: () => 'code' }))).hash;
+    Definition.of(
+      client.workflow(
+        'any',
+        options,
+        Object.assign(() => 0, { toString: () => 'code' }),
+      ),
+    ).hash;
   // Workers of the previous release compute this hash with the option.
   const stored = createHash('sha256').update('0 code strict declared').digest('base64url');
   t.strictSame([hashOf({}), hashOf({ strict: 'declared' })], [stored, stored]);
   for (const strict of [true, false])
-    t.throws(() => hashOf({ strict } as never), { code: 'BAD_OPTION', message: /remove the option.*check\(\)/ });
+    t.throws(() => hashOf({ strict } as never), {
+      code: 'BAD_OPTION',
+      message: /remove the option.*check\(\)/,
+    });
 });
 
 for (const [change, next] of Object.entries({ removed: 'axc', swapped: 'baxc' }))
@@ -118,10 +127,10 @@ t.test('check names every undeclared addition', async (t) => {
     await run.waitFor('approved');
     return run.waitFor('end');
   };
-    t.match(
-      (await define(code).check())[0]?.reason,
-      /the step "audit", the sleep "pause", the wait "approved"/,
-    );
+  t.match(
+    (await define(code).check())[0]?.reason,
+    /the step "audit", the sleep "pause", the wait "approved"/,
+  );
 });
 
 t.test('a split step is declared with a version, and old runs keep their path', async (t) => {

@@ -11,44 +11,44 @@ const { client, clock } = await startTestNode({ after: (close) => t.teardown(clo
 const CANCELLED = { code: 'RUN_CANCELLED' };
 
 t.test('a cancelled run undoes its steps, the last one first', async (t) => {
-    const effects: string[] = [];
-    const booked = gate();
-    const trip = client.workflow(t.name, { undoOnCancel: true }, async (run) => {
-      const step = (name: string): Promise<unknown> => run.step(name, () => effects.push(name));
-      await step('charge');
-      run.onCancel(() => run.sleep('bank', DAY_MS).then(() => step('refund')));
-      await run.step('book', () => (effects.push('book'), booked.opened));
-      run.onCancel(() => step('unbook'));
-      if (run.id === 'failed') throw new UnrecoverableError('no');
-      if (run.id === 'refunding') await step('refund');
-      await run.race('race', { go: () => run.waitFor('go'), late: () => run.sleep('late', DAY_MS / 2) });
-      await step('travel');
-    });
-    const { errors } = working(t, trip);
-    for (const id of ['busy', 'waiting', 'failed', 'refunding']) {
-      await trip.start(null, { id });
-      await (id === 'busy' ? until('it books', () => effects.includes('book')) : parked(trip));
-      t.strictSame([await trip.cancel(id), await trip.cancel(id)], [true, false]);
-      booked.open();
-      await parked(trip);
-      t.match(await trip.get(id), { state: 'running', cancelling: true });
-      await t.rejects(trip.send(id, 'go'), { code: 'CONFLICT' });
-      await clock.advance(2 * DAY_MS);
-      if (id === 'refunding') await until('it is held for the name', () => trip.resume(id));
-      await t.rejects(trip.result(id, { timeoutMs: 20_000 }), CANCELLED);
-      t.equal(
-        effects.splice(0).join(' '),
-        id === 'refunding' ? 'charge book refund unbook' : 'charge book unbook refund',
-        id,
-      );
-    }
-    const id = await trip.start(null);
-    await parked(trip);
-    await trip.cancel(id, { force: true });
-    await t.rejects(trip.result(id), CANCELLED);
-    t.strictSame([effects, errors.length], [['charge', 'book'], 2]);
-    t.match(errors, [{ message: 'no' }, { message: /"refund" of onCancel has the name of a finished step/ }]);
+  const effects: string[] = [];
+  const booked = gate();
+  const trip = client.workflow(t.name, { undoOnCancel: true }, async (run) => {
+    const step = (name: string): Promise<unknown> => run.step(name, () => effects.push(name));
+    await step('charge');
+    run.onCancel(() => run.sleep('bank', DAY_MS).then(() => step('refund')));
+    await run.step('book', () => (effects.push('book'), booked.opened));
+    run.onCancel(() => step('unbook'));
+    if (run.id === 'failed') throw new UnrecoverableError('no');
+    if (run.id === 'refunding') await step('refund');
+    await run.race('race', { go: () => run.waitFor('go'), late: () => run.sleep('late', DAY_MS / 2) });
+    await step('travel');
   });
+  const { errors } = working(t, trip);
+  for (const id of ['busy', 'waiting', 'failed', 'refunding']) {
+    await trip.start(null, { id });
+    await (id === 'busy' ? until('it books', () => effects.includes('book')) : parked(trip));
+    t.strictSame([await trip.cancel(id), await trip.cancel(id)], [true, false]);
+    booked.open();
+    await parked(trip);
+    t.match(await trip.get(id), { state: 'running', cancelling: true });
+    await t.rejects(trip.send(id, 'go'), { code: 'CONFLICT' });
+    await clock.advance(2 * DAY_MS);
+    if (id === 'refunding') await until('it is held for the name', () => trip.resume(id));
+    await t.rejects(trip.result(id, { timeoutMs: 20_000 }), CANCELLED);
+    t.equal(
+      effects.splice(0).join(' '),
+      id === 'refunding' ? 'charge book refund unbook' : 'charge book unbook refund',
+      id,
+    );
+  }
+  const id = await trip.start(null);
+  await parked(trip);
+  await trip.cancel(id, { force: true });
+  await t.rejects(trip.result(id), CANCELLED);
+  t.strictSame([effects, errors.length], [['charge', 'book'], 2]);
+  t.match(errors, [{ message: 'no' }, { message: /"refund" of onCancel has the name of a finished step/ }]);
+});
 
 for (const cause of ['a failed step', 'a timeout'])
   t.test(`a cancellation does not repeat the refund after ${cause}`, async (t) => {
@@ -174,9 +174,7 @@ t.test('steps after a wait do not hold the undoing of a saga', async (t) => {
 });
 
 t.test('a parent hears of the end of a child that has no worker', async (t) => {
-  const parent = client.workflow('parent', (run) =>
-    run.child('c', 'unserved', null, { id: 'c' }),
-  );
+  const parent = client.workflow('parent', (run) => run.child('c', 'unserved', null, { id: 'c' }));
   working(t, parent);
   const id = await parent.start(null);
   await parked(parent);

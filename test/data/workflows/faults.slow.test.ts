@@ -160,10 +160,7 @@ t.test(
     await heldFor(flow, id);
     t.match(
       [errors, await warned],
-      [
-        [{ code: 'RUN_HELD', message: /clocks and random numbers/ }],
-        { message: /onError callback threw/ },
-      ],
+      [[{ code: 'RUN_HELD', message: /clocks and random numbers/ }], { message: /onError callback threw/ }],
     );
     await flow.start(null);
     await parked(flow);

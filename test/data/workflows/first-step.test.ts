@@ -112,23 +112,26 @@ for (const [what, mishap] of Object.entries(MISHAPS))
     });
 
 for (const error of [undefined, new TypeError('a bug'), new UnrecoverableError('no answer')])
-  t.test(`the version 0, which a stored head may omit, is kept after ${error?.name ?? 'an interruption'}`, async (t) => {
-    const { define, interrupt, finishes, old } = shop(t);
-    await define(0).start(null, { id: 'r' });
-    if (error === undefined) await interrupt(0);
-    else {
-      const worker = working(
-        t,
-        define(0, () => Promise.reject(error)),
-      );
-      await until('the step has thrown', () => worker.errors.length > 0);
-      await worker.stop();
-    }
-    const [map, key] = [client.map<Head>(storeName(t.name)), new RunKeys('r').head];
-    await map.put(key, { ...(await map.get(key))!, version: undefined });
-    if (error instanceof UnrecoverableError) await old.retry('r');
-    await finishes(2, 0);
-  });
+  t.test(
+    `the version 0, which a stored head may omit, is kept after ${error?.name ?? 'an interruption'}`,
+    async (t) => {
+      const { define, interrupt, finishes, old } = shop(t);
+      await define(0).start(null, { id: 'r' });
+      if (error === undefined) await interrupt(0);
+      else {
+        const worker = working(
+          t,
+          define(0, () => Promise.reject(error)),
+        );
+        await until('the step has thrown', () => worker.errors.length > 0);
+        await worker.stop();
+      }
+      const [map, key] = [client.map<Head>(storeName(t.name)), new RunKeys('r').head];
+      await map.put(key, { ...(await map.get(key))!, version: undefined });
+      if (error instanceof UnrecoverableError) await old.retry('r');
+      await finishes(2, 0);
+    },
+  );
 
 for (const [version, hasCode] of [
   [0, true],

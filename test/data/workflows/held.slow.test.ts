@@ -578,16 +578,16 @@ t.test('a test node that replays after every step finds clocks and random ids', 
     () => crypto.randomUUID(),
     (run) => run.step(`call ${++calls}`, () => 0),
   ];
-    const flow = own.workflow('tested', async (run, i: number) => {
-      await sources[i]!(run);
-      await run.step('charge', () => Date.now() + Math.random());
-      return 'fine';
+  const flow = own.workflow('tested', async (run, i: number) => {
+    await sources[i]!(run);
+    await run.step('charge', () => Date.now() + Math.random());
+    return 'fine';
+  });
+  working(t, flow);
+  t.equal(await flow.result(await flow.start(0)), 'fine');
+  for (let i = 1; i < sources.length; i++)
+    await t.rejects(flow.result(await flow.start(i)), {
+      code: 'RUN_FAILED',
+      message: /outside a step|"call \d+"/,
     });
-    working(t, flow);
-    t.equal(await flow.result(await flow.start(0)), 'fine');
-    for (let i = 1; i < sources.length; i++)
-      await t.rejects(flow.result(await flow.start(i)), {
-        code: 'RUN_FAILED',
-        message: /outside a step|"call \d+"/,
-      });
 });

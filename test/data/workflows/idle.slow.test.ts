@@ -51,10 +51,10 @@ await deployment.run(async () => {
   }
   for (const ms of [10_000, 20_000]) {
     await deployment.sleep(ms);
-    for (const name of names)
-      {
- const { result, held } = (await client.workflow(name).get('waiting'))!;
- (results[name] ??= []).push(held === undefined ? result : 1);}
+    for (const name of names) {
+      const { result, held } = (await client.workflow(name).get('waiting'))!;
+      (results[name] ??= []).push(held === undefined ? result : 1);
+    }
   }
   await client.close();
   await Promise.all(working);

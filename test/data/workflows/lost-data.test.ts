@@ -1,6 +1,7 @@
 // @shares-process
 // Deleting keys stands in for `cordwood discard`, after which they are just as absent.
 import t, { type Test } from '../../support/tap.ts';
+import { UnrecoverableError } from '../../../lib/client/index.ts';
 import { MapInTransaction } from '../../../lib/data/maps/client/map-in-transaction.ts';
 import { RunEdit } from '../../../lib/data/workflows/client/run-edit.ts';
 import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';
@@ -136,7 +137,7 @@ for (const [name, part] of Object.entries({ journal: 'step/', record: '' }))
 
 t.test('the retry of a parent does not start a lost child again', async (t) => {
   let calls = 0;
-  const child = client.workflow('once', () => Promise.reject(new Error(`call ${++calls}`)));
+  const child = client.workflow('once', () => Promise.reject(new UnrecoverableError(`call ${++calls}`)));
   const flow = client.workflow('retried', (run) => run.child('c', child, null, { id: 'c' }));
   const [above] = [working(t, flow), working(t, child)];
   await t.rejects(flow.result(await flow.start(null, { id: 'p' })));

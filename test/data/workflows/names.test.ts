@@ -84,7 +84,10 @@ t.test('names that do not tell steps apart hold the run, which cannot catch that
   const flow = client.workflow('ambiguous', (run, i: number) => codes[i]!(run));
   working(t, flow);
   for (const i of codes.keys())
-    t.match(await heldFor(flow, await flow.start(i)), i < 5 ? /the name "\w+" is used twice/ : /two waits have the name/);
+    t.match(
+      await heldFor(flow, await flow.start(i)),
+      i < 5 ? /the name "\w+" is used twice/ : /two waits have the name/,
+    );
   t.notOk(called.includes('b'));
 });
 

@@ -17,7 +17,11 @@ async function upgraded(t: Test, name: Name) {
   const effects: string[] = [];
   for (const [key, value] of Object.entries(recording[name]!))
     await client.map(`workflow:${t.name}`).put(key, value);
-  const define = (text: string) => client.workflow(t.name, codeOf(text, (step) => effects.push(step)));
+  const define = (text: string) =>
+    client.workflow(
+      t.name,
+      codeOf(text, (step) => effects.push(step)),
+    );
   let worker: Working | undefined;
   const deploy = async (text: string): Promise<Working> => {
     await worker?.stop();
@@ -43,9 +47,20 @@ const REST: Partial<Record<Name, [events: string[], steps: string[]]>> = {
   renamed: [['one'], ['z']],
   swapped: [['one'], ['z']],
   added: [['one'], ['z']],
-  'at an added wait': [['two', 'one'], ['b', 'z']],
-  'at an inferred wait': [['two', 'one'], ['b', 'z']],
+  'at an added wait': [
+    ['two', 'one'],
+    ['b', 'z'],
+  ],
+  'at an inferred wait': [
+    ['two', 'one'],
+    ['b', 'z'],
+  ],
   'wait removed': [['one'], ['z']],
+  'step and wait replaced': [['one'], ['z']],
+  'removed, and at an added wait': [
+    ['two', 'one'],
+    ['b', 'z'],
+  ],
   'timeout added': [['one'], ['z']],
   inferred: [['one'], ['z']],
   declared: [['one'], ['z']],

@@ -55,7 +55,7 @@ t.test('the wake-ups of a deployment go behind new runs, and behind runs that ge
   await stop();
   await old.queue.pause();
   const next = client.workflow('behind', async (run) => {
-    await run.step('audit', () => log.push(run.id));
+    await run.step('audit', () => log.push(run.id), { added: true });
     return run.waitFor('go');
   });
   working(t, next, { concurrency: 1 });

@@ -43,7 +43,9 @@ async function chain(run: WorkflowRun, ...names: string[]): Promise<string> {
   for (const name of names) {
     const minutes = /\d+$/.exec(name)?.[0];
     const options = { added: name.includes('added') || undefined };
-    await (minutes ? run.sleep(name, Number(minutes) * 60_000, options) : run.step(name, () => name, options));
+    await (minutes
+      ? run.sleep(name, Number(minutes) * 60_000, options)
+      : run.step(name, () => name, options));
   }
   return names[0]!;
 }
@@ -71,11 +73,7 @@ t.test('no deployment changes the winner of run.race', async (t) => {
       { name: 'a', value: 'a' },
       what,
     );
-  t.match(
-    await redeployed(t, before, race({ a: ['a', 'a 1'] }), 1),
-    { name: 'a' },
-    'no loser, held once',
-  );
+  t.match(await redeployed(t, before, race({ a: ['a', 'a 1'] }), 1), { name: 'a' }, 'no loser, held once');
   const moved: Code = async (run) => [
     await race({ a: ['a', 'a 1'], b: ['b 2'] })(run),
     await run.step('b', () => 'again'),
@@ -338,8 +336,7 @@ t.test('code that awaits what can never settle is held, and frees its slot', asy
   const { stop } = working(t, flow, { concurrency: 1 });
   const ids = [await flow.start(true), await flow.start(false)];
   await clock.advance(60_000, { handlerMs: 200 });
-  for (const id of ids)
-    t.match(await heldFor(flow, id), /no step was running or waiting/);
+  for (const id of ids) t.match(await heldFor(flow, id), /no step was running or waiting/);
   await stop();
   working(t, define(true));
   await flow.retry(ids[0]!);

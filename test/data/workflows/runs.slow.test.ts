@@ -272,28 +272,31 @@ t.test('a worker that stops finishes its step, and hands the run over', async (t
   t.strictSame(calls, ['old a', 'new b']);
 });
 
-t.test('after a resume, new code may add, remove and reorder steps, also the wait at which a run is parked', async (t) => {
-  const calls: string[] = [];
-  const note = (name: string) => (): string => (calls.push(name), name);
-  const before = client.workflow('deploy', async (run) => {
-    for (const name of ['a', 'b', 'c']) await run.step(name, note(name));
-    await run.waitFor('approval');
-  });
-  const after = client.workflow('deploy', async (run) => {
-    const results = [];
-    for (const name of ['c', 'new', 'a']) results.push(await run.step(name, note(name)));
-    return results;
-  });
-  const old = working(t, before);
-  const id = await before.start(null);
-  await parked(before);
-  await old.stop();
-  working(t, after);
-  await heldFor(after, id);
-  await after.resume(id);
-  t.strictSame(await after.result(id), ['c', 'new', 'a']);
-  t.strictSame(calls, ['a', 'b', 'c', 'new']);
-});
+t.test(
+  'after a resume, new code may add, remove and reorder steps, also the wait at which a run is parked',
+  async (t) => {
+    const calls: string[] = [];
+    const note = (name: string) => (): string => (calls.push(name), name);
+    const before = client.workflow('deploy', async (run) => {
+      for (const name of ['a', 'b', 'c']) await run.step(name, note(name));
+      await run.waitFor('approval');
+    });
+    const after = client.workflow('deploy', async (run) => {
+      const results = [];
+      for (const name of ['c', 'new', 'a']) results.push(await run.step(name, note(name)));
+      return results;
+    });
+    const old = working(t, before);
+    const id = await before.start(null);
+    await parked(before);
+    await old.stop();
+    working(t, after);
+    await heldFor(after, id);
+    await after.resume(id);
+    t.strictSame(await after.result(id), ['c', 'new', 'a']);
+    t.strictSame(calls, ['a', 'b', 'c', 'new']);
+  },
+);
 
 t.test('the stored winner of a race outlasts a deployment that changes its branches', async (t) => {
   const define = (version: number) =>

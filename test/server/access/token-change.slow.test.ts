@@ -24,7 +24,7 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
   };
   const seen = { jobs: 0, runs: 0, changes: 0, popped: 0 };
   const held = await app.lock('import').acquire();
-  const cron = await app.cron('* * * * * *', { onError: note }, () => seen.runs++);
+  const cron = await app.cron('* * * * * *', { name: 'tick', onError: note }, () => seen.runs++);
   const watch = async (): Promise<void> => {
     for await (const _ of app.map('prices').watch('', { signal })) seen.changes++;
   };

@@ -173,10 +173,12 @@ t.test('cron() runs the work once, in one of the programs that are left', async 
   const runs: number[] = [];
   const tz = 'Europe/Berlin';
   const jobs = await cluster.simulation.settle(
-    Promise.all(clients.map((client, i) => client.cron('0 3 * * *', { tz }, () => runs.push(i)))),
+    Promise.all(
+      clients.map((client, i) => client.cron('0 3 * * *', { name: 'nightly', tz }, () => runs.push(i))),
+    ),
   );
   await t.rejects(
-    clients[0]!.cron('0 3 * * *', { tz }, () => 0),
+    clients[0]!.cron('0 3 * * *', { name: 'nightly', tz }, () => 0),
     /give each cron job a unique name/,
   );
   await t.rejects(

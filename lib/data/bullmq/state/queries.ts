@@ -20,7 +20,7 @@ import { Lease, type Metrics, type Store } from './store.ts';
 
 /*
  * Every export is a query. Ranges include both ends, and negative positions count from the end, as in Redis. A client that
- * sends `isPaged` may get a `Rest` after a long range. Earlier releases ignore it, and answer with all.
+ * sends `isPaged` may get a `Rest` after a long range.
  */
 
 /** An answer with events ends after about this many characters. */

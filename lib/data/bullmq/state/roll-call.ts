@@ -45,7 +45,7 @@ export class RollCall implements Calendar {
     // The round does not count if this node has not led all the while, or if the clock was set.
     if (lateMs < 0 || lateMs > Listing.reportMs) this.#silent.clear();
     const listed = this.#read(({ leases }) => [...leases.entries({ prefix: Lease.client })])
-      // Clients of earlier releases do not report. They renew brief leases.
+      // A client with a brief lease renews it instead of reporting.
       .filter(([, [, endMs]]) => endMs > clusterMs + 2 * Listing.briefMs)
       .map(([key]) => key);
     const dead = listed.filter((key) => this.#silent.has(key));

@@ -32,13 +32,12 @@ async function* jobsUntilLeft<Value>(
   stopped.addEventListener('abort', () => feed.onOver?.());
   const isolate = isolator(feed);
   try {
-    for (let isFirst = true; ; isFirst = false) {
+    for (;;) {
       while (feed.held >= concurrency && !stopped.aborted)
         await new Promise<void>((resolve) => (feed.onOver = resolve));
       const job = await new Promise<Job<Value> | undefined>((resolve, reject) => {
         next = { resolve, reject };
-        if (isFirst) feed.open(1);
-        else feed.fill(1);
+        feed.fill(1);
       });
       if (job === undefined) return;
       const isSuspect = job.atOnce === 0;

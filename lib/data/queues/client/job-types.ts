@@ -142,7 +142,7 @@ export interface JobInfo<Value = unknown, Result = unknown> {
   readonly tries: number;
   /** Changes with the state, the attempts and the progress. */
   readonly version: number;
-  /** When it was pushed, to within a second or a few percent of its age. Unknown for jobs of version 0.1.0. */
+  /** When it was pushed, to within a second or a few percent of its age. Unknown for a job that was stored without that time. */
   readonly pushedMs?: number;
   /** When its delay or its lease ends, or its result is removed. */
   readonly untilMs?: number;

@@ -26,7 +26,7 @@ export function pushFields(name: string, value: unknown, values: unknown, option
     timeLimitMs: options.timeLimitMs,
     keepResultMs: options.keepResultMs,
     runAtMs: wholeMs(isDate(runAt) ? runAt.getTime() : runAt),
-    // Earlier versions refuse the field, even if it is false.
+    // The default is not sent.
     debounce: debounce === false ? undefined : debounce,
     traceparent: options.traceparent,
     maxBackoffMs: options.maxBackoffMs,

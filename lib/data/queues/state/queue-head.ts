@@ -170,8 +170,8 @@ type Setting = keyof typeof DEFAULTS | (typeof RULE_SETTINGS | typeof POLICY_SET
 type Settings = Partial<Record<Setting, number>>;
 
 /**
- * The feature for the setting `maxTaken`. It cannot be merged into the part's own feature: clusters exist in which the
- * queues are active and this is not, and their older nodes refuse the setting.
+ * The feature for the setting `maxTaken`. It cannot be merged into the part's own feature: stored configurations
+ * have the queues without it, and their logs must replay with the setting refused.
  */
 export const MAX_TAKEN = 'maxTaken';
 

@@ -3,18 +3,14 @@
 import { once } from 'node:events';
 import { runInNewContext } from 'node:vm';
 import t, { type Test } from '../../../support/tap.ts';
-import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
+import { Client, type Job, type JobQueue, UnrecoverableError } from '../../../../lib/client/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
+import { heldFor } from '../../workflows/support/rig.ts';
 
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
 const QUIET = { onError: (): void => undefined };
 const WARNING = [/job\.ack\(\).*job\.finish\(result\).*Map/, { code: 'CORDWOOD_BATCH_INTERRUPTED' }];
-const AMBIGUOUS = 'CORDWOOD_BATCH_RESULT_AMBIGUOUS';
-
-function ofInterruptions(warnings: unknown[][]): unknown[][] {
-  return warnings.filter(([, options]) => (options as { code?: string }).code !== AMBIGUOUS);
-}
 
 async function filled(t: Test): Promise<{ own: Client; queue: JobQueue }> {
   const own = Client.local(node);
@@ -45,7 +41,7 @@ function check(
     }, QUIET);
     await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
     t.strictSame([repeated, (await queue.stats())!.totals.failedTries], [expected, 0]);
-    t.match(ofInterruptions(warnings.args()), expected.length > 0 ? [WARNING] : []);
+    t.match(warnings.args(), expected.length > 0 ? [WARNING] : []);
   });
 }
 
@@ -57,12 +53,12 @@ check('throws', [1, 3], aborted);
 check('settles only the cancelled job', [1, 3], (jobs) => jobs[1]!.giveBack());
 check('acknowledges one job', [3], (jobs) => jobs[0]!.ack());
 check('does not await its acknowledgement', [3], (jobs) => void jobs[0]!.ack());
-check('returns one result', [3], (jobs) => new Map([[jobs[0], 'receipt']]));
-check('maps a job to undefined', [3], (jobs) => new Map(jobs.map((job, i) => [job, [0][i]])));
-check('returns an array that is too short', [1, 3], () => ['receipt']);
-check('returns an array with gaps', [3], () => [0, undefined, undefined]);
+check('returns true for one job', [3], (jobs) => new Map([[jobs[0], true]]));
+check('maps a job to undefined', [3], (jobs) => new Map(jobs.map((job, i) => [job, [true][i]])));
+check('returns an array that is too short', [1, 3], () => [true]);
+check('returns an array with gaps', [3], () => [true, undefined, undefined]);
 check('catches its errors', [1, 3], () => [null, null, new Error('aborted')]);
-check('returns allSettled', [3], () => Promise.allSettled([Promise.resolve(1), aborted(), aborted()]));
+check('returns allSettled', [3], () => Promise.allSettled([Promise.resolve(true), aborted(), aborted()]));
 for (const [name, value] of Object.entries<unknown>({
   null: null,
   false: false,
@@ -70,15 +66,17 @@ for (const [name, value] of Object.entries<unknown>({
   'an error of another realm': runInNewContext('new Error()'),
   'a rejected entry': { status: 'rejected', reason: 'aborted' },
   'a fulfilled entry without a result': { status: 'fulfilled', value: false },
-  'a promise': Promise.resolve(true),
+  'a promise of nothing': Promise.resolve(),
+  'a receipt': 'receipt',
+  'a report that it has skipped the job': { ok: false },
 })) {
-  const values = ['', value, value];
+  const values = [true, value, value];
   check(`returns ${name} in an array`, [3], () => values);
   check(`returns ${name} in a Map`, [3], (jobs) => new Map(jobs.map((job, i) => [job, values[i]])));
 }
 check('acknowledges the others', [], (jobs) => Promise.all([jobs[0]!.ack(), jobs[2]!.ack()]));
-check('returns a Map of the others', [], (jobs) => new Map([0, 2].map((i) => [jobs[i], 'receipt'])));
-check('returns an array of results', [], () => ['receipt', undefined, 'receipt']);
+check('returns a Map of the others', [], (jobs) => new Map([0, 2].map((i) => [jobs[i], true])));
+check('returns true for the others', [], () => [true, undefined, Promise.resolve(true)]);
 const onlySecond = (job: Job): boolean => job.value === 2 && job.signal.aborted;
 check('returns results for jobs whose signals it lacks', [3], () => [true, 0, 0], onlySecond);
 check(
@@ -89,25 +87,6 @@ check(
 );
 check('obtains no signal', [], nothing, () => false);
 check('obtains only the signal of another job', [], nothing, (job) => job.value === 1 && job.signal.aborted);
-
-for (const isShared of [true, false])
-  t.test(`AbortSignal.any of ${isShared ? 'all jobs' : 'one job and a deadline'}`, async (t) => {
-    const warnings = t.capture(process, 'emitWarning');
-    const { queue } = await filled(t);
-    const [repeated, deadline] = [[] as unknown[], new AbortController().signal];
-    void queue.workInBatches(async (jobs) => {
-      if (jobs.length < 3) return void repeated.push(...jobs.map(({ value }) => value));
-      const all = jobs.map(({ signal }) => signal);
-      const signals = all.map((own) => AbortSignal.any(isShared ? all : [own, deadline]));
-      await Promise.all([once(signals[1]!, 'abort'), queue.cancel(jobs[1]!.id)]);
-      return jobs.map(({ id }) => ({ id, ok: !isShared }));
-    }, QUIET);
-    await until('two jobs are done', async () => (await queue.stats())!.totals.done === 2);
-    t.strictSame(repeated, isShared ? [1, 3] : []);
-    t.match(ofInterruptions(warnings.args()), [
-      isShared ? WARNING : { 0: /returned a result for an interrupted job/ },
-    ]);
-  });
 
 for (const batchSize of [1, 3])
   t.test(`a close finishes the job whose result is true, in a batch of ${batchSize}`, async (t) => {
@@ -125,32 +104,60 @@ for (const batchSize of [1, 3])
     t.hasStrict(await client.queue(t.name).stats(), { waiting: 2, totals: { done: 1 } });
   });
 
-const receipt = ({ signal }: Job): string | null => (signal.aborted ? null : 'receipt');
-for (const [name, warns, handler] of [
-  ['returns receipts in an array', true, (jobs) => jobs.map(receipt)],
-  ['returns receipts in a Map', true, (jobs) => new Map(jobs.map((job) => [job, receipt(job)]))],
-  ['returns settled receipts', true, (jobs) => Promise.allSettled(jobs.map(async (job) => receipt(job)))],
-  ['uses the signal of another job', true, ([first, second]) => new Map([[second, receipt(first!)]])],
-  ['obtains no signal', false, (jobs) => jobs.map(() => 'receipt')],
-  ['returns true', false, (jobs) => jobs.map(({ signal }) => !signal.aborted)],
-  ['returns no results', false, (jobs) => Promise.allSettled(jobs.map(async (job) => void receipt(job)))],
-  [
-    'finishes its jobs',
-    false,
-    (jobs) => Promise.all(jobs.map((job) => job.finish(receipt(job)).then(() => 1))),
-  ],
-] as [string, boolean, (jobs: Job[]) => unknown][])
-  t.test(
-    `without an interruption, a worker that ${name} is ${warns ? 'warned once' : 'not warned'}`,
-    async (t) => {
-      const warnings = t.capture(process, 'emitWarning');
-      const { queue } = await filled(t);
-      await queue.pushMany([4, 5, 6]);
-      void queue.workInBatches(handler, { batchSize: 2 });
-      await until('all jobs are done', async () => (await queue.stats())!.totals.done === 6);
-      t.match(warnings.args(), warns ? [[/job\.finish\(result\)/, { code: AMBIGUOUS }]] : []);
-    },
+const send = async ({ value }: Job): Promise<string> => {
+  await client.counter('sent').add();
+  if (value === 2) throw new Error('refused');
+  return 'receipt';
+};
+const caught = (job: Job): Promise<unknown> => send(job).catch((error: unknown) => error);
+for (const [name, handler] of Object.entries<(jobs: Job[]) => unknown>({
+  'the entries of allSettled': (jobs) => Promise.allSettled(jobs.map(send)),
+  'an array of promises': (jobs) => jobs.map(send),
+  'a Map of promises': (jobs) => new Map(jobs.map((job) => [job, send(job)])),
+  'caught errors': (jobs) => Promise.all(jobs.map(caught)),
+  'caught errors in entries': (jobs) => Promise.allSettled(jobs.map(caught)),
+  'promises in another order': (jobs) => jobs.reverse().map(send),
+  'promises for only some jobs': (jobs) => jobs.filter(({ value }) => value !== 3).map(send),
+  'promises by job ID': (jobs) => new Map(jobs.map((job) => [job.id, send(job)])),
+  'one caught error': (jobs) => Promise.all(jobs.map(send)).catch((error: unknown) => error),
+}))
+  t.test(`a batch that returns ${name} fails only the job whose work has failed`, async (t) => {
+    const { queue } = await filled(t);
+    const reported = new Set<unknown>();
+    void queue.workInBatches(handler, { onError: (error) => reported.add((error as Error).message) });
+    await until('the jobs have ended', async () => {
+      const { failed, totals } = (await queue.stats())!;
+      return failed + totals.done === 3;
+    });
+    const failed: unknown[] = [];
+    for await (const { value, reason } of queue.failed()) failed.push([value, reason.split('\n')[0]]);
+    t.strictSame([failed, [...reported]], [[[2, 'refused']], ['refused']]);
+  });
+
+t.test('each job of a batch gets the value of its promise, or the outcome of its own error', async (t) => {
+  const { queue } = await filled(t);
+  await queue.drop();
+  const declined = { status: 'rejected', reason: 'no funds', amount: 5 };
+  const ids = await queue.pushMany([0, 1, 2, 3], { keepResultMs: 60_000, backoffMs: 0 });
+  const runs: unknown[] = [];
+  const work = async ({ value, tries }: Job): Promise<unknown> => {
+    runs.push(value);
+    if (value === 1) throw new UnrecoverableError('never');
+    if (value === 2 && tries === 1) throw new Error('not yet');
+    return value === 3 ? declined : value;
+  };
+  void queue.workInBatches((jobs) => jobs.map(work), QUIET);
+  const results = ids.map((id) =>
+    queue.result(id).catch((error: unknown) => (error as { code: string }).code),
   );
+  t.strictSame(
+    [await Promise.all(results), runs],
+    [
+      [0, 'JOB_FAILED', 2, declined],
+      [0, 1, 2, 3, 2],
+    ],
+  );
+});
 
 t.test('a generator function is refused as a handler', async (t) => {
   const { own, queue } = await filled(t);
@@ -159,7 +166,7 @@ t.test('a generator function is refused as a handler', async (t) => {
     await t.rejects(queue.work(handler), refusal);
     await t.rejects(queue.workInBatches(handler), refusal);
     await t.rejects(queue.work(nothing, { onFailed: handler }), refusal);
-    await t.rejects(own.cron('* * * * *', handler), refusal);
+    await t.rejects(own.cron('* * * * *', { name: 'cron' }, handler), refusal);
     t.throws(() => own.workflow('flow', handler as () => unknown), refusal);
   }
   t.equal((await queue.stats())!.waiting, 3);
@@ -216,5 +223,5 @@ t.test('a step that is a generator function does not succeed', async (t) => {
   const { own } = await filled(t);
   const flow = own.workflow('generator', (run) => run.step('pay', function* () {}, { maxTries: 1 }));
   void flow.work(QUIET);
-  await t.rejects(flow.result(await flow.start(null)), { message: /generator function/ });
+  t.match(await heldFor(flow, await flow.start(null)), /generator function/);
 });

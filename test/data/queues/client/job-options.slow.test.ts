@@ -81,7 +81,7 @@ t.test('a wait for a result ends with a failure, a cancellation, its signal or i
   await cancelled;
 });
 
-t.test('a wait for a result outlasts the leader, in a cluster that was upgraded', async (t) => {
+t.test('a wait for a result outlasts the leader', async (t) => {
   const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   for (const id of [1, 2, 3]) await cluster.stop(id, { transfer: false });
   await Promise.all([1, 2, 3].map((id) => cluster.startNode(id, { machine: builtInMachine() })));

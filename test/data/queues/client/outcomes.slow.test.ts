@@ -345,6 +345,7 @@ t.test(
     const early = own.client.queue('later').work(never, { onFailed: () => undefined });
     const runs: (number | undefined)[] = [];
     const options = {
+      name: 'hourly',
       onError: () => undefined,
       onFailed: ({ dueMs }: { dueMs?: number }) => told.push(dueMs),
     };

@@ -3,9 +3,8 @@ import { checkCollected, ENDINGS, type Start } from '../../../client/support/wor
 import t from '../../../support/tap.ts';
 
 const WORKERS: Record<string, Start> = {
-  workflow: (client, onError, signal) =>
-    client.workflow('w', () => 1).work({ onError, signal }),
-  cron: (client, handler, signal) => client.cron('0 0 1 1 *', { signal }, handler),
+  workflow: (client, onError, signal) => client.workflow('w', () => 1).work({ onError, signal }),
+  cron: (client, handler, signal) => client.cron('0 0 1 1 *', { name: 'cron', signal }, handler),
 };
 
 for (const [name, start] of Object.entries(WORKERS))

@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
 import t from '../../../support/tap.ts';
 import { type Job, JobQueue } from '../../../../lib/client/index.ts';
-import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { expectWarnings } from '../../../support/expect-warnings.ts';
 
@@ -171,14 +170,6 @@ t.test('batches, transactions, and pushes that are repeated with a key', async (
   void queue.workInBatches(() => {});
   await clock.advance(0);
   t.match(spans.at(-1), { name: 'process mail', parentId: undefined, links: 3 });
-});
-
-t.test('a traced push does not finalize an upgrade', async (t) => {
-  await using test = await startTestNode();
-  const calls = { ...test.client.partCalls, level: () => QueueLevel.groups };
-  const queue = new JobQueue(calls, 'mail');
-  await queue.push('hello');
-  t.strictSame([(await queue.take())?.traceparent, spans.length], [undefined, 1]);
 });
 
 t.test('an attempt that its handler fails, or that passes its time limit, has an error', async (t) => {

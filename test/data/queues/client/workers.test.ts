@@ -221,7 +221,7 @@ t.test(
 t.test('a cron job has seconds, its due time and a time limit', async (t) => {
   const dueMs: unknown[] = [];
   const errors: unknown[] = [];
-  const options = { timeLimitMs: 20, onError: (error: unknown) => errors.push(error) };
+  const options = { name: 'seconds', timeLimitMs: 20, onError: (error: unknown) => errors.push(error) };
   await using job = await client.cron('* * * * * *', options, (run) => dueMs.push(run.dueMs) && never());
   await until('the time limit', () => errors.length > 0);
   t.strictSame(dueMs[0], job.nextMs);
@@ -240,8 +240,24 @@ t.test('a cron job says that its schedule is gone, and does not set it again', a
 
 t.test('a cron job asks to be removed after a week without a program', async (t) => {
   const schedule = t.capture(JobQueue.prototype, 'schedule', JobQueue.prototype.schedule);
-  await (await client.cron('@yearly', never)).stop();
+  await (await client.cron('@yearly', { name: 'idle' }, never)).stop();
   t.hasStrict(schedule()[0]!.args[3], { maxIdleMs: 7 * 86_400_000 });
+});
+
+t.test('a cron job needs a name, and the error has the one that continues a stored schedule', async (t) => {
+  for (const tz of [undefined, 'Europe/Berlin']) {
+    const name = tz === undefined ? '0 0 1 1 *' : `0 0 1 1 * ${tz}`;
+    const queue = client.queue(`cron:${name}`);
+    const refusal = { name: 'TypeError', code: 'BAD_OPTION', message: `pass { name: "${name}" }` };
+    await t.rejects(client.cron('0 0 1 1 *', { tz } as never, never), refusal);
+    t.equal(await queue.status(), undefined);
+    const nextMs = await queue.schedule('cron', { cron: '0 0 1 1 *', tz }, null);
+    await using job = await client.cron('0 0 1 1 *', { name, tz }, never);
+    t.strictSame([job.queue.name, job.nextMs], [queue.name, nextMs]);
+  }
+  await t.rejects(Reflect.apply(client.cron.bind(client), null, ['@daily', never]), {
+    message: 'pass { name: "@daily" }',
+  });
 });
 
 t.test('cron names the part that a machine lacks', async (t) => {
@@ -252,6 +268,8 @@ t.test('cron names the part that a machine lacks', async (t) => {
     const lacking = Client.local(await (await NodeCluster.start(t, 1, { machineOf })).leader(), {
       timeoutMs: 30_000,
     });
-    await t.rejects(lacking.cron('@daily', never), { message: /QueuePart for queues and cron/ });
+    await t.rejects(lacking.cron('@daily', { name: 'daily' }, never), {
+      message: /QueuePart for queues and cron/,
+    });
   }
 });

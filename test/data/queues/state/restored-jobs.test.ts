@@ -65,22 +65,10 @@ t.test('a failure that had expired is kept for another period', async (t) => {
   t.equal(q.inspect(restore(q, past)).failedMs, q.timeMs);
 });
 
-t.test('the level before refuses the field, and the preview names the consequences', async (t) => {
+t.test('the level before refuses the field', async (t) => {
   const q = queueAt(QueueLevel.runs);
   const past = q.part.pastJob('q', q.addFailed('no'))!;
   t.throws(() => restore(q, past));
-  const client = { partCalls: { level: () => QueueLevel.runs } } as unknown as Client;
-  const reported = { ...past, original: { ...past.original!, isReported: true } };
-  t.match(
-    await previewJobs([past, reported], {
-      as: 'q',
-      client,
-      destination: { namespace: 'default', connection: ['--addr', 'db:1'] },
-      keepsIds: true,
-      replaces: true,
-    }),
-    [/^2 jobs .* new ids .* onFailed will be called again for 1 .*cordwood activate --addr db:1$/],
-  );
 });
 
 t.test('the longest history is within the bound on the values of the field', async (t) => {

@@ -6,15 +6,13 @@ import { systemRuntime } from '../../../../lib/util/runtime.ts';
 function sourceWith(write?: PartCalls['write']): JobSource<unknown> {
   const calls = {
     runtime: systemRuntime,
-    level: () => 1,
-    whenLevelsKnown: () => null,
     beforeNextCall: () => undefined,
     write,
   };
   return new JobSource(calls as unknown as PartCalls, 'mail');
 }
 
-/** A queue of the first level whose takes are answered by `take`. */
+/** A queue whose takes are answered by `take`. */
 export function fakeSource(take: () => Promise<Job[]>): JobSource<unknown> {
   return Object.assign(sourceWith(), { take });
 }

@@ -1,14 +1,16 @@
 // The deployments whose runs `test/fixtures/workflow-modes-0.13.0.json.gz` stores. As a program, this file records that fixture:
 // `node older-modes.ts CHECKOUT`, with a built checkout of 0.13.0, the last release that has the older modes.
 import { writeFileSync } from 'node:fs';
+import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import type { WorkflowRun } from '../../../../lib/client/index.ts';
 import type { startTestNode } from '../../../../lib/testing/test-node.ts';
+import { root } from '../../../support/root.ts';
 import { until } from '../../../support/until.ts';
 import { all, DAY_MS } from './rig.ts';
 
-export const FIXTURE = 'test/fixtures/workflow-modes-0.13.0.json.gz';
+export const FIXTURE = path.join(root, 'test/fixtures/workflow-modes-0.13.0.json.gz');
 export const START_MS = Date.UTC(2030, 0, 1);
 
 /**
@@ -26,7 +28,9 @@ export function codeOf(text: string, onStep: (name: string) => unknown): (run: W
       return run.race('race', { loser: lose, winner: () => follow(run, winner) });
     }
     if (word.endsWith('!')) return run.waitFor(word.slice(1, -1), { timeoutMs: DAY_MS });
-    return word.startsWith('?') ? run.waitFor(word.slice(1)) : run.step(word, () => onStep(word), { maxTries: 1 });
+    return word.startsWith('?')
+      ? run.waitFor(word.slice(1))
+      : run.step(word, () => onStep(word), { maxTries: 1 });
   };
   const code = async (run: WorkflowRun): Promise<void> => {
     for (const word of text.split(' ')) await follow(run, word);
@@ -55,6 +59,8 @@ export const HISTORIES = {
   'at an added wait': { past: ['a ?one z', '?two b a ?one z'] },
   'at an inferred wait': { strict: true, past: ['a ?one z', '?two b a ?one z'] },
   'wait removed': { past: ['a ?never z', 'a ?one z'] },
+  'step and wait replaced': { past: ['a b ?never z', 'a ?one z'] },
+  'removed, and at an added wait': { past: ['a c ?one z', 'a ?one z', '?two b a ?one z'] },
   'timeout added': { past: ['a ?one z', 'a ?one! z'] },
   refunded: { past: ['a ?one z', 'a refund bug'] },
   inferred: { strict: true, past: ['a b ?one z'] },
@@ -83,8 +89,13 @@ async function record(checkout: string): Promise<Recording> {
         if (step === 'stop') stop.abort();
         if (step === 'fails') throw new Error('down');
       });
-      const working = client.workflow(name, { strict } as never, code).work({ signal: stop.signal, onError: () => undefined });
-      await until('the deployment', async () => (await client.map(`workflow:${name}`).get('code')) !== undefined);
+      const working = client
+        .workflow(name, { strict } as never, code)
+        .work({ signal: stop.signal, onError: () => undefined });
+      await until(
+        'the deployment',
+        async () => (await client.map(`workflow:${name}`).get('code')) !== undefined,
+      );
       if (!one.startsWith('>') && one !== past[0]) await flow.retry('r');
       await until('the run is at rest', async () => {
         const { waiting, taken } = (await flow.queue.status())!;

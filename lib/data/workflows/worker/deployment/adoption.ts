@@ -1,4 +1,3 @@
-import type { Definition } from '../../client/definition.ts';
 import type { Head, StepRecord } from '../../layout.ts';
 import { runDry } from '../execution/run-dry.ts';
 import { DryRun } from '../replay/dry-run.ts';
@@ -44,7 +43,6 @@ export interface Trial {
  * @param read reads the run again, because each replay uses up what was read
  */
 export async function findAdoption(
-  definition: Definition,
   read: () => Promise<StoredRun | undefined>,
   tryOn: (stored: StoredRun) => Promise<Trial>,
 ): Promise<(Trial & { readonly adoption: Adoption }) | undefined> {
@@ -57,20 +55,14 @@ export async function findAdoption(
     const { dry, hold } = await tryOn(stored);
     if (hold === undefined) return mayReplace(dry, adoption, records) ? undefined : { dry, hold, adoption };
     const missed = hold.missed ?? dry.course.missed;
-    if (missed.length === 0 || missed.some((place) => adoption.waived.includes(place))) return undefined;
-    const begun = stored.head!.additions === undefined ? pendingAdditions(dry) : [];
-    if (mode === 'loose' && arePassed(missed, records, stored.head!))
-      adoption = { ...adoption, waived: [...adoption.waived, ...missed] };
-    else if (begun.length === 0) return undefined;
-    else {
-      const again = await read();
-      if (again === undefined) return undefined;
-      again.assume(adoption);
-      const ahead = new DryRun(definition, again, true);
-      await runDry(ahead);
-      // Unless the code then comes to every stored step, a new step may be one of those under another name.
-      adoption = { ...adoption, additions: [...begun, ...(ahead.course.isComplete ? ahead.undeclared : [])] };
-    }
+    if (adoption.additions !== undefined || missed.every((place) => adoption.waived.includes(place)))
+      return undefined;
+    const skipped = missed.filter((place) => records.get(place)!.isSkipped === true);
+    const additions = skipped.length > 0 ? undefined : await additionsAhead(dry, adoption, read);
+    if (additions !== undefined) adoption = { ...adoption, additions };
+    else if (mode === 'loose' && (skipped.length > 0 || arePassed(missed, records, stored.head!)))
+      adoption = { ...adoption, waived: [...adoption.waived, ...(skipped.length > 0 ? skipped : missed)] };
+    else return undefined;
   }
 }
 
@@ -79,18 +71,36 @@ function arePassed(places: readonly string[], records: ReadonlyMap<string, StepR
   let last = 0;
   for (const { state, order = 0 } of records.values())
     last = Math.max(last, state === 'waiting' ? Infinity : order);
-  return places.every((place) => (records.get(place)!.order ?? last) < last && place !== head.held?.beforeError);
+  return places.every(
+    (place) => (records.get(place)!.order ?? last) < last && place !== head.held?.beforeError,
+  );
 }
 
 /** Whether a new step begins no later than a waived one did, so that it may be that step under another name. */
 function mayReplace(dry: DryRun, { waived }: Adoption, records: ReadonlyMap<string, StepRecord>): boolean {
   const last = waived.reduce((latest, place) => Math.max(latest, records.get(place)!.after ?? 0), -1);
   return dry.deferred.some(
-    ({ step, call }) => step.record === undefined && call.added !== true && step.after <= last && !hasLost(step),
+    ({ step, call }) =>
+      step.record === undefined && call.added !== true && step.after <= last && !hasLost(step),
   );
 }
 
-/** Returns the places of the added steps that the run has begun, and at which the code stands. */
-function pendingAdditions({ deferred }: DryRun): string[] {
-  return deferred.flatMap(({ step }) => (step.record?.since === undefined ? [] : step.place));
+/**
+ * If the code stands at added steps that the run has begun, and comes to stored steps after them, this resolves to the places of
+ * all steps that were added there.
+ */
+async function additionsAhead(
+  { definition, deferred, journal }: DryRun,
+  adoption: Adoption,
+  read: () => Promise<StoredRun | undefined>,
+): Promise<string[] | undefined> {
+  const begun = deferred.flatMap(({ step }) => (step.record?.since === undefined ? [] : step.place));
+  const stored = begun.length === 0 ? undefined : await read();
+  if (stored === undefined) return undefined;
+  stored.assume(adoption);
+  const ahead = new DryRun(definition, stored, true);
+  await runDry(ahead);
+  if (stored.records.size === journal.records.size) return undefined;
+  // Unless the code comes to every stored step, a new step may be one of those under another name.
+  return [...begun, ...(ahead.course.isComplete ? ahead.undeclared : [])];
 }
