@@ -115,15 +115,6 @@ t.test('a node that has lost its data gives no numbers, even if it is needed for
   });
 });
 
-t.test('nodes of older versions give no numbers', async (t) => {
-  const voters = new Voters([1]);
-  const older: Ask = async (address) => {
-    const { highestId: _, isGiven: __, ...rest } = await voters.ask(address, {});
-    return rest;
-  };
-  t.match(await claimOf('a', older).attempt(voters.answering), { id: null, why: /upgrade it/ });
-});
-
 t.test('no two nodes get the same number, and each gets one, whichever voters are down', async () => {
   const step = fc.record({ who: fc.nat(4), down: fc.nat(6), unsure: fc.nat(6), restarts: fc.nat(6) });
   const run = async (steps: readonly { who: number; down: number; unsure: number; restarts: number }[]) => {

@@ -48,7 +48,7 @@ t.test('a node that one of the others has met has lost its data', async (t) => {
   const met = from(1, { hasMet: true });
   t.match(third([met, silent(2)]), { kind: 'joining', members: [{ nodeId: 1 }] });
   t.match(third([met, from(2, { hasMet: false })]), { kind: 'joining', members: [{}, {}] });
-  t.match(third([from(1, {}), undecided(2)]), { kind: 'joining' }, 'an older version does not say');
+  t.match(third([from(1, {}), undecided(2)]), { kind: 'joining' }, 'a node that does not say');
   const restored = from(1, { clusterId: 'other', hasMet: false });
   t.match(third([restored, silent(2)]), { kind: 'joining' }, 'a cluster that did not begin with this list');
 });

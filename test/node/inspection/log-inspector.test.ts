@@ -46,7 +46,7 @@ function rig(read: () => Promise<number>, entryBytes = 40): { inspector: LogInsp
     admin: {
       relay: {
         detach: () => undefined,
-        // Node 2 has an older version, and the other nodes never respond.
+        // Node 2 refuses, and the other nodes never respond.
         ask(peer: number, _frame: unknown, _client: unknown, respond: (response: Uint8Array) => void) {
           const out = new ByteWriter(64);
           encodeErrorResponse(out, 0, Status.unsupported, 'UNSUPPORTED', 'unknown operation');

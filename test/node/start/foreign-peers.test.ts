@@ -31,7 +31,7 @@ t.test('if a list has grown, either node explains how to add the new one', async
   const fresh = introduction(2, 'a:1,b:1');
   for (const message of [compareClusters(running, fresh), compareClusters(fresh, running)])
     t.match(message, /start it with --join .* cordwood member add 2 b:1 --addr client-1:1$/);
-  // A node of an earlier version does not say what is in its log.
+  // The field is optional.
   const silent = { ...running, lastIndex: undefined } as unknown as Introduction;
   t.match(compareClusters(fresh, silent), 'Start them with the same list');
 });

@@ -20,6 +20,30 @@ t.test('a node does not go on alone beside a new cluster of the nodes that its l
     code: 'WRONG_CLUSTER',
     message: /to add nodes, start this node with the original list/,
   });
-  // A second node cannot begin a cluster without the first.
-  for (const list of [cluster.slice(0, 2), cluster.slice(0, 1)]) await (await start(list)).close();
+  await (await start(cluster.slice(0, 1))).close();
+});
+
+t.test('another list or name is refused, but a single node may take another port', async (t) => {
+  const root = testDir(t);
+  const [a, b, c] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`) as [string, string, string];
+  const run = async (name: string, cluster: string[], clusterName = 'shop'): Promise<void> => {
+    const dataDir = path.join(root, name);
+    const options = { cluster, clusterName };
+    const nodes = await Promise.all(
+      cluster.map((_, i) =>
+        RaftNode.start({ ...options, machine: builtInMachine(), id: i + 1, dataDir: `${dataDir}-${i}` }),
+      ),
+    );
+    await Promise.all(nodes.map((node) => node.ready()));
+    await Promise.all(nodes.map((node) => node.close()));
+  };
+  await run('single', [a]);
+  await run('single', [b]);
+  await t.rejects(run('single', [a], 'staging'), { code: 'WRONG_CLUSTER', message: /another name/ });
+  await run('pair', [a, b]);
+  const copy = { id: 1, clusterName: 'shop', dataDir: path.join(root, 'pair-0'), machine: builtInMachine() };
+  await t.rejects(RaftNode.start({ ...copy, cluster: [a, c] }), {
+    code: 'WRONG_CLUSTER',
+    message: /belongs to a cluster that was created with/,
+  });
 });

@@ -107,7 +107,7 @@ export class Rewind {
           this.#isRunning = false;
           // A leader's snapshot may have ended the repair meanwhile. No further turn would then release the files.
           this.kept.turn(this.isWanted);
-          // A follower may have missed the first announcement. One of version 0.11 trusts its leader again after a late append.
+          // A follower may have missed the first announcement.
           this.#repeatResignation?.();
           core.campaignSoon();
           wake();
