@@ -72,7 +72,7 @@ export const advice = {
   /** No node stops for this, so it is only logged and explained. */
   allDiffer: (): string =>
     'no two nodes agree, so the state machine is not deterministic. Each node stores and serves ' +
-    'different data, and a new leader would contradict the answers that clients received. Make ' +
+    'different data, so its commands are refused. Make ' +
     'a backup at the leader now. Change the commands to use meta.timeMs instead of a clock, and ' +
     'to take random values as input. Then close all nodes, run cordwood settle --keep ID DIR on ' +
     "the data directory of each, where ID is the leader's ID, and start the new code",

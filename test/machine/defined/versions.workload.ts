@@ -66,7 +66,6 @@ function rollOut(
 /** All nodes get code that stores random numbers, so no two agree. An operator keeps the leader's state, with the old code. */
 const divergedAndSettled: ClusterEvent = {
   name: 'replicas diverge, and are settled',
-  refuseWhileDiverged: true,
   losesNodes: true,
   errors: ['UNSUPPORTED', 'TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN'],
   async happen(deployment, run) {

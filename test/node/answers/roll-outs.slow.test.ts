@@ -386,7 +386,7 @@ t.test('a machine with a clock keeps serving when its leader dies', async (t) =>
   t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
 });
 
-t.test('a machine whose replicas all differ can refuse commands until it is settled', async (t) => {
+t.test('a machine whose replicas all differ refuses commands until it is settled', async (t) => {
   let ticks = 0;
   const code: Code = () =>
     builtInMachine({
@@ -400,7 +400,7 @@ t.test('a machine whose replicas all differ can refuse commands until it is sett
       ],
     });
   for (const seed of [1, 2, 3]) {
-    const cluster = new Cluster(code, seed, { refuseWhileDiverged: true });
+    const cluster = new Cluster(code, seed);
     const [leader] = await cluster.roles();
     const client = cluster.simulation.client();
     await cluster.send(['stamp', null]);

@@ -44,7 +44,6 @@ export interface DeploymentOptions {
   readonly snapshotLogBytes?: number | undefined;
   /** See `Workload.snapshotMs`. */
   readonly snapshotMs?: number | undefined;
-  readonly refuseWhileDiverged?: boolean | undefined;
   readonly timeouts?: { readonly heartbeatMs: number; readonly electionTimeoutMs: number };
 }
 
@@ -96,7 +95,6 @@ export class Deployment {
         minFreeBytes: MIN_FREE_BYTES,
         snapshotLogBytes,
         snapshotReplayMs: options.snapshotMs === undefined ? undefined : 200,
-        refuseWhileDiverged: options.refuseWhileDiverged,
         backupTo: backupStore && { store: backupStore },
       },
       memoryBytes: MEMORY_BYTES,

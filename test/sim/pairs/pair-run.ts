@@ -23,8 +23,6 @@ export interface ClusterEvent extends Costs {
   readonly hasAuth?: boolean;
   /** Default: so little that a busy node takes several snapshots a second. */
   readonly snapshotLogBytes?: number;
-  /** The option of the nodes. */
-  readonly refuseWhileDiverged?: boolean;
   /** The programs that are at work when it begins run in the processes of nodes, with local clients. */
   readonly embedsPrograms?: boolean;
   /** Resolves when it is over, and nothing keeps the cluster from recovering. */
@@ -185,7 +183,6 @@ export async function runPair(
     hasAuth: event.hasAuth,
     snapshotLogBytes: event.snapshotLogBytes,
     snapshotMs: workload.snapshotMs,
-    refuseWhileDiverged: event.refuseWhileDiverged,
     backupStore: event.hasBackup === true || workload.hasBackup === true ? new MemoryStore() : undefined,
   });
   const { simulation } = deployment;
