@@ -392,8 +392,8 @@ export class MachineChanges implements MachineContext {
   }
 
   /**
-   * Whether a command needs the shared feature, which is not active. The leader keeps such commands out of the log, unless it
-   * runs an earlier version. Then all replicas must refuse them, as earlier versions do.
+   * Whether a command needs the shared feature, which is not active. A log without `release-2` may have such commands. They were
+   * refused, and must be on replay.
    */
   #isEarly(bytes: Uint8Array, start: number, end: number): boolean {
     try {
@@ -450,17 +450,9 @@ export class StateFailure {
     return this.#error;
   }
 
-  /**
-   * Refuses a log of an earlier version. If the node continued, it would silently lose everything done in that session
-   * since the last snapshot. Returns the error to throw.
-   */
-  recordOldLog(): CordwoodError {
-    this.#error = new CordwoodError(
-      'INCOMPATIBLE_VERSION',
-      'This log was written by an earlier version that numbered sessions from 1, and the current ' +
-        'version would replay it incorrectly. Start the nodes with the earlier version again, ' +
-        'make a backup (cordwood backup), and restore it with the current version.',
-    );
+  /** Refuses a log that this version might replay incorrectly. Returns the error to throw. */
+  recordOldLog(message: string): CordwoodError {
+    this.#error = new CordwoodError('INCOMPATIBLE_VERSION', message);
     return this.#error;
   }
 

@@ -82,8 +82,8 @@ export class SessionTable {
   /** Number of the next session. No number is used twice. */
   nextId = 1;
   /**
-   * The numbers that versions without clock-based numbers would have given to the sessions opened here: `[#oldFirst,
-   * #oldNext)`. The range is empty if the log or a snapshot shows that it is newer than these versions.
+   * The numbers that the sessions opened here would have in a log that numbers them from 1: `[#oldFirst,
+   * #oldNext)`. The range is empty if the log or a snapshot shows that it numbers them by the clock.
    */
   #oldFirst = 1;
   #oldNext = 1;
@@ -154,13 +154,16 @@ export class SessionTable {
     return ids;
   }
 
-  /** Whether the session has no room for the answer to `seq`. */
-  isFull(session: Session, seq: number, limits: SessionLimits): boolean {
-    if (seq - session.low >= Limits.maxSessionWindow || session.bodyBytes >= limits.maxSessionBytes)
+  /** Whether the session has no room for the answer to `seq`, if its answers had `ownBytes` more, and those of all sessions `allBytes`. */
+  isFull(session: Session, seq: number, limits: SessionLimits, ownBytes: number, allBytes: number): boolean {
+    if (
+      seq - session.low >= Limits.maxSessionWindow ||
+      session.bodyBytes + ownBytes >= limits.maxSessionBytes
+    )
       return true;
     const growth = seq < session.next ? 0 : 16 * (seq + 1 - session.next);
-    if (this.chargedBytes + growth <= limits.maxAnswerBytes) return false;
-    return session.chargedBytes + growth > fairShareBytes(limits, this.count);
+    if (this.chargedBytes + allBytes + growth <= limits.maxAnswerBytes) return false;
+    return session.chargedBytes + ownBytes + growth > fairShareBytes(limits, this.count);
   }
 
   /**
@@ -189,7 +192,7 @@ export class SessionTable {
     this.#oldFirst = this.#oldNext = Infinity;
   }
 
-  /** Whether an earlier version gave this number, which no session has any more, to a session opened here. */
+  /** Whether a log that numbers sessions from 1 gave this number, which no session has any more, to a session opened here. */
   wasNumberedFromOne(id: number): boolean {
     return id >= this.#oldFirst && id < this.#oldNext;
   }

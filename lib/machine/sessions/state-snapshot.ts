@@ -39,8 +39,7 @@ import { borrowChunks } from '../shared/snapshot-chunks.ts';
  * `| bytes u32 | … |` for `RecordAges`.
  *
  * The engine's level among the features decides the format of the keys: `keys/keys-snapshot.ts` or `keys/numbered-keys.ts`.
- * It also decides whether the record of `skipped-revisions.ts` exists. That is not in the head, so that the `backup` command of
- * earlier releases, which reads only the head, still works.
+ * It also decides whether the record of `skipped-revisions.ts` exists.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;

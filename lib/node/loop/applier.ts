@@ -7,7 +7,7 @@ import {
   recordTerm,
   recordTimeMs,
 } from '../../../protocol/record.ts';
-import { EntryKind, type Index } from '../../core/types.ts';
+import { EntryKind, type Index, type Term } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { ReplyRun } from '../../machine/sessions/response-frame.ts';
@@ -181,6 +181,8 @@ export class Applier {
 
   #applyRecord(index: Index, bytes: Uint8Array, at: number): number {
     const { answerRecorder, batchSize, proposals, replies, runtime, state } = this.#deps;
+    if (state.doubts.isWatching && !this.#wasStored(index, recordTerm(bytes, at)))
+      state.doubts.stopWatching();
     const bodyBytes = recordBodyBytes(bytes, at);
     const runs = recordKind(bytes, at) === EntryKind.batch ? proposals.removeRuns(index) : NO_RUNS;
     try {
@@ -202,6 +204,12 @@ export class Applier {
     this.busyMs += nowMs - this.#appliedMs;
     this.#appliedMs = nowMs;
     return bodyBytes;
+  }
+
+  /** Whether the entry was in the log when the node started. */
+  #wasStored(index: Index, term: Term): boolean {
+    const { lastIndex, termRuns } = this.#deps.log.recovery;
+    return index <= lastIndex && term <= (termRuns.at(-1)?.term ?? 0);
   }
 
   #read(from: Index, to: Index): void {

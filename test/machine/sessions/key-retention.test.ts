@@ -42,7 +42,7 @@ t.test(
   async (t) => {
     let state = activated(fresh(LIMITS), KEY_RETENTION_LEVEL - 1);
     t.equal(pushes(state, 'abcda'), '1 2 3 4 5');
-    t.match(aboutKeyRetention(state), [{ code: 'KEYS_FORGOTTEN_EARLY', message: /cordwood activate/ }]);
+    t.match(aboutKeyRetention(state), [{ code: 'KEYS_FORGOTTEN_EARLY', message: /before the activation/ }]);
     state = activated(await copyOf(state, LIMITS));
     t.equal(pushes(state, 'efgh', 1000), '6 7 8 9');
     state = await copyOf(state, LIMITS);

@@ -87,7 +87,9 @@ t.test('the constraints of page repair have no default', async (t) => {
 t.test('the core and the pager restrict entries, reads and snapshots', async (t) => {
   const effectOf = (facts: object): unknown[] => {
     const state = { installing: false, failure: null, isBehind: false, lost: null, ...facts };
-    const { applyLimit, stopsReads, stopsSnapshots } = holdsOf(...stateHolds(state, state));
+    const { applyLimit, stopsReads, stopsSnapshots } = holdsOf(
+      ...stateHolds(state, { pager: state, doubts: { isAnyStored: false } }),
+    );
     return [applyLimit, stopsReads, stopsSnapshots];
   };
   t.strictSame(effectOf({}), [Infinity, false, false]);

@@ -1,19 +1,14 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { type CommandReader, type Slot, TOO_MANY_FIELDS } from '../../../bytes/command-reader.ts';
-import {
-  arrayLength,
-  opOf,
-  writeArrayHeader,
-  writeText,
-  writeUint,
-} from '../../../bytes/msgpack-in-place.ts';
-import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
+import { arrayLength, opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { refuseAtLimit, refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import type { DryRun } from '../../../machine/state-machine.ts';
 import { MAX_PEEKED_VALUES, MAX_RESULT_BYTES, StackOp } from '../operations.ts';
 import { itemBytesOf, type SlabStack } from './slab-stack.ts';
 import { checkBound, keptBy, pushedBy } from './stack-bounds.ts';
 import { type DraftValue, StackDraft } from './stack-draft.ts';
+import type { StackLimits } from './stack-machine.ts';
 import { stackBytes, type StackTable } from './stack-table.ts';
 
 /** What one `popMany` is sure to remove: its limit includes the header of its answer. */
@@ -23,7 +18,7 @@ const MAX_POPPED_BYTES = MAX_RESULT_BYTES - 8;
 export class StackDryRun implements DryRun {
   readonly #table: StackTable;
   readonly #reader: CommandReader;
-  readonly #limits: { readonly maxBytes: number; readonly maxStacks: number };
+  readonly #limits: StackLimits;
   /** Whether `StackLevel.trim` is in force. Before that, every verdict must be that of the earlier releases. */
   readonly #hasTrim: boolean;
   readonly #drafts = new Map<SlabStack | string, StackDraft>();
@@ -32,12 +27,7 @@ export class StackDryRun implements DryRun {
   #pops = 0;
   #poppedBytes = 0;
 
-  constructor(
-    table: StackTable,
-    reader: CommandReader,
-    limits: { readonly maxBytes: number; readonly maxStacks: number },
-    hasTrim: boolean,
-  ) {
+  constructor(table: StackTable, reader: CommandReader, limits: StackLimits, hasTrim: boolean) {
     this.#hasTrim = hasTrim;
     this.#table = table;
     this.#reader = reader;
@@ -140,8 +130,9 @@ export class StackDryRun implements DryRun {
       this.#pushedBytes += stackBytes(name.end - name.start);
     }
     const { maxBytes, maxStacks } = this.#limits;
-    const isTooMany = this.#newStacks > 0 && this.#table.count + this.#newStacks > maxStacks;
-    return isTooMany || this.#table.bytes + this.#pushedBytes > maxBytes ? overLimit(out) : Status.ok;
+    if (this.#newStacks > 0 && this.#table.count + this.#newStacks > maxStacks)
+      return overStacks(out, this.#limits);
+    return this.#table.bytes + this.#pushedBytes > maxBytes ? overBytes(out, this.#limits) : Status.ok;
   }
 
   #draftOf(name: Slot): StackDraft {
@@ -182,7 +173,10 @@ export function writePeek(
   return Status.ok;
 }
 
-export function overLimit(out: ByteWriter): number {
-  writeText(out, 'The stacks have reached their limit.');
-  return Status.limit;
+export function overStacks(out: ByteWriter, { maxStacks }: StackLimits): number {
+  return refuseAtLimit(out, 'stacks', maxStacks, 'stacks');
+}
+
+export function overBytes(out: ByteWriter, { maxBytes }: StackLimits): number {
+  return refuseAtLimit(out, 'stacks', maxBytes, 'bytes');
 }

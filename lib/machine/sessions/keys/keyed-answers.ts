@@ -72,6 +72,11 @@ export class KeyedAnswers {
     return this.#regular + this.#displaced;
   }
 
+  /** The size that counts against `maxKeyBytes`. */
+  get regularBytes(): number {
+    return this.#regularBytes;
+  }
+
   get displacedBytes(): number {
     return this.#displacedBytes;
   }

@@ -6,6 +6,7 @@ import { namespaceOfRequest } from '../../../bytes/namespace-reader.ts';
 import { bytesOf } from '../../../bytes/short-copy.ts';
 import { KEY_OWNER_LEVEL, KEY_RETENTION_LEVEL } from '../../engine-levels.ts';
 import type { ApplyMeta } from '../../state-machine.ts';
+import type { DoubtfulRefusals } from '../doubtful-refusals.ts';
 import type { MachineChanges } from '../machine-changes.ts';
 import { DIGEST_BYTES } from '../receipt.ts';
 import { malformed } from '../response-frame.ts';
@@ -36,8 +37,15 @@ export class KeyedRunner {
   readonly #changes: MachineChanges;
   readonly #limits: KeyLimits;
   readonly #clock: { readonly timeMs: number };
+  readonly #doubts: DoubtfulRefusals;
 
-  constructor(changes: MachineChanges, limits: KeyLimits, clock: { readonly timeMs: number }) {
+  constructor(
+    changes: MachineChanges,
+    limits: KeyLimits,
+    clock: { readonly timeMs: number },
+    doubts: DoubtfulRefusals,
+  ) {
+    this.#doubts = doubts;
     this.#changes = changes;
     this.#limits = limits;
     this.#clock = clock;
@@ -131,9 +139,10 @@ export class KeyedRunner {
     const { refuses, engineLevel } = this.#changes;
     // The data may come back, and a repeat with the key must run then.
     if (refuses) return;
+    if (this.#doubts.isWatching) this.#doubts.checkNewKey(this.answers, answer);
     if (engineLevel >= KEY_RETENTION_LEVEL)
       this.answers.add(owner, hash, answer, this.#limits, this.maxDisplacedKeys);
-    // Snapshots and earlier releases know only the tag, which a digest can also have by chance.
+    // The snapshots of these levels have only the tag, which a digest can also have by chance.
     else this.answers.add(ownerIn(bytesOf(answer.digest, 0, DIGEST_BYTES)), hash, answer, this.#limits, 0);
   }
 }
@@ -145,10 +154,7 @@ function repeatOf({ digest, status, body }: KeyedAnswer, asked: Uint8Array): Rep
   return body === null ? responseDropped(status) : { status, body };
 }
 
-/**
- * Clients before version 0.8.0 do not know this status, and count it as an unknown outcome. They would retry until their
- * timeout, but with the code `TOO_LARGE` they report the message at once. Sessions keep these bytes, which must never change.
- */
+/** Sessions keep these bytes, so they must never change, including the code `TOO_LARGE`. */
 function responseDropped(status: number): RepeatedAnswer {
   const message =
     status === Status.ok

@@ -10,7 +10,7 @@ import { type KeyedAnswer, readRecord, recordBytesAt } from './key-record.ts';
 import { KeyedAnswers, type KeysView } from './keyed-answers.ts';
 
 /*
- * The idempotency keys in a snapshot below `KEY_RETENTION_LEVEL`, as earlier releases read and write them. No key is
+ * The idempotency keys in a snapshot below `KEY_RETENTION_LEVEL`. No key is
  * displaced then, so each has its response. For each key, in the order of their numbers:
  *
  * | bytes u32 | number u64 | timeMs u64 | status u8 | digest 32 | keyBytes u8 | key … | bodyBytes u32 | body … |
@@ -57,7 +57,7 @@ export async function readNumberedKeys(
 ): Promise<KeyedAnswers> {
   const keyed = new KeyedAnswers();
   keyed.pool.pageTo(pager);
-  // The first releases wrote the keys that were dropped during a snapshot at its end.
+  // Keys that were dropped during a snapshot may be at its end.
   const late: KeyedAnswer[] = [];
   for (let i = 0; i < count; i++) {
     const { start, end } = await readSnapshotRecord(reader, MAX_RECORD_BYTES);
