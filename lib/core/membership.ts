@@ -107,7 +107,7 @@ export function proposeDecisions(s: CoreState, decisions: readonly Decision[]): 
   return proposeSettings(s, { decisions });
 }
 
-/** @internal Only closes an amendment that a leader of version 0.3.0 has opened. */
+/** @internal Only closes an amendment that is still open in a stored log. */
 export function proposeAmendment(s: CoreState, amendment: Amendment): Index | ConfigRefusal {
   return proposeSettings(s, { amendment });
 }

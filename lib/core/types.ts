@@ -85,7 +85,7 @@ export interface Amendment {
   readonly index: Index;
   /** Null while it is being decided. Opaque to the core. */
   readonly outcome: Uint8Array | null;
-  /** Set by `recover`: job ids skip ahead before the entry `index`. Version 0.3.0 refuses such a configuration. */
+  /** Set by `recover`: job ids skip ahead before the entry `index`. */
   readonly skipsIds?: true;
 }
 

@@ -14,14 +14,11 @@ const WITH_SNAPSHOTS = { snapshotReplayMs: 200 };
 class SlowCluster {
   readonly costs: MachineCosts[];
   readonly simulation: SimulatedCluster;
-  /** The nodes that start as an earlier release, with their features. */
-  readonly older = new Map<number, readonly string[]>();
   #sent = 0;
 
   constructor(options: Partial<NodeOptions>, costs: Partial<MachineCosts>) {
     this.costs = [0, 1, 2, 3].map(() => ({ commandMs: 10, snapshotMs: 0, ...costs }));
     this.simulation = new SimulatedCluster({
-      features: (id) => this.older.get(id),
       settle: drainCallbacks,
       machine: (id) => slowMachine(this.costs[id]!),
       options: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 64 << 20, ...options },
@@ -78,16 +75,9 @@ class SlowCluster {
 }
 
 /** The follower with the lower ID, which a tie would favour, needs about 9 s to apply its log. */
-async function withSlowFollower(isOlder = false): ReturnType<typeof SlowCluster.start> {
+async function withSlowFollower(): ReturnType<typeof SlowCluster.start> {
   const started = await SlowCluster.start();
   const [cluster, , slow] = started;
-  if (isOlder) {
-    cluster.older.set(slow.id, slow.raft!.members().members[slow.id - 1]!.features!);
-    slow.crash(false);
-    await cluster.catchUp(slow);
-    // A leader avoids a follower that has just started.
-    await cluster.simulation.run(30_000);
-  }
   cluster.costs[slow.id]!.commandMs = 50;
   await cluster.write(250);
   await cluster.simulation.run(300);
@@ -114,13 +104,6 @@ t.test('status and explain show the backlog on every node, until it is gone', as
 
 t.test('a leader that resigns passes over the follower that is behind', async (t) => {
   const [cluster, leader, , current] = await withSlowFollower();
-  await cluster.in(leader, (raft) => raft.resign());
-  t.equal(cluster.simulation.leader, current);
-});
-
-t.test('a leader also passes over a follower that is too old to report its backlog', async (t) => {
-  const [cluster, leader, slow, current] = await withSlowFollower(true);
-  t.equal(leader.raft!.status().peers.find(({ id }) => id === slow.id)!.backlogMs, null);
   await cluster.in(leader, (raft) => raft.resign());
   t.equal(cluster.simulation.leader, current);
 });

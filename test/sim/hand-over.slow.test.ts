@@ -179,17 +179,6 @@ t.test('a stop prefers a nearly full disk to a disk that hangs', async (t) => {
   t.match((await targetsOf(t, 'stop', impair)).join(), /^[345]$/);
 });
 
-t.test('a stop does not make a node of an earlier version describe itself', async (t) => {
-  let descriptions = (): unknown[] => [];
-  const impair = (cluster: Cluster): void => {
-    Object.assign(cluster.driver(1).registry.factsOf(2)!, { features: ['summaries', 'engine-level:6'] });
-    const { telemetry } = cluster.driver(2);
-    descriptions = t.capture(telemetry, 'own', telemetry.own.bind(telemetry));
-    cluster.fillDisk(2);
-  };
-  t.strictSame([await targetsOf(t, 'stop', impair), descriptions().length], [[3], 0]);
-});
-
 t.test('probes that find nobody become rare, and their old results do not count', async (t) => {
   const cluster = await Cluster.start(t);
   const { reachProbe, registry, runtime, successors } = cluster.driver(1);

@@ -60,8 +60,6 @@ t.test('snapshots hold all data themselves until the level is in force', async (
   node.crash(true);
   features = undefined;
   await cluster.put(1);
-  t.strictSame(await cluster.save(node), [], 'the way back is open');
-  await cluster.done([node.raft!.activateFeatures()]);
   t.ok(node.core.config.features!.includes(engineFeature(ENGINE_LEVEL)));
   t.ok((await cluster.save(node)).length > 0);
   node.crash(true);

@@ -13,7 +13,7 @@ import {
 
 /*
  * A record holds up to hundreds of values. So each block of records ends with a parity record, from which a node corrects
- * flipped bits and a lost sector by itself (docs/internals/storage.md). No table names it, so version 0.2.0 takes it for garbage.
+ * flipped bits and a lost sector by itself (docs/internals/storage.md). No table names it.
  *
  * | header | row | checksum u32 … | zeros | blockBytes u32 | mark u32 | version u32 |
  *

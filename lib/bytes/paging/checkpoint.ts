@@ -63,7 +63,7 @@ export class Checkpoint {
     if (slot >= NARROW_SLOTS && !this.files.mayBeMany)
       throw new CordwoodError(
         'DISK_FULL',
-        `the snapshot would have more than ${NARROW_SLOTS - 1} page files, which requires a finalized upgrade`,
+        `the snapshot would have more than ${NARROW_SLOTS - 1} page files, which requires engine level 4`,
       );
     this.#named.set(file, { slot, unpin: this.#pager.pin([file.number]) });
     if (!this.#kept.has(file)) this.#unsynced.add(file);

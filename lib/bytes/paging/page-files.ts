@@ -92,9 +92,9 @@ export class PageFiles {
   removedFiles = 0;
   /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
-  /** Whether a snapshot may name more files than earlier releases can read. */
+  /** Whether a snapshot may name more files than narrow slots can number. */
   mayBeMany = false;
-  /** Whether a leaf other than a tree's root may be empty. In earlier releases, a scan would end there. */
+  /** Whether a leaf other than a tree's root may be empty. See `EMPTY_LEAVES_LEVEL`. */
   mayHaveEmptyLeaves = false;
   /** The cleaner empties all files with a lower number. */
   firstKept = 0;

@@ -363,7 +363,7 @@ export function nameOf(pid: number | undefined): string {
 /** The content of `LOCK`: for people, and for the error message of a second process. */
 interface LockNote {
   readonly pid: number;
-  /** Null: the note was written by version 0.1.0, which names no host. */
+  /** Null: the note has its first format, which names no host. */
   readonly host: string | null;
   readonly writtenMs: number;
 }

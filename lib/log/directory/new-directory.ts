@@ -185,8 +185,6 @@ function* stepsOfDirectory(
   }
   // The new directory is whole, so a file that cannot be removed now does no harm.
   attempt(() => fs.rmSync(unfinished, { recursive: true, force: true }));
-  // Left behind by version 0.1.0 if it was interrupted.
-  attempt(() => fs.rmSync(`${directory}.unfinished`, { recursive: true, force: true }));
   return identity;
 }
 

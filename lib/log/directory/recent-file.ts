@@ -10,7 +10,7 @@ import type { Identity } from './identity.ts';
 const RECENT_FILE = 'recent';
 /** The name that `replaceSmallFile` uses, too. */
 const TEMPORARY_SUFFIX = '.tmp';
-/** One record for one snapshot. It is written at a clean shutdown, so that version 0.5.0 can read it after a rollback. */
+/** One record for one snapshot. It is written at a clean shutdown. */
 const WHOLE_FORMAT = 1;
 /** A series of records, of which each continues the one before. */
 const APPENDED_FORMAT = 2;

@@ -81,8 +81,8 @@ function mend(disk: Disk, path: string): { file: MendedFile; bytes: Uint8Array }
 }
 
 /**
- * Whether a damaged file ends with quite another checksum than the rebuilt one. Then the parity is that of its predecessor:
- * version 0.2.0 leaves it there.
+ * Whether a damaged file ends with quite another checksum than the rebuilt one. Then the parity is that of its predecessor,
+ * beside a file that was stored without parity.
  */
 function isOther(damaged: Uint8Array, rebuilt: Uint8Array): boolean {
   const [own, other] = [damaged, rebuilt].map(

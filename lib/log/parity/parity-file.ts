@@ -122,7 +122,7 @@ export function renewParity(disk: Disk, path: string): string | null {
   return isCurrent === true ? null : writeParity(disk, path);
 }
 
-/** False if `path` has no parity at all, as after an earlier version has written it. */
+/** False if `path` has no parity at all, which is valid. */
 export function hasDamagedParity(disk: Disk, path: string): boolean {
   if (!disk.exists(path + PARITY_SUFFIX)) return false;
   try {

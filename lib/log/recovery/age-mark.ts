@@ -32,7 +32,7 @@ export function hasJournalMark(disk: Disk, dataPath: string, owner: number): boo
   return typeof found === 'string' || found?.owner === owner;
 }
 
-/** Returns null if the file is missing, as earlier versions leave it, or damaged. Then it proves nothing. */
+/** Returns null if the file is missing or damaged. Then it proves nothing. */
 export function readAgeMark(disk: Disk, path: string): AgeMark | null {
   const found = read(disk, path);
   return typeof found === 'string' ? null : found;

@@ -64,7 +64,7 @@ const COPY_DISTANCE = 4096;
  * 0       4     8       12         16          24       28        32          40         48
  * | magic | crc | owner | reserved | lastBlock | endCrc | version | lastIndex | lastTerm |
  * ```
- * `crc` covers bytes 8–23, which is all that 0.2.0 reads and writes. `endCrc` continues it over bytes 28–47.
+ * `crc` covers bytes 8–23, which is all that the short form of the record has. `endCrc` continues it over bytes 28–47.
  */
 const REACH_OFFSET: number = 2 * COPY_DISTANCE;
 const REACH_BYTES = 48;

@@ -258,7 +258,7 @@ export class SnapshotFileWriter {
   }
 }
 
-/** Returns null if the parity is that of another snapshot: version 0.2.0 leaves it there when it replaces one. */
+/** Returns null if the parity is that of another snapshot, which one without parity has replaced. */
 function mend(disk: Disk, path: string, fd: number): MendedFile | null {
   const mended = MendedFile.of(disk, path, fd);
   if (mended === null) return null;

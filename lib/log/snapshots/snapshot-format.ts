@@ -30,7 +30,7 @@ export const CHUNK_HEADER_BYTES = 8;
 export const CHUNK_BYTES: number = 256 << 10;
 const MAX_MANIFEST_BYTES = 1 << 20;
 const VERSION = 1;
-/** Version of a header whose configuration has settings, which version 0.1.0 cannot read. */
+/** Version of a header whose configuration has settings. */
 const VERSION_WITH_SETTINGS = 2;
 const HEADER_MAGIC = 0x53535743; // "CWSS"
 const FOOTER_MAGIC = 0x45535743; // "CWSE"

@@ -111,7 +111,7 @@ export class CollectionPart extends CollectionMachine {
     this.#inactive.delete(feature);
   }
 
-  /** A leader of an earlier version lets the command into the log, and refuses it there. So must all others. */
+  /** A log may have the command before the activation of its feature. It was refused there, and must be on replay. */
   protected override assertActive(command: string): void {
     super.assertActive(command);
     const feature = this.#inactive.size === 0 ? undefined : this.#needs.get(command);

@@ -144,7 +144,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   readonly versions: readonly MachineVersion[];
   readonly isStable: boolean = false;
   readonly waitMs?: NonNullable<StateMachine['waitMs']>;
-  /** For a subclass with levels: the commands that exist so far. Others are refused in the words of earlier releases. */
+  /** For a subclass with levels: the commands that exist so far. Others are refused like unknown ones. */
   protected commandsInForce: Calls | undefined;
   readonly #commands: CommandFunctions<State>;
   readonly #queries: Calls;
@@ -529,7 +529,7 @@ function assertCall(calls: object, kind: 'command' | 'query', name: unknown): as
 
 /** Reads the beginning of a snapshot, and returns how many collections follow. */
 async function readCount(reader: ChunkReader): Promise<number> {
-  // Earlier versions wrote nothing at all for a machine without collections.
+  // The snapshot of a machine without collections may be empty.
   if (await reader.atEnd()) return 0;
   const format = await reader.u32();
   if (format !== FORMAT) throw damaged(`format ${format} of the collections is unknown`);

@@ -7,8 +7,8 @@ import { writeString } from '../../../protocol/msgpack/msgpack-write.ts';
  * Encodes answers of defined machines as msgpack.
  *
  * Answers to commands are part of the replicated state. Nodes compare them, and a node that differs from a majority
- * stops. During an upgrade, old and new nodes run the same commands. So the bytes must stay the same as in version
- * 0.1.0, and everything that it accepted must still be accepted, even an Error, which becomes `{}`. Answers to queries
+ * stops. A replay must repeat them, too. So the bytes must never change,
+ * and everything that a stored log has accepted must still be accepted, even an Error, which becomes `{}`. Answers to queries
  * come from one node only, and follow the rules for all other values.
  *
  * That is why answers to commands keep the library's encoder, although `ValueWriter` writes everything else: it refuses
@@ -29,8 +29,8 @@ class ResultCodec extends ExtensionCodec {
 }
 
 /**
- * Refuses what msgpack cannot represent. It uses `instanceof`, as version 0.1.0 did: otherwise new nodes would refuse
- * objects from another realm that old nodes accept.
+ * Refuses what msgpack cannot represent. It uses `instanceof`: otherwise a replay would refuse objects
+ * from another realm that were accepted.
  */
 function assertResult(object: object): void {
   if (ArrayBuffer.isView(object)) {

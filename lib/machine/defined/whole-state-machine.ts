@@ -31,11 +31,7 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
   readonly version: number;
   /** The oldest version whose saved states `load` understands. Default: `version`. */
   readonly oldestVersion?: number | undefined;
-  /**
-   * Returns the state of a new cluster.
-   *
-   * @deprecated Use `collections`. The tag is here, because on the overload it would flag every import of `defineMachine`.
-   */
+  /** Returns the state of a new cluster. */
   readonly initial: () => State;
   /**
    * Changes `state` in place and returns the caller's result. It runs on every replica and must have the same effect on
@@ -96,7 +92,6 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
   constructor(definition: WholeStateDefinition) {
     super(definition.name, definition.version, definition.oldestVersion);
     this.#definition = definition;
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- this class implements the deprecated form
     this.#state = this.#savedAndLoaded(definition.initial());
     const { makesRoom, dueMs, tick } = definition;
     this.versions = [

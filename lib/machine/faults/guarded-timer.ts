@@ -51,7 +51,7 @@ interface LastTick {
  *
  * The outcome depends only on the machine's state: a `dueMs` that fails means that nothing is due, and a `tick` that was
  * rolled back has changed nothing. So no snapshot needs to record a suspension, and a command that repairs the data ends
- * it. Earlier releases stopped in both cases, so they have applied no entry differently.
+ * it.
  */
 class GuardedTimer implements Timer {
   readonly #machine: Askable;
@@ -72,7 +72,7 @@ class GuardedTimer implements Timer {
     const machine = this.#machine;
     try {
       const dueMs = machine.dueMs?.() ?? null;
-      // Earlier releases passed NaN from a `StateMachine` on to their comparisons, and old logs must replay as they did.
+      // NaN from a `StateMachine` goes on to the comparisons, because stored logs were applied in that way.
       if (Number.isNaN(timeOf(dueMs))) this.#refuse(dueMs);
       else if (this.#hasBadDue) {
         this.#hasBadDue = false;

@@ -1,6 +1,6 @@
 import { FLAGS_AT } from '../../../protocol/client/write-frame.ts';
 import { PLAIN_REFUSALS, Status } from '../../../protocol/constants.ts';
-import { isAtLimit, MAX_LIMIT_DETAIL_BYTES } from '../shared/refusals.ts';
+import { isAtLimit, MAX_LIMIT_DETAIL_BYTES } from '../shared/limit-refusal.ts';
 import { KEY_OVERHEAD_BYTES, type NewAnswer } from './keys/key-record.ts';
 import type { KeyedAnswers } from './keys/keyed-answers.ts';
 import type { StateFailure } from './machine-changes.ts';

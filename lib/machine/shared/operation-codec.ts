@@ -49,7 +49,7 @@ export const AS_BYTES: ValueCodec = {
 export class NotText extends TypeError {}
 
 /**
- * Writes `[op, …]`. Optional fields at the end are left out, because earlier versions may not know them.
+ * Writes `[op, …]`. Optional fields at the end are left out, because their level may not be in force.
  *
  * @throws TypeError if a text is none
  */

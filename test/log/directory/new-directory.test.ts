@@ -93,7 +93,7 @@ t.test('whichever step fails, the target is either empty or complete', async (t)
 
 t.test('an interrupted creation can be repeated, and existing content is not touched', async (t) => {
   const base = testDir(t, {
-    'a.unfinished': { identity: 'half' },
+    a: { unfinished: { identity: 'half' } },
     b: { LOCK: '1', '.nfs0001': '', '._LOCK': '' },
     c: { mine: 'kept' },
     d: 'a file',

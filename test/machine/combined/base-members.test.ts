@@ -5,7 +5,7 @@ import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { SlabPool } from '../../../lib/bytes/slab-pool.ts';
-import { OPTIONAL_MEMBERS } from '../../../lib/machine/combined/wrap-machine.ts';
+import { OPTIONAL_MEMBERS } from '../../../lib/machine/member-forms.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -2,8 +2,10 @@
 // Whatever stands between a node and its parts, each question reaches the part that can answer it.
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { PREFETCH, SUPPLIES, WORK } from '../../../lib/machine/abilities.ts';
@@ -16,7 +18,7 @@ import {
   wrapMachine,
 } from '../../../lib/machine/index.ts';
 import { snapshotOfNamespace } from '../../../lib/machine/combined/namespace-snapshot.ts';
-import { lacksMakesRoom, versionsOf } from '../../../lib/machine/questions.ts';
+import { lacksMakesRoom, spaceUseOf, versionsOf } from '../../../lib/machine/questions.ts';
 import { ask, holdersOf, route } from '../../../lib/machine/router.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
@@ -137,4 +139,28 @@ t.test('wrapMachine replaces only what it is given', async (t) => {
   t.throws(() => wrapMachine(inner, {}), { code: 'BAD_OPTION', message: /a new one for each start/ });
   const part = wrapMachine(new MapPart(), {});
   t.strictSame(combine({ name: 'one', parts: [part] }).keeps, ['maps']);
+});
+
+t.test('a makesRoom that asks the machine inside keeps its finer answers', async (t) => {
+  const inner = builtInMachine();
+  const machine = wrapMachine(inner, { makesRoom: (...command) => inner.makesRoom!(...command) });
+  const log = requestOf([BULL_OP, 'log', ['b:q', '1', 'line', 0]]);
+  t.ok(inner.makesRoom!(...log));
+  t.equal(spaceUseOf(machine, ...log), 'supports');
+  t.equal(spaceUseOf(machine, ...requestOf([LockOp.release, 'l', 'me'])), 'frees');
+  t.equal(spaceUseOf(machine, ...requestOf([QueueOp.push, 'mail', 1])), 'adds');
+});
+
+t.test('a member that has a name of the interface, but another purpose, is refused', async (t) => {
+  const having = (members: object): StateMachine => Object.assign(wrapMachine(shop(), {}), members);
+  for (const members of [{ pools: [{ query: () => 1 }] }, { tick: 5 }, { counts: new Map() }]) {
+    const refusal = { code: 'BAD_OPTION', message: new RegExp(`"${Object.keys(members)[0]}".*rename it`) };
+    const machine = Object.defineProperties(having({}), Object.getOwnPropertyDescriptors(members));
+    t.throws(() => new ReplicatedState(machine), refusal);
+    t.throws(() => combine({ name: 'shop', base: machine, parts: [new MapPart()] }), refusal);
+  }
+  t.doesNotThrow(
+    () => new ReplicatedState(having({ join: (room: string, user: string) => room + user })),
+    'only a part has join',
+  );
 });

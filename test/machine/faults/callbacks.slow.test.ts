@@ -11,7 +11,7 @@ import {
   type StateMachine,
   wrapMachine,
 } from '../../../lib/index.ts';
-import type { OPTIONAL_MEMBERS } from '../../../lib/machine/combined/wrap-machine.ts';
+import type { OPTIONAL_MEMBERS } from '../../../lib/machine/member-forms.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { spaceUseOf } from '../../../lib/machine/questions.ts';

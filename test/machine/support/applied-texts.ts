@@ -12,7 +12,7 @@ const APPLIED =
 /** These files only read responses, or save and restore the state. */
 const NOT_APPLIED = /(snapshot[\w-]*|shared\/(answer-value|operation-codec|refusals))\.ts$/;
 /** These calls report a wrong option, warn, or stop the node, so their texts reach no response. */
-const NOT_WRITTEN = /^(badOption|damaged|invalid|invariant|warnOnce|this\.#failure\.record|wayOut)$/;
+const NOT_WRITTEN = /^(badOption|damaged|invalid|invariant|warnOnce|this\.#failure\.record\w*|wayOut)$/;
 const WRITERS = /^(writeText|refuseWith|refuse)$/;
 
 /**

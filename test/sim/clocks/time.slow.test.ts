@@ -108,30 +108,6 @@ t.test('a schedule from before the upgrade runs once, and then follows the wall 
   t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 0, "not again by the cluster's clock");
 });
 
-t.test('cron() does not finalize an upgrade by itself', async (t) => {
-  let isUpgraded = false;
-  const cluster = new Cluster(() => {
-    const machine = newMachine();
-    const features = machine.features!.filter((feature) => isUpgraded || !feature.endsWith(NEWEST));
-    return Object.assign(machine, { features });
-  });
-  const { client, simulation } = cluster;
-  const declare = async (): Promise<void> => {
-    const job = await cluster.simulation.settle(client.cron('@daily', { name: 'c' }, () => 0));
-    await cluster.simulation.settle(job.stop());
-  };
-  await declare();
-  isUpgraded = true;
-  for (const node of simulation.nodes) node.crash(false);
-  for (const node of simulation.nodes) node.start();
-  await simulation.run(5000);
-  await declare();
-  const isActive = (): boolean => simulation.leader!.core.config.features!.includes(`queue.${NEWEST}`);
-  t.equal(isActive(), false);
-  await cluster.simulation.settle(client.queue('q').pause());
-  t.equal(isActive(), true, 'as the first use of a new operation does');
-});
-
 t.test('queries of a defined machine get the time now, not that of the last entry', async (t) => {
   const cluster = new Cluster(() =>
     defineMachine({

@@ -21,7 +21,7 @@ for (const [number, bug] of coreBugs.entries())
       file === `lib/core/${bug.file}.ts`
         ? bug.change.reduce((code, [from, to]) => replacedOnce(code, from, to), source)
         : source;
-    const code = "export * from './lib/testing/cores/core-chaos.ts';";
+    const code = "export * from './test/sim/cores/core-chaos.ts';";
     const faulty = await loadChanged<typeof sound>(code, join(directory, `${number}.mjs`), plant);
     const scenario = bug.needsRepairs === true ? 'coreRepairChaos' : 'coreChaos';
     const seed = await findSeed(t, { ...bug, foundBy: seeds[bug.name] ?? 1 }, faulty[scenario]);

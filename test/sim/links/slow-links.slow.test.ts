@@ -245,19 +245,3 @@ t.test('the checks end when a cluster becomes idle, also after a fault', async (
   t.equal(frames, 0);
   t.ok(run.simulation.nodes.every(({ core }) => core.quiescent));
 });
-
-t.test(
-  'a node of an earlier version gets no checks, and helps to replace a leader that cannot replicate',
-  async (t) => {
-    const checked = new Set<number>();
-    const trace = (line: string): void => void checked.add(Number(/→ (\d) +link/.exec(line)?.[1]));
-    const features = (id: number): string[] | undefined => (id === 5 ? [] : undefined);
-    const run = await LinkRun.start({ seed: 1, nodes: 5, trace, features });
-    t.not(run.leader.id, 5);
-    run.followers[1]!.crash(false);
-    run.surround([run.leader], WRONG_MTU);
-    run.pushLarge(run.leader);
-    t.ok((await run.serve(run.followers[0]!, 8000)).writeMs < 6000);
-    t.strictSame([checked.has(run.followers[0]!.id), checked.has(5)], [true, false]);
-  },
-);

@@ -147,7 +147,7 @@ function compile(): Promise<typeof Chaos & typeof Switchboard & { collected: Che
   }
   const code = [
     ...subjects.flatMap(({ tests }) => filesIn(tests, '.test.ts')).map((file) => `import './${file}';`),
-    `export * from './lib/testing/cores/core-chaos.ts';`,
+    `export * from './test/sim/cores/core-chaos.ts';`,
     `export * from '${HERE}/switchboard.ts';`,
     `export * from '${HERE}/repeatable-tap.ts';`,
   ].join('\n');

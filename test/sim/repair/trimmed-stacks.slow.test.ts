@@ -50,30 +50,25 @@ t.test('after a restart, the saved index leads past a lost slab', async (t) => {
   t.strictSame(await cluster.one(cluster.client.stack('s').range(130, 130)), [VALUES[169]]);
 });
 
-t.test(
-  'a stack without a saved index is read before the upgrade is finalized, and trimmed afterwards',
-  async (t) => {
-    let features: string[] | undefined = [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map(
-      (name) => name.replace(/^((transaction\.)?level):\d+$/, '$1:3'),
-    );
-    const cluster = new DamagedCluster(3, { features: () => features });
-    const { client, nodes, simulation } = cluster;
-    const stack = client.stack('s');
-    const trim = () => client.transaction((tx) => tx.stack('s').trim(140));
-    await cluster.one(stack.pushMany(VALUES));
-    t.equal(await cluster.one(codeOf(stack.clear())), 'BAD_COMMAND');
-    t.equal(await cluster.one(codeOf(trim())), 'BAD_COMMAND');
-    await cluster.saveAll();
-    features = undefined;
-    for (const node of nodes) node.crash(false);
-    for (const node of nodes) node.start();
-    await simulation.run(3000);
-    for (const index of [100, 280, 50, 170])
-      t.strictSame(await cluster.one(stack.range(index, index)), [VALUES[299 - index]]);
-    await cluster.one(client.transaction((tx) => tx.stack('other').push(1)));
-    t.ok(cluster.leader.core.config.features!.includes('level:3'), 'the nodes can still be rolled back');
-    await cluster.one(trim());
-    t.strictSame(await cluster.one(stack.range()), VALUES.slice(-140).reverse());
-    await cluster.verify();
-  },
-);
+t.test('a stack without a saved index is read and trimmed after an upgrade', async (t) => {
+  let features: string[] | undefined = [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map(
+    (name) => name.replace(/^((transaction\.)?level):\d+$/, '$1:3'),
+  );
+  const cluster = new DamagedCluster(3, { features: () => features });
+  const { client, nodes, simulation } = cluster;
+  const stack = client.stack('s');
+  const trim = () => client.transaction((tx) => tx.stack('s').trim(140));
+  await cluster.one(stack.pushMany(VALUES));
+  t.equal(await cluster.one(codeOf(stack.clear())), 'BAD_COMMAND');
+  t.equal(await cluster.one(codeOf(trim())), 'BAD_COMMAND');
+  await cluster.saveAll();
+  features = undefined;
+  for (const node of nodes) node.crash(false);
+  for (const node of nodes) node.start();
+  await simulation.run(3000);
+  for (const index of [100, 280, 50, 170])
+    t.strictSame(await cluster.one(stack.range(index, index)), [VALUES[299 - index]]);
+  await cluster.one(trim());
+  t.strictSame(await cluster.one(stack.range()), VALUES.slice(-140).reverse());
+  await cluster.verify();
+});
