@@ -100,8 +100,7 @@ t.test('a schedule from before the upgrade runs once, and then follows the wall 
   for (const node of simulation.nodes) node.crash(false);
   for (const node of simulation.nodes) node.start();
   await simulation.run(5000);
-  t.equal(await cluster.jobsFrom('2026-01-01T00:00:59Z'), 0, "until then, it goes by the cluster's clock");
-  await cluster.simulation.settle(client.queue('other').schedule('s', { cron: '@yearly', tz: 'UTC' }, 0));
+  t.equal(await cluster.jobsFrom('2026-01-01T00:00:30Z'), 0);
   t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 1);
   cluster.setClocks('2026-01-01T00:00:00Z');
   await simulation.run(55_000);
