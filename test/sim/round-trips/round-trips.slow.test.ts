@@ -11,8 +11,8 @@ import { type BeginWait, CALLS, COUNTED_HANDLES, type Prepare, type Scene, WAITS
 
 const TRIP_MS = 20;
 const TIMEOUTS = { heartbeatMs: 25 * TRIP_MS, electionTimeoutMs: 100 * TRIP_MS };
-/** Deprecated names of calls that are counted. */
-const ALIASES = ['queue.jobs'];
+/** Internal forms of calls that are counted. */
+const ALIASES = ['stack.pushEncoded', 'stack.popEncoded', 'stack.topEncoded'];
 
 await loadServer();
 const deployment = new Deployment({ seed: 1, snapshotLogBytes: 1 << 30, timeouts: TIMEOUTS });
