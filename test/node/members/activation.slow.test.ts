@@ -15,9 +15,8 @@ import { replacing } from '../../support/replacing.ts';
 const withNotes = (): StateMachine =>
   combine({ name: 'stack', base: new StackMachine(), parts: [new Notes()] });
 
-/** A machine without any features. */
-const before = (): StateMachine =>
-  replacing<StateMachine>(new StackMachine(), { features: undefined as never });
+/** The program's machine before it had notes. */
+const before = (): StateMachine => new StackMachine();
 
 /** Stops each node and starts it again with the machine that `machineOf` makes by now. */
 async function upgrade(cluster: NodeCluster, ...ids: number[]): Promise<void> {
@@ -74,14 +73,17 @@ t.test('the first command for a new part activates it once all nodes support it'
   await upgrade(cluster, 3);
   t.strictSame(await command(cluster, StackOp.push, 's', 2), { status: Status.ok, value: 2 });
 
-  t.strictSame(await command(cluster, NoteOp.put, 'a', 'text', 1e9), { status: Status.ok, value: 1 });
+  // The two pushes have taken a revision each.
+  t.strictSame(await command(cluster, NoteOp.put, 'a', 'text', 1e9), { status: Status.ok, value: 3 });
   for (const node of cluster.nodes) {
     t.match(await ask(node, NoteOp.get, 'a'), ['text', Number]);
     t.strictSame(node.members().features, [
+      'revisions',
+      'release-2',
+      'level:4',
       'quorums',
       'merged-data',
       'engine-level:7',
-      'revisions',
       'timers',
       'notes',
     ]);
@@ -122,7 +124,9 @@ t.test('due changes happen on all nodes without any command', async (t) => {
 });
 
 t.test('all features of a machine that does not assign them to commands are activated at once', async (t) => {
-  const cluster = await NodeCluster.start(t, 1, { machineOf: before });
+  const cluster = await NodeCluster.start(t, 1, {
+    machineOf: () => replacing<StateMachine>(new StackMachine(), { features: undefined as never }),
+  });
   await command(cluster, StackOp.create, 's');
   await cluster.stop(1);
   cluster.machineOf = () =>

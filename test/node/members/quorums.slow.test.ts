@@ -64,7 +64,9 @@ t.test('with 4 copies of 5 and two nodes down, writes wait until the number is r
   await cluster.until('the write to wait', () =>
     leader.explain().findings.some(({ message }) => /not yet durable on 4 nodes/.test(message)),
   );
-  t.equal(await client.stack('s').top(), 'a', 'reads go on');
+  // The writer's own read would wait for its write.
+  await using reader = Client.local(leader);
+  t.equal(await reader.stack('s').top(), 'a', 'reads go on');
   t.match(leader.explain(), {
     healthy: false,
     summary:
