@@ -331,6 +331,12 @@ export const UNKNOWN_TOKEN: Denial = {
   message: "the token is not valid: ask the cluster's administrator for a new token",
 };
 
+/** The answer of a node without an auth file to a token, which may be meant to confine its client. */
+export const NO_TOKENS: Denial = {
+  code: 'UNAUTHENTICATED',
+  message: 'this node checks no tokens: start it with --auth, or connect without a token',
+};
+
 /** Sent when the file has changed and no longer contains the client. */
 export const REVOKED: Denial = {
   code: 'UNAUTHENTICATED',

@@ -6,7 +6,8 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { errorReply, failureReply, type Reply } from '../routes/http-reply.ts';
 import { sessionSecret } from './browser-sessions.ts';
 import type { Caller } from './caller.ts';
-import { type AuthContext, recordFailedLogin, refusalOf, UNKNOWN_TOKEN } from './auth-context.ts';
+import { type AuthContext, NO_TOKENS, recordFailedLogin, refusalOf, UNKNOWN_TOKEN } from './auth-context.ts';
+import { isToken } from './identities.ts';
 import type { RateLimits } from './rate-limits.ts';
 import { type Route, titleOf } from '../routes/http-routes.ts';
 
@@ -44,6 +45,16 @@ export function refuseWithout(auth: AuthContext, right: Right | null, request: s
   const { code, message } = refusalOf(auth.caller, right);
   auth.audit?.count({ actor: auth.actor, action: request, outcome: 'refused', code }, 1);
   return code === 'UNAUTHORIZED' ? errorReply(403, code, message) : unauthenticated(message);
+}
+
+/**
+ * Returns the reply to a request whose token has not identified its caller, because the node has no auth file. Other
+ * credentials, such as those for a proxy, are ignored: no node would accept them, so they confine nobody.
+ */
+export function refuseToken({ authorization }: IncomingHttpHeaders): Reply | null {
+  return authorization !== undefined && isToken(tokenOf(authorization))
+    ? unauthenticated(NO_TOKENS.message)
+    : null;
 }
 
 /** Returns the reply to a confined caller that asks for more than its data; null if it may. */

@@ -30,10 +30,12 @@ t.test('a client logs in before anything else, and then finds the leader', async
   for (const node of cluster.nodes) t.equal(node.frames[0]?.kind, Kind.login);
 });
 
-t.test('no token is sent to a node that does not require one', async (t) => {
+t.test('a client with a token does not use a node that checks none', async (t) => {
   const cluster = await clusterWith(t, undefined);
-  await using client = await Client.connect({ addresses: cluster.addresses, token: 'cw_good' });
-  t.equal(await client.stack('s').push(1), 1);
+  await t.rejects(Client.connect({ addresses: cluster.addresses, token: 'cw_good' }), {
+    code: 'UNAUTHENTICATED',
+    message: /checks no tokens/,
+  });
   t.equal(cluster.node(1).seen(Kind.login).length, 0);
 });
 
@@ -115,15 +117,9 @@ t.test('a token is never sent where others could read it, and the errors say so'
   const options = { addresses: cluster.addresses, token: 'cw_good' };
   const open = (address: string): OpenChannel => new OpenChannel(address);
   const code = 'UNAUTHENTICATED';
-  const message = /token was not sent because the connection is not encrypted: use https/;
+  const message = /token was not sent to .*, because the connection is not encrypted: use https/;
   await t.rejects(Client.connect(options, open), { code, message });
-  // Where a login is optional the client continues without, as it did before the node asked for any.
   cluster.auth = 'optional';
-  await using client = await Client.connect(options, open);
-  t.equal(await client.stack('s').push(1), 1);
-  cluster.node(1).onFrame = ({ requestId }, link) => {
-    link.respond(requestId, Status.unauthorized, encodeValue({ code, message: 'this needs a login' }));
-  };
-  await t.rejects(client.stack('s').push(1), { code, message, outcome: 'not_applied' });
+  await t.rejects(Client.connect(options, open), { code, message }, 'nor does the client work without it');
   t.equal(cluster.node(1).seen(Kind.login).length, 0);
 });

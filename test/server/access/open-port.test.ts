@@ -10,7 +10,7 @@ import { authority, nodeCertificate } from '../../transport/certificates/support
 import { AuthFile } from './support/auth-file.ts';
 
 const listen = { host: '0.0.0.0', port: 0 };
-const refusal = (message: RegExp): object => ({ code: 'BAD_OPTION', message });
+const refusal = (message: RegExp): { code: string; message: RegExp } => ({ code: 'BAD_OPTION', message });
 
 t.test('a peer port needs certificates or a trusted network', async (t) => {
   const dataDir = path.join(testDir(t), 'data');

@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import { defencePolicy, refusalOf, unknownHostName } from '../../../lib/server/http/http-defence.ts';
 import { formOf } from '../../../lib/server/routes/content-types.ts';
 import { startServer } from '../../../lib/server/index.ts';
+import { AuthFile } from '../access/support/auth-file.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf, raw } from '../support/http.ts';
 
@@ -157,4 +158,35 @@ t.test('the reply has the form that Accept requests', async (t) => {
   ];
   for (const [accept, form] of forms) t.equal(formOf(accept, 'text'), form, String(accept));
   t.equal(formOf('*/*', 'json'), 'json');
+});
+
+t.test('on all addresses, a request without a token needs a name that the node knows', async (t) => {
+  const auth = new AuthFile(t);
+  const token = auth.add('app', ['read']);
+  auth.anonymous = ['read'];
+  auth.write();
+  const node = new FakeNode();
+  const status = { ...node.status(), clientAddress: 'db1.example:12380' };
+  node.status = () => status;
+  const options = { node, listen: { host: '0.0.0.0', port: 0 }, allowedHosts: ['cordwood.shop.svc'] };
+  for (const protection of [{ trustedNetwork: true }, { auth: auth.path }]) {
+    await using server = await startServer({ ...options, ...protection });
+    const statusOf = async (host: string, path = '/v1/stacks', more = {}): Promise<number> =>
+      (await ask(server.port, path, { headers: { host, ...more } })).status;
+    for (const host of [
+      '10.1.2.3:12380',
+      '[fd00::1]:1',
+      'cordwood:12380',
+      'DB1.example',
+      'cordwood.shop.svc',
+    ])
+      t.equal(await statusOf(host), 200, host);
+    for (const host of ['other.example', 'other.', '10.1.2.3.other.example'])
+      t.equal(await statusOf(host), 403, host);
+    t.equal(await statusOf('other.example', '/healthz'), 200);
+    const upgrade = 'Connection: Upgrade\r\nUpgrade: websocket\r\nHost: other.example';
+    t.match(await raw(server.port, `GET /v1/live HTTP/1.1\r\n${upgrade}\r\n\r\n`), /^HTTP\/1.1 403/);
+    if ('auth' in protection)
+      t.equal(await statusOf('other.example', '/v1/stacks', { authorization: `Bearer ${token}` }), 200);
+  }
 });
