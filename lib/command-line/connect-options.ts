@@ -1,5 +1,5 @@
 import type { ClientOptions } from '../client/options.ts';
-import { splitAddresses } from '../../protocol/address.ts';
+import { asksForTls, schemeOf, splitAddresses } from '../../protocol/address.ts';
 import { pathOf } from './arguments.ts';
 import type { ConnectionOptions } from './cluster-options.ts';
 import { UsageError } from './exit-codes.ts';
@@ -25,12 +25,12 @@ export function connectOptions(options: ConnectionOptions, target?: string): Con
 }
 
 function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOptions, 'tls'> {
-  const schemes = splitAddresses(addresses).map((address) => /^(https?):/i.exec(address)?.[1]?.toLowerCase());
-  const isPlain = schemes.includes('http');
-  if (isPlain && schemes.includes('https'))
+  const list = splitAddresses(addresses);
+  const isPlain = list.some((address) => schemeOf(address) === 'http');
+  if (isPlain && list.some(asksForTls))
     throw new UsageError('the addresses mix http:// and https://: use one scheme for all');
   const { ca = pathIn('CORDWOOD_CA'), certs = pathIn('CORDWOOD_CERTS') } = options;
-  if (ca === undefined && certs === undefined) return schemes.includes('https') ? { tls: true } : {};
+  if (ca === undefined && certs === undefined) return list.some(asksForTls) ? { tls: true } : {};
   // The variables apply to all clusters, and this one may have no TLS.
   if (!isPlain) return { tls: { ca, certs } };
   if (options.ca === undefined && options.certs === undefined) return {};

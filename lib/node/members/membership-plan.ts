@@ -1,4 +1,4 @@
-import { normalAddress } from '../../../protocol/address.ts';
+import { asksForTls, normalAddress } from '../../../protocol/address.ts';
 import { MAX_ADDRESS_LENGTH, MAX_MEMBERS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/msgpack.ts';
@@ -182,6 +182,8 @@ function normal(address: string): string {
   // Text that cannot be encoded as UTF-8 could not be written into the log.
   if (address.length > MAX_ADDRESS_LENGTH || !isWellFormed(address))
     throw badValue(`an address must be valid Unicode text of at most ${MAX_ADDRESS_LENGTH} characters`);
+  if (asksForTls(address))
+    throw badValue(`omit the scheme of ${address}, because only the nodes' certificates turn TLS on`);
   try {
     return normalAddress(address);
   } catch (cause) {

@@ -1,4 +1,4 @@
-import { parseAddress } from '../../../protocol/address.ts';
+import { asksForTls, parseAddress } from '../../../protocol/address.ts';
 import { checkOptions, flag, required, timeMs, type Rules } from '../../util/check-options.ts';
 
 /** Settings for sending the server's metrics. */
@@ -32,7 +32,9 @@ export function checkStatsd(given: string | StatsdSettings): void {
 
 function isAddress(value: unknown): boolean {
   try {
-    return typeof value === 'string' && parseAddress(value, { port: STATSD_PORT }).port > 0;
+    return (
+      typeof value === 'string' && !asksForTls(value) && parseAddress(value, { port: STATSD_PORT }).port > 0
+    );
   } catch {
     return false;
   }
