@@ -16,9 +16,14 @@ if (problem === null) {
 }
 
 async function run(): Promise<void> {
+  const args = process.argv.slice(2);
+  // Node undoes what nohup has set, and the commands that run nodes install their handlers only when they have loaded.
+  if (/^(start$|local$|--)/.test(args[0] ?? '')) {
+    const { hasTerminal } = await import('../lib/command-line/stop-signals.ts');
+    if (!hasTerminal()) process.on('SIGHUP', () => undefined);
+  }
   const { watchOutput } = await import('../lib/command-line/print.ts');
   const { main, onlyReads } = await import('./main.ts');
-  const args = process.argv.slice(2);
   watchOutput(await onlyReads(args));
   process.exitCode = await main(args);
 }

@@ -61,20 +61,22 @@ t.test('a worker of node:cluster ends as any other process does', async (t) => {
   t.strictSame(await stop(), [0, null]);
 });
 
-t.test('a supervisor that was started before an upgrade is still one', async (t) => {
+t.test('SIGHUP does not stop such a node while it loads', async (t) => {
   const directory = testDir(t);
+  const preload = path.join(directory, 'hang-up.cjs');
+  // The command reads its variables before it loads the node.
   writeFileSync(
-    path.join(directory, 'cluster.json'),
-    JSON.stringify({ version: 1, nodes: 1, pid: process.pid }),
+    preload,
+    `process.env = new Proxy(process.env, { get(env, name) {
+      if (name === 'CORDWOOD_HOST') { console.error('hanging up'); process.kill(process.pid, 'SIGHUP'); }
+      return env[name];
+    } });`,
   );
-  const told: unknown[] = [];
   const run = (args: string[]): ChildProcess =>
-    forked(args).on('message', (message: { type: string }) => told.push(message.type));
-  const { child } = await startChild(t, run, path.join(directory, '1'));
-  await until('it to say that it is up', () => told.includes('ready'));
-  const exited = once(child, 'exit');
-  child.send({ type: 'stop', transfer: false });
-  t.strictSame(await exited, [0, null]);
+    fork(PROGRAM, args, { silent: true, detached: true, execArgv: ['--require', preload] });
+  const { log, stop } = await startChild(t, run, path.join(directory, '1'));
+  t.match(log(), 'hanging up');
+  t.strictSame(await stop(), [0, null]);
 });
 
 t.test('SIGHUP does not stop a node that has no terminal', async (t) => {
