@@ -42,7 +42,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   const { logger, drained } = log;
   if (unused.length > 0) logger.warn({ variables: unused.join(', ') }, UNUSED);
   const dataDir = dataDirOf(given);
-  const supervisor = new Supervisor(dataDir);
+  const supervisor = new Supervisor();
   const stop = stopRequest(supervisor, log);
   const joining = new AbortController();
   const machine = builtInMachine();

@@ -25,8 +25,9 @@ export class Supervisor {
   #node: Requests | null = null;
   #stop: (reason: string, transfer: boolean) => void = () => {};
 
-  constructor(dataDir: string) {
-    this.#supervised = process.send !== undefined && isSupervised(dataDir);
+  constructor() {
+    // An open channel proves nothing, because many parents have one to their children: PM2, nodemon, and `fork`.
+    this.#supervised = process.send !== undefined && process.env[SUPERVISED] !== undefined;
     const rules = this.#supervised ? process.env[FIREWALL_VARIABLE] : undefined;
     this.#firewall = rules === undefined ? null : new PeerFirewall(JSON.parse(rules) as FirewallRules);
   }
@@ -90,17 +91,6 @@ export class Supervisor {
       // If the channel closes meanwhile, the supervisor has ended, which 'disconnect' reports.
     });
   }
-}
-
-/**
- * Whether this process runs under `local up`. An open channel does not prove it, because many parents have one to their
- * children: PM2, nodemon, and everything that uses `fork`. So `local up` sets a variable for its nodes. A supervisor
- * that was started before an upgrade may not do so, although it restarts its nodes with this version. It is recognised
- * by its process id, which is in the file beside the nodes' directories.
- */
-function isSupervised(dataDir: string): boolean {
-  if (process.env[SUPERVISED] !== undefined) return true;
-  return readControlFile(path.dirname(path.resolve(dataDir)))?.pid === process.ppid;
 }
 
 /** Messages from the supervisor of a local cluster to a node's process. */

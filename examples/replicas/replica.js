@@ -11,7 +11,6 @@ const node = await RaftNode.start({
   autopilot: true,
   ...where,
   clusterName: process.env.CLUSTER_NAME ?? 'replicas', // another one for each stage
-  strictClusterName: true,
   dataDir: DATA_DIR,
   peerListen: PEER_LISTEN,
   trustedNetwork: process.env.TRUSTED_NETWORK === 'true', // only the replicas can reach the peer port

@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto';
-import { statSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -23,8 +22,6 @@ export interface SlotLock {
 /** The files in the `dataDir` of replicas, without their meaning, which `Volume` knows. The simulator has its own. */
 export interface VolumeFiles {
   readonly path: string;
-  /** Tells the volume from a copy of its files. Absent if nothing does. */
-  readonly mark?: string;
   directoryOf(slot: number): string;
   /** The slots that have a data directory, a note or a lock. */
   slots(): Promise<number[]>;
@@ -58,17 +55,12 @@ export interface VolumeFiles {
  */
 export class SystemVolumeFiles implements VolumeFiles {
   readonly path: string;
-  readonly mark: string;
   readonly #lockedSinceMs = new Map<number, number>();
 
   /** Creates `dataDir` if it is missing. */
   constructor(dataDir: string) {
     this.path = path.resolve(dataDir);
     makeDirectory(this.path);
-    // The root of every ext4 volume has the same inode, and a clone of a disk keeps all of them. The device may change when
-    // a volume is mounted again, and it then passes for a copy.
-    const { dev, ino } = statSync(this.path, { bigint: true });
-    this.mark = `${dev}:${ino}`;
     const single = identityIn(this.path);
     if (single === null) return;
     const advice = `move its files to ${this.directoryOf(single.nodeId)}`;

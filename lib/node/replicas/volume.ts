@@ -16,15 +16,9 @@ export interface Note {
   readonly instance?: number | undefined;
   /** The name of its host. */
   readonly machine?: string;
-  /** Of its settings, for `refuseOtherCluster`. Absent in the first format of notes; the list also if there is none. */
+  /** Of its settings, for `refuseOtherCluster`. A stored note may lack the name; the list is absent with `voters`. */
   readonly clusterName?: string;
-  /** Set if the cluster had no name before that one. */
-  readonly wasUnnamed?: true | undefined;
-  /** See `ReplicaOptions.strictClusterName`. */
-  readonly isStrict?: boolean | undefined;
   readonly list?: readonly string[] | undefined;
-  /** See `VolumeFiles.mark`. */
-  readonly volume?: string | undefined;
   /** Where it listens now. Absent after it has stopped. */
   readonly listens?: string | undefined;
   /** Where it listened last, for messages. */

@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Member } from '../../core/types.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { mustBeOneCluster } from '../peers/cluster-list.ts';
+import { mustBeOneCluster, mustHaveName } from '../peers/cluster-list.ts';
 import { askMembers, type Introduce, keepAsking, newestOf } from '../peers/introduce.ts';
 import { mustKnowFeatures } from '../peers/peer-registry.ts';
 
@@ -10,7 +10,7 @@ import { mustKnowFeatures } from '../peers/peer-registry.ts';
  * Finds out which cluster a node with a new directory joins: asks the addresses it was given until a member answers.
  * The node cannot calculate the id by itself, because it is a hash of the members with which the cluster began.
  *
- * @throws CordwoodError `UNREACHABLE` if no member answers in time, `WRONG_CLUSTER` if they are of different clusters,
+ * @throws CordwoodError `UNREACHABLE` if no member answers in time, `WRONG_CLUSTER` if they are of another cluster,
  * `ID_RETIRED` or `INCARNATION_CHANGED` if the node's id is taken
  */
 export async function joinCluster(
@@ -29,6 +29,7 @@ export async function joinCluster(
   };
   const members = await keepAsking(ask, { logger, runtime, signal });
   mustBeOneCluster(members);
+  mustHaveName(members, options);
   const { config, clusterId } = newestOf(members);
   if (config.retired?.includes(id) === true) {
     const message = `node ${id} was removed from this cluster: use an ID that was never used`;

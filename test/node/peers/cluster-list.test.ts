@@ -31,7 +31,7 @@ t.test('the same list may be written in another way', async (t) => {
   });
 });
 
-t.test('the id of a cluster is the same as in earlier versions', async (t) => {
+t.test('the id of a cluster never changes, because directories store it', async (t) => {
   t.equal(clusterIdOf(options(['127.0.0.1:22101'])), '8ff0693d22902fc995a04aac336779de');
 });
 

@@ -423,7 +423,7 @@ t.test('the directory of a removed node is reported until an operator deletes it
   await until('the end of the finding', () => report() === '');
 });
 
-t.test('a replica never takes the directory of another cluster, and a copy may have any name', async (t) => {
+t.test('a replica never takes the directory of another cluster, and a copy can be renamed', async (t) => {
   const [one, two] = (await freePorts(2)).map((port) => ({ cluster: [`127.0.0.1:${port}`] }));
   const replicas = new Replicas(t, one!);
   const refused = (settings: Settings, message: RegExp): Promise<unknown> =>
@@ -432,7 +432,8 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
     .stack('orders')
     .push('real');
   await replicas.stopAll();
-  await replicas.start({ clusterName: 'production' });
+  await refused({ clusterName: 'production' }, /the directory has no clusterName/);
+  await replicas.start({ clusterName: 'production', formerClusterName: '' });
   const staging = { ...two, clusterName: 'staging' };
   await refused(staging, /"production", but this replica has the clusterName "staging"/);
   await replicas.stopAll();
@@ -443,7 +444,7 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   const copy = new Replicas(t, staging);
   cpSync(replicas.dataDir, copy.dataDir, { recursive: true });
   t.equal(
-    await Client.local(await copy.start(), { timeoutMs: 30_000 })
+    await Client.local(await copy.start({ formerClusterName: 'production' }), { timeoutMs: 30_000 })
       .stack('orders')
       .top(),
     'real',
@@ -451,15 +452,15 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   await copy.stopAll();
 
   await refused({ clusterName: 'renamed' }, /"production"/);
-  await replicas.start();
+  await replicas.start({ formerClusterName: 'production' });
   await replicas.stopAll();
-  await replicas.start({ clusterName: 'renamed' });
+  await replicas.start({ clusterName: 'renamed', formerClusterName: '' });
   await replicas.stopAll();
 
-  // A copy, as an earlier version has left it.
+  // Without its notes, the copy has the name that it was created with.
   rmSync(path.join(copy.dataDir, 'places'), { recursive: true });
   t.equal(
-    await Client.local(await copy.start(), { timeoutMs: 30_000 })
+    await Client.local(await copy.start({ formerClusterName: '' }), { timeoutMs: 30_000 })
       .stack('orders')
       .top(),
     'real',
@@ -488,10 +489,6 @@ t.test('the name that a cluster has given up does not open its directory', async
 
   const copy = new Replicas(t, { cluster: [`127.0.0.1:${(await freePorts(1))[0]}`], clusterName: 'staging' });
   cpSync(replicas.dataDir, copy.dataDir, { recursive: true });
-  await t.rejects(
-    copy.start(),
-    { code: 'WRONG_CLUSTER', message: /"first".*formerClusterName/ },
-    'it is strict',
-  );
+  await t.rejects(copy.start(), { code: 'WRONG_CLUSTER', message: /"first".*formerClusterName/ });
   await copy.start({ formerClusterName: 'first' });
 });
