@@ -23,7 +23,7 @@ async function start(t: Test, addedBefore: number) {
   const up = async (i: number): Promise<RaftNode> => {
     const own = { peerAddress: addresses[i]!, dataDir: path.join(root, `disk${i}`) };
     const node = await RaftNode.start({
-      id: 'auto',
+      autopilot: true,
       cluster: [addresses[0]!],
       electionTimeoutMs: 400,
       ...own,
