@@ -104,7 +104,15 @@ t.test('connecting', async (t) => {
     moved.welcome = () => {
       const out = new ByteWriter(256);
       const { clusterId, maxFrameBytes, maxWindow } = other;
-      encodeWelcome(out, { version: 1, clusterId, nodeId: 1, leader, maxFrameBytes, maxWindow });
+      encodeWelcome(out, {
+        version: 1,
+        clusterId,
+        nodeId: 1,
+        leader,
+        maxFrameBytes,
+        maxWindow,
+        ordered: true,
+      });
       return out.take();
     };
     const there = new Promise<void>((resolve) => client.on('connect', () => resolve()));

@@ -152,6 +152,7 @@ t.test('random bytes cause no error outside the connection', async (t) => {
     leader: null,
     maxFrameBytes: 1000,
     maxWindow: 100,
+    ordered: true,
   });
   const good = welcome.take();
   await fc.assert(

@@ -137,6 +137,7 @@ t.test('an answer that is too large is skipped completely, whatever its pieces',
     leader: null,
     maxFrameBytes: 1000,
     maxWindow: 10,
+    ordered: true,
   });
   const headerEnd = out.position + 12;
   encodeResponse(out, 1, 0, new Uint8Array(2000));

@@ -58,6 +58,7 @@ class FakeChannel implements Channel {
       leader,
       maxFrameBytes: 1 << 20,
       maxWindow: 100,
+      ordered: true,
       members,
     });
     this.#events.onData(out.take());

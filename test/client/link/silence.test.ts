@@ -40,7 +40,9 @@ async function redialMs(
       bufferedBytes: 0,
       open(given) {
         events = given;
-        reply((out) => encodeWelcome(out, { ...node, maxFrameBytes: 1 << 20, maxWindow: 100 }));
+        reply((out) =>
+          encodeWelcome(out, { ...node, maxFrameBytes: 1 << 20, maxWindow: 100, ordered: true }),
+        );
       },
       write(bytes) {
         if (plan.answersPings && frameKind(bytes, 0) === Kind.ping)

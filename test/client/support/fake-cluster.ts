@@ -326,7 +326,16 @@ export class FakeNode {
     const out = new ByteWriter(256);
     const { clusterId, maxFrameBytes, maxWindow, auth } = this.cluster;
     const leader = auth === 'required' ? null : this.cluster.leader;
-    encodeWelcome(out, { version: 1, clusterId, nodeId: this.id, leader, maxFrameBytes, maxWindow, auth });
+    encodeWelcome(out, {
+      version: 1,
+      clusterId,
+      nodeId: this.id,
+      leader,
+      maxFrameBytes,
+      maxWindow,
+      auth,
+      ordered: true,
+    });
     return out.take();
   }
 
