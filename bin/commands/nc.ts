@@ -50,14 +50,14 @@ A line can be any data command, with its arguments and options:
   map put users ann "born in May" --ttl 1h
   merged add likes
 Write a word with spaces as a JSON string. In the short forms below, a value is
-the rest of the line, even if it looks like an option. With --shell, it is one word:
+the rest of the line, and must not contain an option. With --shell, it is one word:
   push woodpile 'red oak' --idempotency-key k1
 
 Lines:
   push NAME VALUE   pop NAME   top NAME   size NAME
   create NAME   exists NAME   drop NAME   list [PREFIX]
   put MAP KEY VALUE   get MAP KEY   delete MAP KEY   keys MAP [PREFIX]
-  lock NAME OWNER [MS]   unlock NAME OWNER   holder NAME
+  lock NAME OWNER [TTL]   unlock NAME OWNER   holder NAME
   add COUNTER [N]   value COUNTER
   enqueue QUEUE VALUE   take QUEUE   jobs QUEUE
   ack QUEUE ID TOKEN   back QUEUE ID TOKEN   fail QUEUE ID TOKEN [REASON]

@@ -30,7 +30,7 @@ import {
   type Word,
 } from '../../lib/operations/line-words.ts';
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
-import { TO_UTF8 } from '../../lib/command-line/input.ts';
+import { TO_UTF8 } from '../../lib/bytes/marked-text.ts';
 import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
 import { ALL_LINES, FIRST_WORDS, helpOn } from './line-help.ts';
 import { LineOrder, type OrderedLine } from './line-order.ts';
@@ -128,7 +128,6 @@ export class LineRunner {
   #isScheduled = false;
   #hasTaken = false;
   #hasWarned = false;
-  #hasWarnedOfOption = false;
   /** Cancels the waits in progress. Null in a pipe, where nobody can cancel, and a signal would slow down every line. */
   #cancel: AbortController | null = null;
   /** The number of lines that were started, and of those that raised the exit status. */
@@ -355,7 +354,11 @@ export class LineRunner {
     const isShell = this.#options.shell === true;
     const request = isShell ? VOCABULARY.parseShellLine(line) : VOCABULARY.parseLine(line, first);
     if (request === undefined) return this.#toolLine(line, number, first);
-    if (!isShell && !this.#hasWarnedOfOption) this.#warnOfOption(chars, number);
+    const flag = isShell ? undefined : VOCABULARY.optionInValue(chars);
+    if (flag !== undefined)
+      throw malformed(
+        `${flag} could be an option or a part of the value: run cordwood nc --shell, and put the value in quotes, as in ${word} … 'VALUE' ${flag}`,
+      );
     const value = request.fields['value'] as Uint8Array | undefined;
     if (value !== undefined && !this.#hasWarned && isBinary(value)) {
       this.#hasWarned = true;
@@ -453,16 +456,6 @@ export class LineRunner {
       return this.#options.json === true ? `{"result":${result}}` : result;
     };
     return otherLine(line, number, run, word === 'send' ? 'write' : 'read', word === 'ask');
-  }
-
-  /** A person is warned each time, and a pipe once. */
-  #warnOfOption(line: string, number: number): void {
-    const flag = VOCABULARY.optionInValue(line);
-    if (flag === undefined) return;
-    this.#hasWarnedOfOption = this.#cancel === null;
-    printError(
-      `warning: in line ${number}, ${flag} is stored as part of the value. To use it as an option, run cordwood nc --shell`,
-    );
   }
 
   #failure(error: unknown, number: number, hint: string): string {

@@ -1,6 +1,7 @@
 import { createHmac } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { textOf } from '../bytes/marked-text.ts';
 
 export interface BackupKey {
   /** Objects name their key by this: 16 hex digits, which say nothing of the secret. */
@@ -38,7 +39,7 @@ export function parseKeys(text: string, source: string): BackupKey[] {
 export function readKeyFile(file: string): BackupKey[] {
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    text = textOf(readFileSync(file));
   } catch (error) {
     // Without the path or the cause, because somebody may have given the key itself.
     const { code } = error as NodeJS.ErrnoException;

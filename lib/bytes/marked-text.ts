@@ -1,30 +1,36 @@
-/*
- * Text as editors and shells write it. Windows marks text with a byte order mark or writes it in UTF-16, and either way
- * its encoding can be recognised. An old code page cannot be recognised, and the encoding of such text is never guessed.
- */
+import { CordwoodError } from '../../protocol/errors.ts';
 
-export type Utf16 = 'utf-16le' | 'utf-16be';
+/* Decodes text by the Encoding Standard: a byte order mark names the encoding, and nothing else is taken for a sign of one. */
 
-/** The mark with which editors on Windows begin a text in UTF-8. */
-export function hasUtf8Mark(bytes: Uint8Array): boolean {
-  return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf;
-}
+/** Advice for text in another encoding. */
+export const TO_UTF8 = 'save it as UTF-8, or convert it, as with iconv -f WINDOWS-1252 -t UTF-8';
 
-/** Returns the encoding if a mark says that it is UTF-16. */
-export function markedUtf16(bytes: Uint8Array): Utf16 | null {
+/** Returns the encoding that a byte order mark names. `TextDecoder` removes the mark, but does not choose by it. */
+export function markedEncoding(bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' | null {
+  if (bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf) return 'utf-8';
   if (bytes[0] === 0xff && bytes[1] === 0xfe) return 'utf-16le';
   return bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : null;
 }
 
-/** Like `markedUtf16`, for text that begins with an ASCII character: without a mark, its first zero gives it away. */
-export function utf16Of(bytes: Uint8Array): Utf16 | null {
-  return markedUtf16(bytes) ?? (bytes[0] === 0 ? 'utf-16be' : bytes[1] === 0 ? 'utf-16le' : null);
+/** Decodes certificates, keys or a token. Only ASCII has a meaning in them, so a comment may be in any encoding. */
+export function textOf(bytes: Uint8Array): string {
+  return new TextDecoder(markedEncoding(bytes) ?? 'utf-8').decode(bytes);
 }
 
 /**
- * Returns the text of a file that people edit: a certificate, a token, JSON. Each of these begins with an ASCII
- * character. The text has no mark, whatever the encoding.
+ * Decodes text in which every character counts. `what` names it in the error.
+ *
+ * @throws CordwoodError `BAD_OPTION`
  */
-export function textOf(bytes: Uint8Array): string {
-  return new TextDecoder(utf16Of(bytes) ?? 'utf-8').decode(bytes);
+export function exactTextOf(bytes: Uint8Array, what: string): string {
+  const encoding = markedEncoding(bytes) ?? 'utf-8';
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    const line = textOf(bytes).split('\ufffd', 1)[0]!.split('\n').length;
+    throw new CordwoodError(
+      'BAD_OPTION',
+      `line ${line} of ${what} is not ${encoding.toUpperCase()}: ${TO_UTF8}`,
+    );
+  }
 }

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { TextDecoder } from 'node:util';
-import { hasUtf8Mark, markedUtf16, utf16Of } from '../bytes/marked-text.ts';
+import { exactTextOf, markedEncoding, TO_UTF8 } from '../bytes/marked-text.ts';
 import { textValue } from '../operations/encoded-value.ts';
-import { parseJson } from '../operations/operation-request.ts';
+import { malformed, parseJson } from '../operations/operation-request.ts';
 import { asBuffer } from '../../protocol/byte-writer.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { Limits } from '../../protocol/constants.ts';
@@ -11,8 +11,7 @@ import { asUsage, UsageError } from './exit-codes.ts';
 import { printError } from './print.ts';
 
 /**
- * Returns the encoded values of a push. `-` means all of stdin, where text with a byte order mark is converted to UTF-8
- * without one. With `json`, each value is parsed as JSON first. With `asBytes`, each is stored unchanged as bytes.
+ * Returns the encoded values of a push. `-` means all of stdin. With `json`, each value is parsed as JSON first. With `asBytes`, each is stored unchanged as bytes.
  */
 export async function readValues(
   texts: readonly string[],
@@ -23,9 +22,11 @@ export async function readValues(
     throw new UsageError('- (stdin) can be read only once');
   const values: Uint8Array[] = [];
   for (const text of texts) {
-    const given = text === '-' ? await readStdin() : Buffer.from(text);
-    const bytes = text === '-' && !asBytes ? unmarked(given) : given;
-    values.push(asBytes ? encodeValue(bytes) : json ? encodeJson(bytes) : encodeText(bytes));
+    const bytes = text === '-' ? await readStdin() : Buffer.from(text);
+    if (asBytes) values.push(encodeValue(bytes));
+    else if (json)
+      values.push(asUsage(() => parseJson(Buffer.from(exactTextOf(bytes, 'the value')), 'the value')));
+    else values.push(text === '-' ? encodeInput(bytes) : textValue(bytes));
   }
   if (json && values.some(hasBinObject)) printError(BIN_WARNING);
   return values;
@@ -40,19 +41,15 @@ function hasBinObject(value: Uint8Array): boolean {
   return asBuffer(value).includes(BIN_OBJECT);
 }
 
-function encodeText(bytes: Buffer): Uint8Array {
-  if (!isUtf8(bytes) && looksLikeText(bytes))
-    printError(
-      `warning: line ${foreignLine(bytes)} is not UTF-8: stored as bytes. If it is text, ${TO_UTF8}`,
-    );
-  return textValue(bytes);
-}
-
-function encodeJson(text: Buffer): Uint8Array {
-  const foreign = foreignLine(text);
-  if (foreign > 0)
-    throw new UsageError(`the value is not JSON: line ${foreign} is not UTF-8. Please ${TO_UTF8}`);
-  return asUsage(() => parseJson(text, 'the value'));
+/** Binary data can begin like UTF-16, so only valid UTF-8 is text. */
+function encodeInput(bytes: Buffer): Uint8Array {
+  if (isUtf8(bytes)) return textValue(exactTextOf(bytes, 'stdin'));
+  const encoding = markedEncoding(bytes)?.startsWith('utf-16') === true ? 'UTF-16' : 'WINDOWS-1252';
+  printError(
+    'warning: stdin is not UTF-8, and is stored as bytes. If that is meant, add --bytes-value. ' +
+      `If it is text, convert it, as with iconv -f ${encoding} -t UTF-8`,
+  );
+  return encodeValue(bytes);
 }
 
 /** Reads stdin, but no more than a node would accept, because the input may never end. */
@@ -71,43 +68,10 @@ async function readStdin(): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-/** Advice for text in an old code page. */
-export const TO_UTF8 = 'save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8';
-
-/** Returns `bytes` as UTF-8 without a mark, if a mark identifies them as text; otherwise unchanged. */
-export function unmarked(bytes: Buffer): Buffer {
-  if (hasUtf8Mark(bytes)) return bytes.subarray(3);
-  const encoding = markedUtf16(bytes);
-  if (encoding === null) return bytes;
-  try {
-    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
-    // Other files may begin with these two bytes, too, but contain characters that no text has.
-    return /[\0-\x08\x0e-\x1a]/.test(text) ? bytes : Buffer.from(text);
-  } catch {
-    return bytes;
-  }
-}
-
-/** Returns the number of the first line that is not UTF-8, counted from 1; 0 if all lines are. */
-export function foreignLine(bytes: Buffer): number {
-  if (isUtf8(bytes)) return 0;
-  let line = 1;
-  // In UTF-8, a multi-byte character never contains a line feed.
-  for (let start = 0; ; line++) {
-    const end = bytes.indexOf(0x0a, start);
-    if (end === -1 || !isUtf8(bytes.subarray(start, end))) return line;
-    start = end + 1;
-  }
-}
-
-/** Whether bytes that are not UTF-8 still look like text: nearly every other file has a control character. */
-export function looksLikeText(bytes: Buffer): boolean {
-  return !bytes.some((byte) => byte < 0x09 || (byte > 0x0d && byte < 0x20 && byte !== 0x1b));
-}
-
 /**
- * Converts commands that arrive in pieces to UTF-8 without a mark. Each command begins with a letter, so UTF-16 is
- * recognised even without a mark.
+ * Converts lines that arrive in pieces to UTF-8 without a byte order mark. Unless they are UTF-16, their bytes stay unchanged.
+ *
+ * @throws CordwoodError `MALFORMED`
  */
 export async function* inUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
   let decoder: TextDecoder | null = null;
@@ -118,11 +82,25 @@ export async function* inUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buff
       chunk = head = Buffer.concat([head, chunk]);
       if (chunk.length < 3) continue;
       head = null;
-      const encoding = utf16Of(chunk);
-      if (encoding !== null) decoder = new TextDecoder(encoding);
-      else if (hasUtf8Mark(chunk)) chunk = chunk.subarray(3);
+      const encoding = markedEncoding(chunk);
+      if (encoding === 'utf-8') chunk = chunk.subarray(3);
+      else if (encoding !== null) decoder = new TextDecoder(encoding, { fatal: true });
+      else if (chunk.subarray(0, 2).includes(0))
+        throw malformed(
+          'the input begins with a zero byte, as UTF-16 without a byte order mark does: save it as UTF-8',
+        );
     }
-    yield decoder === null ? chunk : Buffer.from(decoder.decode(chunk, { stream: true }));
+    yield decoder === null ? chunk : decodePiece(decoder, chunk);
   }
-  yield head ?? Buffer.from(decoder?.decode() ?? '');
+  if (head !== null) yield head;
+  else if (decoder !== null) yield decodePiece(decoder);
+}
+
+/** Without `chunk`, the input has ended. */
+function decodePiece(decoder: TextDecoder, chunk?: Buffer): Buffer {
+  try {
+    return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
+  } catch {
+    throw malformed(`the input has the byte order mark of UTF-16, but is not valid UTF-16: ${TO_UTF8}`);
+  }
 }

@@ -159,13 +159,15 @@ t.test('completion and help', async (t) => {
   for (const topic of ['', 'pop', 'queue', 'exit']) t.notMatch(helpOn(topic, false), /\n/);
 });
 
-t.test('an option in a value is stored with a warning, and --shell applies it', async (t) => {
-  const plain = await run(['nc', host, port], { input: 'push plain oak --idempotency-key k1\n'.repeat(2) });
-  t.match(plain.stderr, /^cordwood: warning: in line 1, --idempotency-key is stored .*--shell\n$/);
-  t.strictSame(await client.stack('plain').popMany(5), [
-    'oak --idempotency-key k1',
-    'oak --idempotency-key k1',
-  ]);
+t.test('an option in a value is refused, and --shell applies it', async (t) => {
+  const plain = await run(['nc', host, port], {
+    input: 'push plain oak --idempotency-key k1\npush plain git push --force\n',
+  });
+  t.match(plain, {
+    code: 2,
+    stdout: /^ERR MALFORMED --idempotency-key could be an option .*--shell.*\n1\n$/,
+  });
+  t.strictSame(await client.stack('plain').popMany(5), ['git push --force']);
   const input = `${"push pile 'red oak' --idempotency-key k1\n".repeat(2)}put codes ann "1 2" --ttl 1h\n\nput codes bob 1 2\nwrong\n`;
   const { code, stderr } = await run(['nc', '--shell', server.address], { input });
   t.strictSame(

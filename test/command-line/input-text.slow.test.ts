@@ -1,6 +1,6 @@
 import { PassThrough, Readable } from 'node:stream';
 import t from '../support/tap.ts';
-import { foreignLine, inUtf8, looksLikeText, readValues, unmarked } from '../../lib/command-line/input.ts';
+import { inUtf8, readValues } from '../../lib/command-line/input.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 
@@ -26,9 +26,9 @@ async function pushed(input: Buffer, json: boolean): Promise<{ value: unknown; s
   }
 }
 
-t.test('text and JSON in any marked encoding are read alike', async (t) => {
+t.test('JSON in any marked encoding is read alike, and text loses the mark of UTF-8', async (t) => {
+  t.strictSame(await pushed(Buffer.from('\ufeffgrößer\r\n'), false), { value: 'größer\r\n', said: '' });
   for (const [name, encode] of Object.entries(marked)) {
-    t.strictSame(await pushed(encode('größer\r\n'), false), { value: 'größer\r\n', said: '' }, name);
     const json = encode('\r\n  {\r\n  "id": "größer 🪵" \r\n}  \r\n\r\n');
     t.strictSame(await pushed(json, true), { value: { id: 'größer 🪵' }, said: '' }, name);
   }
@@ -36,28 +36,34 @@ t.test('text and JSON in any marked encoding are read alike', async (t) => {
 
 t.test('the encoding of text in an old code page is not guessed, and the line is named', async (t) => {
   const text = Buffer.from('{"a": 1,\n"name": "größer"}\n', 'latin1');
-  await t.rejects(pushed(text, true), { name: 'UsageError', message: /line 2 is not UTF-8.*iconv/ });
-  // As text it keeps its bytes, as ever.
+  await t.rejects(pushed(text, true), {
+    name: 'UsageError',
+    message: /line 2 of the value is not UTF-8.*iconv/,
+  });
+  // As text it keeps its bytes.
   const { value, said } = await pushed(text, false);
   t.strictSame(value, new Uint8Array(text));
-  t.match(said, /warning: line 2 is not UTF-8: stored as bytes/);
+  t.match(said, /warning: stdin is not UTF-8, and is stored as bytes/);
   await t.rejects(pushed(Buffer.from('{"a": 1,\n"b": x}'), true), { message: /line 2, byte 6/ });
 });
 
 t.test('data that is not text stays unchanged', async (t) => {
-  for (const hex of ['fffe0001ff', 'fffb9064000f', '89504e470d0a1a0aff', 'fffe0000d8d8', 'ff00fe01'])
-    t.strictSame(await pushed(Buffer.from(hex, 'hex'), false), {
-      value: new Uint8Array(Buffer.from(hex, 'hex')),
-      said: '',
-    });
-  t.equal(unmarked(Buffer.from('fffe0001ff', 'hex')).length, 5);
-  t.equal(foreignLine(Buffer.from('a\nü\n')), 0);
-  t.ok(looksLikeText(Buffer.from('\tgrößer\r\n', 'latin1')));
+  for (const hex of ['fffe61626364', 'feff6162', 'efbbbfff', 'fffe0001ff', '89504e470d0a1a0aff'])
+    t.strictSame(
+      (await pushed(Buffer.from(hex, 'hex'), false)).value,
+      new Uint8Array(Buffer.from(hex, 'hex')),
+    );
+});
+
+t.test('lines in invalid or unmarked UTF-16 are refused', async (t) => {
+  const read = (bytes: Buffer): Promise<unknown> => Readable.from(inUtf8(Readable.from([bytes]))).toArray();
+  await t.rejects(read(utf16be('push a b\n')), { code: 'MALFORMED', message: /without a byte order mark/ });
+  await t.rejects(read(utf16be('\ufeffpush a \ud800\n')), { code: 'MALFORMED', message: /not valid UTF-16/ });
 });
 
 t.test('commands may arrive in any pieces', async (t) => {
   const text = 'push jobs größer 🪵\r\npop jobs\r\n';
-  const forms = { ...marked, 'UTF-8': Buffer.from, 'UTF-16 without a mark': utf16be };
+  const forms = { ...marked, 'UTF-8': Buffer.from };
   for (const [name, encode] of Object.entries(forms)) {
     const bytes = encode(text);
     for (const size of [1, 2, 3, 5, 1000]) {

@@ -7,5 +7,4 @@ export const savedText: Readonly<Record<string, (text: string) => Buffer>> = {
   'UTF-8 with a mark': (text) => Buffer.from(`\ufeff${windows(text)}`),
   'UTF-16': (text) => Buffer.from(`\ufeff${windows(text)}`, 'utf16le'),
   'UTF-16, big end first': (text) => Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
-  'UTF-16 without a mark': (text) => Buffer.from(text, 'utf16le'),
 };

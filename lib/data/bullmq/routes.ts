@@ -9,7 +9,7 @@ import type { Route } from '../../server/routes/http-routes.ts';
 import { decoded } from '../../server/routes/operation-routes.ts';
 import type { JobPage, JobRow, ShownJob } from './shown-jobs.ts';
 import { BULL_OP, List, LISTS, type StoredJob } from './state/calls.ts';
-import { refuseStray } from '../../server/routes/request-fields.ts';
+import { refuseParameter, refuseStray } from '../../server/routes/request-fields.ts';
 
 const STATES: readonly string[] = LISTS.slice(0, List.schedulers);
 const MAX_ROWS = 100;
@@ -126,7 +126,8 @@ function route(
     reaches: 'data',
     handle: async (request) => {
       for (const name of request.query.keys())
-        if (!known.includes(name)) refuseStray(name, known, ['id', 'after']);
+        if (method !== 'GET') refuseParameter(name, known);
+        else if (!known.includes(name)) refuseStray(name, known, ['id', 'after']);
       return jsonReply(200, await answer(request));
     },
   };

@@ -1,4 +1,5 @@
 import type { Right } from '../../../protocol/constants.ts';
+import { exactTextOf } from '../../bytes/marked-text.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import {
   type FileReading,
@@ -159,8 +160,8 @@ export class Access implements AuthContextDeps {
     this.#contexts.delete(auth);
   }
 
-  #parse({ path, text, isPublic }: FileReading): Identities {
-    const identities = readAuthFile(path, text);
+  #parse({ path, bytes, isPublic }: FileReading): Identities {
+    const identities = readAuthFile(path, exactTextOf(bytes, path));
     this.check(identities);
     this.#isPublic = isPublic;
     if (isPublic) this.#options.logger?.warn({ file: path }, IS_PUBLIC);

@@ -43,12 +43,8 @@ export type JsonAnswer = { readonly id: number } & (
  */
 function recode(bytes: Uint8Array, label: string): Uint8Array {
   const decoder = new TextDecoder(label, { fatal: true });
-  const text = decoder.decode(bytes);
-  if (decoder.encoding !== 'windows-1252') return Buffer.from(text);
-  // Node 20 treats this encoding as ISO 8859-1, which has control characters where windows-1252 has the euro sign and
-  // quotation marks.
-  const moved = '€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ';
-  return Buffer.from(text.replace(/[\x80-\x9f]/g, (character) => moved[character.charCodeAt(0) - 0x80]!));
+  // Except in a stream, Node 20 decodes windows-1252 as ISO 8859-1, which has no euro sign.
+  return Buffer.from(decoder.decode(bytes, { stream: true }) + decoder.decode());
 }
 
 function serve(port: MessagePort): void {

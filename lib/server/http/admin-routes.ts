@@ -6,7 +6,7 @@ import { BYTES, contentTypeOf, JSON_TYPE } from '../routes/content-types.ts';
 import { errorReply, jsonReply } from '../routes/http-reply.ts';
 import { hasTimeout, type Request } from '../routes/http-request.ts';
 import type { Route } from '../routes/http-routes.ts';
-import { refuseStray } from '../routes/request-fields.ts';
+import { refuseParameter, refuseStray } from '../routes/request-fields.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import type { Requests } from '../../node/api/requests.ts';
 
@@ -129,7 +129,7 @@ async function fieldsOf(request: Request, known: readonly string[]): Promise<Jso
   if (query.size === 0) return fields;
   const all = new Map(known.filter((name) => fields.has(name)).map((name) => [name, fields.get(name)]));
   for (const [name, text] of query) {
-    if (!known.includes(name)) refuseStray(name, known);
+    if (!known.includes(name)) refuseParameter(name, known);
     else if (all.has(name))
       throw malformed(`"${name}" is given twice, in the URL or in the body: specify it once`);
     else all.set(name, parameterOf(name, text));

@@ -2,6 +2,7 @@ import { Limits } from '../../../protocol/constants.ts';
 import { bigEndian, msgpackEnd, skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
+import { markedEncoding } from '../../bytes/marked-text.ts';
 import { readJson, toUtf8 } from '../conversions/json-thread.ts';
 import { MAX_STEPS_DEPTH, shallowValue } from '../../operations/encoded-steps.ts';
 import { malformed } from '../../operations/operation-request.ts';
@@ -135,9 +136,8 @@ const NOT_STORABLE = 'not a value that can be stored: ';
 
 async function parse(body: Uint8Array, maxDepth: number, taken: () => string): Promise<ReadJson> {
   try {
-    // PowerShell and others save JSON as UTF-16; no UTF-8 text begins with these bytes.
-    const wide = body[0] === 0xff && body[1] === 0xfe;
-    return await readJson(wide ? await toUtf8(body, 'utf-16le') : body, maxDepth);
+    const encoding = markedEncoding(body) ?? 'utf-8';
+    return await readJson(encoding === 'utf-8' ? body : await toUtf8(body, encoding), maxDepth);
   } catch (error) {
     const { message } = error as Error;
     throw malformed(

@@ -55,8 +55,15 @@ t.test('a condition may stand in the address, and a misspelt one is refused', as
     ['iflock=a:1', 'ifLock'],
   ])
     t.match(errorOf(await put(`${path}?${wrong}`, 3)), { message: `did you mean ${meant}?` });
-  t.equal((await ask(port, path)).text, '{"value":2}\n');
-  t.equal((await put(`${path}?_=17&trace=on`, 3)).status, 200, 'others are ignored');
+  t.match(errorOf(await put(`${path}?trace=on`, 3)), { code: 'MALFORMED', message: /no parameter trace/ });
+  for (const [target, body] of [
+    [`${path}?onlyIf=3`, ''],
+    [path, 'ifRevision=1'],
+    [path.replace(/[^/]+$/, ''), ''],
+  ] as const)
+    t.ok((await ask(port, target, { method: 'DELETE', body })).status >= 400, `DELETE ${target} ${body}`);
+  t.equal((await ask(port, `${path}?_=17&trace=on`)).text, '{"value":2}\n', 'a read ignores others');
+  t.equal((await ask(port, path, { method: 'DELETE', body: 'null' })).status, 200);
 });
 
 t.test('a value that is not JSON is the body itself', async (t) => {

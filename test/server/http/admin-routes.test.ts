@@ -123,7 +123,8 @@ t.test('an unknown field is refused, so a misspelt dry run changes nothing', asy
 t.test('a parameter in the address is a field, or is refused', async (t) => {
   asked.length = 0;
   await ask('POST /v1/admin/remove?dryRun=true', '{"id":3}');
-  await ask('POST /v1/admin/set?voters=1,2&dryRun&_=1', '');
+  await ask('POST /v1/admin/set?voters=1,2&dryRun', '');
+  await t.rejects(ask('POST /v1/admin/remove?id=3&check=1', ''), { code: 'MALFORMED' });
   t.match(asked, [
     { what: 'remove', with: 3, options: { dryRun: true } },
     { what: 'set', with: { voters: [1, 2] }, options: { dryRun: true } },
