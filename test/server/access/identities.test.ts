@@ -114,7 +114,7 @@ t.test('names of tokens are checked', async (t) => {
   t.match(newToken('a_b-c.D').token, /^cw_a_b-c\.D_[0-9a-f]{48}$/);
 });
 
-t.test('digests are those of earlier versions, which compare them during an upgrade', async (t) => {
+t.test('digests never change, because nodes compare them', async (t) => {
   const tokens = ['2', '1'].map((digit) => `sha256:${digit.repeat(64)}`);
   const users = { b: { tokens, rights: ['write', 'read'], connections: 3 }, a: { rights: ['admin'] } };
   const limited = { users: { a: { rights: [], requestsPerSecond: 5 } }, anonymous: { bytesPerSecond: 9 } };
