@@ -120,7 +120,7 @@ class Cordwood:
         _, _, welcome = self.receive(WELCOME)
         if self.cluster not in (None, welcome["clusterId"]):
             raise ConnectionError("a different cluster is running at this address")
-        if self.token_file and "auth" in welcome:
+        if self.token_file:
             self.login()
         self.cluster, self.max_bytes = welcome["clusterId"], welcome["maxFrameBytes"]
 

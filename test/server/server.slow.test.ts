@@ -452,7 +452,9 @@ t.test('an address that is in use or invalid is refused', async (t) => {
   const { port } = blocker.address() as AddressInfo;
   const node = new FakeNode();
   await t.rejects(startServer({ node, listen: { port } }), { code: 'ADDRESS_IN_USE' });
-  await t.rejects(startServer({ node, listen: { host: '192.0.2.1', port: 0 } }), { code: 'BAD_OPTION' });
+  await t.rejects(startServer({ node, listen: { host: '192.0.2.1', port: 0 }, trustedNetwork: true }), {
+    code: 'BAD_OPTION',
+  });
   await t.rejects(startServer({ node, listen: { port: 0 }, limits: { maxConnections: 0 } }), {
     code: 'BAD_OPTION',
   });

@@ -279,6 +279,7 @@ export class Deployment {
       node: node.raft!,
       listen: { host, port },
       allowedHosts: [host],
+      trustedNetwork: true,
       auth: this.auth?.path,
     }).then((server) => {
       this.#allServers.push(server);
